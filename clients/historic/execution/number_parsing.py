@@ -108,12 +108,12 @@ def canonical_double(text: Column, store_column: Callable[[Column], Column]) -> 
 
 def _shortest_digits(text: Column) -> Column:
     """Return the shortest unsigned text for a double, or null if the text is not a number or overflows."""
-    value = F.abs(F.when(text.rlike(_DOUBLE_PATTERN), text).try_cast("canonical_double"))
+    value = F.abs(F.when(text.rlike(_DOUBLE_PATTERN), text).try_cast("double"))
     digit_count = F.length(_significant_digits(_extract_mantissa(_strip_sign(text))))
     shortest = F.when((digit_count <= _EXACT_DOUBLE_DIGITS) & (value > _MIN_NORMAL_DOUBLE), _strip_sign(text))
     for count in (1, _EXACT_DOUBLE_DIGITS, _EXACT_DOUBLE_DIGITS + 1):
         candidate = F.printf(F.lit(f"%.{count - 1}e"), value)
-        shortest = shortest.when(candidate.try_cast("canonical_double") == value, candidate)
+        shortest = shortest.when(candidate.try_cast("double") == value, candidate)
     return F.when(value <= _MAX_DOUBLE, shortest.otherwise(value.cast("string")))
 
 
