@@ -221,7 +221,7 @@ def _add_query_parameters(url: httpx.URL, parameters: list[tuple[str, str]]) -> 
 class _FileCredentials(httpx.Auth):
     """An httpx authentication that reads the broker's credentials from a file, and uses the scheme that the endpoint asks for.
 
-    The file holds `name:password` for Basic or Digest (RFC 7617, RFC 7616), or `SessionTokenState` and a token (RFC
+    The file holds `name:password` for Basic or Digest (RFC 7617, RFC 7616), or `Bearer` and a token (RFC
     6750). A password is sent only after the endpoint has asked for one. The file is read again whenever the
     endpoint rejects the credentials.
     """

@@ -44,7 +44,7 @@ _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 
 @dataclass(frozen=True, slots=True)
 class SubscribeMessage:
-    """A client's subscribe request. `authorization` is the token without its `SessionTokenState` prefix."""
+    """A client's subscribe request. `authorization` is the token without its `Bearer` prefix."""
 
     query: Query
     alias: str | None = None

@@ -210,7 +210,7 @@ def _parse_bearer_token(header: str) -> str:
         or not (token.isascii() and token.isprintable())
         or " " in token
     ):
-        raise ToolRefused("the Authorization header must be `SessionTokenState` and a token of the broker")
+        raise ToolRefused("the Authorization header must be `Bearer` and a token of the broker")
     return token
 
 

@@ -103,7 +103,7 @@ def open_table(
             f"{source.name}: the format {source.format!r} is not one of csv, {', '.join(READERS_BY_FORMAT)}"
         )
     pin_file_splits(spark)
-    # Column names are case-sensitive, because a file may have both `TimeParam` and `time`.
+    # Column names are case-sensitive, because a file may have both `Time` and `time`.
     spark.conf.set("spark.sql.caseSensitive", "true")
     return read_csv_table(spark, source, expected) if reader is None else reader(spark, source)
 
