@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.model import Term
+from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
 
-XSD = "http://www.w3.org/2001/XMLSchema#"
 _UNQUOTED_DATATYPES = {XSD + name for name in ("integer", "decimal", "double", "boolean")}
 # Narrower than PN_LOCAL: only names that need no escapes and do not end with a period.
 _LOCAL_NAME_PATTERN = re.compile(r"[A-Za-z0-9_](?:[\w.\-]*[\w\-])?")

@@ -20,6 +20,7 @@ from rdflib.plugins.stores.memory import SimpleMemory
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Notification, Query, Row, Term
+from triplewire.broker.namespaces import XSD_STRING
 from triplewire.broker.sparql.texts import first_word
 from triplewire.clients.callbacks import CallbackOptions
 from triplewire.clients.client_credentials import resolve_authorization
@@ -37,7 +38,6 @@ RdflibTerm: TypeAlias = rdflib.URIRef | rdflib.BNode | rdflib.Literal
 RdflibTriple: TypeAlias = tuple[RdflibTerm, RdflibTerm, RdflibTerm]
 OnChange: TypeAlias = Callable[[list[RdflibTriple], list[RdflibTriple]], object]
 
-_XSD_STRING = "http://www.w3.org/2001/XMLSchema#string"
 _TRIPLE_VARIABLES = ("subject", "predicate", "object")
 
 
@@ -61,7 +61,7 @@ def _convert_literal(literal: Literal) -> rdflib.Literal:
     if literal.language is not None:
         return rdflib.Literal(literal.value, lang=literal.language)
     # rdflib distinguishes a literal with the datatype xsd:string from the same literal without a datatype.
-    datatype = None if literal.datatype.value == _XSD_STRING else rdflib.URIRef(literal.datatype.value)
+    datatype = None if literal.datatype.value == XSD_STRING else rdflib.URIRef(literal.datatype.value)
     return rdflib.Literal(literal.value, datatype=datatype, normalize=False)
 
 

@@ -14,6 +14,7 @@ from pyoxigraph import Store
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ProfileError, RequestError, SparqlSyntaxError
+from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.guard import check_query, check_update
 from triplewire.broker.sparql.lexer import is_variable_name, splice, tokens
 from triplewire.broker.sparql.prologue import Prologue
@@ -24,7 +25,7 @@ from . import prologue, variable_scan
 from .entries import Entry
 from .forced_bindings import TextEdit, compute_binding_edits, did_you_mean
 from .json_members import join_path
-from .lexical import INTEGER_DATATYPES, XSD, XSD_NAMES, to_lexical_form
+from .lexical import INTEGER_DATATYPES, XSD_NAMES, to_lexical_form
 from .terms import BINDING_TYPES, ForcedBinding, expand_iri, format_term
 
 Severity: TypeAlias = Literal["error", "warning"]

@@ -8,6 +8,7 @@ from types import MappingProxyType
 from typing import Any, TypeAlias
 
 from triplewire.broker.errors import ProfileError
+from triplewire.broker.namespaces import STANDARD_PREFIXES
 
 from .documents import GRAPH_MEMBERS
 from .endpoints import HTTP_PROTOCOL, SE_PROTOCOL
@@ -21,7 +22,6 @@ from .json_members import (
     join_path,
     json_type_name,
 )
-from .lexical import RDF, XSD
 from .terms import ForcedBinding
 
 _OptionalGraphs: TypeAlias = tuple[str, ...] | None
@@ -31,14 +31,6 @@ DefaultAndNamedGraphs: TypeAlias = tuple[tuple[str, ...], tuple[str, ...]]
 
 def _empty_members() -> Members:
     return MappingProxyType({})
-
-
-BUILTIN_NAMESPACES = {
-    "rdf": RDF,
-    "rdfs": "http://www.w3.org/2000/01/rdf-schema#",
-    "owl": "http://www.w3.org/2002/07/owl#",
-    "xsd": XSD,
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +150,7 @@ def read_namespaces(document: Members) -> Mapping[str, str]:
     declared = get_object(document, "namespaces")
     iri_by_prefix = {prefix: get_string(declared, prefix, "namespaces") for prefix in declared}
     return MappingProxyType(
-        {**BUILTIN_NAMESPACES, **{prefix: iri for prefix, iri in iri_by_prefix.items() if iri is not None}}
+        {**STANDARD_PREFIXES, **{prefix: iri for prefix, iri in iri_by_prefix.items() if iri is not None}}
     )
 
 

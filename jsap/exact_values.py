@@ -13,7 +13,9 @@ from typing import Any, ClassVar, Self, SupportsIndex
 
 from pyoxigraph import Literal, NamedNode
 
-from .lexical import XSD, to_lexical_form
+from triplewire.broker.namespaces import XSD
+
+from .lexical import to_lexical_form
 
 
 class ExactValue:

@@ -15,8 +15,7 @@ from datetime import date, datetime, time, timedelta
 from decimal import ROUND_HALF_EVEN, Context, Decimal
 from typing import Any, Final
 
-XSD = "http://www.w3.org/2001/XMLSchema#"
-RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
+from triplewire.broker.namespaces import XSD
 
 # XSD 1.1, 3: the datatypes that literals may have
 _INTEGER_NAMES = """

@@ -18,10 +18,11 @@ from typing import Any, Final
 from pyoxigraph import BlankNode, Literal, NamedNode, Store, Triple
 
 from triplewire.broker.errors import ProfileError
+from triplewire.broker.namespaces import RDF, XSD
 from triplewire.broker.sparql.lexer import tokens
 
 from .exact_values import ExactValue
-from .lexical import RDF, XSD, is_computable_decimal, to_lexical_form, validate_lexical_form
+from .lexical import is_computable_decimal, to_lexical_form, validate_lexical_form
 from .values import Iri, Text, convert_foreign_value
 
 BINDING_TYPES = ("literal", "typed-literal", "uri", "bnode")

@@ -14,14 +14,10 @@ from typing import Any, Final, Self, TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
+from triplewire.broker.namespaces import XSD
+
 from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactTime
-from .lexical import (
-    INTEGER_DATATYPES,
-    XSD,
-    format_day_time_duration,
-    is_computable_decimal,
-    validate_lexical_form,
-)
+from .lexical import INTEGER_DATATYPES, format_day_time_duration, is_computable_decimal, validate_lexical_form
 
 
 class Iri(str):

@@ -16,6 +16,7 @@ from heapq import heapify, heappop, heappush
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
+from triplewire.broker.namespaces import XSD
 
 NS_PER_SECOND = 10**9
 _TIMESTAMP_PATTERN = re.compile(
@@ -28,7 +29,7 @@ _EXACT_TIMESTAMP_PATTERN = re.compile(
     r"\d{4}-\d\d-\d\dT(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d{1,9})?(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d)",
     re.ASCII,
 )
-_DATE_TIME = NamedNode("http://www.w3.org/2001/XMLSchema#dateTime")
+_DATE_TIME = NamedNode(f"{XSD}dateTime")
 _EPOCH_ORDINAL = date(1970, 1, 1).toordinal()
 # A timestamp without a zone can be in any zone. Oxigraph compares it only if the zone makes no difference.
 _EXTREME_ZONE_OFFSETS_NS = (-14 * 3600 * NS_PER_SECOND, 14 * 3600 * NS_PER_SECOND)

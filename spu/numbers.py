@@ -18,8 +18,8 @@ from typing import NamedTuple
 from pyoxigraph import Literal, QuerySolutions, Store
 
 from triplewire.broker.model import Term
+from triplewire.broker.namespaces import XSD
 
-XSD = "http://www.w3.org/2001/XMLSchema#"
 COMPARISON_OPERATORS = {
     "<": operator.lt,
     "<=": operator.le,

@@ -22,13 +22,13 @@ from itertools import islice
 from pyoxigraph import Quad
 
 from triplewire.broker.model import DatasetView, QuadDelta, Query, Term
+from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.clock import CalendarPeriod
 from triplewire.spu.analysis.timing import TimeDependence, TimestampSource, find_timestamp_sources
 
 from .deadlines import NS_PER_SECOND, DeadlineQueue
-from .numbers import XSD
 
 _MAX_DUE_QUADS = 20_000  # with more quads due at once, the query is fully evaluated
 _MAX_TIMESTAMPS_PER_SUBJECT = 100  # with more, the timestamps are read by a query and not by a lookup

@@ -3,6 +3,8 @@
 from dataclasses import dataclass, field
 from typing import Annotated
 
+from triplewire.broker.namespaces import STANDARD_PREFIXES
+
 from .connectors import InputConfig, OutputConfig, ServerLogin
 from .overlay import RelayConfig, TrackerConfig
 from .schema import HttpUrl, PositiveInt, UrlPath, between, one_of
@@ -177,14 +179,7 @@ class SparqlConfig:
     """Settings that affect how SPARQL is interpreted, and which hosts SERVICE and LOAD may contact."""
 
     base_iri: str = "http://localhost/"
-    prefixes: dict[str, str] = field(
-        default_factory=lambda: {
-            "rdf": "http://www.w3.org/1999/02/22-rdf-syntax-ns#",
-            "rdfs": "http://www.w3.org/2000/01/rdf-schema#",
-            "owl": "http://www.w3.org/2002/07/owl#",
-            "xsd": "http://www.w3.org/2001/XMLSchema#",
-        }
-    )
+    prefixes: dict[str, str] = field(default_factory=STANDARD_PREFIXES.copy)
     union_default_graph: bool = False
     service_hosts: tuple[str, ...] = ()
     load_hosts: tuple[str, ...] = ()

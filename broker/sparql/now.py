@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
+from triplewire.broker.namespaces import XSD
+
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -11,4 +13,4 @@ def format_now_literal(timestamp_ns: int) -> str:
     """Format nanoseconds since 1970 as an xsd:dateTime literal."""
     seconds, nanoseconds = divmod(timestamp_ns, 10**9)
     text = (_EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")
-    return f'"{text}.{nanoseconds:09}Z"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
+    return f'"{text}.{nanoseconds:09}Z"^^<{XSD}dateTime>'

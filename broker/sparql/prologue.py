@@ -9,13 +9,12 @@ from typing import NamedTuple
 
 import pyoxigraph
 
+from triplewire.broker.namespaces import STANDARD_PREFIXES
+
 from .lexer import IRI, tokens
 
 WELL_KNOWN_PREFIXES = {
-    "rdf": "http://www.w3.org/1999/02/22-rdf-syntax-ns#",
-    "rdfs": "http://www.w3.org/2000/01/rdf-schema#",
-    "owl": "http://www.w3.org/2002/07/owl#",
-    "xsd": "http://www.w3.org/2001/XMLSchema#",
+    **STANDARD_PREFIXES,
     "foaf": "http://xmlns.com/foaf/0.1/",
     "dcterms": "http://purl.org/dc/terms/",
     "schema": "http://schema.org/",

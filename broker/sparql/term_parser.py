@@ -8,11 +8,12 @@ from enum import Enum, auto
 from typing import NoReturn
 
 from triplewire.broker.errors import QueryTooComplex
+from triplewire.broker.namespaces import XSD
 
 from . import diagnosis, placeholders
 from .lexer import KEYWORDS, Token, tokens
 from .prologue import Prologue, is_iri_reference, read_declarations
-from .tree import XSD, Constant, Feature, TermKind
+from .tree import Constant, Feature, TermKind
 
 IRI_STARTS = frozenset({"iri", "pname"})
 LITERAL_STARTS = frozenset({"string", "number", "TRUE", "FALSE", "+", "-"})

@@ -19,8 +19,10 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import NamedTuple
 
+from triplewire.broker.namespaces import XSD
+
 from .parser import Rewriter
-from .tree import VOLATILE_FUNCTIONS, XSD, Call, Exists, Expression, Operation, Term, Unary, Variable
+from .tree import VOLATILE_FUNCTIONS, Call, Exists, Expression, Operation, Term, Unary, Variable
 
 _MAX_COPIES = 8
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from triplewire.broker.namespaces import RDF
+
 from .term_parser import IRI_STARTS, LITERAL_STARTS, TermParser
 from .tree import (
-    RDF,
     RDF_TYPE,
     Alternative,
     Closure,

@@ -15,10 +15,10 @@ from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Term
+from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.long_texts import iter_chunks
 
-_XSD = "http://www.w3.org/2001/XMLSchema#"
-_XSD_STRING = NamedNode(f"{_XSD}string")
+_XSD_STRING = NamedNode(f"{XSD}string")
 # These patterns match only canonical forms, though not all of them: no redundant sign, zero or fraction, no hour
 # 24, no February 31.
 _MONTH_AND_DAY = (
@@ -35,14 +35,14 @@ _CANONICAL_PATTERNS = {
     "(?:Z|[+-](?:0[1-9]|1[0-3]):[03]0)?",
 }
 _CANONICAL_REGEX_BY_DATATYPE = {
-    NamedNode(f"{_XSD}{name}"): re.compile(form) for name, form in _CANONICAL_PATTERNS.items()
+    NamedNode(f"{XSD}{name}"): re.compile(form) for name, form in _CANONICAL_PATTERNS.items()
 }
 # Matches, in N-Quads, an object with an XSD datatype that has none of the canonical forms above.
 _NONCANONICAL_LITERAL = re.compile(
     (
         '> "(?!'
-        + "|".join(rf'(?:{form})"\^\^<{re.escape(_XSD)}{name}>' for name, form in _CANONICAL_PATTERNS.items())
-        + rf')[^"\\]*+(?:\\.[^"\\]*+)*+"\^\^<{re.escape(_XSD)}'
+        + "|".join(rf'(?:{form})"\^\^<{re.escape(XSD)}{name}>' for name, form in _CANONICAL_PATTERNS.items())
+        + rf')[^"\\]*+(?:\\.[^"\\]*+)*+"\^\^<{re.escape(XSD)}'
     ).encode()
 )
 
@@ -112,7 +112,7 @@ def may_be_noncanonical(term: Term) -> bool:
         canonical_regex = _CANONICAL_REGEX_BY_DATATYPE.get(datatype)
         if canonical_regex is not None:
             return canonical_regex.fullmatch(text) is None
-        return datatype.value.startswith(_XSD)
+        return datatype.value.startswith(XSD)
     if isinstance(term, Triple):
         check_term_lengths(term)
         return True

@@ -20,15 +20,16 @@ from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNod
 
 from triplewire.broker.errors import EngineError
 from triplewire.broker.model import GraphName, Term
+from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS, Utf8TextStream
 from triplewire.broker.sparql.prologue import has_scheme
 
 _NUMBER_DATATYPES = (
-    (re.compile(r"[+-]?[0-9]+"), NamedNode("http://www.w3.org/2001/XMLSchema#integer")),
-    (re.compile(r"[+-]?[0-9]*\.[0-9]+"), NamedNode("http://www.w3.org/2001/XMLSchema#decimal")),
+    (re.compile(r"[+-]?[0-9]+"), NamedNode(f"{XSD}integer")),
+    (re.compile(r"[+-]?[0-9]*\.[0-9]+"), NamedNode(f"{XSD}decimal")),
 )
-_XSD_DOUBLE = NamedNode("http://www.w3.org/2001/XMLSchema#double")
+_XSD_DOUBLE = NamedNode(f"{XSD}double")
 _ESCAPE_SEQUENCE = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPED_CHARACTERS = {"t": "\t", "b": "\b", "n": "\n", "r": "\r", "f": "\f", '"': '"', "'": "'", "\\": "\\"}
 
@@ -287,7 +288,7 @@ def _convert_literal(term: Literal) -> TemplateTerm:
 
 
 _IMPLICIT_DATATYPES = {
-    NamedNode("http://www.w3.org/2001/XMLSchema#string"),
+    NamedNode(f"{XSD}string"),
     NamedNode(placeholders.NUMBER_DATATYPE),
 }
 

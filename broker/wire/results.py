@@ -17,8 +17,8 @@ from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNod
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Row, Term
+from triplewire.broker.namespaces import XSD_STRING
 
-XSD_STRING = "http://www.w3.org/2001/XMLSchema#string"
 _DEFAULT_GRAPH = NamedNode("urn:x-arq:DefaultGraphNode")
 
 

@@ -1,4 +1,4 @@
-"""Common namespaces, and regular expressions for IRIs and language tags.
+"""The SOSA namespace, and regular expressions for IRIs and language tags.
 
 The expressions mean the same in Python and in Java (Spark's `rlike`). Non-ASCII characters appear literally,
 because the two languages escape them differently.
@@ -6,9 +6,7 @@ because the two languages escape them differently.
 
 from __future__ import annotations
 
-RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
 SOSA = "http://www.w3.org/ns/sosa/"
-XSD = "http://www.w3.org/2001/XMLSchema#"
 
 UCSCHAR = "\u00a0-\ud7ff\uf900-\ufdcf\ufdf0-\uffef" + "".join(
     f"{chr(plane << 16 if plane < 0xE else 0xE1000)}-{chr((plane << 16) + 0xFFFD)}" for plane in range(1, 0xF)

@@ -14,6 +14,7 @@ from pyoxigraph import Literal
 
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Notification, Row, Term
+from triplewire.broker.namespaces import XSD
 from triplewire.clients.callbacks import Callbacks
 from triplewire.clients.live_query import LiveQuery
 
@@ -21,13 +22,12 @@ from .errors import ToolRefused, describe_error
 from .limits import McpLimits
 from .truncation import json_size, take_within_limits
 
-_XSD = "http://www.w3.org/2001/XMLSchema#"
 # Literals that need no quotes (SPARQL 1.1 Query, 19.8: signed INTEGER, DECIMAL and DOUBLE, and BooleanLiteral).
 _UNQUOTED_LITERAL_PATTERNS = {
-    f"{_XSD}integer": re.compile(r"[+-]?[0-9]+"),
-    f"{_XSD}decimal": re.compile(r"[+-]?[0-9]*\.[0-9]+"),
-    f"{_XSD}double": re.compile(r"[+-]?(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)[eE][+-]?[0-9]+"),
-    f"{_XSD}boolean": re.compile(r"true|false"),
+    f"{XSD}integer": re.compile(r"[+-]?[0-9]+"),
+    f"{XSD}decimal": re.compile(r"[+-]?[0-9]*\.[0-9]+"),
+    f"{XSD}double": re.compile(r"[+-]?(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)[eE][+-]?[0-9]+"),
+    f"{XSD}boolean": re.compile(r"true|false"),
 }
 RESOURCE_URI_PREFIX = "triplewire://subscriptions/"
 

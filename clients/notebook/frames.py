@@ -30,6 +30,7 @@ import pandas as pd
 from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.model import Bindings, Query, Row, Term
+from triplewire.broker.namespaces import XSD
 from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.authorization import Authorization
@@ -55,8 +56,7 @@ Number: TypeAlias = int | Decimal | float
 # A term's datatype and text. The datatype is "" for a term that is not a literal, and None means unbound.
 Cell: TypeAlias = tuple[str, str] | None
 
-_XSD: Final = "http://www.w3.org/2001/XMLSchema#"
-_XSD_DECIMAL: Final = f"{_XSD}decimal"
+_XSD_DECIMAL: Final = f"{XSD}decimal"
 _INTEGER_PATTERN: Final = re.compile(r"[+-]?\d+", re.ASCII)
 _DECIMAL_PATTERN: Final = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)", re.ASCII)
 _DOUBLE_PATTERN: Final = re.compile(r"[+-]?((\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?|INF)|NaN", re.ASCII)
@@ -294,9 +294,7 @@ def _build_timestamp_column(cells: Sequence[Cell]) -> Any:
 
 
 _COLUMN_BUILDERS: Final[dict[str, Callable[[Sequence[Cell]], Any]]] = {
-    **dict.fromkeys(
-        (*INTEGER_DATATYPES, _XSD_DECIMAL, f"{_XSD}double", f"{_XSD}float"), _build_number_column
-    ),
-    f"{_XSD}boolean": _build_boolean_column,
-    **dict.fromkeys((f"{_XSD}dateTime", f"{_XSD}dateTimeStamp", f"{_XSD}date"), _build_timestamp_column),
+    **dict.fromkeys((*INTEGER_DATATYPES, _XSD_DECIMAL, f"{XSD}double", f"{XSD}float"), _build_number_column),
+    f"{XSD}boolean": _build_boolean_column,
+    **dict.fromkeys((f"{XSD}dateTime", f"{XSD}dateTimeStamp", f"{XSD}date"), _build_timestamp_column),
 }

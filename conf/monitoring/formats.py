@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import ProfileError
+from triplewire.broker.namespaces import XSD
 from triplewire.jsap.json_members import get_object, get_string, join_path
 
 if TYPE_CHECKING:
@@ -38,8 +39,7 @@ _MAX_PAYLOAD_BYTES = 64 * 1024
 _MAX_DECIMAL_DIGITS = 18
 _MAX_DOUBLE_EXPONENT = 308  # 1e308 is the largest power of ten that fits in a double
 
-_XSD = "http://www.w3.org/2001/XMLSchema#"
-_XSD_DECIMAL, _XSD_DOUBLE = NamedNode(_XSD + "decimal"), NamedNode(_XSD + "double")
+_XSD_DECIMAL, _XSD_DOUBLE = NamedNode(XSD + "decimal"), NamedNode(XSD + "double")
 _NUMBER_PATTERN = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?")
 _PLACEHOLDER = re.compile(r"\{(\w+)\}")
 # Other languages write (?<name>...) for Python's (?P<name>...); (?<= and (?<! are the same in all of them.

@@ -16,7 +16,8 @@ from typing import Any
 from urllib.parse import quote_plus
 
 from triplewire.broker.errors import ConfigError
-from triplewire.jsap.lexical import INTEGER_DATATYPES, XSD
+from triplewire.broker.namespaces import XSD
+from triplewire.jsap.lexical import INTEGER_DATATYPES
 
 from .events import term_text
 

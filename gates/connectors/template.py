@@ -12,8 +12,8 @@ from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import ConfigError, MalformedRequest, ProfileError
 from triplewire.broker.model import Update
+from triplewire.broker.namespaces import XSD
 from triplewire.jsap.forced_bindings import suggest_names
-from triplewire.jsap.lexical import XSD
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import expand_iri
 

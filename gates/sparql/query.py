@@ -25,6 +25,7 @@ from triplewire.broker.errors import (
     UnsupportedMediaType,
 )
 from triplewire.broker.model import Query, QueryForm
+from triplewire.broker.namespaces import RDF
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.wire.media import (
     GRAPH_FORMATS,
@@ -50,7 +51,7 @@ _DISCONNECT_CHECK_DELAY_S = 0.05
 _SUCCESS_LOG_FORMAT = "query ok %.1fms"
 _VARY_ACCEPT_HEADERS = (("Vary", "Accept"),)
 _SD_NAMESPACE = "http://www.w3.org/ns/sparql-service-description#"
-_RDF_TYPE = NamedNode("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
+_RDF_TYPE = NamedNode(f"{RDF}type")
 _PREFIXES = {"sd": _SD_NAMESPACE, "formats": "http://www.w3.org/ns/formats/"}
 _FORMAT_NAMES = (
     "SPARQL_Results_JSON",

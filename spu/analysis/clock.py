@@ -19,10 +19,10 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.parser import Parsed, Rewriter
 from triplewire.broker.sparql.tree import (
     MIRRORED_OPERATORS,
-    XSD,
     Bind,
     Call,
     Expression,

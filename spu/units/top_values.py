@@ -25,7 +25,8 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
-from triplewire.spu.numbers import XSD, parse_number
+from triplewire.broker.namespaces import XSD
+from triplewire.spu.numbers import parse_number
 
 ItemT = TypeVar("ItemT")
 

@@ -7,9 +7,10 @@ from importlib.resources import files
 
 import pytest
 
+from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.jsap.forced_bindings import bind
-from triplewire.jsap.lexical import XSD, validate_lexical_form
+from triplewire.jsap.lexical import validate_lexical_form
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import ForcedBinding
 

@@ -3,7 +3,8 @@
 import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
-from triplewire.clients.prefixes import XSD, TermFormatter
+from triplewire.broker.namespaces import XSD
+from triplewire.clients.prefixes import TermFormatter
 
 FORMATTER = TermFormatter(
     {"ex": "http://example.org/", "exns": "http://example.org/ns#", "": "http://empty.org/"}

@@ -7,11 +7,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.syntax_errors import key_phrase
 
+from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.sparql.lexer import splice
 from triplewire.jsap.check_entries import check_entry, to_source_offset
-from triplewire.jsap.entries import BUILTIN_NAMESPACES, read_entry
+from triplewire.jsap.entries import read_entry
 
-NAMESPACES = {**BUILTIN_NAMESPACES, "ex": "http://example.org/#"}
+NAMESPACES = {**STANDARD_PREFIXES, "ex": "http://example.org/#"}
 
 
 def _problems(sparql, bindings=None, *, is_update=False):

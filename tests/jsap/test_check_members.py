@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.jsap.check import (
     check_graphs,
     check_host,
@@ -13,7 +14,6 @@ from triplewire.jsap.check import (
     check_se_protocol,
     read_usable_namespaces,
 )
-from triplewire.jsap.entries import BUILTIN_NAMESPACES
 
 
 def _strings(problems):
@@ -88,8 +88,8 @@ def test_invalid_graph_or_namespace_iri_is_an_error():
 def test_invalid_namespace_is_replaced_by_a_placeholder():
     """The namespace is then reported once, and not at each use."""
     usable = read_usable_namespaces({"namespaces": {"a": "urn:a:", "b": "b>", "c": 5}})
-    assert usable == {**BUILTIN_NAMESPACES, "a": "urn:a:", "b": "urn:undeclared:b:", "c": "urn:undeclared:c:"}
-    assert read_usable_namespaces({"namespaces": 5}) == BUILTIN_NAMESPACES
+    assert usable == {**STANDARD_PREFIXES, "a": "urn:a:", "b": "urn:undeclared:b:", "c": "urn:undeclared:c:"}
+    assert read_usable_namespaces({"namespaces": 5}) == STANDARD_PREFIXES
 
 
 def test_oauth_without_token_url_gets_a_warning():

@@ -6,8 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from triplewire.broker.namespaces import XSD
 from triplewire.jsap.check_entries import is_valid_lexical_form
-from triplewire.jsap.lexical import XSD, validate_lexical_form
+from triplewire.jsap.lexical import validate_lexical_form
 
 DATATYPES = (
     "boolean",

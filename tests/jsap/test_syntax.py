@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from triplewire.broker.namespaces import XSD
 from triplewire.jsap.check_entries import (
     find_query_fault,
     find_update_fault,
     is_valid_lexical_form,
     line_and_column,
 )
-from triplewire.jsap.lexical import XSD
 
 
 @pytest.fixture

@@ -13,7 +13,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from triplewire.jsap.lexical import XSD, to_lexical_form
+from triplewire.broker.namespaces import XSD
+from triplewire.jsap.lexical import to_lexical_form
 from triplewire.jsap.values import Iri, Text, convert_foreign_value, to_python_value
 
 

@@ -17,6 +17,7 @@ COMMON_MODULES = (
     "broker.config",
     "broker.errors",
     "broker.model",
+    "broker.namespaces",
     "broker.rights",
     "broker.runtime",
     "broker.sparql",

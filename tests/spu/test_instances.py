@@ -10,9 +10,10 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, Store, Variable
 from support.examples import examples
 
+from triplewire.broker.namespaces import XSD
 from triplewire.spu.analysis.analysis import NumericCondition
 from triplewire.spu.instances import InstanceIndex, TemplateInstance
-from triplewire.spu.numbers import COMPARISON_OPERATORS, XSD, compare_number
+from triplewire.spu.numbers import COMPARISON_OPERATORS, compare_number
 
 COLUMN_INDEXES = {"v": 0, "room": 1, "w": 2, "kind": 3}
 V, W = Variable("v"), Variable("w")

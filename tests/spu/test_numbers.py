@@ -10,13 +10,8 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad, Store
 from support.examples import examples
 
-from triplewire.spu.numbers import (
-    COMPARISON_OPERATORS,
-    XSD,
-    compare_in_oxigraph,
-    compare_number,
-    parse_number,
-)
+from triplewire.broker.namespaces import XSD
+from triplewire.spu.numbers import COMPARISON_OPERATORS, compare_in_oxigraph, compare_number, parse_number
 
 digits = st.one_of(
     st.integers(-20, 20).map(str),

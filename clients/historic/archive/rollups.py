@@ -23,8 +23,9 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812
 
+from triplewire.broker.namespaces import RDFS, XSD
 from triplewire.clients.historic.execution.records import RDF_TYPE
-from triplewire.clients.historic.lexical import SOSA, XSD
+from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.parts.parts import PartSettings, PartsManifest, write_parts
 
 from .archive import Archive
@@ -39,7 +40,7 @@ STATISTICS: Final[tuple[Statistic, ...]] = ("min", "max", "mean", "count", "last
 Period: TypeAlias = Literal["hour", "day"]
 _PROV: Final = "http://www.w3.org/ns/prov#"
 _OWL_TIME: Final = "http://www.w3.org/2006/time#"
-_RDFS_LABEL: Final = "<http://www.w3.org/2000/01/rdf-schema#label>"
+_RDFS_LABEL: Final = f"<{RDFS}label>"
 _IRI_DIGEST_CHARS: Final = 32
 _OBSERVATIONS_PER_UPDATE: Final = 500
 

@@ -25,9 +25,10 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812
 
+from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import QUAD_COLUMNS
-from triplewire.clients.historic.lexical import SOSA, XSD
+from triplewire.clients.historic.lexical import SOSA
 
 from .archive import Archive, translate_spark_errors
 

@@ -12,7 +12,7 @@ from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812
 from pyspark.sql import types as T  # noqa: N812
 
-from triplewire.clients.historic.lexical import XSD
+from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.plan import NumberFormat, RejectionReason, TimeFormat, ValueFormat
 
 from .number_parsing import (

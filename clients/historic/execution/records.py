@@ -12,7 +12,8 @@ from typing import Final
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812
 
-from triplewire.clients.historic.lexical import RDF, SOSA
+from triplewire.broker.namespaces import RDF
+from triplewire.clients.historic.lexical import SOSA
 
 LINE: Final = "line"
 SUBJECT: Final = "subject"

@@ -15,11 +15,11 @@ from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812
 from pyspark.sql import types as T  # noqa: N812
 
+from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.lexical import (
     IRI_PATTERN,
     LANGUAGE_TAG_PATTERN,
     SCHEME_PATTERN,
-    XSD,
     skolem_iri_prefix,
 )
 from triplewire.clients.historic.plan import (

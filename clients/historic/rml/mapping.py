@@ -14,8 +14,8 @@ from pathlib import Path
 
 from pyoxigraph import BlankNode, NamedNode
 
+from triplewire.broker.namespaces import RDF
 from triplewire.clients.historic.errors import MappingProblem, ProblemCollector
-from triplewire.clients.historic.lexical import RDF
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     JoinSpec,

@@ -7,8 +7,9 @@ from dataclasses import dataclass, replace
 
 from pyoxigraph import BlankNode, NamedNode
 
+from triplewire.broker.namespaces import RDF, XSD
 from triplewire.clients.historic.errors import MappingProblem, suggest_names
-from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN, RDF, XSD
+from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     Expression,

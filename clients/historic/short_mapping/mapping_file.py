@@ -32,9 +32,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from triplewire.broker.namespaces import RDF, RDFS, XSD
 from triplewire.broker.wire.text_files import parse_toml
 from triplewire.clients.historic.errors import MappingError, ProblemCollector
-from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN, RDF, XSD
+from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     Expression,
@@ -50,7 +51,7 @@ from triplewire.clients.historic.plan import (
 from triplewire.clients.historic.references import parse_json_path
 from triplewire.clients.historic.sources.csv_layout import WHITESPACE_DELIMITER
 
-from .names import DEFAULT_PREFIXES, GEO, PLACEHOLDER_NAME, RDFS, NameResolver
+from .names import DEFAULT_PREFIXES, GEO, PLACEHOLDER_NAME, NameResolver
 from .observations import parse_observations
 from .table import ConfigTable
 

@@ -20,8 +20,9 @@ from functools import partial
 from typing import TypeAlias
 from urllib.parse import quote
 
+from triplewire.broker.namespaces import RDF, RDFS, XSD
 from triplewire.clients.historic.errors import MappingProblem, suggest_names
-from triplewire.clients.historic.lexical import IRI_PATTERN, RDF, SOSA, XSD
+from triplewire.clients.historic.lexical import IRI_PATTERN, SOSA
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     Expression,
@@ -38,7 +39,6 @@ from .table import ConfigTable
 from .units import QUDT_UNIT
 
 QUDT = "http://qudt.org/schema/qudt/"
-RDFS = "http://www.w3.org/2000/01/rdf-schema#"
 OWL_TIME = "http://www.w3.org/2006/time#"
 GEO = "http://www.w3.org/2003/01/geo/wgs84_pos#"
 

@@ -11,9 +11,10 @@ from decimal import Decimal
 from typing import Any
 from urllib.parse import quote
 
+from triplewire.broker.namespaces import RDF, XSD
 from triplewire.clients.historic.errors import MappingProblem
 from triplewire.clients.historic.execution.time_patterns import EPOCH_FORMATS
-from triplewire.clients.historic.lexical import RDF, SOSA, XSD
+from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     NumberFormat,

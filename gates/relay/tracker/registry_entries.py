@@ -28,17 +28,17 @@ from urllib.parse import urlsplit
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Term
+from triplewire.broker.namespaces import RDF
 
 RegistryTriples: TypeAlias = list[tuple[NamedNode | BlankNode, NamedNode, Term]]
 
 TW_NAMESPACE = "urn:triplewire:"
 _DCT_NAMESPACE = "http://purl.org/dc/terms/"
-_RDF_NAMESPACE = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
 DCT_IDENTIFIER, DCT_TITLE = NamedNode(f"{_DCT_NAMESPACE}identifier"), NamedNode(f"{_DCT_NAMESPACE}title")
 TW_MAY_PUBLISH, TW_TRACKER, TW_DEGREE = (
     NamedNode(f"{TW_NAMESPACE}{name}") for name in ("mayPublish", "tracker", "degree")
 )
-RDF_FIRST, RDF_REST, RDF_NIL = (NamedNode(f"{_RDF_NAMESPACE}{name}") for name in ("first", "rest", "nil"))
+RDF_FIRST, RDF_REST, RDF_NIL = (NamedNode(f"{RDF}{name}") for name in ("first", "rest", "nil"))
 REGISTRY_PREDICATES = (DCT_IDENTIFIER, DCT_TITLE, TW_MAY_PUBLISH, TW_TRACKER, TW_DEGREE, RDF_FIRST, RDF_REST)
 ANY_PUBLISHER = "*"
 

@@ -24,6 +24,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.namespaces import RDF
 
 from .ask_filter import parse_ask_filter
 from .parsed_event import ParsedEvent
@@ -43,7 +44,7 @@ _TERMS_PER_PATTERN = 3
 _PATTERN_TERM = re.compile(
     r"""\s*(\*|\?\w+|a(?=\s)|<[^<>"{}|^`\x00-\x20]*>|"(?:[^"\\\r\n]|\\.)*"(?:@[A-Za-z]+(?:-[A-Za-z0-9]+)*|\^\^<[^<>\s]*>)?)\s*"""
 )
-_RDF_TYPE = NamedNode("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
+_RDF_TYPE = NamedNode(f"{RDF}type")
 
 
 @dataclass(frozen=True, slots=True)

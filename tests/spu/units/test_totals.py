@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.examples import examples
 
-from triplewire.spu.numbers import XSD
+from triplewire.broker.namespaces import XSD
 from triplewire.spu.units.top_values import NeedsEvaluation, to_order_key
 from triplewire.spu.units.totals import _EXTREME_FUNCTIONS, RunningTotals, totals_expressions
 
