@@ -21,7 +21,7 @@ from triplewire.broker.security.tokens import TokenGranter, TokenIssuer
 from triplewire.gates.oauth.routes import create_oauth_routes
 from triplewire.gates.oauth.server import AuthorizationComponents, AuthorizationServer
 
-from .wiring import AccessControl
+from .access_control import AccessControl
 
 # Paths with this prefix serve metadata to clients that have no token yet (RFC 8615).
 _WELL_KNOWN_PREFIX = "/.well-known/"

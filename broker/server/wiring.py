@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -18,7 +17,6 @@ from triplewire.broker.engine.timetable import Timetable
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Query
 from triplewire.broker.rights import Scope
-from triplewire.broker.security.authority import Authority, OpenAuthority
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates import journal_feed
 from triplewire.gates.connectors.connectors import Connectors
@@ -34,13 +32,12 @@ from triplewire.gates.web.monitor import OperationsMonitor
 from triplewire.spu.analysis.analysis import QueryAnalysis, analyze_query
 from triplewire.spu.analysis.remote import analyze_remote
 
+from .access_control import AccessControl
 from .query_explainer import QueryExplainer
 from .status import BrokerStatus
 from .streams import BrokerStreams
 
 if TYPE_CHECKING:
-    from fastapi import APIRouter
-
     from triplewire.broker.remote_store.store import EndpointStore
     from triplewire.broker.replication.follower import Follower
     from triplewire.broker.replication.forwarder import UpdateForwarder
@@ -51,23 +48,6 @@ if TYPE_CHECKING:
 
 _MAX_LISTED_QUERIES = 100  # subscribed queries shown in the web interface
 _MAX_ENDPOINT_OUTAGE_S = 600.0  # subscriptions survive a shorter outage of a remote endpoint
-
-
-@dataclass(frozen=True, slots=True)
-class AccessControl:
-    """The security components of a broker. The defaults allow everything.
-
-    Attributes:
-        authority: Validates tokens.
-        routes: The routes of the authorization server.
-        open_paths: The paths that need no token.
-        reload: Reloads the permissions file, and returns whether that succeeded.
-    """
-
-    authority: Authority = field(default_factory=OpenAuthority)
-    routes: tuple[APIRouter, ...] = ()
-    open_paths: frozenset[str] = frozenset()
-    reload: Callable[[], bool] = lambda: True
 
 
 @contextlib.contextmanager

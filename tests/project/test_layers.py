@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import re
 from functools import cache
+from graphlib import TopologicalSorter
 from itertools import chain
 from pathlib import Path
 
@@ -191,6 +192,12 @@ def test_packages_have_no_import_cycles():
         name: needs & dependencies.keys() for name, needs in dependencies.items() if not is_module(name)
     }
     assert not cycles, str(cycles)
+
+
+def test_modules_have_no_import_cycles():
+    """Imports inside functions and for the type checker count too."""
+    graph = {name: imports - {name} for name, (_, imports) in imports_by_module().items()}
+    TopologicalSorter(graph).prepare()  # raises CycleError, which lists the modules of the cycle
 
 
 def test_top_level_folders_are_never_imported_without_triplewire():
