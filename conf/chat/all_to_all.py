@@ -7,18 +7,15 @@ import uuid
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, fields, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pyoxigraph import NamedNode
 
 from triplewire.clients import ClientSettings
+from triplewire.jsap import Profile
 
 from .client import ChatClient
 from .messages import ChatListener, ChatMessage
-
-if TYPE_CHECKING:
-    from triplewire.jsap import Profile
-
 
 # SENT and RECEIVED each gain a row and then lose it.
 NOTIFICATIONS_PER_MESSAGE = 4

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from pyoxigraph import NamedNode
 
@@ -21,11 +21,9 @@ from triplewire.clients import (
 from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.solutions import rows_to_solutions
 from triplewire.conf.retries import retry_update
+from triplewire.jsap import Profile
 
 from .messages import ChatListener, ChatMessage, MessageTracker, require_iri, require_text
-
-if TYPE_CHECKING:
-    from triplewire.jsap import Profile
 
 
 class ChatClient(AsyncClosing):

@@ -19,7 +19,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 
 from pyoxigraph import Literal, NamedNode
 
@@ -27,8 +27,7 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.namespaces import XSD
 from triplewire.jsap.json_members import get_object, get_string, join_path
 
-if TYPE_CHECKING:
-    Groups: TypeAlias = Mapping[str, str]
+Groups: TypeAlias = Mapping[str, str]
 
 FORMATS_PATH = "extended.formats"
 

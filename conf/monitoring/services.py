@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING
 
 from triplewire.clients import AsyncConsumer, ClientSettings, Solution
-
-if TYPE_CHECKING:
-    from triplewire.jsap import Profile
+from triplewire.jsap import Profile
 
 
 class MonitoringConsumer(AsyncConsumer):

@@ -12,18 +12,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from typing import TYPE_CHECKING
 
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused
 from triplewire.clients import AsyncProducer, ClientSettings, Solution
 from triplewire.conf.retries import retry_update
+from triplewire.jsap import Profile
 
 from .services import MonitoringConsumer, run_unless_set, run_until_first_exit
-
-if TYPE_CHECKING:
-    from triplewire.jsap import Profile
 
 logger = logging.getLogger("triplewire.conf.monitoring")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 from pyoxigraph import Literal, NamedNode
 from rich.console import Console
@@ -11,11 +11,9 @@ from rich.table import Table
 
 from triplewire.broker.model import Term
 from triplewire.clients import ClientSettings, Solution
+from triplewire.jsap import Profile
 
 from .services import MonitoringConsumer
-
-if TYPE_CHECKING:
-    from triplewire.jsap import Profile
 
 COLUMNS = ("location", "label", "value", "unit", "time")
 # Added to the profile at load time, so that a profile without this query also works.

@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import islice
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812
@@ -27,13 +27,10 @@ from triplewire.broker.namespaces import RDFS, XSD
 from triplewire.clients.historic.execution.records import RDF_TYPE
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.parts.parts import PartSettings, PartsManifest, write_parts
+from triplewire.clients.sparql import SparqlClient
 
 from .archive import Archive
 from .slices import EPOCH, ArchiveSlice, downsample, format_iri_term, select_values
-
-if TYPE_CHECKING:
-    from triplewire.clients.sparql import SparqlClient
-
 
 Statistic: TypeAlias = Literal["min", "max", "mean", "count", "last"]
 STATISTICS: Final[tuple[Statistic, ...]] = ("min", "max", "mean", "count", "last")

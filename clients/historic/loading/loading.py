@@ -11,14 +11,13 @@ from typing import TYPE_CHECKING
 from pyoxigraph import RdfFormat
 
 from triplewire.clients.historic.part_files import FetchFile, PartFiles, PartsError, is_local_path
+from triplewire.clients.sparql import SparqlClient
 
 from .online import LoadSummary, OnlineLoader, OnlineSettings
 from .resume import START_POSITION, locate_progress_file
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
-
-    from triplewire.clients.sparql import SparqlClient
 
 
 _JAVA_FILE_NOT_FOUND = "java.io.FileNotFoundException"

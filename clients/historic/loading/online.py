@@ -16,18 +16,14 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.historic.part_files import PartEntry, PartFiles, PartsError
+from triplewire.clients.sparql import SparqlClient
 
 from .insert_data import UnloadableLine, build_insert_updates
 from .resume import START_POSITION, LoadPosition, ProgressFile
-
-if TYPE_CHECKING:
-    from triplewire.clients.sparql import SparqlClient
-
 
 # Response times are smoothed, because a snapshot or a compaction can delay a single response.
 _SMOOTHING_WEIGHT = 0.25
