@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -138,3 +139,9 @@ class Access:
 
 # The access of every client when authentication is off.
 OPEN_ACCESS = Access("")
+
+
+def hash_token(token: str) -> bytes:
+    """Return the digest under which caches store what they know about a token."""
+    # JSON allows lone surrogates. Such a token is invalid, but must not raise an encoding error.
+    return hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()

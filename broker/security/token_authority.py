@@ -7,7 +7,6 @@ recomputed. So `cached_access`, which runs for every request, costs one hash, on
 
 from __future__ import annotations
 
-import hashlib
 import time
 from collections import OrderedDict
 from collections.abc import Callable
@@ -15,7 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError, Unauthorized
-from triplewire.broker.rights import Access
+from triplewire.broker.rights import Access, hash_token
 
 from .authority import RevocationList
 from .change_notifier import ChangeNotifier
@@ -84,7 +83,7 @@ class TokenAuthority:
         """Return the access of a cached token that is still valid, or None."""
         if len(token) > MAX_TOKEN_CHARS:
             return None
-        key = _cache_key(token)
+        key = hash_token(token)
         entry = self._token_cache.get(key)
         if entry is None:
             return None
@@ -156,7 +155,7 @@ class TokenAuthority:
             raise invalid_token_error("the token was revoked")
         access = self._compute_access(claims)
         if self._max_cached_tokens:
-            self._token_cache[_cache_key(token)] = _CachedToken(access, claims, valid_until, self._generation)
+            self._token_cache[hash_token(token)] = _CachedToken(access, claims, valid_until, self._generation)
             if len(self._token_cache) > self._max_cached_tokens:
                 self._token_cache.popitem(last=False)
         return access
@@ -171,8 +170,3 @@ class TokenAuthority:
         )
         scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
         return TokenAccess(claims.client, scopes, rights, claims.expires, claims.issuer, claims.jti, claims)
-
-
-def _cache_key(token: str) -> bytes:
-    # JSON allows lone surrogates. Such a token is invalid, but must not raise an encoding error.
-    return hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()

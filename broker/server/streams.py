@@ -10,9 +10,9 @@ from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
+from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.directory import DIRECTORY_PATH
 from triplewire.gates.stream.hub import StreamHub
-from triplewire.gates.stream.sources.store_sink import GraphWriter
 from triplewire.gates.tls import ServerCertificate
 
 from .overlay_node import OverlayNode, StreamAddresses
@@ -31,7 +31,7 @@ class BrokerStreams:
         self,
         config: Config,
         scheduler: Scheduler,
-        writes: GraphWriter,
+        writes: WriteExecutor,
         authority: Authority,
         quotas: Quotas | None = None,
     ) -> None:

@@ -244,10 +244,6 @@ class MappingPlan:
     rules: tuple[QuadRule, ...]
     base_iri: str = "http://localhost/"
 
-    def get_source(self, name: str) -> MappingSource:
-        """Return the source with this name."""
-        return next(source for source in self.sources if source.name == name)
-
 
 class RejectionReason(StrEnum):
     """The reason for rejecting a row, as the quarantine and the report show it. A row can have several reasons."""

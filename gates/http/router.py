@@ -53,21 +53,14 @@ def require_scope(asgi_scope: Mapping[str, Any], required_scope: Scope) -> Acces
 
 
 class Gate(Protocol):
-    """The handler of the requests to one path."""
+    """The handler of the requests to one path.
+
+    A gate that can serve requests on the fast path also has a method `prepare(request)`. That method returns the
+    operation for all requests with the same head, or None if they need `serve`. It raises BrokerError for an invalid head.
+    """
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Serve a request. A BrokerError raised before the response starts is sent as an error in SEPA's format."""
-
-
-class FastPathGate(Gate, Protocol):
-    """A gate that can also serve some requests on the fast path."""
-
-    def prepare(self, request: HttpRequest) -> PreparedOperation | None:
-        """Return the operation for all requests with the head of `request`, or None if they need `serve`.
-
-        Raises:
-            BrokerError: The head is invalid.
-        """
 
 
 class TracedGate:
@@ -125,9 +118,7 @@ class _Route(NamedTuple):
     gate: Gate
     methods: tuple[str, ...]
     scope: Scope | None
-    prepare: (
-        Callable[[HttpRequest], PreparedOperation | None] | None
-    )  # None unless the gate is a `FastPathGate`
+    prepare: Callable[[HttpRequest], PreparedOperation | None] | None  # None without a fast path
 
 
 class Router:

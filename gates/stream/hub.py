@@ -18,10 +18,11 @@ from triplewire.broker.config.stream_checks import check_stream, check_stream_de
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown
 from triplewire.gates.relay.replication import OverlayFeed, Replicator, replicate_stream
+from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.filters.configured import build_configured_filter
 from triplewire.gates.stream.sources.join import JoinSource
 from triplewire.gates.stream.sources.sparql import SparqlSource
-from triplewire.gates.stream.sources.store_sink import GraphWriter, StoreCheckpoint, StoreSink
+from triplewire.gates.stream.sources.store_sink import StoreCheckpoint, StoreSink
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 from .feed import DerivedFeed, Feed, ListenerSet
@@ -55,7 +56,7 @@ class _ManagedStream:
 class StreamHub:
     """Owner of all streams of a broker. It must be used on the running event loop."""
 
-    def __init__(self, config: Config, scheduler: Scheduler, writes: GraphWriter) -> None:
+    def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor) -> None:
         self.feeds: dict[str, Feed] = {}
         self._config = config
         self._scheduler = scheduler

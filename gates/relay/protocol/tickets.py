@@ -39,6 +39,7 @@ from pydantic import Field
 
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ConfigError, ProtocolError, Unauthorized
+from triplewire.broker.rights import hash_token
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.broker.security.claims import check_times, require_string_claim
 from triplewire.broker.security.jws import Jws, invalid_token_error
@@ -326,7 +327,7 @@ class _VerifiedTokenCache(Generic[T]):
 
     def get(self, token: str, now: float) -> T | None:
         """Return the token's cached content, or None if the token is not cached or has expired."""
-        token_hash = _hash_token(token)
+        token_hash = hash_token(token)
         content = self._by_hash.get(token_hash)
         if content is None:
             return None
@@ -338,14 +339,10 @@ class _VerifiedTokenCache(Generic[T]):
 
     def put(self, token: str, content: T) -> T:
         """Cache and return the content of a verified token."""
-        self._by_hash[_hash_token(token)] = content
+        self._by_hash[hash_token(token)] = content
         if len(self._by_hash) > self._max_size:
             self._by_hash.popitem(last=False)
         return content
-
-
-def _hash_token(token: str) -> bytes:
-    return hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
 
 
 def _read_stream_claim(claims: Mapping[str, Any]) -> str:

@@ -21,7 +21,6 @@ class ConfiguredFilter:
     """Filter of a derived stream: conditions in URL syntax, and an optional Python plug-in that may keep state."""
 
     def __init__(self, url_filter: ParameterFilter, plugin: Callable[[Item], object] | None) -> None:
-        self.plugin_failures = 0
         self._filter = url_filter
         self._plugin = plugin
 
@@ -39,7 +38,6 @@ class ConfiguredFilter:
         try:
             return bool(self._plugin(event))
         except Exception:
-            self.plugin_failures += 1
             log.exception("filter plug-in failed")
             return False
 

@@ -24,16 +24,16 @@ import struct
 import zlib
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Protocol
 from uuid import UUID, uuid5
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.errors import BrokerError, Overloaded, StoreError
-from triplewire.broker.model import GraphEdit, GraphWrite, Term, UpdateResult
+from triplewire.broker.model import GraphEdit, GraphWrite, Term
 from triplewire.broker.wire.documents import RdfDocument, to_ntriples
 from triplewire.broker.wire.items import Item
+from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.feed import Feed, FeedWrapper, PublishReceipt
 from triplewire.gates.stream.filters.parsed_event import rdf_format
@@ -53,13 +53,6 @@ _CHECKPOINT_FIELDS = struct.Struct("<4sQI")
 _SKOLEM_NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
 
 
-class GraphWriter(Protocol):
-    """Interface for submitting graph writes: the scheduler, or a proxy that forwards them to the leader."""
-
-    async def submit(self, request: GraphWrite, *, bulk: bool = False) -> UpdateResult | None:
-        """Apply a graph write and return its result. See `Scheduler.submit`."""
-
-
 class StoreSink(FeedWrapper):
     """A stream whose RDF events are also added to the graph `graph`. A persistent stream resumes at `checkpoint`."""
 
@@ -67,7 +60,7 @@ class StoreSink(FeedWrapper):
         self,
         feed: Feed,
         graph: str,
-        writes: GraphWriter,
+        writes: WriteExecutor,
         max_depth: int,
         checkpoint: StoreCheckpoint | None = None,
     ) -> None:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import hashlib
 import logging
 import resource
 import signal
@@ -22,7 +21,7 @@ from typing import Any
 
 import uvloop
 
-from triplewire.broker.rights import Access
+from triplewire.broker.rights import Access, hash_token
 from triplewire.broker.runtime.gc import tune_allocator
 from triplewire.broker.security.authority import Authenticator, OpenAuthority
 from triplewire.broker.telemetry.logs import configure
@@ -142,7 +141,7 @@ class RemoteAuthority:
 
     def cached_access(self, token: str) -> Access | None:
         """Return the cached access for a token, or None if it is not cached or has expired."""
-        key = _token_cache_key(token)
+        key = hash_token(token)
         access = self._access_cache.get(key)
         if access is None:
             return None
@@ -161,7 +160,7 @@ class RemoteAuthority:
         generation = self._generation
         access: Access = await self._calls.call(AuthorizeCall(token))
         if token is not None and generation == self._generation:
-            self._access_cache[_token_cache_key(token)] = access
+            self._access_cache[hash_token(token)] = access
             if len(self._access_cache) > self._max_tokens:
                 self._access_cache.popitem(last=False)
         return access
@@ -272,10 +271,6 @@ class StreamWorker:
             )
         )
         asyncio.get_running_loop().call_later(_STATS_INTERVAL_S, self._send_stats)
-
-
-def _token_cache_key(token: str) -> bytes:
-    return hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
 
 
 async def _run_worker(descriptor: int) -> None:

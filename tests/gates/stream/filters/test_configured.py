@@ -16,12 +16,12 @@ def configured_filter(**settings):
     return build_configured_filter("f", StreamConfig(kind="filter", of=("events",), **settings), LIMITS)
 
 
-def test_plugin_exception_rejects_event_and_is_counted():
+def test_plugin_exception_rejects_event_and_is_logged(caplog):
     chosen = configured_filter(only=("source=src-1",))
     chosen._plugin = lambda _: 1 / 0
     assert chosen.passes(item("e1")) is False
     assert chosen.passes(item("e1", source_id="other")) is False
-    assert chosen.plugin_failures == 1
+    assert [record.exc_info[0] for record in caplog.records] == [ZeroDivisionError]
 
 
 @pytest.mark.parametrize(
