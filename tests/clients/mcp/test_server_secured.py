@@ -97,7 +97,7 @@ async def test_non_bearer_authorization_header_is_refused(url):
     ):
         result = await client.call_tool("query", {"sparql": "ASK {}"})
     assert result.is_error
-    assert "must be `SessionTokenState`" in result.content[0].text
+    assert "must be `Bearer`" in result.content[0].text
 
 
 async def test_subscription_ends_when_its_token_is_revoked(tmp_path):
