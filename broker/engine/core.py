@@ -11,7 +11,7 @@ Only then does the next request start; the SEPA paper calls this point the end o
 changed and only the sender gets an error. If an SPU fails, its own subscriptions end with an error and the others continue.
 If an SPU exceeds the core's time budget, its subscriptions move to background evaluation (`background.py`).
 
-The core sends nothing itself. It returns an `CoreOutcome`, which the write queue delivers.
+The core sends nothing itself. It returns a `CoreOutcome`, which the write queue delivers.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ VALUES = st.one_of(st.sampled_from([*BOUNDS, 0, 1e9]), st.floats(min_value=0, ma
 
 
 def render_metrics(*collectors):
-    """Return the lines of the Prometheus exposition, without the `_created_graphs` samples."""
+    """Return the lines of the Prometheus exposition, without the `_created` samples."""
     registry = CollectorRegistry()
     for collector in collectors:
         registry.register(collector)
