@@ -13,6 +13,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from triplewire.broker.errors import ProfileError
+from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.sparql.lexer import tokens
 
 from . import entries as parts
@@ -60,7 +61,7 @@ def check_namespaces(document: Members) -> Iterator[Problem]:
 def read_usable_namespaces(document: Members) -> dict[str, str]:
     """Read the namespaces, replacing invalid ones by placeholders so that each is reported once and not at every use."""
     declared = document.get("namespaces")
-    namespaces: dict[str, str] = dict(parts.STANDARD_PREFIXES)
+    namespaces: dict[str, str] = dict(STANDARD_PREFIXES)
     for prefix, namespace in declared.items() if isinstance(declared, dict) else ():
         is_valid = isinstance(namespace, str) and not any(_check_iri(namespace, ""))
         namespaces[prefix] = namespace if is_valid else f"urn:undeclared:{prefix}:"

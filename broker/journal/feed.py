@@ -139,6 +139,12 @@ class SnapshotHeader:
     quads: int
     writer: str = OXIGRAPH_VERSION
 
+    @classmethod
+    def parse(cls, line: bytes) -> SnapshotHeader:
+        """Parse the first line of a snapshot. Raise `ValueError`, `KeyError` or `TypeError` if it is not a header."""
+        content = json.loads(line)
+        return cls(**{**content, "graphs": tuple(content["graphs"])})
+
 
 class SnapshotStream:
     """Byte stream of the newest snapshot. The files stay open until `close`, so deleting the snapshot is harmless."""
@@ -191,8 +197,7 @@ def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotHeader:
     """
     members = _read_gzip_members(file)
     try:
-        content = json.loads(next(members))
-        header = SnapshotHeader(**{**content, "graphs": tuple(content["graphs"])})
+        header = SnapshotHeader.parse(next(members))
         quad_count = 0
         for text in members:
             lines = text if header.writer == OXIGRAPH_VERSION else normalize_lines(text)

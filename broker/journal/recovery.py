@@ -14,7 +14,6 @@ A snapshot therefore serves both later and earlier points in time, as far as the
 from __future__ import annotations
 
 import logging
-import time
 from bisect import bisect_right
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -200,7 +199,6 @@ class RecoveryResult:
     sequence: int
     snapshot: int | None
     records: int
-    seconds: float
     torn_bytes: int
 
 
@@ -214,7 +212,6 @@ def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None 
         JournalDamaged: The stored data is damaged. The store may be partly filled.
         StoreError: That state is no longer retained, or the store failed.
     """
-    started_at = time.perf_counter()
     state = rebuild_dataset(directory, up_to)
     try:
         for plain, labeled in _prefetch(map(split_by_blank_nodes, state.nquads_chunks())):
@@ -228,7 +225,6 @@ def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None 
         sequence=state.sequence,
         snapshot=state.snapshot.manifest.sequence if state.snapshot is not None else None,
         records=state.record_count,
-        seconds=time.perf_counter() - started_at,
         torn_bytes=state.torn_bytes,
     )
 

@@ -215,8 +215,7 @@ def parse_snapshot_stream(chunks: Iterator[bytes], origin: str) -> tuple[Snapsho
     """
     line_chunks = _decompress_lines(chunks)
     try:
-        content = json.loads(next(line_chunks))
-        head = SnapshotHeader(**{**content, "graphs": tuple(content["graphs"])})
+        head = SnapshotHeader.parse(next(line_chunks))
     except (StopIteration, ValueError, KeyError, TypeError) as error:
         raise JournalReadError(f"{origin}: the data is not a snapshot: {error!r:.200}") from error
 

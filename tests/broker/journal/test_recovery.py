@@ -46,7 +46,6 @@ def test_recovery_reports_its_records_and_torn_bytes(journal, tmp_path):
     store = pyoxigraph.Store()
     result = recover(tmp_path, store)
     assert (result.sequence, result.snapshot, result.records, result.torn_bytes) == (3, None, 3, 4)
-    assert 0 < result.seconds < 10
 
 
 def test_recovery_stops_at_the_requested_sequence_number(journal, tmp_path):
