@@ -1,6 +1,6 @@
 """Parsing of the bearer token in an Authorization header (RFC 6750, 2.1).
 
-Each port decides where it looks for a token: see `gates/http/request.py` and `gates/stream/port/requests.py`.
+Each port decides where it looks for a token: see `gates/http/request.py` and `gates/stream/requests.py`.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from urllib.parse import unquote, urlsplit
 import yaml
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.wire.text_files import decode_text, explain_syntax_error
+from triplewire.broker.text_files import decode_text, explain_syntax_error
 
 from .json_members import Members, get_object, get_string, get_strings, json_type_name
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.wire.text_files import parse_toml
+from triplewire.broker.text_files import parse_toml
 
 _ENVIRONMENT_PREFIX = "TRIPLEWIRE_"
 # Maps the section and old name of a setting to its current name. The old names keep working.

@@ -17,7 +17,7 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, NO_RIGHTS, GraphSet, Rights, Scope, StreamSet
-from triplewire.broker.wire.text_files import parse_toml
+from triplewire.broker.text_files import parse_toml
 
 _log = logging.getLogger("triplewire.broker.security")
 

@@ -14,10 +14,10 @@ from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, TermTooLong
 from triplewire.broker.sparql.long_texts import join_in_chunks
+from triplewire.broker.text_files import transcode_to_utf8
 
 from .depth import check_depth
 from .media import bare_media_type, media_type_parameter, rdf_format
-from .text_files import transcode_to_utf8
 
 _MAX_FORM_PARTS = 100_000
 _BLANK_LINE = re.compile(rb"\r?\n\r?\n")

@@ -14,7 +14,7 @@ from typing import IO, Any, TypeVar
 
 import click
 
-from triplewire.broker.wire.text_files import decode_text
+from triplewire.broker.text_files import decode_text
 from triplewire.clients.client_credentials import ClientCredentials
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization

@@ -13,7 +13,7 @@ from typing import IO, Final, cast
 
 from pyoxigraph import RdfFormat
 
-from triplewire.broker.wire.text_files import detect_encoding
+from triplewire.broker.text_files import detect_encoding
 
 RDF_FORMATS: Final = {
     "ntriples": RdfFormat.N_TRIPLES,

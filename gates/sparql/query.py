@@ -27,6 +27,7 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.namespaces import RDF
 from triplewire.broker.rights import Access, Scope
+from triplewire.broker.text_files import BOM
 from triplewire.broker.wire.media import (
     GRAPH_FORMATS,
     JSON,
@@ -37,7 +38,6 @@ from triplewire.broker.wire.media import (
     negotiate,
 )
 from triplewire.broker.wire.results import encode_rows
-from triplewire.broker.wire.text_files import BOM
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.prepared import PreparedOperation
 from triplewire.gates.http.request import FORM_TYPE, ClientDisconnected, HttpRequest

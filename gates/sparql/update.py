@@ -14,8 +14,8 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, UnsupportedMediaType
 from triplewire.broker.model import CoreRequest, QuadDelta, Update, UpdateResult
 from triplewire.broker.rights import Access, GraphSet, Scope
+from triplewire.broker.text_files import BOM
 from triplewire.broker.wire.results import encode_quad_counts, encode_quad_delta
-from triplewire.broker.wire.text_files import BOM
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.prepared import PendingResult, PreparedOperation
 from triplewire.gates.http.request import FORM_TYPE, HttpRequest

@@ -18,7 +18,7 @@ from triplewire.broker.errors import BrokerError, Overloaded, TooManyRequests
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, json_to_utf8
 from triplewire.gates.http.response import JSON_TYPE, build_error_headers
-from triplewire.gates.stream.fanout.formats import StreamFormat
+from triplewire.gates.stream.formats import StreamFormat
 
 CONTINUE_RESPONSE = b"HTTP/1.1 100 Continue\r\n\r\n"
 LAST_CHUNK = b"0\r\n\r\n"

@@ -14,7 +14,7 @@ FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
 
 # The data model and the modules that depend only on it. Every package may import these.
 COMMON_MODULES = (
-    "broker.composition",
+    "broker.coalescing",
     "broker.config",
     "broker.errors",
     "broker.model",
@@ -23,6 +23,7 @@ COMMON_MODULES = (
     "broker.runtime",
     "broker.sparql",
     "broker.telemetry",
+    "broker.text_files",
     "broker.wire",
 )
 # What each package may import besides itself and `COMMON_MODULES`. The longest matching name applies.

@@ -7,7 +7,7 @@ from pathlib import Path
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, parse
 
 from triplewire.broker.namespaces import RDF
-from triplewire.broker.wire.text_files import decode_text
+from triplewire.broker.text_files import decode_text
 from triplewire.clients.historic.errors import MappingError, MappingProblem, suggest_names
 
 from .vocabulary import (

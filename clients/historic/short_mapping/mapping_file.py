@@ -33,7 +33,7 @@ from pathlib import Path
 from typing import Any
 
 from triplewire.broker.namespaces import RDF, RDFS, XSD
-from triplewire.broker.wire.text_files import parse_toml
+from triplewire.broker.text_files import parse_toml
 from triplewire.clients.historic.errors import MappingError, ProblemCollector
 from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN
 from triplewire.clients.historic.plan import (

@@ -20,7 +20,7 @@ from typing import Final
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
-from triplewire.broker.wire.text_files import detect_encoding
+from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource, RejectionReason
 

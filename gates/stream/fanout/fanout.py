@@ -25,12 +25,12 @@ from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.entry import EntryBatch
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.port.requests import ReplayParameters
+from triplewire.gates.stream.formats import StreamFormat
+from triplewire.gates.stream.requests import ReplayParameters
 from triplewire.gates.stream.responses import build_stream_head, encode_chunk
 
 from .consumers import Audience, HttpConsumer, WebSocketConsumer
 from .deflate import ZLIB_HEADER, CompressionGroups, compress_standalone
-from .formats import StreamFormat
 
 # A replay chunk ends after the event that reaches this size, or at an event number that is a multiple of this
 # count. Consumers that start at different positions therefore soon share chunks.

@@ -1,1 +1,1 @@
-"""The HTTP server of the stream port: connections, requests, publishing and long polls."""
+"""The HTTP server of the stream port: connections, publishing and long polls."""

@@ -15,11 +15,11 @@ from triplewire.gates.stream.accounts import QuotaSlot
 from triplewire.gates.stream.fanout.consumers import HttpConsumer
 from triplewire.gates.stream.fanout.fanout import Fanout
 from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.requests import ReplayParameters
 
 from .delivery_mode import DeliveryMode
 from .polls import LongPoll, LongPollGroup
 from .protocol import StreamPortConnection
-from .requests import ReplayParameters
 
 ConsumerGroup: TypeAlias = Fanout | LongPollGroup
 

@@ -15,16 +15,15 @@ from websockets.typing import Subprotocol
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.gates.stream.fanout.fanout import OutputKey
-from triplewire.gates.stream.fanout.formats import (
+from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.formats import (
     SSE_FORMAT,
     WEBSOCKET_BINARY_FORMAT,
     WEBSOCKET_TEXT_FORMAT,
     StreamFormat,
 )
-from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.requests import ReplayParameters, StreamRequest
 from triplewire.gates.stream.responses import add_header, build_stream_head, encode_chunk
-
-from .requests import ReplayParameters, StreamRequest
 
 # Unregistered names: line-delimited JSON in text messages, and the native format in binary messages.
 SUBPROTOCOLS: Final[dict[str, StreamFormat]] = {

@@ -9,8 +9,8 @@ from urllib.parse import quote
 from triplewire.broker.wire.event_json import encode_array
 from triplewire.broker.wire.items import TEST_CONNECTION
 from triplewire.gates.stream.entry import EntryBatch
-from triplewire.gates.stream.fanout.formats import NATIVE_FORMAT
 from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.formats import NATIVE_FORMAT
 from triplewire.gates.stream.responses import build_response, gzip_body
 
 from .delivery_mode import POSITION_HEADER

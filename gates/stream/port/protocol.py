@@ -17,9 +17,8 @@ import httptools
 from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import BrokerError, MalformedRequest, RequestTooLarge
 from triplewire.gates.stream.accounts import QuotaSlot
+from triplewire.gates.stream.requests import StreamingBody, StreamRequest
 from triplewire.gates.stream.responses import CONTINUE_RESPONSE, build_error_response, half_close
-
-from .requests import StreamingBody, StreamRequest
 
 MAX_HEAD_BYTES = 64 * 1024
 # Reading pauses when more requests than this wait for a response.

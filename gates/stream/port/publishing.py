@@ -21,9 +21,9 @@ from triplewire.broker.wire.items import PUBLISHER_LIMITS, EventLimits, Item, It
 from triplewire.gates.http.decompression import BodyDecompressor
 from triplewire.gates.stream.accounts import QuotaAccounts
 from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.requests import StreamingBody, StreamRequest
 
 from .protocol import StreamPortConnection
-from .requests import StreamingBody, StreamRequest
 
 BytesCallback: TypeAlias = Callable[[int], Awaitable[None]]
 

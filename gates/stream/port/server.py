@@ -30,6 +30,7 @@ from triplewire.gates.http.request import ClientDisconnected
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import LocalQuotaAccounts, QuotaAccounts, QuotaSlot
 from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.requests import ENDPOINT_METHODS, RequestTarget, StreamingBody, StreamRequest
 from triplewire.gates.stream.responses import build_error_response, build_preflight_response, build_response
 
 from .connections import ConnectionRegistry, bind_sockets
@@ -38,7 +39,6 @@ from .delivery_mode import DeliveryMode, build_response_head, build_response_sta
 from .polls import build_poll_response
 from .protocol import StreamPortConnection
 from .publishing import PublishHandler, RequestByteMeter
-from .requests import ENDPOINT_METHODS, RequestTarget, StreamingBody, StreamRequest
 
 # Returns the filtered view of a feed for a URL's filter parameters.
 FeedSelector: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]

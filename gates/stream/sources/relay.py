@@ -28,7 +28,7 @@ from triplewire.clients.streams.settings import StreamSettings
 from triplewire.clients.streams.urls import consume_url, is_tracker_url, publish_url
 from triplewire.gates.identity import create_token_source
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.port.requests import MAX_OVERLAP_S
+from triplewire.gates.stream.requests import MAX_OVERLAP_S
 
 from .publishing import publish_with_retry, time_range_gap_marker
 

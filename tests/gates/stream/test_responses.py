@@ -16,7 +16,7 @@ from triplewire.broker.errors import (
     TooManyRequests,
     Unauthorized,
 )
-from triplewire.gates.stream.fanout.formats import NATIVE_FORMAT
+from triplewire.gates.stream.formats import NATIVE_FORMAT
 from triplewire.gates.stream.responses import (
     add_header,
     build_error_response,

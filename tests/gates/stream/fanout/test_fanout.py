@@ -12,8 +12,8 @@ from support.stepped import SteppedLoop, stream_of
 from triplewire.broker.config import StreamConfig, StreamGateConfig
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.gates.stream.fanout.fanout import Fanout, OutputKey
-from triplewire.gates.stream.fanout.formats import NATIVE_FORMAT
-from triplewire.gates.stream.port.requests import ReplayParameters
+from triplewire.gates.stream.formats import NATIVE_FORMAT
+from triplewire.gates.stream.requests import ReplayParameters
 from triplewire.gates.stream.stream import open_stream
 
 from ..serving import item

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from triplewire.gates.http.request import ClientDisconnected
-from triplewire.gates.stream.port.requests import MAX_BUFFERED_BODY_BYTES, StreamingBody
+from triplewire.gates.stream.requests import MAX_BUFFERED_BODY_BYTES, StreamingBody
 
 
 class Transport:

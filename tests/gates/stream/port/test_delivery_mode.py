@@ -8,14 +8,14 @@ import pytest
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.gates.stream.fanout.fanout import OutputKey
-from triplewire.gates.stream.fanout.formats import (
+from triplewire.gates.stream.formats import (
     LDJSON_FORMAT,
     NATIVE_FORMAT,
     SSE_FORMAT,
     WEBSOCKET_TEXT_FORMAT,
 )
 from triplewire.gates.stream.port.delivery_mode import choose_delivery_mode
-from triplewire.gates.stream.port.requests import StreamRequest
+from triplewire.gates.stream.requests import StreamRequest
 
 from .test_handshake import request
 

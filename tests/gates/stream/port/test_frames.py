@@ -16,7 +16,7 @@ from triplewire.broker.wire.event_json import JsonLinesReader
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import TEST_CONNECTION, create_command
 from triplewire.gates.stream.entry import EntryBatch, StreamEntry
-from triplewire.gates.stream.fanout.formats import (
+from triplewire.gates.stream.formats import (
     MAX_MESSAGE_BYTES,
     WEBSOCKET_BINARY_FORMAT,
     WEBSOCKET_TEXT_FORMAT,

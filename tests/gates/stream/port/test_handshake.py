@@ -8,9 +8,9 @@ from websockets.protocol import State
 from websockets.uri import parse_uri
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.gates.stream.fanout.formats import WEBSOCKET_BINARY_FORMAT, WEBSOCKET_TEXT_FORMAT
+from triplewire.gates.stream.formats import WEBSOCKET_BINARY_FORMAT, WEBSOCKET_TEXT_FORMAT
 from triplewire.gates.stream.port.delivery_mode import accept_websocket
-from triplewire.gates.stream.port.requests import StreamRequest
+from triplewire.gates.stream.requests import StreamRequest
 
 # The example handshake of RFC 6455, 1.3, and the server's expected response.
 HEADERS = {

@@ -8,7 +8,7 @@ from tests.gates.stream.serving import item
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import TEST_CONNECTION, create_command
 from triplewire.gates.stream.entry import EntryBatch, StreamEntry
-from triplewire.gates.stream.fanout.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT
+from triplewire.gates.stream.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT
 
 ITEMS = [item("1", b"two\r\nlines"), create_command(TEST_CONNECTION, "alive"), item("é", b"\xff")]
 BATCH = EntryBatch("events", tuple(StreamEntry(n, each, 0.0) for n, each in enumerate(ITEMS, 1)))

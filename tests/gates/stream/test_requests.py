@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
-from triplewire.gates.stream.fanout.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT
-from triplewire.gates.stream.port.requests import StreamRequest, parse_accept_encoding
+from triplewire.gates.stream.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT
+from triplewire.gates.stream.requests import StreamRequest, parse_accept_encoding
 
 
 def request(path="/events/stream", query="", version="1.1", **headers):

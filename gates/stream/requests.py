@@ -19,7 +19,7 @@ from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
 from triplewire.broker.wire.media import bare_media_type
 from triplewire.gates.bearer import parse_bearer_token
 from triplewire.gates.http.request import ClientDisconnected
-from triplewire.gates.stream.fanout.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT, StreamFormat
+from triplewire.gates.stream.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT, StreamFormat
 
 READ_METHODS = ("GET", "HEAD", "OPTIONS")
 WRITE_METHODS = ("POST", "OPTIONS")
