@@ -190,9 +190,8 @@ class _SingleValueBinder:
         if term_text.startswith("_:"):
             self._check_blank_node(use, term_text)
         if use.role is VariableRole.BOUND:
-            return self._replace_tokens(
-                use.token_index - 2, use.token_index + 1, "(true)"
-            )  # FILTER requires the parentheses
+            # FILTER requires the parentheses.
+            return self._replace_tokens(use.token_index - 2, use.token_index + 1, "(true)")
         if use.role is VariableRole.CONDITION:
             return self._replace_tokens(use.token_index, use.token_index, f"({term_text})")
         if use.role is VariableRole.PROJECTED:

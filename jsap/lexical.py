@@ -34,9 +34,8 @@ _NUMERIC_DATATYPES = INTEGER_DATATYPES | _FLOAT_DATATYPES | {XSD + "decimal"}
 _DECIMAL_PLACES: Final = 18
 _DECIMAL_STEP: Final = Decimal(f"1e-{_DECIMAL_PLACES}")
 _MAX_DECIMAL: Final = Decimal(f"{2**127 - 1}e-{_DECIMAL_PLACES}")
-_ROUNDING_CONTEXT: Final = Context(
-    prec=40, rounding=ROUND_HALF_EVEN
-)  # independent of the application's context
+# Independent of the application's context.
+_ROUNDING_CONTEXT: Final = Context(prec=40, rounding=ROUND_HALF_EVEN)
 _TIME_ZONE = r"(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d|[+-]14:00)"
 _YEAR = r"-?(?:[1-9]\d{3,}|0\d{3})"
 _MONTH, _DAY = "(?:0[1-9]|1[0-2])", r"(?:0[1-9]|[12]\d|3[01])"

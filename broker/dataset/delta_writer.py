@@ -51,9 +51,8 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         if delta.deleted or delta.created_graphs or delta.dropped_graphs:
             _write_as_sparql_update(store, delta)
         elif delta.inserted:
-            store.extend(
-                quad for quad in delta.inserted
-            )  # a generator lets other threads run between its items
+            # A generator lets other threads run between its items.
+            store.extend(quad for quad in delta.inserted)
     except (OSError, RuntimeError, SyntaxError, ValueError) as error:
         raise StoreError(f"the store could not be written: {error!s:.300}") from error
 

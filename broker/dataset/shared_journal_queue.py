@@ -113,9 +113,8 @@ class SharedJournalQueue:
     def take_uncommitted(self) -> list[UncommittedWrite]:
         """Mark the queued writes as in flight, and return all uncommitted writes, oldest first."""
         while self._queued_writes:
-            self._writes_in_flight.append(
-                self._queued_writes[0]
-            )  # append first, so that `sync` always finds the write in one of the two
+            # Append first, so that `sync` always finds the write in one of the two.
+            self._writes_in_flight.append(self._queued_writes[0])
             self._queued_writes.popleft()
         return self._writes_in_flight
 

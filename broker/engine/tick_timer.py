@@ -10,9 +10,8 @@ from triplewire.broker.model import ClockTick, UpdateResult
 
 # The system clock can be set and the machine can sleep, so the timer checks the clock at least this often.
 _MAX_SLEEP_S = 1.0
-_MIN_CLOCK_SETBACK_NS = (
-    5 * 10**9
-)  # a smaller step back is an adjustment; deadlines wait until the clock catches up
+# A smaller step back is an adjustment; deadlines wait until the clock catches up.
+_MIN_CLOCK_SETBACK_NS = 5 * 10**9
 
 
 class TickTimer:

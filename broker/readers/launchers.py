@@ -194,9 +194,8 @@ class DiskLauncher:
 
     def _create_private_files(self, folder: Path) -> bool:
         """Back the store up into `folder` for one process, and return whether that succeeded."""
-        store = (
-            self._get_store()
-        )  # raises if the store has failed, because its files can't be trusted then either
+        # Raises if the store has failed, because its files can't be trusted then either.
+        store = self._get_store()
         try:
             folder.parent.mkdir(exist_ok=True)
             store.backup(str(folder))

@@ -278,9 +278,8 @@ async def _ensure_topic(connection: dict[str, Any], name: str, partitions: int) 
     try:
         await admin.start()
         settings = {**_REQUIRED_RETENTION_SETTINGS, "max.message.bytes": str(_MAX_MESSAGE_BYTES)}
-        new_topic = NewTopic(
-            name, partitions, -1, {}, settings
-        )  # -1: the cluster's default replication factor
+        # -1: the cluster's default replication factor.
+        new_topic = NewTopic(name, partitions, -1, {}, settings)
         for _, code, *_ in (await admin.create_topics([new_topic])).topic_errors:
             error = for_code(code)
             if code and error is not TopicAlreadyExistsError:

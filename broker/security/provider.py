@@ -195,9 +195,8 @@ class ProviderKeys:
                 )
         self._config = config
         self._now = now
-        self._tls = _create_tls_context(
-            config.provider_ca
-        )  # created once, since that takes longer than a fetch
+        # Created once, since that takes longer than a fetch.
+        self._tls = _create_tls_context(config.provider_ca)
         self._keys: list[dict[str, Any]] = []
         self._last_success_at = self._last_attempt_at = self._last_refetch_at = -math.inf
         self._fetch_task: asyncio.Task[None] | None = None

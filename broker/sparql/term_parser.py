@@ -28,9 +28,8 @@ class UndeclaredPrefix(Enum):
 
     REFUSE = auto()
     KEEP = auto()  # another component, such as a remote endpoint, knows the prefix
-    SPLIT = (
-        auto()
-    )  # read `a:Room` as `a :Room` and `GRAPHex:g` as `GRAPH ex:g`, if that helps; otherwise refuse
+    # Read `a:Room` as `a :Room` and `GRAPHex:g` as `GRAPH ex:g`, if that helps; otherwise refuse.
+    SPLIT = auto()
 
 
 class TermParser:

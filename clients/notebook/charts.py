@@ -193,9 +193,8 @@ class Chart:
                 started_at = time.monotonic()
                 self._try_redraw()
                 duration_s = time.monotonic() - started_at
-                self._stopped.wait(
-                    max(self._min_interval_s - duration_s, duration_s)
-                )  # draw at most half of the time
+                # Draw at most half of the time.
+                self._stopped.wait(max(self._min_interval_s - duration_s, duration_s))
             elif was_closed:
                 return
 

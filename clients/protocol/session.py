@@ -223,9 +223,8 @@ class SubscriberSession:
     def handle_token(self, token: BearerToken) -> list[SubscriptionEvent]:
         """Send the requests that waited for a token, and a renewal if the broker does not have this token yet."""
         if not self._token_state.set_fetched_token(token):
-            assert (
-                self._last_token_refusal is not None
-            )  # a token is only marked as refused after such a failure
+            # A token is only marked as refused after such a failure.
+            assert self._last_token_refusal is not None
             affected = [
                 *self._suspended.values(),
                 *self._queued_subscribes.values(),

@@ -55,9 +55,8 @@ class ConsumerDriver:
         self._stopped = threading.Event()
         self._response: httpx.Response | None = None
         self._chunks: Iterator[bytes] = iter(())
-        self._network_streams: deque[Any] = deque(
-            maxlen=_MAX_TRACKED_SOCKETS
-        )  # opened by httpcore, newest last
+        # Opened by httpcore, newest last.
+        self._network_streams: deque[Any] = deque(maxlen=_MAX_TRACKED_SOCKETS)
 
     def iter_batches(self, flow: ConsumerFlow) -> Generator[EventBatch]:
         """Run the flow and yield its batches of events until it returns or `stop` is called. Its errors propagate."""

@@ -93,9 +93,8 @@ class SeenEvents:
         self._last_received_at: float | None = None
         self._last_published_at = -math.inf
         self._chunk_received_at = self._resumed_after_at = math.inf
-        self._unknown_until = (
-            -math.inf
-        )  # Events up to this time were evicted, or precede the first connection.
+        # Events up to this time were evicted, or precede the first connection.
+        self._unknown_until = -math.inf
         # For each recent connection: when it was opened, and the maximum age of its first event.
         self._connections: deque[tuple[float, float]] = deque(maxlen=_MAX_TRACKED_CONNECTIONS)
         self._last_received_by_origin: OrderedDict[str, float] = OrderedDict()  # most recent last

@@ -120,9 +120,8 @@ class OverlayFeed(FeedWrapper):
         self._store_timeout_s = store_timeout_s
         self._storing_since: float | None = None  # set while received events are being stored
         self._retry_delay_s = retry_delay_s
-        self._pending_publishes: deque[_PendingPublish] = (
-            deque()
-        )  # accepted in this iteration of the event loop
+        # Accepted in this iteration of the event loop.
+        self._pending_publishes: deque[_PendingPublish] = deque()
         self._send_tasks: set[asyncio.Task[None]] = set()
         self._unsent_events: list[Item] = []  # accepted, but sending them failed
         self._retry_task: asyncio.Task[None] | None = None

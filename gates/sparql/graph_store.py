@@ -113,9 +113,8 @@ class GraphStoreGate:
     async def _send_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
         rights = request.access.rights
         if not rights.may_read(graph or DEFAULT_GRAPH):
-            raise Forbidden(
-                f"this client may not read {_describe_graph(graph)}"
-            )  # even if the graph does not exist
+            # Refuse even if the graph does not exist.
+            raise Forbidden(f"this client may not read {_describe_graph(graph)}")
         if graph is None:
             sparql = "CONSTRUCT { ?s ?p ?o } WHERE { ?s ?p ?o }"
         else:

@@ -50,9 +50,8 @@ def _encode_sse_event(event: Item) -> bytes:
 
 NATIVE_FORMAT: Final = StreamFormat("application/ztreamy-stream", lambda batch: batch.native_bytes)
 LDJSON_FORMAT: Final = StreamFormat("application/x-ldjson", lambda batch: batch.ldjson_bytes)
-SSE_FORMAT: Final = StreamFormat(
-    "text/event-stream", _encode_sse_batch, ignores_accept_encoding=True
-)  # Browsers always accept deflate.
+# Browsers always accept deflate.
+SSE_FORMAT: Final = StreamFormat("text/event-stream", _encode_sse_batch, ignores_accept_encoding=True)
 
 
 def encode_frame(opcode: Opcode, data: bytes = b"") -> bytes:

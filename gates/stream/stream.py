@@ -259,9 +259,8 @@ class Stream(FeedListeners):
             wait_s = self._heartbeat_after_s - idle_s
             self._unreachable_since = None
         elif not self.is_overlay_reachable():
-            wait_s = min(
-                _REACHABILITY_POLL_S, self._heartbeat_after_s
-            )  # No heartbeat, so that consumers move to another relay.
+            # No heartbeat, so that consumers move to another relay.
+            wait_s = min(_REACHABILITY_POLL_S, self._heartbeat_after_s)
             if self._unreachable_since is None:
                 self._unreachable_since = self._loop.time()
                 log.warning("%s is cut off from the other relays; suspending heartbeats", self.name)

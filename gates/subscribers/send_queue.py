@@ -83,9 +83,8 @@ class BoundedSendQueue:
         ] = deque()
         self._queued_bytes = 0  # includes the batch that is being sent
         self._states: dict[str, DeliveryState] = {}  # by spuid; only for coalesced or resumable subscriptions
-        self._replay_order: deque[DeliveryState] = (
-            deque()
-        )  # the owner of each delta kept for resuming, oldest first
+        # The owner of each delta kept for resuming, oldest first.
+        self._replay_order: deque[DeliveryState] = deque()
         self._replay_rows = 0
         # From `expires_at` on, by the clock `now`, nothing is sent until `on_expiry` has been called and has moved
         # it forward.

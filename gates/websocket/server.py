@@ -220,9 +220,8 @@ class WebSocketGate:
         try:
             async for message in connection:
                 if isinstance(message, str) and _PING_MESSAGE.fullmatch(message):
-                    await connection.send(
-                        _PONG_MESSAGE
-                    )  # not through the send queue: its order does not matter
+                    # Not through the send queue: its order does not matter.
+                    await connection.send(_PONG_MESSAGE)
                     await asyncio.sleep(0)  # a burst of pings must not hold up other connections
                     continue
                 receive_task = asyncio.create_task(session.receive(message))

@@ -96,9 +96,8 @@ class GroupAnalysis:
     visible_variables: set[str] = field(default_factory=set)
     mentioned_variables: set[str] = field(default_factory=set)
     unsafe_variables: set[str] = field(default_factory=set)
-    optional_variables: set[str] = field(
-        default_factory=set
-    )  # used in an OPTIONAL, and not certainly bound before it
+    # Used in an OPTIONAL, and not certainly bound before it.
+    optional_variables: set[str] = field(default_factory=set)
     filter_variables: set[str] = field(default_factory=set)  # used in the group's own filters
     needs_quad: bool = False  # every solution uses a quad of the active graph
     join_edges: list[JoinEdge] = field(default_factory=list)  # from the triples that every solution matches

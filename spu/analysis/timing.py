@@ -140,18 +140,16 @@ class TimeDependence:
     predictable, the results can change at any time.
     """
 
-    timestamp_variables: frozenset[str] = (
-        frozenset()
-    )  # the variables that bind those timestamps in triple patterns
+    # The variables that bind those timestamps in triple patterns.
+    timestamp_variables: frozenset[str] = frozenset()
     sources: tuple[TimestampSource, ...] = ()
     offsets_ns: frozenset[int] = frozenset()
     periods: frozenset[CalendarPeriod] = frozenset()
     is_predictable: bool = True
     # If NOW() is used outside the WHERE clause, groups can change although their solutions do not.
     uses_now_outside_where: bool = False
-    thresholds: frozenset[TimeThreshold] = (
-        frozenset()
-    )  # the comparisons, with the variables that the query compares
+    # The comparisons, with the variables that the query compares.
+    thresholds: frozenset[TimeThreshold] = frozenset()
 
     @property
     def depends_only_on_timestamps(self) -> bool:

@@ -101,9 +101,8 @@ class GroupedSpu(TemplateSpu):
             self._totals_query = _GroupQuery(
                 totals_query, *template.optimize_for_keys(totals_query, substituted)
             )
-            self._totals_offset = len(names) + len(
-                self._aggregate_plan.aggregates
-            )  # the number of columns before the totals
+            # The number of columns before the totals.
+            self._totals_offset = len(names) + len(self._aggregate_plan.aggregates)
         self._groups_by_instance: dict[TemplateInstance, dict[GroupKey, StoredGroup]] = {}
         # The changes of subscribed instances whose groups are still being loaded.
         self._deferred_changes: dict[TemplateInstance, dict[GroupKey, SolutionChanges]] = {}

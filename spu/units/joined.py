@@ -232,9 +232,8 @@ class _SinglePatternMatcher:
 
     def __init__(self, start: _JoinStart, graphs: GraphSet, projected_slots: Iterable[int]) -> None:
         """Create the matcher. A projected slot that the pattern does not bind is the graph's."""
-        self._constants = sorted(
-            start.constants, key=lambda constant: constant[0] != 1
-        )  # the predicate is the most selective
+        # The predicate is the most selective.
+        self._constants = sorted(start.constants, key=lambda constant: constant[0] != 1)
         self._equal_positions = start.equal_positions
         self._graphs = graphs
         self._binds_graph = graphs.is_per_named_graph

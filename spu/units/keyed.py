@@ -42,9 +42,8 @@ class KeyedRowFinder:
         self._analysis = analysis
         query = analysis.select_with_keys(tuple(keys))
         self._full_query = query
-        self._query_for_keys = lru_cache(maxsize=None)(
-            partial(analysis.optimize_for_keys, query)
-        )  # by the substituted keys
+        # Cached by the substituted keys.
+        self._query_for_keys = lru_cache(maxsize=None)(partial(analysis.optimize_for_keys, query))
         first_subject = analysis.occurrences[0].subject if analysis.occurrences else None
         is_star = all(
             occurrence.subject == first_subject and first_subject in occurrence.keys

@@ -165,9 +165,8 @@ def _select_observations(changes: DataFrame, selection: ArchiveSlice) -> DataFra
         ),
         selection,
     )
-    quads = quads.withColumn(
-        "graph", F.coalesce("graph", F.lit(""))
-    )  # A null graph would not match in a join.
+    # A null graph would not match in a join.
+    quads = quads.withColumn("graph", F.coalesce("graph", F.lit("")))
     sensors = _select_predicate(quads, _MADE_BY_SENSOR, "sensor", selection.sensor)
     times = _select_predicate(quads, _RESULT_TIME, "time").withColumn(
         "time", parse_time_literal(F.col("time"))

@@ -151,9 +151,8 @@ class TextBuilder:
         if encoding is PercentEncoding.NONE or isinstance(value_format, NumberFormat):
             return text  # The canonical form of a number needs no encoding.
         if isinstance(value_format, TimeFormat):
-            return F.replace(
-                text, F.lit(":"), F.lit("%3A")
-            )  # The colon is the only character of a timestamp that needs encoding.
+            # The colon is the only character of a timestamp that needs encoding.
+            return F.replace(text, F.lit(":"), F.lit("%3A"))
         if list_references(part)[0] in self.bound_values:
             return percent_encode(text, encoding)
         key = ("encoded", part, encoding)

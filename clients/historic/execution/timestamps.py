@@ -118,9 +118,8 @@ def format_native_timestamp(
 
 def is_repeated_time(wall_time: Column, zone: str) -> Column:
     """Return whether a wall-clock time occurs twice in `zone`, an hour apart, as when daylight saving time ends."""
-    return _to_last_occurrence(wall_time, zone) > F.to_utc_timestamp(
-        wall_time, zone
-    )  # It is less in a skipped hour.
+    # In a skipped hour, the left side is less than the right side.
+    return _to_last_occurrence(wall_time, zone) > F.to_utc_timestamp(wall_time, zone)
 
 
 def _to_last_occurrence(wall_time: Column, zone: str) -> Column:

@@ -46,9 +46,8 @@ _MISSING_CODE: Final = re.compile(
 )
 _SINGLE_WORD: Final = re.compile(r"[A-Za-z]{1,12}")
 _NUMBER_WITH_SUFFIX: Final = re.compile(r"[+-]?[0-9]+(?:[.,][0-9]+)? ?[^0-9.,:/\s-][^0-9]{0,9}")
-_NUMERIC_IDENTIFIER: Final = re.compile(
-    r"0[0-9]+|[0-9]{13,}"
-)  # 07005 is a station, and a very long number is a meter.
+# 07005 is a station, and a very long number is a meter.
+_NUMERIC_IDENTIFIER: Final = re.compile(r"0[0-9]+|[0-9]{13,}")
 
 
 @dataclass(frozen=True, slots=True)

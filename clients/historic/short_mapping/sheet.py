@@ -27,9 +27,8 @@ NUMBER_REGEX: Final = re.compile(
     r"|[+-]?[0-9]{1,3}(?:(?:,[0-9]{3})+(?:\.[0-9]+)?|(?:\.[0-9]{3})+,[0-9]+)"
 )
 """Matches a number with a decimal point or comma and optional grouping, but not NOAA's value with a code (`+0093,1`)."""
-_MAX_SAMPLE_BYTES: Final = (
-    4 << 20
-)  # Enough for a year of 15-minute values, including the repeated autumn hour.
+# Enough for a year of 15-minute values, including the repeated autumn hour.
+_MAX_SAMPLE_BYTES: Final = 4 << 20
 _MAX_LAYOUT_ROWS: Final = 1000
 _GZIP_MAGIC: Final = b"\x1f\x8b"
 _TIME_PREFIX: Final = re.compile(

@@ -37,9 +37,8 @@ log = logging.getLogger("triplewire.gates.relay")
 CLOSE_PROTOCOL_ERROR: Final = 1002  # RFC 6455, section 7.4.1
 CLOSE_INTERNAL_ERROR: Final = 1011
 DRAIN_TIMEOUT_S: Final = 5.0  # for the send queue when a link is closed
-_MAX_EARLY_BYTES: Final = (
-    4 * LINK_LIMITS.max_coalesced_bytes
-)  # received before the link starts, including the handshake
+# Received before the link starts, including the handshake.
+_MAX_EARLY_BYTES: Final = 4 * LINK_LIMITS.max_coalesced_bytes
 _MAX_WRITE_BUFFER_BYTES: Final = 2 * LINK_LIMITS.max_frame_bytes
 _RTT_SAMPLE_COUNT: Final = 5  # The minimum of these is reported, because queueing delay is not distance.
 

@@ -47,9 +47,8 @@ _FIRST_REDIAL_DELAY_S: Final = 0.1
 _STABLE_LINK_S: Final = 1.0
 _MAX_UNAUTHENTICATED: Final = 100  # connections that have not shown a ticket yet, or that request a page
 _WEBSOCKETS_LOGGER = logging.getLogger("triplewire.gates.relay.protocol")
-_WEBSOCKETS_LOGGER.setLevel(
-    logging.CRITICAL
-)  # A broken handshake from an unknown client is not worth an error.
+# A broken handshake from an unknown client is not worth an error.
+_WEBSOCKETS_LOGGER.setLevel(logging.CRITICAL)
 
 # Maps a path to the handler of its GET requests. A handler takes the Authorization header, and returns a media type
 # and a body or raises BrokerError.
@@ -234,9 +233,8 @@ class LinkManager:
                 connection = await self._connect(target)
             except Exception as error:
                 if not isinstance(error, OSError | InvalidHandshake | InvalidURI | ValueError):
-                    log.exception(
-                        "unexpected error while dialing %s", peer
-                    )  # It is retried like any other failure.
+                    # The attempt is retried like any other failure.
+                    log.exception("unexpected error while dialing %s", peer)
                 self._counters.dials_failed += 1
                 log.info("cannot reach %s at %s: %.200s", peer, target.links_at, error, extra=FAILURE)
                 self._handler.on_dial_failed(peer)

@@ -28,9 +28,8 @@ _MIN_STATUS_INTERVAL_S: Final = 0.11  # A tracker accepts ten statuses a second.
 _FIRST_RETRY_DELAY_S: Final = 0.25
 _MAX_RETRY_DELAY_S: Final = 1.0
 _REFUSAL_STATUS_CODES: Final = frozenset({401, 403})
-_ALIVE_STATUS_CODES: Final = (
-    frozenset({400, 409, 413, 429}) | _REFUSAL_STATUS_CODES
-)  # errors that show that the tracker itself works
+# Errors that show that the tracker itself works.
+_ALIVE_STATUS_CODES: Final = frozenset({400, 409, 413, 429}) | _REFUSAL_STATUS_CODES
 _HTTP_TIMEOUT_S: Final = 2.0
 _RESPONSE_DEADLINE_S: Final = 5.0  # for the complete response
 _EVENT_STREAM_TIMEOUT_S: Final = 60.0  # An idle tracker sends a comment every 15 s.

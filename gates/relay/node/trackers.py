@@ -119,9 +119,8 @@ class TrackerSessions:
         self._current_tracker: dict[str, str] = {}  # by stream
         self._lookup_tasks: dict[str, asyncio.Task[None]] = {}  # by stream
         self._overlap_until: dict[tuple[str, str], float] = {}  # by stream and previous tracker
-        self._default_tracker = (
-            self._configured_urls[0] if self._configured_urls else ""
-        )  # always knows the node, even without streams
+        # Always knows the node, even without streams.
+        self._default_tracker = self._configured_urls[0] if self._configured_urls else ""
         self._keys_refreshed_at: float | None = None
         self._key_refresh_task: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -173,9 +172,8 @@ class TrackerSessions:
         new_urls = [url for url in urls if url not in self._clients][: _MAX_TRACKERS - len(self._clients)]
         for url in new_urls:
             self._add_tracker(url)
-        await asyncio.gather(
-            *map(self._try_fetch_keys, new_urls)
-        )  # The keys reveal aliases of known trackers.
+        # The keys reveal aliases of known trackers.
+        await asyncio.gather(*map(self._try_fetch_keys, new_urls))
         # A tracker that names none may just have no registry, so an empty list replaces only its own earlier
         # answer.
         if stream in self._current_tracker and (

@@ -32,9 +32,8 @@ _PROPOSAL_COST_S: Final = 80e-6
 _PAUSE_FACTOR: Final = 10  # The pause after a round is this many times its cost.
 _MIN_ROUND_INTERVAL_S: Final = 0.05
 _MAX_ATTEMPTS_PER_ROUND: Final = 64
-_MIN_SEARCHES_PER_ROUND: Final = (
-    2 * SAMPLED_SOURCE_COUNT
-)  # In a large overlay, half of these go into measuring the starting point.
+# In a large overlay, half of these go into measuring the starting point.
+_MIN_SEARCHES_PER_ROUND: Final = 2 * SAMPLED_SOURCE_COUNT
 _IDLE_CHECK_INTERVAL_S: Final = 0.25
 _FAILED_ATTEMPTS_PER_NODE: Final = 4  # After this many, a better exchange is unlikely to exist.
 _CONVERGED_PAUSE_S: Final = 300.0

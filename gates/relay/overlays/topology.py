@@ -261,9 +261,8 @@ class Topology:
         free_slots = {node: self._graph.count_free_slots(node) for node in self._graph.open_nodes}
         order = list(free_slots)
         self._rng.shuffle(order)
-        max_candidates = max(
-            self._sample_size, self._graph.degree
-        )  # A new node may need a partner for every slot.
+        # A new node may need a partner for every slot.
+        max_candidates = max(self._sample_size, self._graph.degree)
         pairs: list[tuple[str, str]] = []
         for index, node in enumerate(order):
             others = order[index + 1 :]

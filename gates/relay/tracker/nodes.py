@@ -71,9 +71,8 @@ class NodeTable:
         self._delays = delays
         self._policy: AccessPolicy = policy or AllowAllPolicy()
         self._nodes: OrderedDict[str, NodeRecord] = OrderedDict()
-        self._stream_ended_at: OrderedDict[str, float] = (
-            OrderedDict()
-        )  # when a node's instruction stream closed
+        # When a node's instruction stream closed.
+        self._stream_ended_at: OrderedDict[str, float] = OrderedDict()
         self._last_check_at = 0.0  # of `find_dead_nodes`
         self._node_counts_by_owner: Counter[NodeOwner] = Counter()
         self._node_counts_by_region: Counter[str] = Counter()

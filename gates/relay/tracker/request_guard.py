@@ -101,9 +101,8 @@ class TrackerRequestGuard:
         self._charge_statuses(
             request, node_id, access, (len(status.streams) + len(status.carries)) // _STREAMS_PER_STATUS_COST
         )
-        self._check_node_owner(
-            node_id, access
-        )  # Another client may have taken the node ID during the upload.
+        # Another client may have taken the node ID during the upload.
+        self._check_node_owner(node_id, access)
         return status, access
 
     def charge_for_proofs(self, request: Request, node_id: str, access: Access, proofs: int) -> None:

@@ -119,9 +119,8 @@ class Fanout:
     def _on_batch(self, batch: EntryBatch) -> None:
         started_at = time.perf_counter()
         previous_number = self.last_sent_number
-        batch = batch.after(
-            previous_number
-        )  # The batch may contain events from before this fan-out was created.
+        # The batch may contain events from before this fan-out was created.
+        batch = batch.after(previous_number)
         if not len(batch):
             return
         self.last_sent_number = batch.last_number
@@ -280,9 +279,8 @@ class FormatOutput:
         """Return whether the history has evicted an event that the consumer still needs."""
         history = self._fanout.feed.history
         history.expire()  # Expire now, or the next lookup would evict events after this check.
-        last_evicted = min(
-            history.last_evicted_number, self._fanout.last_sent_number
-        )  # Pending events are still sent, even if evicted.
+        # Pending events are still sent, even if evicted.
+        last_evicted = min(history.last_evicted_number, self._fanout.last_sent_number)
         return last_evicted > consumer.position
 
     def _make_live(self, consumer: HttpConsumer) -> None:

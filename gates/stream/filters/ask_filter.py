@@ -117,9 +117,8 @@ def _count_patterns(query: tree.Select, features: set[tree.Feature]) -> int:
 def _count_steps(path: tree.Path) -> int:
     match path:
         case tree.Sequence(parts) if not all(map(_is_single_step, parts)):
-            raise _not_allowed(
-                "a group of steps in a path"
-            )  # each group of alternatives would double the routes
+            # Each group of alternatives would double the routes.
+            raise _not_allowed("a group of steps in a path")
         case tree.Sequence(parts) | tree.Alternative(parts):
             return sum(map(_count_steps, parts))
         case tree.Closure(tree.Link() | tree.Negated() as inner) | tree.Inverse(inner):

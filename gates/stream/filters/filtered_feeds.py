@@ -117,9 +117,8 @@ class FilteredFeed(FeedWrapper):
         self._is_closed = False
         self._last_event_at = self._last_batch_at = clock()
         self._backfill_queue = [*feed.history]  # newest last
-        self._backfill_matches: deque[StreamEntry] = (
-            deque()
-        )  # includes events that arrive during the backfill
+        # Includes events that arrive during the backfill.
+        self._backfill_matches: deque[StreamEntry] = deque()
         self._backfill_remaining_s = _MAX_BACKFILL_S
         self._is_backfilled = False
 

@@ -60,7 +60,6 @@ class HistoryReader:
             self.position = history.last_evicted_number
         entries = history.entries_after(self.position).entries
         if not entries:
-            self.position = max(
-                self.position, history.last_number
-            )  # Skip heartbeats, which are not retained.
+            # Skip heartbeats, which are not retained.
+            self.position = max(self.position, history.last_number)
         return entries[:max_entries]
