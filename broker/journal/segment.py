@@ -209,9 +209,8 @@ class SegmentWriter:
     The remains of a failed write are truncated before the next record is appended.
     """
 
-    def __init__(self, path: Path, first: int, fd: int, size: int) -> None:
+    def __init__(self, path: Path, fd: int, size: int) -> None:
         self.path = path
-        self.first_sequence = first
         self.size = size
         self._fd = fd
         self._has_trailing_garbage = False
@@ -229,7 +228,7 @@ class SegmentWriter:
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND | os.O_CLOEXEC, 0o644)
         except OSError as error:
             raise _write_error(path, error) from error
-        writer = cls(path, first, fd, 0)
+        writer = cls(path, fd, 0)
         try:
             writer.append(encode_segment_header(first, time_ms))
             os.fsync(fd)
@@ -241,7 +240,7 @@ class SegmentWriter:
         return writer
 
     @classmethod
-    def reopen(cls, path: Path, first: int, size: int) -> SegmentWriter:
+    def reopen(cls, path: Path, size: int) -> SegmentWriter:
         """Open an existing segment for appending, and truncate it to `size` bytes.
 
         Raises:
@@ -251,7 +250,7 @@ class SegmentWriter:
             fd = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC)
         except OSError as error:
             raise _write_error(path, error) from error
-        writer = cls(path, first, fd, size)
+        writer = cls(path, fd, size)
         if os.fstat(fd).st_size != size:
             try:
                 writer.truncate_durably(size)

@@ -126,9 +126,9 @@ class SegmentFiles:
         assert reader.header is not None
         # A segment has lines of only one Oxigraph version. After an upgrade, the next record starts a new segment.
         if reader.header.oxigraph_version == OXIGRAPH_VERSION:
-            self._writer = SegmentWriter.reopen(reader.path, reader.first_sequence, reader.offset)
+            self._writer = SegmentWriter.reopen(reader.path, reader.offset)
         elif torn_bytes:
-            SegmentWriter.reopen(reader.path, reader.first_sequence, reader.offset).close()
+            SegmentWriter.reopen(reader.path, reader.offset).close()
         return JournalEnd(reader.next_sequence - 1, time_ms, torn_bytes + (headerless_bytes or 0))
 
     @property

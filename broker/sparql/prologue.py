@@ -37,11 +37,10 @@ _SCHEME = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")
 
 
 class Declaration(NamedTuple):
-    """One declaration and its position. BASE has no prefix; VERSION has neither a prefix nor an IRI."""
+    """One declaration and the offset of its end. BASE has no prefix; VERSION has neither a prefix nor an IRI."""
 
     prefix: str | None  # without its colon
     iri: str | None  # as written, with its angle brackets
-    start: int
     end: int
 
 
@@ -49,7 +48,7 @@ def read_declarations(text: str, start: int = 0) -> Iterator[Declaration]:
     """Yield the well-formed declarations that follow each other from `start` on."""
     while (match := _DECLARATION.match(text, start)) and (match[2] is None or _is_prefix(match[2])):
         start = match.end()
-        yield Declaration(match[2], match[3] or match[4], match.start(1), start)
+        yield Declaration(match[2], match[3] or match[4], start)
 
 
 def end_of_declarations(text: str) -> int:

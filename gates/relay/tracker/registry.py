@@ -104,7 +104,8 @@ class StreamRegistry:
         self._entries: Mapping[str, RegisteredStream] = MappingProxyType({})
         self._audience = ChangeNotifier("the registry")
         self._file = RegistryFile(Path(config.data)) if config.data and config.registry else None
-        self._is_loaded = not config.registry
+        # Whether the registry has been read, if only from the local copy, or none is configured.
+        self.is_loaded = not config.registry
         self._first_read = asyncio.Event()
         self._results_changed = asyncio.Event()
         if not config.registry:
@@ -120,11 +121,6 @@ class StreamRegistry:
         self._subscribe_url = self._addresses.subscribe.removesuffix("/subscribe") + paths.subscribe
         self._tokens = create_token_source(config.login or config.registry, config, paths, self._settings)
 
-    @property
-    def is_loaded(self) -> bool:
-        """Whether the registry has been read, if only from the local copy, or none is configured."""
-        return self._is_loaded
-
     def get_entry(self, stream: str) -> RegisteredStream | None:
         """Return the registry's entry for a stream, or None if the stream is not registered."""
         return self._entries.get(stream)
@@ -133,7 +129,7 @@ class StreamRegistry:
         """Return whether nodes may join the stream. No stream is refused before the registry has been read."""
         if not self._config.registry or self._config.unregistered == OPEN_POLICY:
             return True
-        return not self._is_loaded or stream in self._entries
+        return not self.is_loaded or stream in self._entries
 
     def may_publish(self, stream: str, client: str) -> bool:
         """Return whether the registry allows the client to publish in the stream."""
@@ -260,8 +256,8 @@ class StreamRegistry:
         if problems != self.problems:
             for problem in problems:
                 log.warning("problem in the registry: %s", problem)
-        has_changed = not self._is_loaded or entries != self._entries
-        self._entries, self.problems, self._is_loaded = MappingProxyType(entries), problems, True
+        has_changed = not self.is_loaded or entries != self._entries
+        self._entries, self.problems, self.is_loaded = MappingProxyType(entries), problems, True
         if has_changed:
             log.info("the registry lists %d streams", len(entries))
             self._audience.notify()

@@ -100,12 +100,12 @@ def test_failed_segment_creation_leaves_no_file(tmp_path, monkeypatch):
 
 def test_reopen_truncates_to_the_given_size(writer):
     writer.append(b"onetwo")
-    reopened = SegmentWriter.reopen(writer.path, 1, SEGMENT_HEADER_BYTES + 3)
+    reopened = SegmentWriter.reopen(writer.path, SEGMENT_HEADER_BYTES + 3)
     reopened.append(b"2")
     reopened.close()
     assert read_body(writer) == b"one2"
     with pytest.raises(StoreError, match="No such file"):
-        SegmentWriter.reopen(writer.path.with_name("absent"), 1, 0)
+        SegmentWriter.reopen(writer.path.with_name("absent"), 0)
 
 
 def test_failed_sync_after_truncation_raises_store_error(writer, monkeypatch):
@@ -120,7 +120,7 @@ def test_failed_sync_after_truncation_raises_store_error(writer, monkeypatch):
         writer.truncate_durably(SEGMENT_HEADER_BYTES)
     writer.path.write_bytes(b"longer")
     with pytest.raises(StoreError, match="Input/output error"):
-        SegmentWriter.reopen(writer.path, 1, 3)
+        SegmentWriter.reopen(writer.path, 3)
 
 
 @contextmanager
