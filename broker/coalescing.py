@@ -11,8 +11,7 @@ class CoalescedDelta:
     """The net effect of consecutive deltas: a row that is added and removed again cancels out.
 
     The object is true if the net effect is not empty. Its size is bounded by the size of the results before
-    and after,
-    however many deltas are added.
+    and after, however many deltas are added.
     """
 
     __slots__ = ("_net_counts", "vars")

@@ -52,8 +52,7 @@ class Query:
     """A query operation (SPARQL 1.1 Protocol, 2.1).
 
     If `default_graphs` or `named_graphs` is given, the two define the dataset and override FROM (2.1.4). The
-    query sees
-    only the part of that dataset that is in `readable_graphs`; None means all graphs.
+    query sees only the part of that dataset that is in `readable_graphs`; None means all graphs.
     """
 
     sparql: str
@@ -67,8 +66,7 @@ class Update:
     """An update operation (SPARQL 1.1 Protocol, 2.2). The lists of graphs act as USING and USING NAMED.
 
     An update with an idempotency `key` is applied once, however often it is sent (`broker/store/idempotency.py`).
-    The broker
-    sets `sender`, the client that owns the key, and `fingerprint`, a digest of the request.
+    The broker sets `sender`, the client that owns the key, and `fingerprint`, a digest of the request.
     """
 
     sparql: Final[str]
@@ -110,9 +108,8 @@ class Receipt(NamedTuple):
     """The record of an applied request that had an idempotency key.
 
     An empty `fingerprint` matches any request. `sequence` is the number of the journal record, and `changed`
-    whether the
-    request changed the dataset. `created` says that a Graph Store write created a graph, and `graph` names
-    that graph.
+    whether the request changed the dataset. `created` says that a Graph Store write created a graph, and `graph`
+    names that graph.
     """
 
     sender: str
@@ -141,8 +138,8 @@ class SubscribeRequest:
     """A request to notify `subscriber` of every change in the results of `query` (SPARQL 1.1 SE Protocol).
 
     A `resumable` subscription outlives its connection for a while. `resume` names an earlier subscription to
-    continue. If
-    authentication is on, that subscription must belong to the same `client`, which is an OAuth client ID.
+    continue. If authentication is on, that subscription must belong to the same `client`, which is an OAuth client
+    ID.
     """
 
     query: Query
@@ -166,8 +163,7 @@ class SubscriberLeft:
     """A notice to the core that a connection has closed. It is queued like any request, so no lock is needed.
 
     The connection's subscriptions end, except `resumable_spuids`. These stay with the subscriber until a
-    second notice
-    ends them or the client resumes them.
+    second notice ends them or the client resumes them.
     """
 
     subscriber: SubscriberId
@@ -180,8 +176,7 @@ class ReplayRequest:
 
     A replay is accepted even if the queue is full. It is refused if it does not follow the last record, unless
     `skips_records` says that the delta leads from any state to that record. `client` is the origin of the
-    update. With
-    `is_rollback`, the delta takes back the change of that record.
+    update. With `is_rollback`, the delta takes back the change of that record.
     """
 
     delta: QuadDelta
@@ -432,8 +427,8 @@ class CoreOutcome:
     """The result of one request to the core: the sender's reply, and the messages for subscribers in delivery order.
 
     The reply to a subscribe request is its first message. If there is none, the reply comes later, in the
-    `background`
-    of another outcome. If `pending_write` is set, the real outcome is that of the `TaskDone` request for that future.
+    `background` of another outcome. If `pending_write` is set, the real outcome is that of the `TaskDone` request for
+    that future.
     """
 
     reply: Final[UpdateResult | None] = None
@@ -465,8 +460,8 @@ class DatasetView(Protocol):
         """Evaluate `query` and return all its results, or only the rows that agree with one of the mappings in `given`.
 
         All mappings in `given` bind the same variables. `as_values` allows the store to put them into a
-        VALUES block at the
-        start of the WHERE clause, so that it plans its joins from them and evaluates them together.
+        VALUES block at the start of the WHERE clause, so that it plans its joins from them and evaluates them
+        together.
 
         Raises:
             RequestError: The query cannot be evaluated.

@@ -1,8 +1,7 @@
 """Static validation of a JSAP profile.
 
 Each query and update is bound with its defaults, or with sample values where a value is required, and then
-checked for
-syntax errors. Nothing is evaluated and nothing reaches the network.
+checked for syntax errors. Nothing is evaluated and nothing reaches the network.
 """
 
 from __future__ import annotations

@@ -174,8 +174,7 @@ def merge_documents(parent: Members, child: Members) -> Document:
     """Merge an included document (`child`) into the document that includes it (`parent`).
 
     The child takes precedence. Its scalars, and its entries and namespaces of the same name, replace the
-    parent's. Lists of
-    graphs are united. `extended` is merged recursively, and its arrays are concatenated.
+    parent's. Lists of graphs are united. `extended` is merged recursively, and its arrays are concatenated.
     """
     return {**parent, **{name: _merge_member(name, parent, value) for name, value in child.items()}}
 

@@ -1,8 +1,7 @@
 """Substitution of forced bindings: replacing the variables of a SPARQL text by terms.
 
 The text is tokenized, so strings, comments, IRIs and longer names are never changed, and every value becomes
-exactly one
-term. In positions where SPARQL requires a variable, the syntax is adapted:
+exactly one term. In positions where SPARQL requires a variable, the syntax is adapted:
 
     SELECT ?v             SELECT (term AS ?v)      keeps the column; a subselect drops the constant column
     GROUP BY ?v           GROUP BY (term)          likewise ORDER BY
@@ -11,8 +10,7 @@ term. In positions where SPARQL requires a variable, the syntax is adapted:
     expr AS ?v, VALUES ?v                          rejected, because the text itself assigns ?v
 
 If a variable of a query has several values, the variable stays, and `VALUES ?v { ... }` is inserted at the
-start of the
-WHERE group. In `IN (?v)` and `NOT IN (?v)`, in updates too, the values become the members of the list.
+start of the WHERE group. In `IN (?v)` and `NOT IN (?v)`, in updates too, the values become the members of the list.
 """
 
 from __future__ import annotations
@@ -257,10 +255,8 @@ class _MultiValueBinder:
     """Generator of the text edits for variables that have several values, which go into a VALUES block.
 
     The block is inserted at the start of the WHERE group of the query or subselect that uses the variable. A
-    name that is
-    used both inside and outside a subselect is one variable only if the subselect projects it. Otherwise no
-    block could
-    keep both uses equal, and the binding is rejected.
+    name that is used both inside and outside a subselect is one variable only if the subselect projects it. Otherwise
+    no block could keep both uses equal, and the binding is rejected.
     """
 
     scan: VariableScan

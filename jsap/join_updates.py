@@ -1,8 +1,7 @@
 """Concatenation of several updates into one atomic request.
 
 Each update has its own prefixes and blank node labels. To avoid collisions, prefixed names are expanded to
-full IRIs, and
-each label is prefixed with the number of its update.
+full IRIs, and each label is prefixed with the number of its update.
 """
 
 from __future__ import annotations

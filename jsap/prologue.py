@@ -1,8 +1,7 @@
 """The prefixes that a SPARQL text declares and uses, and the declarations that a profile must add.
 
 Declarations are prepended without a line break, so that line numbers in error messages match the original
-text. BASE and
-PREFIX may appear in any order.
+text. BASE and PREFIX may appear in any order.
 """
 
 from __future__ import annotations

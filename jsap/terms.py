@@ -1,8 +1,7 @@
 """Serialization of Python values as SPARQL terms. Every value becomes exactly one term, which prevents injection.
 
 Literals are quoted, with quotes, backslashes and control characters escaped, and with the datatype as a full
-IRI. IRIs
-are written in angle brackets, and rejected if they contain forbidden characters.
+IRI. IRIs are written in angle brackets, and rejected if they contain forbidden characters.
 """
 
 from __future__ import annotations
@@ -64,8 +63,7 @@ def format_term(value: object, binding: ForcedBinding, namespaces: Mapping[str, 
     """Serialize a value as one SPARQL term, or as UNDEF.
 
     A string gets the type that `binding` declares. Other Python values, NumPy scalars, pyoxigraph and rdflib
-    terms, and
-    terms of SPARQL Results JSON (`{"type": ..., "value": ...}`) have a type of their own.
+    terms, and terms of SPARQL Results JSON (`{"type": ..., "value": ...}`) have a type of their own.
 
     Raises:
         ProfileError: The value is not a valid term, or does not fit the declared datatype. The error has the

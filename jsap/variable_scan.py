@@ -1,10 +1,8 @@
 """Classification of each variable in a SPARQL text by its syntactic role, which decides how a term can replace it.
 
 Most positions accept a term in place of a variable. The others are found in one pass over the tokens, which
-tracks the
-current clause, its open parentheses, and the enclosing SELECT. An opening brace saves this state, and the
-closing brace
-restores it.
+tracks the current clause, its open parentheses, and the enclosing SELECT. An opening brace saves this state, and the
+closing brace restores it.
 
     SELECT ?v (COUNT(?v) AS ?n) { ?v :p ?o FILTER BOUND(?v) } GROUP BY ?v
            |         |      |     |                     |              |

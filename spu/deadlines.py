@@ -1,8 +1,7 @@
 """The deadlines at which comparisons of stored timestamps with NOW() can flip.
 
 Deadlines are in nanoseconds since 1970, and are bucketed by second. That makes it cheap to remove a
-timestamp, which a sensor
-replaces constantly, and only one bucket has to be searched for the next deadline.
+timestamp, which a sensor replaces constantly, and only one bucket has to be searched for the next deadline.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """An index that finds the instances of a query template to which a row belongs.
 
 An instance is found by a hash of its parameter values. Instances that also compare a column with a number, as
-in `?v > 30`,
-are sorted by that number, so that those which a row satisfies form one slice of a list.
+in `?v > 30`, are sorted by that number, so that those which a row satisfies form one slice of a list.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Numeric comparisons that give the same result as Oxigraph, and call Oxigraph only in doubtful cases.
 
 Integers and decimals are compared exactly. If one side is a double or a float, the other is converted first
-(SPARQL 1.1
-Query, 17.3), and Oxigraph decides if rounding could matter. Every comparison with a term that is not a number
-is false.
+(SPARQL 1.1 Query, 17.3), and Oxigraph decides if rounding could matter. Every comparison with a term that is not a
+number is false.
 """
 
 from __future__ import annotations

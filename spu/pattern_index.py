@@ -6,8 +6,7 @@ graphs. A mask's
 combinations of subject, predicate and object, in at most three graphs each.
 
 A remote store reports only some terms of the quads that can change (`QuadPattern`). For those, secondary
-indexes over the
-known positions are built on first use.
+indexes over the known positions are built on first use.
 """
 
 from __future__ import annotations

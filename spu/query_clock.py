@@ -1,16 +1,12 @@
 """The clock of a query group: the time that its results refer to, and when time alone can change them next.
 
 If a query compares stored timestamps with NOW(), its results change only when one of those timestamps is due,
-and only in
-rows that adding or removing the timestamp's quad could change too, because no other comparison flips. So the
-passing of time
-is presented to the SPU as an update that writes those quads again: `before_write` runs at the old time, and
-`after_write`
-at the new time.
+and only in rows that adding or removing the timestamp's quad could change too, because no other comparison flips. So
+the passing of time is presented to the SPU as an update that writes those quads again: `before_write` runs at the old
+time, and `after_write` at the new time.
 
 Every evaluation of an SPU uses the group's own time as NOW(). That time advances with each request that
-involves the group,
-but never past a deadline that a tick has not processed yet.
+involves the group, but never past a deadline that a tick has not processed yet.
 """
 
 from __future__ import annotations

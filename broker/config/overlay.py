@@ -17,8 +17,7 @@ class RelayConfig:
     """Settings of this process as a node of an overlay. They apply if `trackers` is set.
 
     The node replicates the streams that have `overlay`. `streams_at` and `links_at` are its public URLs, if
-    they differ
-    from the addresses that it listens on.
+    they differ from the addresses that it listens on.
     """
 
     trackers: tuple[str, ...] = ()
@@ -57,8 +56,7 @@ class TrackerConfig:
     """Settings of `triplewire tracker`, which decides how the relays of each stream are linked.
 
     `registry` is the HTTP URL of a broker that lists the registered streams in `registry_graph`. The settings
-    after it
-    are the tracker's credentials for that broker.
+    after it are the tracker's credentials for that broker.
     """
 
     host: str = "127.0.0.1"

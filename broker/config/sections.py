@@ -275,13 +275,11 @@ class StreamConfig:
     """Settings of one stream: the source of its events, their batching, and its history.
 
     `kind` decides which other settings apply. A subscription uses `query`, `jsap`, `id`, `bindings` and the
-    two lists of
-    graphs. A join uses `of`. A filter uses `of`, `only` and `python`. A relay uses `url` and the settings after it. A
-    published stream uses `overlay`, and every kind can use `store_graph`.
+    two lists of graphs. A join uses `of`. A filter uses `of`, `only` and `python`. A relay uses `url` and the
+    settings after it. A published stream uses `overlay`, and every kind can use `store_graph`.
 
     With `keep`, blank nodes get IRIs in the store (RDF 1.1 Concepts, 3.5), so that events that were not yet
-    stored at a
-    crash can be stored at the next start. Without `keep`, those events are lost.
+    stored at a crash can be stored at the next start. Without `keep`, those events are lost.
     """
 
     kind: Annotated[str, one_of("publish", "none", "subscription", "join", "filter", "relay")] = "publish"

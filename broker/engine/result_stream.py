@@ -2,8 +2,7 @@
 
 The reader thread writes to a `ResultSink`, and blocks if the connection is slow. The event loop reads chunks from the
 `ResultStream`. Closing the stream cancels the query. Results that fit into one chunk are marked as complete,
-so that the
-gate can send them with a Content-Length.
+so that the gate can send them with a Content-Length.
 """
 
 from __future__ import annotations

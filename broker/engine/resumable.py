@@ -1,8 +1,7 @@
 """Lost connections, whose send queues are retained for a while so that clients can resume their subscriptions.
 
 The core keeps notifying a lost connection, and its send queue coalesces the changes. A client that reconnects
-presents the
-spuid and the last sequence number that it received, and gets everything that it missed as one delta.
+presents the spuid and the last sequence number that it received, and gets everything that it missed as one delta.
 
 Two limits apply: `limits.resume_s` for each connection, and `limits.resumable` for the subscriptions of all lost
 connections together, of which the oldest are dropped first. This module runs on the event loop.

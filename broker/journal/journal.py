@@ -124,9 +124,8 @@ class Journal:
         """Append a record for `delta` and return its sequence number. `now` is in seconds since the epoch.
 
         Timestamps do not decrease: if the clock goes back, the record gets the previous record's timestamp.
-        The exception
-        is a clock that was clearly ahead and has been corrected. Then a new segment starts, so that timestamps never
-        decrease within a segment.
+        The exception is a clock that was clearly ahead and has been corrected. Then a new segment starts, so that
+        timestamps never decrease within a segment.
 
         Raises:
             MalformedRequest: A term cannot be written as N-Quads. The journal is unchanged.

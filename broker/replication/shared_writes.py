@@ -43,11 +43,9 @@ class WriterElection:
     """This broker's membership in the election of the writer, implemented as an aiokafka partition assignor.
 
     All brokers join one consumer group, and the broker that is assigned the journal's only partition is
-    elected. Kafka
-    detects failed members and asks a remaining member to assign the partition, which stays with its owner if
-    possible.
-    The assignment tells every broker the writer's URL. An elected broker starts writing only after its producer has
-    fenced the previous writer (topic.py).
+    elected. Kafka detects failed members and asks a remaining member to assign the partition, which stays with its
+    owner if possible. The assignment tells every broker the writer's URL. An elected broker starts writing only after
+    its producer has fenced the previous writer (topic.py).
     """
 
     name = "triplewire"

@@ -50,8 +50,7 @@ def tune_allocator() -> None:
     """Make glibc return large freed blocks to the system. Do nothing with other C libraries.
 
     Query results, stream histories and the buffers of slow clients are such blocks. Between small,
-    longer-lived blocks
-    they would leave holes, and the process would stay as large as in its busiest minute.
+    longer-lived blocks they would leave holes, and the process would stay as large as in its busiest minute.
     """
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:

@@ -73,8 +73,7 @@ async def close_producer(producer: Any) -> None:
     """Close an aiokafka producer without waiting for unsent messages, ignoring errors.
 
     `producer.stop()` would wait until Kafka is reachable again. A cancelled sender task waits for its pending
-    requests,
-    so it is cancelled repeatedly. The connections are closed last, because the sender would open new ones.
+    requests, so it is cancelled repeatedly. The connections are closed last, because the sender would open new ones.
     """
     producer._closed = True  # noqa: SLF001 - aiokafka has no public way to abort
     sender = producer._sender.sender_task  # noqa: SLF001

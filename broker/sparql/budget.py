@@ -3,8 +3,7 @@
 A running Oxigraph query can only be stopped by killing its process. So the core evaluates only queries that
 are known to be
 fast: either the dataset is so small that even the worst join of the query's patterns is cheap, or a similar
-query was fast
-recently and few quads were written since. All other queries run in a reader process, with a timeout.
+query was fast recently and few quads were written since. All other queries run in a reader process, with a timeout.
 """
 
 from __future__ import annotations
@@ -68,8 +67,7 @@ class EvaluationBudget:
         """Return the clock with which to time a query on the core thread.
 
         Wall-clock time overestimates on a busy machine. But reading the thread's CPU time costs as much as a
-        small query, so
-        that clock is used only for queries that seemed slow.
+        small query, so that clock is used only for queries that seemed slow.
         """
         return time.thread_time if fingerprint in self._possibly_slow else time.perf_counter
 

@@ -43,8 +43,8 @@ class ColumnInliner:
     """A rewriter that substitutes the expression of an earlier SELECT column where a later column uses its name.
 
     The standard allows `SELECT (COUNT(*) AS ?n) (?n + 1 AS ?m)`, but Oxigraph refuses it in a query with
-    aggregates. Call
-    `visit` for each expression in the order of `tree.walk`, so that a column is complete before it is copied.
+    aggregates. Call `visit` for each expression in the order of `tree.walk`, so that a column is complete before it
+    is copied.
     """
 
     def __init__(self, parsed: Parsed[Select], rewriter: Rewriter) -> None:

@@ -2,10 +2,9 @@
 
 Measured on pyoxigraph 0.5: 2,000 nested functions or sub-SELECTs, 5,000 nested parentheses, 5,000 BINDs or 20,000
 `&& 1` overflow the stack and end the process without an exception. Planning a join of 160 triple patterns
-takes 7 s, and
-of 320 patterns 130 s, and cannot be interrupted. So settings limit the nesting, the number of operators
-(everything that
-deepens the algebra tree), the joins in one scope and the estimated planning work, before a text reaches Oxigraph.
+takes 7 s, and of 320 patterns 130 s, and cannot be interrupted. So settings limit the nesting, the number of
+operators (everything that deepens the algebra tree), the joins in one scope and the estimated planning work, before a
+text reaches Oxigraph.
 """
 
 from __future__ import annotations
@@ -138,10 +137,8 @@ class ComplexityMeter:
     elements, VALUES and GRAPH is an upper bound of the joins that Oxigraph builds.
 
     Many scopes together are slow too, so the planner's total work is estimated by a formula fitted to
-    measurements. Joins
-    repeatedly compute the size of their operands, a path does so twice per step, a sub-SELECT with an
-    aggregate plans its
-    content twice, and a filter is copied into every branch of a UNION.
+    measurements. Joins repeatedly compute the size of their operands, a path does so twice per step, a sub-SELECT
+    with an aggregate plans its content twice, and a filter is copied into every branch of a UNION.
     """
 
     limits: LimitsConfig

@@ -49,8 +49,7 @@ class Shape(NamedTuple):
     """A SPARQL text without its constants. The leading declarations are preserved.
 
     `skeleton` is the rest of the text, with a NUL for each constant. `constant_kinds` has one item for each:
-    `"`, `<`, `0`,
-    `-` (a negative number) or `#`. A datatype is not a constant: its item is its own text, `^^<iri>`.
+    `"`, `<`, `0`, `-` (a negative number) or `#`. A datatype is not a constant: its item is its own text, `^^<iri>`.
     """
 
     declarations: str

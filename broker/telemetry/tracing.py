@@ -1,9 +1,8 @@
 """Trace of one write request, recorded as plain data.
 
 Each component calls `Trace.end_span` when it finishes a step, on any thread. The steps of a write are
-sequential, so a
-span starts where the previous span ended. `trace_export` converts the result to OpenTelemetry spans. If tracing is
-disabled, there is no trace and OpenTelemetry is not imported, so the only cost is reading a variable.
+sequential, so a span starts where the previous span ended. `trace_export` converts the result to OpenTelemetry spans.
+If tracing is disabled, there is no trace and OpenTelemetry is not imported, so the only cost is reading a variable.
 """
 
 from __future__ import annotations

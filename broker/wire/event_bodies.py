@@ -3,8 +3,7 @@
 Ztreamy's Python client silently stops receiving when it cannot parse a body of type `text/n3`, `application/json` or
 `application/ld+json`. The stream gate therefore validates these three types, and no others. It never modifies a body.
 N3 is parsed as RDF, so variables are rejected. If Oxigraph and rdflib disagree, a body can pass here and
-still break a
-client.
+still break a client.
 """
 
 from __future__ import annotations

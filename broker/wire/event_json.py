@@ -7,8 +7,7 @@
 
 Headers are strings, except that Aggregator-Ids is a list. There is no Body-Length. If Syntax is `application/json`,
 `Body` is the JSON value itself; otherwise it is the body decoded as UTF-8. Invalid bytes become U+FFFD, so
-consumers of
-binary bodies must use the native format.
+consumers of binary bodies must use the native format.
 
 Ztreamy converts RDF bodies to expanded JSON-LD and changes their Syntax to `application/ld+json`. Triplewire
 does not:

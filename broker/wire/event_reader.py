@@ -59,13 +59,11 @@ class IncrementalEventReader(ABC):
     """Base class for parsers that read events from arbitrary chunks of bytes.
 
     Events before an error are still returned. The error is raised by the next call, or by the same call if it
-    has no events
-    to return. The caller therefore gets the same events and the same error however the input was split. The attribute
-    `error` is set immediately. An error is final: every later call raises it again.
+    has no events to return. The caller therefore gets the same events and the same error however the input was split.
+    The attribute `error` is set immediately. An error is final: every later call raises it again.
 
     With `on_invalid`, an event that is correctly delimited but invalid is reported to that callback and
-    skipped. Consumers
-    need this: the event would arrive again after every reconnect, and block a relay forever.
+    skipped. Consumers need this: the event would arrive again after every reconnect, and block a relay forever.
     """
 
     def __init__(

@@ -17,9 +17,8 @@
 Headers are written in this order, with CRLF line endings, and are accepted in any order.
 
 A Ztreamy client that cannot parse an event silently stops receiving. The constructor therefore rejects
-everything that
-could cause this: standard header names in the wrong case, repeated headers, control characters in values (which would
-start a new header or end the head), and unknown commands.
+everything that could cause this: standard header names in the wrong case, repeated headers, control characters in
+values (which would start a new header or end the head), and unknown commands.
 """
 
 from __future__ import annotations

@@ -194,8 +194,7 @@ def encode_quad_delta(delta: QuadDelta) -> str:
     """Encode the quads that an update added and removed, in the format of SEPA's engine ("AR quads").
 
     The format is ``{"added":[{"graph":{..},"subject":{..},"predicate":{..},"object":{..}}],"removed":[..]}``.
-    The default
-    graph has the name that Jena uses for it.
+    The default graph has the name that Jena uses for it.
     """
     return f'{{"added":{_encode_quads(delta.inserted)},"removed":{_encode_quads(delta.deleted)}}}'
 

@@ -11,15 +11,13 @@
              {"error","status_code","error_description","alias"?,"spuid"?}
 
 Real clients deviate from this: a null alias, graphs as a single string, a token next to `subscribe` (sepy),
-kilobytes of
-unrelated fields (sepa-js). Unknown fields are ignored. If a client names only default graphs, GRAPH patterns
-also match
-them; an empty list of named graphs means that there are none. Error codes are those of SEPA's engine.
+kilobytes of unrelated fields (sepa-js). Unknown fields are ignored. If a client names only default graphs, GRAPH
+patterns also match them; an empty list of named graphs means that there are none. Error codes are those of SEPA's
+engine.
 
 `resume` is a Triplewire extension. `{}` announces that the client can resume after a lost connection.
 `{"spuid":..,"sequence":n}` resumes after notification n. The broker responds with notification n + 1, which
-contains all
-missed changes, or with initial results if it cannot resume.
+contains all missed changes, or with initial results if it cannot resume.
 
 `renew` is also an extension. It replaces the token of all of the client's subscriptions on this connection.
 `expires_in` is in whole seconds, as in RFC 6749, 5.1.

@@ -78,9 +78,8 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
     """Load RDF files: N-Triples, N-Quads, Turtle, TriG, RDF/XML and JSON-LD, also gzipped.
 
     A running broker receives a file in batches. Each batch is a separate update: subscribers are notified of
-    each, and
-    after an error the earlier batches stay. Triples that share a blank node are sent together, at the end of
-    the file.
+    each, and after an error the earlier batches stay. Triples that share a blank node are sent together, at the end
+    of the file.
 
     --data is much faster, and loads each file completely or not at all.
     """
@@ -220,8 +219,7 @@ def split_into_batches(
 
     A blank node label identifies a node only within one request, so quads that share a blank node must stay together.
     Quads without blank nodes are yielded as they arrive. The others are held until the document ends, and
-    grouped into
-    connected components with union-find. A component that is larger than `size` makes a larger batch.
+    grouped into connected components with union-find. A component that is larger than `size` makes a larger batch.
 
     Raises:
         BlankGraphNameError: A graph is named by a blank node.

@@ -1,11 +1,9 @@
 """Opening a connection to a stream by trying its servers in turn. This is a flow, without I/O.
 
 A refusal may be specific to one relay: its clock is wrong, its permissions are outdated, it has just left the
-stream, or
-it redirects to an unusable URL. If a tracker chose the relay, the consumer therefore tries others. It gives up when a
-second relay returns the same status, or when a tracker chooses the same relay again. Refusals by trackers,
-and by servers
-that the user configured, are final.
+stream, or it redirects to an unusable URL. If a tracker chose the relay, the consumer therefore tries others. It
+gives up when a second relay returns the same status, or when a tracker chooses the same relay again. Refusals by
+trackers, and by servers that the user configured, are final.
 """
 
 from __future__ import annotations

@@ -5,8 +5,7 @@
 Events are collected for `buffering_s` and sent as one chunk. The response acknowledges all events of the POST, which
 ends after `post_items`, `post_bytes` or `post_s`, or on `flush`. Until then the publisher retains the events. If no
 response arrives, it sends them again with the same IDs, and the server drops those that it already has. So no
-event is
-lost, and none is duplicated while its ID is in the server's history.
+event is lost, and none is duplicated while its ID is in the server's history.
 """
 
 from __future__ import annotations
@@ -37,8 +36,7 @@ class SendBuffer:
     """The encoded events that a continuous publisher has accepted and the server has not yet acknowledged.
 
     An event is queued, moves into a POST, and is dropped when that POST succeeds. The counters count all
-    events since the
-    start. This class does no I/O.
+    events since the start. This class does no I/O.
     """
 
     def __init__(self, settings: StreamSettings) -> None:
@@ -108,8 +106,7 @@ class AsyncContinuousPublisher(AsyncClosing):
     """Publisher for asyncio that sends events to one stream in the background.
 
     Failed requests are retried indefinitely with growing delays, while up to `waiting_items` events are
-    queued. A client
-    error (4xx) stops the publisher, and every later call raises it.
+    queued. A client error (4xx) stops the publisher, and every later call raises it.
 
     Args:
         url: URL of the stream.

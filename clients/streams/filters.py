@@ -12,8 +12,7 @@ Any function of an event is a filter. It may have state, as a callable object or
         return passes
 
 `build_filters` creates the filters that servers accept as URL parameters. `vocabulary`, `triple` and `ask`
-inspect the
-RDF in the body, and reject events without valid RDF.
+inspect the RDF in the body, and reject events without valid RDF.
 """
 
 from __future__ import annotations

@@ -1,25 +1,20 @@
 """Consuming a stream across reconnects, as a flow without I/O (see `clients/protocol/flows.py`).
 
 As far as the server's history reaches, no event is lost or duplicated. Each connection requests the events
-after one that
-was processed (`last-seen`), and events that were already processed are dropped.
+after one that was processed (`last-seen`), and events that were already processed are dropped.
 
 **Detecting gaps.** A server that does not know the `last-seen` ID silently sends its whole history. The
-consumer therefore
-requests the events after the *second to last* one. If the history reaches back far enough, the last event
-arrives again
-first, and is dropped. If another event arrives first, the history is too short or the server has restarted,
-and `on_gap`
-is called. No gap can be detected if only one event was ever received, or if only one ID was given.
+consumer therefore requests the events after the *second to last* one. If the history reaches back far enough, the
+last event arrives again first, and is dropped. If another event arrives first, the history is too short or the server
+has restarted, and `on_gap` is called. No gap can be detected if only one event was ever received, or if only one ID
+was given.
 
 **Streams with several relays** (`servers.py`). Relays order the events of different publishers differently, so a new
 connection starts some time before the last event (`seen_events.py`). A Triplewire server that has the requested event
 reports how much of this overlap it covers. Then events can be missing only from an origin that was idle for
-longer than
-that, and `on_gap` is called if the first event from such an origin is new. A server that lacks the requested
-event starts
-at its maximum age (`away`). Relays replace events that they could not fetch by gap markers, which also
-trigger `on_gap`.
+longer than that, and `on_gap` is called if the first event from such an origin is new. A server that lacks the
+requested event starts at its maximum age (`away`). Relays replace events that they could not fetch by gap markers,
+which also trigger `on_gap`.
 
 An event counts as processed when the application requests the next one or calls `done`. An event whose processing was
 interrupted is delivered again.
@@ -92,8 +87,7 @@ class ConsumerHooks:
     """The application's filters and callbacks. They run on the consumer's thread, and an exception stops the consumer.
 
     `filters` are applied in order until one rejects the event. With `deliver_commands`, source commands and
-    gap markers are
-    delivered like events, without filtering.
+    gap markers are delivered like events, without filtering.
     """
 
     filters: tuple[Callable[[Item], bool], ...] = ()

@@ -37,8 +37,7 @@ class LastSeenFile:
     """State file with a consumer's position. It has mode 600 and is replaced atomically.
 
     The file is not synced: after a power loss, the events of the last seconds may be delivered again. All
-    methods can raise
-    `OSError`.
+    methods can raise `OSError`.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:

@@ -37,8 +37,7 @@ class ConsumerProgress:
     """The position of one consumer in a stream, with the state needed to detect gaps.
 
     `position` is where a previous process stopped, and `state` the file to save it in. `clock` returns
-    monotonic time, and
-    `wall_clock` Unix time.
+    monotonic time, and `wall_clock` Unix time.
     """
 
     def __init__(  # noqa: PLR0913 - all but three are keywords

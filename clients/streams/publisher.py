@@ -2,8 +2,7 @@
 
 The server responds when it has accepted the events, before consumers receive them. It accepts all events of a POST or
 none, and drops IDs that are already in its history, so a POST whose response was lost can be repeated.
-`continuous.py`
-sends many small events without waiting for each response.
+`continuous.py` sends many small events without waiting for each response.
 """
 
 from __future__ import annotations

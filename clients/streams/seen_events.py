@@ -1,32 +1,22 @@
 """Memory of the events that a consumer has processed, and the choice of where to resume at another relay.
 
 Two relays have the events of one publisher in the same order, but interleave different publishers
-differently. At the new
-relay, an unseen event can therefore precede the last processed one, by as much as the relays differ in delay.
-A relay that
-was cut off may also have delivered events that no other relay has. The consumer therefore resumes at an event
-that arrived
-a while before the last one, requests `overlap_s` more seconds before that, and drops duplicates by ID. If one
-publisher's
-events stopped at the old relay while others continued, the overlap grows by that time, because the new relay may have
-received them all along.
+differently. At the new relay, an unseen event can therefore precede the last processed one, by as much as the relays
+differ in delay. A relay that was cut off may also have delivered events that no other relay has. The consumer
+therefore resumes at an event that arrived a while before the last one, requests `overlap_s` more seconds before that,
+and drops duplicates by ID. If one publisher's events stopped at the old relay while others continued, the overlap
+grows by that time, because the new relay may have received them all along.
 
 The overlap must not reach back further than the remembered IDs. These go back to the first connection, or to
-the oldest ID
-that has not been evicted; a margin is subtracted. Events that arrived late because of a lost connection reached other
-relays earlier, which is also subtracted. So a stream that is too fast for `remembered_ids` gets a shorter
-overlap, and still
-no duplicates.
+the oldest ID that has not been evicted; a margin is subtracted. Events that arrived late because of a lost connection
+reached other relays earlier, which is also subtracted. So a stream that is too fast for `remembered_ids` gets a
+shorter overlap, and still no duplicates.
 
 **The maximum age of the resume event** is sent too (`away`), so that a relay that lacks the event can start
-at that time
-instead of sending its whole history. An age that is too small loses events. The arrival time is no bound,
-because a slow
-or returning consumer receives events that are minutes old. The age therefore counts from the publication of
-the event that
-the connection resumed after, or from the first connection, and never from before the remembered IDs. It is
-reduced only
-if the event's own timestamp is later.
+at that time instead of sending its whole history. An age that is too small loses events. The arrival time is no
+bound, because a slow or returning consumer receives events that are minutes old. The age therefore counts from the
+publication of the event that the connection resumed after, or from the first connection, and never from before the
+remembered IDs. It is reduced only if the event's own timestamp is later.
 """
 
 from __future__ import annotations

@@ -4,10 +4,9 @@ Every attempt starts with the user's first URL, because a tracker knows the best
 consumer tries the previous relay, which may still work, and then the user's other URLs.
 
 The token is sent to the servers that the user configured and to those in `trusted_redirects`. It is forwarded
-to another
-server only on a redirect from a configured tracker: redirecting is a tracker's purpose, the tracker already
-has the token,
-and relays need it. A redirect from https to http is never followed (RFC 9110, 15.4; RFC 6750, 5.3).
+to another server only on a redirect from a configured tracker: redirecting is a tracker's purpose, the tracker
+already has the token, and relays need it. A redirect from https to http is never followed (RFC 9110, 15.4; RFC 6750,
+5.3).
 """
 
 from __future__ import annotations

@@ -14,8 +14,8 @@ the current value of each observation; the second endpoint stores every past val
 `monitoring.jsap` follows listing 18 of the paper, with these corrections:
 
 - Every message causes a change. The listing's UPDATE_VALUE only replaces the number, so a repeated number
-  would notify
-  nobody and be missing from the history. Here UPDATE_VALUE also sets `sosa:resultTime` to a unique arrival
+  would notify nobody and be missing from the history. Here UPDATE_VALUE also sets `sosa:resultTime` to a unique
+  arrival
       time chosen
   by the adapter, and OBSERVATIONS_VALUES returns it as ?time. Retrying an update after a lost response is
       still harmless.
@@ -25,12 +25,10 @@ the current value of each observation; the second endpoint stores every past val
 - `IRI(CONCAT("arces-monitor:QuantityValue-", ...))` yields an IRI with the scheme arces-monitor, because prefixes are
   not expanded inside strings. The profile uses STR(monitor:), which is the namespace.
 - `STR(NOW())` is a plain string, but the range of `time:inXSDDateTimeStamp` is xsd:dateTimeStamp, which
-  requires a time
-  zone. Times here have one. A store may widen the type to xsd:dateTime, as Oxigraph does.
+  requires a time zone. Times here have one. A store may widen the type to xsd:dateTime, as Oxigraph does.
 - Instants are named in the application's namespace, not in W3C's OWL-Time namespace.
 - Numbers are typed as xsd:decimal, or as xsd:double if they are very large, very small or written with an
-  exponent. As
-  plain literals, "9" would be greater than "10".
+  exponent. As plain literals, "9" would be greater than "10".
 - ADD_OBSERVATION preserves an existing value: the quantity's IRI is derived from the observation's, and only the
   description is replaced. A mapping can be added again at any time, and an unchanged mapping notifies nobody.
 - REMOVE_OBSERVATION is new, and three braces that are missing from the printed listing are added.

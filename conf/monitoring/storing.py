@@ -1,10 +1,9 @@
 """Service that copies every observation value from the broker to a second SPARQL endpoint, which keeps the history.
 
 Values are stored in notification order. While the history endpoint is down or slow, up to `MAX_QUEUED_ROWS`
-values are
-queued here. Then the service stops reading, and the broker buffers values up to its own limits. A value that is
-replaced while the service is disconnected is not stored, because a resumed subscription reports only the net change.
-The current values are stored at every start, which is idempotent.
+values are queued here. Then the service stops reading, and the broker buffers values up to its own limits. A value
+that is replaced while the service is disconnected is not stored, because a resumed subscription reports only the net
+change. The current values are stored at every start, which is idempotent.
 """
 
 from __future__ import annotations

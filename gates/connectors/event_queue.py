@@ -29,18 +29,16 @@ class EventQueue(StateFile):
     """An SQLite file with an output's undelivered events, and the query results that the receiver has once all are delivered.
 
     Each change updates both in one transaction. If changes were missed, because the broker was killed, the
-    queue was full or
-    the subscription ended, the difference between the stored and the current results is sent as one change.
-    So nothing is
-    lost or repeated. The file is synced before its events are sent, so it is never behind the receiver after
-    a power loss.
+    queue was full or the subscription ended, the difference between the stored and the current results is sent as one
+    change. So nothing is lost or repeated. The file is synced before its events are sent, so it is never behind the
+    receiver after a power loss.
 
     Event IDs contain a random ID of this run and not of the file, because restoring an older copy of the file would
     otherwise repeat IDs.
 
     Sequence numbers rise by one, even after an event was split. To avoid rewriting the queue, the parts are
-    stored at and
-    before the position of the split event, and `shift` is added to every stored number when an event is read.
+    stored at and before the position of the split event, and `shift` is added to every stored number when an event is
+    read.
     """
 
     def __init__(self, path: Path | None, config: OutputConfig, variables: Collection[str] = ()) -> None:

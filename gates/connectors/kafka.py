@@ -32,10 +32,8 @@ class KafkaSink:
     """A sink that writes events to a Kafka topic exactly once for readers of committed messages, even after a crash.
 
     Each transaction also commits the ID of its last event, as the offset metadata of a consumer group. After
-    a reconnect or
-    a restart, the sink reads that ID and skips the events up to it. A new producer with the same
-    transactional ID aborts
-    the open transaction and fences the previous producer.
+    a reconnect or a restart, the sink reads that ID and skips the events up to it. A new producer with the same
+    transactional ID aborts the open transaction and fences the previous producer.
     """
 
     max_batch_size = 500

@@ -38,8 +38,7 @@ class MessageSource(Protocol):
 
     Attributes:
         has_cheap_acknowledge: Whether `acknowledge` returns without waiting for the server, so that it can
-            follow each
-            update.
+            follow each update.
     """
 
     has_cheap_acknowledge: bool

@@ -1,12 +1,10 @@
 """An output: changes in a query's results are queued in a file, and delivered from there to a receiver in order.
 
 Queuing and delivery do not wait for each other. An unavailable receiver costs only disk space. When the queue
-is full, the
-subscription ends, and all changes until the queue has capacity again are coalesced into one.
+is full, the subscription ends, and all changes until the queue has capacity again are coalesced into one.
 
 An event that the receiver will never accept must not block the later ones. It is split if it is too large and
-has several
-rows, and set aside otherwise.
+has several rows, and set aside otherwise.
 """
 
 from __future__ import annotations

@@ -1,11 +1,10 @@
 """Replication of a stream through an overlay: local events go to the other nodes, and their events arrive here.
 
 **A publisher gets its response once its events are stored locally and have been sent to the overlay.** Before
-the stream
-accepts anything, it asks the replicator whether sending is possible; if not, the request fails without any effect. If
-events are accepted but sending fails anyway, the publisher gets an error, the events are retried in the
-background, and
-nothing new is accepted until they are out. A publisher that repeats them gets its response after they have been sent.
+the stream accepts anything, it asks the replicator whether sending is possible; if not, the request fails without any
+effect. If events are accepted but sending fails anyway, the publisher gets an error, the events are retried in the
+background, and nothing new is accepted until they are out. A publisher that repeats them gets its response after they
+have been sent.
 
 Events are sent as the local stream stored them, with a timestamp and with the stream's Source-Id among their
 Aggregator-Ids. Events from other nodes arrive once each, in their publisher's order. A gap marker

@@ -1,8 +1,7 @@
 """Quota accounting for the stream port, either in the main process or from a worker process.
 
 Consumers are counted like server-sent events on the HTTP port: the connection is a socket of its address, and
-the response
-is a subscription of its client and address. A long poll is one connection and one request.
+the response is a subscription of its client and address. A long poll is one connection and one request.
 
 A publisher that exceeds a quota gets 429. A consumer gets 503, because Ztreamy's consumers never reconnect
 after a 4xx.

@@ -15,8 +15,7 @@
       StopWorker       end all responses and exit
 
 A message is a length prefix and a pickle, which is safe because both ends are the same program run by the
-same user. Each
-event is pickled once, and sent to each worker once.
+same user. Each event is pickled once, and sent to each worker once.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """The list of streams: an HTML page for people, and a DCAT catalog in JSON-LD with SSN/SOSA terms for programs.
 
 See W3C DCAT 3, section 6 for datasets and distributions, and W3C SSN, section 4 for sensors. A stream's rate
-and sources
-are computed from the newest events in its history.
+and sources are computed from the newest events in its history.
 """
 
 from __future__ import annotations

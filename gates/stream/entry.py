@@ -1,8 +1,7 @@
 """Numbered events (`StreamEntry`), and the batches in which they are sent (`EntryBatch`).
 
 A stream numbers its events from 1 in the order in which it accepts them, and all consumers see that order.
-The numbers
-are internal positions and never appear in Ztreamy's wire format.
+The numbers are internal positions and never appear in Ztreamy's wire format.
 """
 
 from __future__ import annotations

@@ -3,12 +3,9 @@
 A feed is a stream in this process, a worker's copy of one, or a filtered view of one.
 
 **A consumer joins without gaps or duplicates** within one iteration of the event loop. It is sent
-`history.replay` up to
-`last_sent_number`, and then the part of each batch beyond that (`Fanout.add_consumer`). A consumer without a
-`last-seen` ID
-or a limit receives only whole batches. A consumer that has already seen a pending event on /priority receives
-one partial
-batch.
+`history.replay` up to `last_sent_number`, and then the part of each batch beyond that (`Fanout.add_consumer`). A
+consumer without a `last-seen` ID or a limit receives only whole batches. A consumer that has already seen a pending
+event on /priority receives one partial batch.
 
 An implementation must add an entry to `history` when it is accepted, not when it is sent, and must keep
 `last_sent_number` at the end of the last batch.

@@ -1,9 +1,8 @@
 """Wire formats of a stream: Ztreamy's native format, line-delimited JSON, server-sent events, and WebSocket frames.
 
 A batch is framed for WebSocket (RFC 6455) once for all consumers. Server frames are not masked and contain
-nothing specific
-to a connection. For the same reason permessage-deflate is not offered: it needs a compressor per connection, and each
-would cost as much as `/compressed` costs for all consumers together.
+nothing specific to a connection. For the same reason permessage-deflate is not offered: it needs a compressor per
+connection, and each would cost as much as `/compressed` costs for all consumers together.
 """
 
 from __future__ import annotations

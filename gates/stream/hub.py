@@ -1,8 +1,7 @@
 """The registry of a broker's streams, and the tasks that feed them and store their events.
 
 `StreamHub.feeds` is a live mapping in which the servers look up streams; `add_change_listener` reports
-changes to it. A stream
-that an administrator creates at run time exists only in memory, and is gone after a restart.
+changes to it. A stream that an administrator creates at run time exists only in memory, and is gone after a restart.
 """
 
 from __future__ import annotations

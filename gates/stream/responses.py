@@ -84,8 +84,7 @@ def build_error_response(
     """Build the response for an error, with SEPA's flat error object as its body.
 
     Temporary errors become 503, because Ztreamy's consumers never reconnect after a 4xx. Publishers do retry,
-    so they get 429
-    for quotas.
+    so they get 429 for quotas.
 
     A 5xx has a body only for publishers. Ztreamy's consumers feed any body to their event parser, which then fails on
     everything that it receives after reconnecting.
@@ -128,8 +127,7 @@ def half_close(transport: asyncio.Transport) -> None:
     """Close the sending side of a connection, so that the peer can still read what was written.
 
     A full close with unread input would send a reset, which can discard the last response. TLS has no
-    half-close, so a TLS
-    connection is closed.
+    half-close, so a TLS connection is closed.
     """
     if not transport.can_write_eof():
         transport.close()

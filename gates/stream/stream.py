@@ -120,8 +120,7 @@ class Stream(FeedListeners):
         """Accept all of the events or none, synchronously.
 
         An event whose ID is in the history is dropped, because publishers retry when they get no response. An
-        event that carries
-        this stream's ID has looped back through relays, and is also dropped.
+        event that carries this stream's ID has looped back through relays, and is also dropped.
 
         Raises:
             Forbidden: An event is the `Stream-Finished` command.

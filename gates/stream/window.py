@@ -1,24 +1,18 @@
 """The adaptive batching window: how long a stream's events wait so that they can be sent together.
 
 A batch costs one write per consumer, however many events it has. A stream with many consumers cannot afford a
-batch per
-event, while a stream with few consumers need not wait at all.
+batch per event, while a stream with few consumers need not wait at all.
 
 *If events arrive close together, the first one waits for the minimum period.* A fixed tick would also delay
-events, but
-combine fewer: with a window of 0.5 s and 4 random events per second it sends 1.7 batches per second, and this
-rule 1.4.
+events, but combine fewer: with a window of 0.5 s and 4 random events per second it sends 1.7 batches per second, and
+this rule 1.4.
 *If the last batch had only one event, the next event is sent immediately*, because the stream is quiet.
-Events that follow
-within the period wait for its end.
+Events that follow within the period wait for its end.
 
 *The period is the minimum, or twice the time for writing the last batch* if that is longer, up to the
-maximum. A batch is then
-written before the next is due, and half of the time remains for publishers and new consumers. The measured
-time decays by
-half each second, so the period shrinks with the load and no single measurement dominates for long. With a
-minimum of 0, an
-idle stream has no delay. With a maximum of 0 too, no stream has.
+maximum. A batch is then written before the next is due, and half of the time remains for publishers and new
+consumers. The measured time decays by half each second, so the period shrinks with the load and no single measurement
+dominates for long. With a minimum of 0, an idle stream has no delay. With a maximum of 0 too, no stream has.
 
 A batch that reaches its size limit is sent early, since waiting longer would raise its cost. This bounds the
 pending events.

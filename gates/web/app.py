@@ -49,8 +49,7 @@ def create_application(  # noqa: PLR0913 - one argument for each source of data
     """Create the FastAPI application for the HTTP port.
 
     The routes do not check tokens. The HTTP router has already required the scope admin for all paths except
-    the public
-    ones and the OAuth endpoints.
+    the public ones and the OAuth endpoints.
 
     Args:
         paths: The configured paths of the SPARQL endpoints.

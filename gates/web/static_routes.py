@@ -58,8 +58,7 @@ def build_security_policy(extra_origin: str = "") -> str:
     """Return a Content-Security-Policy that allows only the page's own files, and requests to its origin and `extra_origin`.
 
     Inline scripts and styles are forbidden, and so is parsing strings as markup. 'self' includes WebSockets
-    on the same
-    port (CSP Level 3, "Does url match expression in origin").
+    on the same port (CSP Level 3, "Does url match expression in origin").
     """
     return "; ".join(
         [

@@ -3,8 +3,7 @@
 A *key* of a pattern is a variable on which a changed quad that matches the pattern agrees with every row that
 it changes.
 Keys are found from the inside out. The changed solutions of the pattern's own group contain the quad, so they
-agree with
-it on all variables of the pattern. Each enclosing operator then restricts the keys:
+agree with it on all variables of the pattern. Each enclosing operator then restricts the keys:
 
     A B, A UNION B     No restriction: a changed solution of A is part of the combined solution.
     A OPTIONAL B       A change in B changes solutions of A, so only the variables that A certainly binds remain.
@@ -14,8 +13,8 @@ it on all variables of the pattern. Each enclosing operator then restricts the k
     SELECT             The projected variables remain; with GROUP BY the group keys; with LIMIT or OFFSET none.
 
 Keys are passed to the store as substitutions, which replace a variable everywhere. So a variable is *unsafe*
-as a key if its
-name also denotes something else, or if a part of the query in which it may be unbound would then see it bound.
+as a key if its name also denotes something else, or if a part of the query in which it may be unbound would then see
+it bound.
 """
 
 from __future__ import annotations

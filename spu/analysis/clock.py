@@ -6,10 +6,8 @@
     (NOW() AS ?now)                           all the time
 
 Both sides of a comparison are read as sums of NOW(), at most one variable, and constant durations. Such a
-comparison flips
-when NOW() reaches the variable's value plus some offset. A variable that BIND sets to such a sum represents
-the sum. Any other
-use of NOW() is unpredictable, and the query is evaluated periodically.
+comparison flips when NOW() reaches the variable's value plus some offset. A variable that BIND sets to such a sum
+represents the sum. Any other use of NOW() is unpredictable, and the query is evaluated periodically.
 """
 
 from __future__ import annotations

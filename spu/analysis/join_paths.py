@@ -1,26 +1,18 @@
 """Join paths, which lead from a changed quad outward to the keys of the rows that it can change.
 
 The key of `{ ?d a :Device OPTIONAL { ?d :state ?s . ?s :value ?v } }` is ?d. A quad that matches `?s :value
-?v` does not
-contain ?d, but following `?d :state ?s` backward from ?s finds it.
+?v` does not contain ?d, but following `?d :state ?s` backward from ?s finds it.
 
 A join path is a chain of edges. Each edge is a triple pattern or property path between two variables, in the
-quad's own
-group or in an enclosing one. The chain can pass from a group to the enclosing group only through a variable
-on which the
-inner solution agrees with the row.
+quad's own group or in an enclosing one. The chain can pass from a group to the enclosing group only through a
+variable on which the inner solution agrees with the row.
 
 This finds every row that changes. Take such a row in the state, old or new, in which it occurs more often,
-and the triples
-of the outermost group that produce it. If one of those triples was added or removed, that quad finds the row,
-and all the
-other triples existed together with it. If not, they exist in both states, and a solution of a nested part
-(OPTIONAL, MINUS,
-EXISTS, UNION or sub-SELECT) has changed. That solution agrees with the row on the exported variables, and the
-same argument
-applies to it. So all triples of the path existed together, before or after the update. Searching both states,
-and ignoring
-some triples, can find too many keys but never too few.
+and the triples of the outermost group that produce it. If one of those triples was added or removed, that quad finds
+the row, and all the other triples existed together with it. If not, they exist in both states, and a solution of a
+nested part (OPTIONAL, MINUS, EXISTS, UNION or sub-SELECT) has changed. That solution agrees with the row on the
+exported variables, and the same argument applies to it. So all triples of the path existed together, before or after
+the update. Searching both states, and ignoring some triples, can find too many keys but never too few.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Query analysis for a remote store, which can rely only on behavior that the SPARQL standard defines.
 
 DESCRIBE, extension functions and triple terms differ between engines. So does whether the default graph
-includes the named
-graphs, unless the settings say that the graphs are separate.
+includes the named graphs, unless the settings say that the graphs are separate.
 """
 
 from __future__ import annotations

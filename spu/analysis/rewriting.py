@@ -1,8 +1,7 @@
 """Text edits that derive other queries from a query: with additional columns, or with constants turned into parameters.
 
 An edit is `(start, end, replacement)` in the parsed text. Edits are applied once per shape and give a
-`SlottedText`, so each
-query of that shape only has to fill in its constants.
+`SlottedText`, so each query of that shape only has to fill in its constants.
 """
 
 from __future__ import annotations
@@ -90,8 +89,7 @@ def edits_to_add_columns(
     """Return the edits that turn a query into a SELECT with additional columns.
 
     `implicit_columns` are the variables of `*` or of the CONSTRUCT template. ORDER BY is removed, because
-    results are compared
-    as bags. A DESCRIBE and a query with LIMIT or OFFSET are left unchanged.
+    results are compared as bags. A DESCRIBE and a query with LIMIT or OFFSET are left unchanged.
     """
     if select.has_limit_or_offset or select.form == "DESCRIBE":
         return []
@@ -154,8 +152,7 @@ def find_parameterizable_constants(select: Select) -> list[Constant]:
     """List the constants that can become parameters: those of the mandatory triples outside sub-SELECTs, in text order.
 
     The ends of a sequence path count too. Other occurrences of the same constant can stay as they are,
-    because a row in which
-    the parameter equals the constant is a row of the original query in any case.
+    because a row in which the parameter equals the constant is a row of the original query in any case.
     """
     constants: dict[int, Constant] = {}
     for (subject, path, object_), _ in _mandatory_triples(select.where):

@@ -178,8 +178,7 @@ def parameterize_shape(
     """Rewrite a shape as a query template, or return None if that is impossible.
 
     `first_equal_indexes` gives, for each parameterizable constant, the index of the first constant equal to
-    it. Equal constants
-    become one parameter, because two would form a Cartesian product.
+    it. Equal constants become one parameter, because two would form a Cartesian product.
     """
     shape_analysis = analyze_shape(shape, defaults)
     assert isinstance(shape_analysis, ShapeAnalysis), "the caller has analyzed the shape"

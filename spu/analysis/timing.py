@@ -136,8 +136,7 @@ class TimeDependence:
     """The times at which a query's results can change without a write.
 
     These are the timestamps in `sources` plus each of `offsets_ns`, and the start of each of `periods`. If
-    the dependence is not
-    predictable, the results can change at any time.
+    the dependence is not predictable, the results can change at any time.
     """
 
     # The variables that bind those timestamps in triple patterns.

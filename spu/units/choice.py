@@ -1,18 +1,16 @@
 """Chooses the SPU for a query: the cheapest one that gives exactly the same changes as `NaiveSpu`.
 
 - A basic graph pattern is joined outward from the changed quads (`joined.py`), even if FILTERs compare its
-  timestamps with
-  NOW() (`timed.py`).
+  timestamps with NOW() (`timed.py`).
 - Another query is evaluated only for the key values of the changed quads (`keyed.py`). That needs keys for at
-  least some
-  patterns; the others are assumed to match rarely.
+  least some patterns; the others are assumed to match rarely.
 - Aggregates are stored per group, and updated by the added and removed solutions (`grouped.py`).
 - For ORDER BY with LIMIT, the top rows and their successors are stored (`sliced.py`).
 - Any other query is fully evaluated, and the results are compared (`naive.py`).
 
 SELECT and ASK queries that differ only in constants share one SPU if their query template can be served in
-one of the first
-two ways (`template.py`). CONSTRUCT instantiates its template with the changed solutions (`constructed.py`).
+one of the first two ways (`template.py`). CONSTRUCT instantiates its template with the changed solutions
+(`constructed.py`).
 """
 
 from __future__ import annotations

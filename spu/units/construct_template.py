@@ -1,12 +1,9 @@
 """CONSTRUCT templates, instantiated so that the same solution always gives the same blank nodes.
 
 SPARQL creates new blank nodes for each solution of each evaluation (SPARQL 1.1 Query, 16.2.1). A subscription
-that compares
-two evaluations would see all such triples removed and added by every update. So the store is queried for the
-solutions, and
-the template is instantiated here. Each blank node is named by a digest of its label, its solution, and a
-counter for equal
-solutions. The graph is the same, but its blank nodes are stable.
+that compares two evaluations would see all such triples removed and added by every update. So the store is queried
+for the solutions, and the template is instantiated here. Each blank node is named by a digest of its label, its
+solution, and a counter for equal solutions. The graph is the same, but its blank nodes are stable.
 
 The store parses the template: it constructs the template once without data, with placeholder IRIs for the variables.
 """

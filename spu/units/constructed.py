@@ -1,8 +1,7 @@
 """The SPU for CONSTRUCT, which instantiates the template with the added and removed solutions.
 
 It counts the solutions that produce each triple, and removes a triple with its last solution. If the template
-has blank
-nodes, which differ for each solution, it also counts the duplicates of each solution.
+has blank nodes, which differ for each solution, it also counts the duplicates of each solution.
 """
 
 from __future__ import annotations

@@ -1,13 +1,12 @@
 """The SPU for aggregates, which stores each group and updates its counts, sums and extremes from the changed solutions.
 
 The millionth solution of a group therefore costs as much as the tenth. If a result cannot be derived that way
-(HAVING, other
-functions, expressions, or `NeedsEvaluation`), the store evaluates the affected groups, selected by their keys
-if possible.
+(HAVING, other functions, expressions, or `NeedsEvaluation`), the store evaluates the affected groups, selected by
+their keys if possible.
 
 Each row is stored as subscribers received it, because another evaluation could differ: a sum of doubles in
-its last digit,
-or the minimum of `1` and `1.0`. As in `template.py`, one SPU serves all queries that differ only in constants.
+its last digit, or the minimum of `1` and `1.0`. As in `template.py`, one SPU serves all queries that differ only in
+constants.
 """
 
 from __future__ import annotations

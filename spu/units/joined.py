@@ -1,19 +1,14 @@
 """Finds the added and removed solutions of a basic graph pattern by joining outward from the changed quads, without SPARQL.
 
 A basic graph pattern has no negation. So an added solution uses an inserted quad and holds after the write,
-and a removed
-solution uses a deleted quad and held before it. Each changed quad is therefore bound to each triple pattern
-that it matches,
-and the other patterns are looked up in the store. That would find a solution once for each of its changed
-quads. To find it
-only once, the patterns are ordered, and a join that starts at one pattern skips changed quads in all earlier
-patterns.
+and a removed solution uses a deleted quad and held before it. Each changed quad is therefore bound to each triple
+pattern that it matches, and the other patterns are looked up in the store. That would find a solution once for each
+of its changed quads. To find it only once, the patterns are ordered, and a join that starts at one pattern skips
+changed quads in all earlier patterns.
 
 Several patterns with the same subject form a *star*. One lookup costs as much as reading three quads, so a
-star reads all of
-its subject's quads at once, and starts one join for all changed quads of that subject. Stars are ordered like
-patterns, and
-follow the same rule: no changed quads in earlier stars.
+star reads all of its subject's quads at once, and starts one join for all changed quads of that subject. Stars are
+ordered like patterns, and follow the same rule: no changed quads in earlier stars.
 
 The order of the remaining lookups is planned in advance: next is always the pattern with the most bound positions.
 

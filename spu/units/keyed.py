@@ -1,12 +1,9 @@
 """Finds the added and removed rows of a query by evaluating it only for the key values of the changed quads.
 
 A changed quad that matches one of the query's patterns agrees on some variables with all rows that it can
-change, or leads
-to such a variable by lookup. These variables are the keys (`spu/analysis/algebra.py`). The query is evaluated
-with their
-values substituted, before and after the write, and the two bags are compared. If a matched pattern has no
-keys, or there are
-so many values that it would be slower, the whole query is evaluated twice instead.
+change, or leads to such a variable by lookup. These variables are the keys (`spu/analysis/algebra.py`). The query is
+evaluated with their values substituted, before and after the write, and the two bags are compared. If a matched
+pattern has no keys, or there are so many values that it would be slower, the whole query is evaluated twice instead.
 """
 
 from __future__ import annotations

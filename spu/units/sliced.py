@@ -1,8 +1,7 @@
 """The SPU for ORDER BY one variable with LIMIT, which stores the top rows and a reserve of their successors.
 
 Changes further down the order cost nothing, and when a top row is removed its successor is already known.
-Among rows that
-tie for the last place, the one that subscribers already have stays as long as possible.
+Among rows that tie for the last place, the one that subscribers already have stays as long as possible.
 """
 
 from __future__ import annotations

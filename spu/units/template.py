@@ -2,8 +2,7 @@
 
 A row finder finds the template's added and removed rows once, and an index distributes them to the instances by their
 parameter values. A million instances therefore cost one search for changes. Nothing is stored between writes,
-except the
-current value of each ASK. A query that shares with no other is the only instance of itself.
+except the current value of each ASK. A query that shares with no other is the only instance of itself.
 """
 
 from __future__ import annotations

@@ -1,14 +1,11 @@
 """The greatest or least values of a changing bag, for MIN, MAX and ORDER BY with LIMIT.
 
 All values better than a *cutoff* are stored, so that the successor is known when the best value is removed.
-If too few
-remain, `NeedsEvaluation` is raised and the caller queries the store.
+If too few remain, `NeedsEvaluation` is raised and the caller queries the store.
 
 Values are compared as Oxigraph does, but only within one kind: exact numbers, doubles, timestamps with a
-zone, timestamps
-without one, or strings. Anything else also raises `NeedsEvaluation`. Among items that tie, any may be the
-best, and those
-that subscribers already have are preferred.
+zone, timestamps without one, or strings. Anything else also raises `NeedsEvaluation`. Among items that tie, any may
+be the best, and those that subscribers already have are preferred.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 Counts, and sums and averages of integers and decimals, are updated from the added and removed solutions with exactly
 Oxigraph's arithmetic. So are the minimum and maximum (`top_values.py`). Other cases raise `NeedsEvaluation`,
-and the store
-evaluates the group: sums of doubles, whose last digit depends on the order, and values of several kinds.
+and the store evaluates the group: sums of doubles, whose last digit depends on the order, and values of several
+kinds.
 """
 
 from __future__ import annotations

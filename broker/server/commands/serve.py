@@ -139,8 +139,7 @@ def tracker(  # noqa: PLR0913 - one for each option
     """Run a tracker, until Ctrl-C or SIGTERM.
 
     A tracker tells each relay of a stream which neighbors to connect to, and redirects consumers to a nearby
-    relay. No
-    events pass through it.
+    relay. No events pass through it.
     """
     option_values = {
         "tracker.host": host,

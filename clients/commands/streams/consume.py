@@ -72,10 +72,8 @@ def consume(  # noqa: PLR0913 - one for each option
     """Print the events of a stream as they arrive, until Ctrl-C or SIGTERM.
 
     STREAM_URL is the URL of a stream, or of a tracker (/consume/NAME), which redirects to a relay. After a
-    lost connection
-    the command reconnects, to another relay or OTHER_URL if necessary, and continues after the last event.
-    Filters with
-    different names must all match; of several with the same name, one must match.
+    lost connection the command reconnects, to another relay or OTHER_URL if necessary, and continues after the last
+    event. Filters with different names must all match; of several with the same name, one must match.
     """
     urls = [stream_url, *others]
     if filters and not filter_here:

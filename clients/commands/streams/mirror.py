@@ -31,8 +31,7 @@ def mirror(from_url: str, to_url: str, *, access: StreamAccessOptions, state: st
     """Copy the events of one stream to another as they arrive, until Ctrl-C or SIGTERM.
 
     Events keep their IDs, so a repeated event is dropped as a duplicate, and none is lost when a connection
-    breaks. The
-    token is sent to both servers.
+    breaks. The token is sent to both servers.
     """
     run_mirror(from_url, to_url, access, state)
 
@@ -68,8 +67,7 @@ async def copy_events(
     """Publish the consumer's events, batch by batch, until the consumer ends.
 
     If publishing fails temporarily, `on_lost` is called and the batch is retried. The next batch is read only
-    after the
-    target has accepted this one.
+    after the target has accepted this one.
 
     Raises:
         BrokerRefused: One of the servers rejected a request with a 4xx status.

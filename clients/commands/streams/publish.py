@@ -45,8 +45,7 @@ def publish(
     """Publish events to a stream from FILE or standard input, as they arrive.
 
     FILE contains events in the stream format: header lines, an empty line, and a body. With --syntax it
-    contains only a
-    body, and the event gets a new ID and the current time.
+    contains only a body, and the event gets a new ID and the current time.
     """
     reader = _create_event_reader(**given)
     count = 0

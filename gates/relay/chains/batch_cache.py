@@ -1,8 +1,7 @@
 """The cache of recent batches from which a node answers resend requests. It is bounded by size and by age.
 
 The newest batch of each chain outlives the age limit as long as there is room, because its signature proves
-to a returning
-node that it has missed something. The newest batch of this node's own chain is never evicted.
+to a returning node that it has missed something. The newest batch of this node's own chain is never evicted.
 """
 
 from __future__ import annotations
@@ -212,10 +211,8 @@ class UnreplicatedEvents:
     """Tracks this node's own events that no other node may have, in order to hand them to the next neighbor.
 
     Events are unreplicated if they were published without a neighbor, or within `detection_delay_s` seconds
-    before the last
-    neighbor was found to be gone. Only cached batches younger than `max_age_s` are handed over. Times are
-    seconds on a monotonic
-    clock.
+    before the last neighbor was found to be gone. Only cached batches younger than `max_age_s` are handed over. Times
+    are seconds on a monotonic clock.
     """
 
     def __init__(self, cache: BatchCache, max_age_s: float, detection_delay_s: float) -> None:

@@ -1,16 +1,13 @@
 """Catching up after downtime: a persistent stream recovers the events that it missed, or reports their loss.
 
 Each chain resumes at its stored position (`ChainCheckpoints`), so as soon as one batch arrives, the missed
-events are an
-ordinary gap. Neighbors cache each chain's newest batch for a long time (batch_cache.py), and its signature
-proves that
-the earlier events exist. If no neighbor has it, the publishing node is asked. If that fails too, only the neighbors'
-unsigned claims say that something was missed. A marker then reports the loss, but the chain's position stays, so that
-events that arrive after all are not skipped.
+events are an ordinary gap. Neighbors cache each chain's newest batch for a long time (batch_cache.py), and its
+signature proves that the earlier events exist. If no neighbor has it, the publishing node is asked. If that fails
+too, only the neighbors' unsigned claims say that something was missed. A marker then reports the loss, but the
+chain's position stays, so that events that arrive after all are not skipped.
 
 A chain that all nodes have forgotten cannot be requested. That is possible if the downtime was longer than
-nodes remember
-chains, or if all other nodes are new too. One marker for the whole stream then reports the period.
+nodes remember chains, or if all other nodes are new too. One marker for the whole stream then reports the period.
 """
 
 from __future__ import annotations
@@ -56,14 +53,12 @@ class ChainCheckpoints:
         crc32(all of the above, source_id) u32
 
     `next` is the chain's first event that has not been stored, or 0 for a chain published by this node.
-    `number` is the stream's
-    last event at the time of writing. `connected` is the Unix time at which the node last had neighbors.
+    `number` is the stream's last event at the time of writing. `connected` is the Unix time at which the node last
+    had neighbors.
 
     The file is replaced atomically after the events are stored, once a second while they arrive. If it lags
-    behind the stream,
-    some events arrive again and are dropped by their IDs. If it is ahead, because the history was deleted or
-    cut short by a power
-    loss, it is ignored, and everything that other nodes have cached is requested.
+    behind the stream, some events arrive again and are dropped by their IDs. If it is ahead, because the history was
+    deleted or cut short by a power loss, it is ignored, and everything that other nodes have cached is requested.
 
     Args:
         path: The checkpoint file.
@@ -233,8 +228,7 @@ class CatchUp:
     """Finds the events that a persistent stream missed, from the neighbors' first claims after each reconnection.
 
     `get_newest_received` returns the number of a chain's newest event at this node. Other nodes remember a
-    chain for `idle_s`
-    seconds after its last event.
+    chain for `idle_s` seconds after its last event.
     """
 
     def __init__(
@@ -263,8 +257,7 @@ class CatchUp:
         """Return the ranges to request from their publishing nodes, and markers for what is finally lost.
 
         This is called periodically. `max_gap_wait_s` is how long missing events are requested, and
-        `known_chains` are the chains
-        that this node has a certificate for.
+        `known_chains` are the chains that this node has a certificate for.
         """
         self._checkpoints.write_if_due(has_neighbors=has_neighbors)
         if self._is_finished and not has_neighbors:

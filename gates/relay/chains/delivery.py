@@ -1,9 +1,8 @@
 """The bounded queue that passes ordered batches and gap markers to a stream, one at a time.
 
 A slow sink delays only itself. While its queue is full, new batches are not sequenced. They stay in the batch
-cache, and are
-taken from there when the sink has caught up. Batches that the cache has evicted by then are an ordinary gap: they are
-requested from neighbors, and reported by a marker if that fails.
+cache, and are taken from there when the sink has caught up. Batches that the cache has evicted by then are an
+ordinary gap: they are requested from neighbors, and reported by a marker if that fails.
 """
 
 from __future__ import annotations

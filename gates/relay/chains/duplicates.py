@@ -1,8 +1,7 @@
 """Duplicate detection, so that a node forwards each event once, whichever link it arrives on first.
 
 For each chain, the filter stores the highest sequence number seen and a sorted list of the unseen ranges
-below it. A batch
-that arrives in order needs no search, and a chain without losses needs only one number.
+below it. A batch that arrives in order needs no search, and a chain without losses needs only one number.
 
 The caller must add only certified chains. Otherwise an attacker could evict the active chains with invented ones.
 """
@@ -70,10 +69,8 @@ class DuplicateFilter:
     """Records which events of each chain have been seen, for at most `max_chains` chains and `max_gaps` gaps in total.
 
     A chain is evicted after `idle_s` seconds without a batch, or earlier if there are too many. Its highest
-    number is remembered,
-    for up to `max_chains` evicted chains, so that replayed batches are still recognized. If there are too
-    many gaps, the lowest
-    gaps of the chain that has most are treated as seen.
+    number is remembered, for up to `max_chains` evicted chains, so that replayed batches are still recognized. If
+    there are too many gaps, the lowest gaps of the chain that has most are treated as seen.
 
     Times are seconds on a monotonic clock.
     """
@@ -90,8 +87,7 @@ class DuplicateFilter:
         """Treat a chain's events after the number `after` as new, unless a batch of the chain has already been seen.
 
         By default, everything before a chain's first batch counts as seen. `after` is only a neighbor's
-        claim, so a signed first batch
-        with a lower number still counts as new.
+        claim, so a signed first batch with a lower number still counts as new.
         """
         seen = self._chains.get(chain)
         if seen is None:

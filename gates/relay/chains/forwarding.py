@@ -1,18 +1,15 @@
 """Flooding of one stream at one node: each new batch goes to every neighbor but its sender, and then to the sequencer.
 
 Duplicates are dropped before their signature is checked, but a batch is marked as seen only after the check.
-So a forged
-batch neither spreads nor hides the real one. Batches that were resent on request are not flooded.
+So a forged batch neither spreads nor hides the real one. Batches that were resent on request are not flooded.
 
 Neighbors receive HEADS, the ranges cached here, when a link opens and when a chain has been quiet for a
-moment. That lets them
-notice the loss of a chain's last batch. Missing events are requested from the neighbors in turn, and finally
-from the chain's
+moment. That lets them notice the loss of a chain's last batch. Missing events are requested from the neighbors in
+turn, and finally from the chain's
 *origin*, the node that publishes it.
 
 A new certificate is flooded together with the number at which the chain starts, because the first batches may
-arrive in any
-order over many paths. Later, a certificate is sent only to the nodes that request it.
+arrive in any order over many paths. Later, a certificate is sent only to the nodes that request it.
 """
 
 from __future__ import annotations
@@ -232,8 +229,7 @@ class StreamForwarder:
         """Add or renew a chain's certificate, and flood it if it is new. Return False if there are too many chains.
 
         `sender` is empty for this node's own chain. If the chain already `has_events`, its start at this node
-        is taken from the
-        neighbors' claims, including `earlier_claims` that arrived before the certificate.
+        is taken from the neighbors' claims, including `earlier_claims` that arrived before the certificate.
         """
         now = self._loop.time()
         chain_id = certificate.chain

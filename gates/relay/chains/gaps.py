@@ -48,8 +48,7 @@ class GapMarker:
     """Report that the events `first` to `last` of a chain could not be recovered.
 
     If the marker is not certain, the events were only claimed, and are still delivered if they arrive. A
-    marker with an empty
-    chain ID covers everything that was published between the Unix times `first` and `last`.
+    marker with an empty chain ID covers everything that was published between the Unix times `first` and `last`.
     """
 
     chain: bytes
@@ -76,8 +75,7 @@ class ChainState:
     """The sequencer's state of one chain.
 
     All events before `next_number` have been delivered. Each event from there to `newest` is either in
-    `buffered` or in one of
-    the `gaps`. These fields are meaningful only after the first batch has arrived.
+    `buffered` or in one of the `gaps`. These fields are meaningful only after the first batch has arrived.
 
     Attributes:
         start_after: Sequence number after which the chain was told to start.
@@ -307,8 +305,7 @@ class GapSchedule:
     """Priority queue of gaps, ordered by the time of their next resend request.
 
     A gap is requested `max_attempts` times, and each wait is 1.5 times the previous one. It is given up no
-    sooner than 5 seconds
-    after the last attempt. Times are seconds on a monotonic clock.
+    sooner than 5 seconds after the last attempt. Times are seconds on a monotonic clock.
     """
 
     def __init__(self, rng: Random, max_attempts: int, p99_ms: float) -> None:

@@ -91,8 +91,7 @@ class HeadsAnnouncer:
     """Builds the HEADS messages that tell neighbors which events of one stream this node has.
 
     `deferred_chains` have batches that the sequencer has not seen yet. A newly joined node fetches the events
-    of the last
-    `backfill_s` seconds. Times are seconds on a monotonic clock.
+    of the last `backfill_s` seconds. Times are seconds on a monotonic clock.
     """
 
     def __init__(
@@ -138,8 +137,7 @@ class HeadsAnnouncer:
         """Encode HEADS messages with each chain's cached range, or with its next number if nothing is cached.
 
         With `include_awaited`, the range also covers events that this node is still waiting for. Otherwise a
-        neighbor that first
-        learns of the chain from this message would start after them.
+        neighbor that first learns of the chain from this message would start after them.
         """
         cached_ranges: dict[bytes, tuple[int, int]] = {}
         backfill_starts: dict[bytes, int] = {}

@@ -1,8 +1,7 @@
 """A node's own chain in one stream: locally published events are numbered, batched and signed.
 
 After a pause, events are sent at once. Events that arrive within `relay.parcel_s` of a batch share the next
-batch, up to
-`relay.parcel_bytes`. So a burst needs few signatures, and a lone event is not delayed.
+batch, up to `relay.parcel_bytes`. So a burst needs few signatures, and a lone event is not delayed.
 """
 
 from __future__ import annotations

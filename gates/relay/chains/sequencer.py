@@ -1,18 +1,14 @@
 """Ordering of a stream's batches: each chain's events are delivered once and in order, and gaps are recovered or reported.
 
 A gap becomes visible when a later batch arrives, or when a neighbor's HEADS message *claims* more than has
-arrived. If a
-neighbor claims the missing events, they are requested at once. Otherwise they are probably still in flight, and the
-request waits for three times the 99th percentile of the delay. An unanswered request is repeated to another
-neighbor, and
-finally given up: a gap marker takes the place of the events, and the batches buffered behind it are
-delivered. No chain
-waits for another.
+arrived. If a neighbor claims the missing events, they are requested at once. Otherwise they are probably still in
+flight, and the request waits for three times the 99th percentile of the delay. An unanswered request is repeated to
+another neighbor, and finally given up: a gap marker takes the place of the events, and the batches buffered behind it
+are delivered. No chain waits for another.
 
 Claims are not signed. Events known only from a claim (the chain's *tail*) are therefore requested only from
-the neighbors
-that claimed them, and are forgotten without a marker if they do not arrive. Otherwise a lying neighbor could make all
-nodes skip future events. A later batch is signed, so it *proves* that the events before it exist.
+the neighbors that claimed them, and are forgotten without a marker if they do not arrive. Otherwise a lying neighbor
+could make all nodes skip future events. A later batch is signed, so it *proves* that the events before it exist.
 
 This module does no I/O. The caller chooses which neighbor to ask, drops duplicates (duplicates.py), and
 supplies the time.
@@ -54,14 +50,11 @@ class ChainSequencer:
     """Orders the batches of one stream within their chains, and decides which missing events to request.
 
     Adding a chain evicts those that have been idle for too long, or the least recently used one if there are
-    too many. An
-    evicted chain's gaps become markers, and its position is remembered for up to `max_chains` evicted chains.
-    If too much is
-    buffered, the chain with the largest buffer gives up its oldest gap early.
+    too many. An evicted chain's gaps become markers, and its position is remembered for up to `max_chains` evicted
+    chains. If too much is buffered, the chain with the largest buffer gives up its oldest gap early.
 
     `p99_ms` is the 99th percentile of the delay from a publisher to this node; it is clamped to between 50
-    and 3,000. Times
-    are seconds on a monotonic clock.
+    and 3,000. Times are seconds on a monotonic clock.
     """
 
     def __init__(
@@ -115,8 +108,7 @@ class ChainSequencer:
         """Set a chain to start after the sequence number `after`, unless a batch of it has already arrived.
 
         By default a chain starts where neighbors' claims start, or else with its first batch. If the first
-        batch has an even lower
-        number, it is still delivered, because it is signed.
+        batch has an even lower number, it is still delivered, because it is signed.
         """
         self._now = now
         state = self._chains.get(chain) or self._create_chain(chain, now)
@@ -130,8 +122,7 @@ class ChainSequencer:
         """Record a neighbor's claim to have the chain's events from `oldest` to `newest`, possibly with holes.
 
         If the neighbor has none, `oldest` is `newest + 1`. For a chain that is new to this node, events
-        before `backfill_start` are
-        not requested.
+        before `backfill_start` are not requested.
         """
         self._now = now
         state = self._chains.get(chain)

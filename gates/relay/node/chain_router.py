@@ -1,8 +1,8 @@
 """Routing of control messages to the stream that their chain belongs to, and fetching of missing certificates.
 
 Messages name a chain only by its ID, and its certificate says which stream it belongs to. So claims about a
-chain without a valid
-certificate are set aside until the certificate has been fetched from a neighbor that mentioned the chain.
+chain without a valid certificate are set aside until the certificate has been fetched from a neighbor that mentioned
+the chain.
 """
 
 from __future__ import annotations
@@ -44,8 +44,7 @@ class ChainRouter:
     """Routes each control message about a chain to the membership of the chain's stream.
 
     `memberships` is keyed by stream name, and `memberships_by_chain` by the IDs of the certified chains.
-    Certificates of at most
-    `max_chains` other chains are requested from each link.
+    Certificates of at most `max_chains` other chains are requested from each link.
     """
 
     def __init__(
@@ -167,10 +166,9 @@ class CertificateFetcher:
     """Fetches missing chain certificates from the neighbors that mentioned the chains.
 
     Each certificate is requested from one link at a time, and each link gets a limited number of requests at
-    a time. A neighbor's
-    claims about a chain are stored until the certificate arrives. Every link has its own quota of
-    `max_chains` chains and its own
-    turn, so a neighbor that invents chains or never replies cannot block the others.
+    a time. A neighbor's claims about a chain are stored until the certificate arrives. Every link has its own quota
+    of `max_chains` chains and its own turn, so a neighbor that invents chains or never replies cannot block the
+    others.
 
     Times are seconds on a monotonic clock.
     """

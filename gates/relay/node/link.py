@@ -1,13 +1,11 @@
 """One link to another node: its WebSocket, its send queue, and its round-trip time.
 
 Messages bypass the queues and tasks of the websockets library. An incoming message is handled as soon as it
-is read, and everything
-queued for a link is sent with one write. So forwarding a batch wakes no task.
+is read, and everything queued for a link is sent with one write. So forwarding a batch wakes no task.
 
 The send queue keeps its order and is limited to `relay.link_bytes`. If it overflows, the oldest batches are
-dropped and counted,
-because the peer will request what it misses. Control messages are never dropped; if they alone fill the
-queue, the link is aborted.
+dropped and counted, because the peer will request what it misses. Control messages are never dropped; if they alone
+fill the queue, the link is aborted.
 """
 
 from __future__ import annotations
@@ -100,8 +98,7 @@ class IncomingLinkConnection(LinkConnection, ServerConnection):
     """A connection to the node's link port, which becomes a link once the peer has shown a ticket.
 
     `unauthenticated` holds the port's connections that have not been admitted yet, oldest first. If there are
-    more than
-    `max_unauthenticated`, the oldest is aborted.
+    more than `max_unauthenticated`, the oldest is aborted.
     """
 
     unauthenticated: dict[IncomingLinkConnection, None]

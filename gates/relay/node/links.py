@@ -1,8 +1,8 @@
 """A node's links: one WebSocket for each pair of nodes, however many streams they share.
 
 One node dials, and the other admits it if it shows a tracker's ticket for the pair. `LinkManager` runs the
-listening port and the
-dialing tasks. Its `LinkHandler`, the node, decides which links are wanted and processes their messages.
+listening port and the dialing tasks. Its `LinkHandler`, the node, decides which links are wanted and processes their
+messages.
 """
 
 from __future__ import annotations

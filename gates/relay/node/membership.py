@@ -1,10 +1,8 @@
 """A node's membership in one stream: the neighbors that the tracker assigns, and the handshake with each.
 
 A link can carry many streams, so each stream has its own handshake. A node sends JOIN, with the tracker's
-ticket, to every
-assigned neighbor that it has a link with. Events flow once a node has both sent and received JOIN. Either
-node ends this with
-LEAVE, after which both start over.
+ticket, to every assigned neighbor that it has a link with. Events flow once a node has both sent and received JOIN.
+Either node ends this with LEAVE, after which both start over.
 
 =============  ================  ====================================================================
 JOIN sent      JOIN received     state of the peer
@@ -16,9 +14,8 @@ yes            yes               a neighbor of the forwarder
 =============  ================  ====================================================================
 
 When the tracker replaces neighbors, the old ones are kept until the new ones have joined, or for a second at
-most, so that
-the stream is not interrupted. An assigned neighbor that does not join within `relay.dial_s` is reported as
-unreachable.
+most, so that the stream is not interrupted. An assigned neighbor that does not join within `relay.dial_s` is reported
+as unreachable.
 
 `reconcile` applies all of these timeouts. It runs periodically and after each change.
 """

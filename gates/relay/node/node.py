@@ -1,8 +1,8 @@
 """The overlay node, which connects this process's streams to the links and the trackers.
 
 A node joins a stream only while the stream has local consumers or publishers, and for `relay.linger_s`
-afterwards. It reports its
-other streams to the tracker by name, so that the tracker can send a stream's first consumer here.
+afterwards. It reports its other streams to the tracker by name, so that the tracker can send a stream's first
+consumer here.
 """
 
 from __future__ import annotations

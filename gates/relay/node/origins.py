@@ -1,8 +1,7 @@
 """Requests to a chain's origin, the node that publishes it, for events that no neighbor has.
 
 The tracker issues a ticket for a temporary link to the origin. The link is kept for `_REPLY_WAIT_S` after the
-request, and then
-closes like any other idle link.
+request, and then closes like any other idle link.
 """
 
 from __future__ import annotations

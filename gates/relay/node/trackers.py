@@ -1,11 +1,9 @@
 """Failover between a node's trackers: which tracker is responsible for each stream.
 
 Trackers are ordered by preference, and each stream uses the first one that answers. If that tracker stops
-answering, the stream
-fails over to the next. It moves back when a preferred tracker answers again or the registry names other
-trackers, and is then
-reported to both for a while. Links stay open throughout. Instructions from a tracker that is not the stream's
-current one are ignored.
+answering, the stream fails over to the next. It moves back when a preferred tracker answers again or the registry
+names other trackers, and is then reported to both for a while. Links stay open throughout. Instructions from a
+tracker that is not the stream's current one are ignored.
 
 The settings and the registry may name one tracker by different URLs. Such aliases are recognized by their
 signing keys.

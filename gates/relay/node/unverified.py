@@ -1,8 +1,7 @@
 """A queue for control messages whose tokens are signed with a tracker key that this node does not know yet.
 
 A JOIN or certificate means nothing until its signature is verified, and later messages about a chain depend
-on its certificate. So
-all later control messages of the same link wait too, in order.
+on its certificate. So all later control messages of the same link wait too, in order.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """The tracker's estimates of the delay between nodes, from their region labels and their reported round-trip times.
 
 A delay is one-way, in ms, symmetric, and never less than the delay within a region. The estimate for a pair
-of nodes comes from the
-first of these sources that applies:
+of nodes comes from the first of these sources that applies:
 
 1. *Their link is measured.* The larger of the two reported round trips counts. A node can delay a ping but
    not speed it up, so a node that falsely claims to be near is contradicted by its peer. **One node alone can
@@ -15,14 +14,11 @@ first of these sources that applies:
 4. *Their region labels.* The same region is near, another region is far, and a node without a region is far from all.
 
 In a large network, labels alone are nearly as good as the true delays. Network coordinates computed from the
-few links that each node
-measures were tried, and did not help.
+few links that each node measures were tried, and did not help.
 
 A region label is only a claim. A node that names its victim's region counts as near until a link between them
-is measured, and
-attackers who really are in that region cannot be told from other nodes. Two colluding nodes can make their
-own link look as short as
-they like. The degree bounds the harm, because no node gets more links than that.
+is measured, and attackers who really are in that region cannot be told from other nodes. Two colluding nodes can make
+their own link look as short as they like. The degree bounds the harm, because no node gets more links than that.
 
 The caller reports only existing links, passes on both nodes' measurements together if it has both, and
 removes links that have ended.

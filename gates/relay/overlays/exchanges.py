@@ -1,14 +1,12 @@
 """Local search that speeds up an overlay by exchanging the ends of two links.
 
 An overlay's quality shows only in its shortest paths, so each exchange is applied, evaluated with
-shortest-path searches, and undone
-unless it helps. This matters most in small overlays. From about 256 nodes on, the gain is not worth the time.
+shortest-path searches, and undone unless it helps. This matters most in small overlays. From about 256 nodes on, the
+gain is not worth the time.
 
 Evaluation has two stages. An exchange that slows down its own four nodes hardly ever speeds up the whole
-overlay, so about six
-attempts in seven are rejected after searching from those four alone. The first attempt of each call skips
-this shortcut, because
-otherwise exchanges that help only the other nodes would never be found.
+overlay, so about six attempts in seven are rejected after searching from those four alone. The first attempt of each
+call skips this shortcut, because otherwise exchanges that help only the other nodes would never be found.
 """
 
 from __future__ import annotations

@@ -4,16 +4,13 @@
 statuses back into it.
 
 *Counters.* Whenever a node's neighbors change, its instructions get the next number of a tracker-wide
-sequence. The neighbors in a
-status are ignored unless the status refers to the newest instructions.
+sequence. The neighbors in a status are ignored unless the status refers to the newest instructions.
 
 *Grace period.* After the tracker starts, and when a stream's nodes arrive with links from another tracker or
-return after an outage,
-the tracker decides nothing for a while. The nodes keep their links and report them. The period ends after its
-minimum duration if
-every reported neighbor has arrived. It also ends if no linked node has arrived for some seconds, or after its
-maximum duration.
-Meanwhile, nodes that already have instructions get the same ones again, and new nodes wait.
+return after an outage, the tracker decides nothing for a while. The nodes keep their links and report them. The
+period ends after its minimum duration if every reported neighbor has arrived. It also ends if no linked node has
+arrived for some seconds, or after its maximum duration. Meanwhile, nodes that already have instructions get the same
+ones again, and new nodes wait.
 """
 
 from __future__ import annotations

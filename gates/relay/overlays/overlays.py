@@ -1,8 +1,7 @@
 """The overlays of all of a tracker's streams, and the scheduling of link exchanges among them.
 
 An overlay is created with its stream's first node, and removed with the last. Methods that change overlays
-return the nodes that need
-new instructions, possibly with repetitions.
+return the nodes that need new instructions, possibly with repetitions.
 """
 
 from __future__ import annotations
@@ -45,10 +44,8 @@ class ExchangeScheduler:
     Only overlays without recent changes take part. A round keeps at most one exchange and blocks the event
     loop for about 10 ms, and all
     rounds together take at most a tenth of the time. The cost is estimated from the number of searches, not
-    measured, so that the same
-    calls build the same overlays. An overlay without a success for long is paused until nodes join or leave,
-    or for some minutes, because
-    delays change. Times are on the tracker's clock.
+    measured, so that the same calls build the same overlays. An overlay without a success for long is paused until
+    nodes join or leave, or for some minutes, because delays change. Times are on the tracker's clock.
     """
 
     def __init__(self, config: TrackerConfig) -> None:

@@ -1,10 +1,8 @@
 """Shortest paths through an overlay, and statistics of the delivery delay.
 
 Events are flooded, so each node first receives an event over the fastest path, and Dijkstra's algorithm
-predicts what consumers see. A
-path of k links takes the sum of their delays plus k times the forwarding delay of a node. One search takes
-about 8 ms in an overlay of
-2,048 nodes.
+predicts what consumers see. A path of k links takes the sum of their delays plus k times the forwarding delay of a
+node. One search takes about 8 ms in an overlay of 2,048 nodes.
 """
 
 from __future__ import annotations

@@ -17,8 +17,7 @@ A chain ID is derived from the stream, the publishing node and its key, so a nod
 another node's chain.
 
 Forwarding never parses events: `read_batch` reads only the header, and `verify_batch` treats the rest as
-bytes. Events
-are parsed only when they are delivered to a stream.
+bytes. Events are parsed only when they are delivered to a stream.
 """
 
 from __future__ import annotations
@@ -225,8 +224,7 @@ def encode_varint(number: int) -> bytes:
     """Encode a number from 0 to `MAX_VARINT` as LEB128.
 
     Each byte holds seven bits, the lowest first, and every byte but the last has its high bit set. Each
-    number has only
-    one encoding: `read_varint` rejects longer ones.
+    number has only one encoding: `read_varint` rejects longer ones.
 
     Raises:
         ValueError: The number is out of range.

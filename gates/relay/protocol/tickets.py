@@ -1,8 +1,8 @@
 """The tokens that a tracker signs and a node verifies: link tickets and chain certificates.
 
 A ticket permits two nodes to link for one stream. A certificate names a chain's publisher and public key.
-Both are JSON
-Web Tokens signed with Ed25519 (RFC 8037). They differ in `typ` and `aud`, so neither can be used as the other.
+Both are JSON Web Tokens signed with Ed25519 (RFC 8037). They differ in `typ` and `aud`, so neither can be used as the
+other.
 
 ::
 

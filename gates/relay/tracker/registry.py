@@ -3,8 +3,7 @@
 The registry is a named graph in a broker, so it is edited with SPARQL and protected by that graph's
 permissions. The tracker subscribes to it
 like any client, so changes apply at once. While the broker is unreachable, the last version stays in force,
-even across restarts if
-`tracker.data` is set.
+even across restarts if `tracker.data` is set.
 
 Until the registry has been read once, no client may publish. Otherwise a tracker that starts while the broker
 is down would bypass it. But no

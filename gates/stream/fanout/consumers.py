@@ -1,10 +1,9 @@
 """Consumer connections, and sets of consumers that receive the same bytes.
 
 There can be tens of thousands of consumers, so each is only a few words of memory besides its transport: no
-task, timer,
-buffer or parser. A batch is one bytes object that is written to every socket. If a socket does not accept all
-of it, its
-transport buffers the rest and calls `pause_writing`. The consumer then counts as slow until that buffer is
+task, timer, buffer or parser. A batch is one bytes object that is written to every socket. If a socket does not
+accept all of it, its transport buffers the rest and calls `pause_writing`. The consumer then counts as slow until
+that buffer is
 empty: it is
 written to through its transport, and its buffer size is checked before each batch.
 """
@@ -64,8 +63,7 @@ class HttpConsumer(asyncio.Protocol):
     """Connection of a client that reads a stream as an endless HTTP response.
 
     A consumer is either live, in an `audience`, or catching up. While it catches up, `position` is the number
-    of the last
-    event that it was sent.
+    of the last event that it was sent.
     """
 
     __slots__ = ("audience", "descriptor", "output", "paused", "position", "transport")
@@ -118,10 +116,8 @@ class Audience:
     """Set of consumers that receive the same bytes.
 
     If a transport's buffer is empty, the audience bypasses it and writes directly to the socket. That saves a
-    third of the
-    broker's own cost, which matters with tens of thousands of consumers. The event loop calls
-    `connection_lost` before it
-    closes a socket, so a descriptor in this set never belongs to another connection.
+    third of the broker's own cost, which matters with tens of thousands of consumers. The event loop calls
+    `connection_lost` before it closes a socket, so a descriptor in this set never belongs to another connection.
     """
 
     __slots__ = ("direct_by_descriptor", "slow_consumers", "tls_consumers")
@@ -226,12 +222,10 @@ class WebSocketConsumer(HttpConsumer):
     """Connection of a client that reads a stream over WebSocket.
 
     Outgoing frames are shared with the other consumers. The client may send only pings and a close frame. The
-    websockets
-    parser for them is created on demand, so until then the consumer is as cheap as an HTTP consumer.
+    websockets parser for them is created on demand, so until then the consumer is as cheap as an HTTP consumer.
 
     The close code is 1001 if the stream or broker ends, 1008 if the token ends, and 1013 if the client is too
-    slow. The
-    consumer stays in its audience until either side sends a close frame.
+    slow. The consumer stays in its audience until either side sends a close frame.
     """
 
     __slots__ = ("_input_bytes", "_input_period_start", "_protocol")

@@ -1,9 +1,9 @@
 """Shared compression: one compressor for most consumers and a few for recent arrivals, instead of one per consumer.
 
 A consumer receives one zlib stream (RFC 1950): a two-byte header and then deflate blocks (RFC 1951). Each
-batch ends with a
-sync flush so that it can be decoded immediately. The blocks may come from different compressors, as long as their
-back-references point only to data that this consumer received. A new compressor has no back-references. Therefore:
+batch ends with a sync flush so that it can be decoded immediately. The blocks may come from different compressors, as
+long as their back-references point only to data that this consumer received. A new compressor has no back-references.
+Therefore:
 
 - Consumers that join between two batches share a `CompressionGroup`, whose compressor starts with the next
   batch. Its blocks never refer to what they received earlier, from the history or from another group.

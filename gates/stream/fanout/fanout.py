@@ -2,14 +2,12 @@
 
 A batch is encoded once, compressed once per compression group, framed once, and written to every live consumer. A
 consumer with too much buffered data is skipped, always between two batches, so it never receives half a
-batch. When its
-buffer is empty, it catches up from the history, chunk by chunk, and becomes live again. A new consumer that
-requests past
-events is handled the same way: it starts at an earlier position. Consumers at the same position share the chunks.
+batch. When its buffer is empty, it catches up from the history, chunk by chunk, and becomes live again. A new
+consumer that requests past events is handled the same way: it starts at an earlier position. Consumers at the same
+position share the chunks.
 
 If events that a consumer still needs have been evicted from the history, its response ends. When it
-reconnects, it learns
-that events may be missing.
+reconnects, it learns that events may be missing.
 """
 
 from __future__ import annotations

@@ -1,16 +1,12 @@
 """The `ask=` filter: a consumer's SPARQL ASK query, evaluated on the event loop against each event's graph.
 
 Oxigraph cannot interrupt a query, so only queries with a known maximum cost are allowed: triple patterns,
-OPTIONAL, UNION,
-MINUS, FILTER with EXISTS and with functions that do not lengthen strings, and paths that repeat single
-predicates. Rejected
-are features that compute new values (BIND, VALUES, sub-SELECT, REPLACE, ...; forty nested CONCATs exhaust any
-memory) and
-features that read data outside the event (SERVICE, GRAPH).
+OPTIONAL, UNION, MINUS, FILTER with EXISTS and with functions that do not lengthen strings, and paths that repeat
+single predicates. Rejected are features that compute new values (BIND, VALUES, sub-SELECT, REPLACE, ...; forty nested
+CONCATs exhaust any memory) and features that read data outside the event (SERVICE, GRAPH).
 
 An allowed query with k patterns takes at most n**k steps of about 0.3 us on n triples. An event for which
-that exceeds
-`MAX_EVALUATION_STEPS` does not pass. Each path step, and each `*` or `+`, counts as a pattern.
+that exceeds `MAX_EVALUATION_STEPS` does not pass. Each path step, and each `*` or `+`, counts as a pattern.
 """
 
 from __future__ import annotations

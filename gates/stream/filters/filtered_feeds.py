@@ -1,18 +1,14 @@
 """Filtered views of a stream. All consumers with the same filter share one `FilteredFeed`.
 
 A filtered feed is created for its first consumer and backfilled from the stream's history. It is evicted a
-while after its
-last consumer has left, since consumers often reconnect. Its entries keep their numbers from the stream, so
-the numbers have
-gaps. An event's RDF is parsed once for all filters, and the event is encoded once for all consumers. Gap
-markers always pass,
-because the missing events might have passed. If nothing passes for a long time, consumers receive a heartbeat.
+while after its last consumer has left, since consumers often reconnect. Its entries keep their numbers from the
+stream, so the numbers have gaps. An event's RDF is parsed once for all filters, and the event is encoded once for all
+consumers. Gap markers always pass, because the missing events might have passed. If nothing passes for a long time,
+consumers receive a heartbeat.
 
 Filters run on the event loop, and the backfill runs in short steps. A filter that uses more than a fifth of
-the time is
-closed and refused for a while; parsing an event is charged to the first filter that needs it. Creating
-filtered feeds is
-limited to the same share.
+the time is closed and refused for a while; parsing an event is charged to the first filter that needs it. Creating
+filtered feeds is limited to the same share.
 """
 
 from __future__ import annotations

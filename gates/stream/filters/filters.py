@@ -102,8 +102,7 @@ class TripleFilter:
     """The `triple=` filter: a pattern that at least one triple of the event must match.
 
     The pattern is three terms in N-Triples syntax, as in `* <http://www.w3.org/ns/sosa/hasSimpleResult> ?v`.
-    `a` stands for
-    rdf:type, `*` matches any term, and a repeated `?x` must match the same term.
+    `a` stands for rdf:type, `*` matches any term, and a repeated `?x` must match the same term.
     """
 
     terms: tuple[TripleFilterTerm, TripleFilterTerm, TripleFilterTerm]

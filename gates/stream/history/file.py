@@ -6,14 +6,11 @@
     payload of `length` bytes: an event in the native wire format
 
 The first record is the head. Its payload is the stream's Source-Id, and its number is the last event number
-at the time the
-file was written, so that numbering continues even if no events are retained.
+at the time the file was written, so that numbering continues even if no events are retained.
 
 Appended records survive a crash of the process. A power loss can lose the records after the last `sync`.
-Opening the file
-truncates it at the first incomplete record. If more than one torn record seems to be lost, a copy of the
-damaged file is
-saved next to it and an error is logged.
+Opening the file truncates it at the first incomplete record. If more than one torn record seems to be lost, a copy of
+the damaged file is saved next to it and an error is logged.
 """
 
 from __future__ import annotations

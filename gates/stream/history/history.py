@@ -1,8 +1,7 @@
 """The in-memory history of a stream: its newest events, limited by count, size and age.
 
 An event enters the history when it is accepted, before it is sent in a batch. A consumer that resumes after a
-known event
-therefore cannot miss the events that wait for the next batch.
+known event therefore cannot miss the events that wait for the next batch.
 """
 
 from __future__ import annotations
@@ -226,8 +225,7 @@ class StreamHistory:
         """Return the start and end index of the entries from `overlap_s` seconds before `seen_entry` up to it.
 
         This uses binary search, because thousands of consumers can reconnect at once. If the clock was set
-        back, the range may
-        be too long, but never too short.
+        back, the range may be too long, but never too short.
         """
         end = bisect_right(self._entries, seen_entry.number, lo=self._start_index, key=_get_number)
         cutoff = seen_entry.accepted_at - overlap_s

@@ -1,12 +1,10 @@
 """A stream history that survives restarts: each event is written to a file before it is accepted.
 
 The event loop only appends, which takes microseconds. A background thread syncs the file about once a second
-while events
-arrive, and rewrites it when it is twice as large as the retained events.
+while events arrive, and rewrites it when it is twice as large as the retained events.
 
 If writing fails, events are rejected. A failed append can simply be retried. After a failed sync the state of
-the file is
-unknown, so all retained events are written to a new file before more are accepted.
+the file is unknown, so all retained events are written to a new file before more are accepted.
 """
 
 from __future__ import annotations

@@ -80,8 +80,7 @@ class ConnectionRegistry:
         """Make the kernel drop the connection if the peer accepts no pending data for `limits.send_s`.
 
         That covers dead peers and peers that have stopped reading (see tcp(7)). A timer in the broker would
-        have to check tens of
-        thousands of connections.
+        have to check tens of thousands of connections.
         """
         option = getattr(socket, "TCP_USER_TIMEOUT", None)  # Linux only
         if option is not None and self._limits.send_s:

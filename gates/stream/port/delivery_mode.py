@@ -123,8 +123,7 @@ def build_response_start(
     """Return the bytes that precede the first event: the response head, and a new consumer's start position.
 
     EventSource cannot read headers, so it gets the position as the ID of an event without data, and sends
-    that ID back when it
-    reconnects. See `Fanout` for `unbatched`.
+    that ID back when it reconnects. See `Fanout` for `unbatched`.
     """
     head = build_response_head(mode, feed, replay)
     if replay.last_seen is not None:

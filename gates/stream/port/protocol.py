@@ -1,8 +1,8 @@
 """An HTTP/1.1 connection on the stream port, which parses requests and responds to them in order.
 
 When the client starts to consume a stream, the transport is handed over to an `HttpConsumer`, and the
-connection object and
-its parser are freed. Connections have no timers: the server's periodic sweep enforces their `deadline`.
+connection object and its parser are freed. Connections have no timers: the server's periodic sweep enforces their
+`deadline`.
 """
 
 from __future__ import annotations

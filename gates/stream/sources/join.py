@@ -1,8 +1,8 @@
 """Source for streams that are derived from other streams of the same broker: joins and filters.
 
 Events are forwarded as soon as they are accepted, so a derived stream does not wait for its inputs' batches.
-The order within
-each input is preserved. An event that already passed through the target stream carries its ID, and is dropped.
+The order within each input is preserved. An event that already passed through the target stream carries its ID, and
+is dropped.
 """
 
 from __future__ import annotations

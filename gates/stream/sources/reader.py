@@ -1,8 +1,7 @@
 """Reading a stream inside the broker, without batching delay and with the history as the only queue.
 
 A slow reader uses no memory and delays no other reader. Events that are evicted before it reads them are
-counted as missed,
-unless `StreamHistory.max_evictable_number` protects them.
+counted as missed, unless `StreamHistory.max_evictable_number` protects them.
 """
 
 from __future__ import annotations

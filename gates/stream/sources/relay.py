@@ -1,10 +1,9 @@
 """Source that mirrors a stream of another server. It reads /priority, so that a hop adds no batching delay.
 
 Events keep their IDs, so duplicates are dropped. An event that returns to a stream it has passed through is
-dropped there,
-so cycles of relays do not loop. After a lost connection the source resumes after its last event; a persistent
-stream also
-does so after a restart. If the other server no longer has all missed events, a gap marker takes their place.
+dropped there, so cycles of relays do not loop. After a lost connection the source resumes after its last event; a
+persistent stream also does so after a restart. If the other server no longer has all missed events, a gap marker
+takes their place.
 """
 
 from __future__ import annotations

@@ -1,18 +1,14 @@
 """Source that turns the notifications of a SPARQL subscription into stream events.
 
 For SELECT and ASK, each notification is one event with Syntax `application/sparql-results+json`. Its body is
-the same as on
-WebSocket and in server-sent events, so one decoder reads all three.
+the same as on WebSocket and in server-sent events, so one decoder reads all three.
 
 For CONSTRUCT and DESCRIBE, an event with the removed triples in Turtle, if there are any, precedes an event
-with the added
-triples. Turtle cannot mark triples as removed, and consumers that only collect triples can filter by
-Event-Type. To maintain
-the graph, apply the removals first.
+with the added triples. Turtle cannot mark triples as removed, and consumers that only collect triples can filter by
+Event-Type. To maintain the graph, apply the removals first.
 
 Event-Type is `first`, `added`, `removed`, or `changed` if one event has both. Event-Id is the subscription's
-ID, `#` and the
-sequence number, plus `-removed` for removed triples. If the subscription ends, it is created again.
+ID, `#` and the sequence number, plus `-removed` for removed triples. If the subscription ends, it is created again.
 """
 
 from __future__ import annotations

@@ -7,12 +7,9 @@ Until then the history retains them, even beyond its limits. A publisher that ou
 Malformed bodies are counted and not stored, but remain in the stream.
 
 **Crashes.** A persistent stream records in a `StoreCheckpoint` how far the store has confirmed, and resumes
-there at the next
-start. A crash between the update and the checkpoint stores one batch twice. That changes nothing, because
-persistent streams
-replace blank nodes by deterministic IRIs (`skolemize`); only triples that another client deleted in between
-would reappear.
-A stream that is not persistent loses its backlog along with its history.
+there at the next start. A crash between the update and the checkpoint stores one batch twice. That changes nothing,
+because persistent streams replace blank nodes by deterministic IRIs (`skolemize`); only triples that another client
+deleted in between would reappear. A stream that is not persistent loses its backlog along with its history.
 """
 
 from __future__ import annotations
@@ -177,10 +174,8 @@ class StoreCheckpoint:
         "TWSs"  number u64  crc32(number, owner) u32     little endian, written in place
 
     The number is written after the store has confirmed the update. If the process crashes in between, the
-    events are stored
-    again. The file is not synced. After a power loss, a number that is too low has the same effect, and a
-    number that is too high
-    skips no more than `journal.fsync` allows to be lost.
+    events are stored again. The file is not synced. After a power loss, a number that is too low has the same effect,
+    and a number that is too high skips no more than `journal.fsync` allows to be lost.
 
     Args:
         path: The file, which is created with the number 0 if necessary.
@@ -239,8 +234,7 @@ def skolemize(triples: str, event_key: str) -> str:
     """Replace the blank nodes in N-Triples by `urn:uuid:` IRIs derived from the globally unique `event_key`.
 
     This makes storing an event idempotent (RDF 1.1 Concepts, 3.5). An update creates new blank nodes every
-    time, so storing an
-    event again after a crash would otherwise duplicate its triples.
+    time, so storing an event again after a crash would otherwise duplicate its triples.
     """
     if "_:" not in triples:
         return triples

@@ -1,8 +1,7 @@
 """Entry point of a stream worker, which shares the stream port with other workers and serves copies of the streams.
 
 `workers.py` starts it as `python -m triplewire.gates.stream.workers.worker FD`, where FD is its end of the
-channel. The
-worker exits when the main process does, even after a crash.
+channel. The worker exits when the main process does, even after a crash.
 """
 
 from __future__ import annotations
@@ -64,8 +63,7 @@ class WorkerFeed(FeedListeners):
     """A worker's copy of a stream, with the same history and the same batches as in the main process.
 
     Each event is transferred once, when it is accepted; a batch is announced only by its last number.
-    Publishing is forwarded to
-    the main process, so all workers see the same order.
+    Publishing is forwarded to the main process, so all workers see the same order.
     """
 
     def __init__(self, message: StreamOpened, channel: WorkerChannel, calls: MainProcessCalls) -> None:

@@ -1,10 +1,9 @@
 """The pool of stream workers: the main process starts them, broadcasts events to them, and replaces those that fail.
 
 All workers listen on the same port (SO_REUSEPORT), and the kernel distributes new connections among them. The
-main process
-reserves the port with a socket that does not listen. A worker that exits, or stops sending or reading, is
-replaced. Its
-consumers reconnect to any worker with `last-seen`, and resume from that worker's copy of the history.
+main process reserves the port with a socket that does not listen. A worker that exits, or stops sending or reading,
+is replaced. Its consumers reconnect to any worker with `last-seen`, and resume from that worker's copy of the
+history.
 """
 
 from __future__ import annotations
