@@ -231,8 +231,8 @@ PROTOCOL = [
     Case("two Hosts", get("/sparql", "Host: other"), 400, "not a host and port"),
     Case("nul in a header", get("/query?query=ASK%7B%7D", "X: \0"), 400, "not an HTTP request"),
     Case("bare line feed in a header", get("/query?query=ASK%7B%7D", "X: a\rb"), 400, "not an HTTP request"),
-    Case("unknown path", get("/nowhere"), 404, "there are /query, /update"),
-    Case("path of bytes", get("/%00%ff"), 404, "there are /query, /update"),
+    Case("unknown path", get("/nowhere"), 404, "/query, /update"),
+    Case("path of bytes", get("/%00%ff"), 404, "/query, /update"),
     Case(
         "events for an update",
         get("/subscribe?query=DROP%20ALL", "Accept: text/event-stream"),

@@ -167,7 +167,7 @@ def count_rows_per_key(monkeypatch):
     def wrong(self, dataset):
         bag = Counter()
         for keys in self._key_values:
-            query, as_values = self._restricted(tuple(keys))
+            query, as_values = self._query_for_keys(tuple(keys))
             answer = dataset.evaluate(query, [keys], as_values)
             self.column_indexes = {name: index for index, name in enumerate(answer.vars)}
             bag.update(answer.rows)
@@ -180,8 +180,8 @@ def assume_removed_row_was_last(monkeypatch):
     """Make an ASK false whenever a row is removed."""
 
     def wrong(self, instance, _, *, has_added_rows):
-        query, old_result = self._truths[instance]
-        self._truths[instance] = query, has_added_rows
+        query, old_result = self._ask_results[instance]
+        self._ask_results[instance] = query, has_added_rows
         before, after = (Literal(old_result),), (Literal(has_added_rows),)
         return BindingsDelta(
             ("boolean",), Counter([after]) - Counter([before]), Counter([before]) - Counter([after])

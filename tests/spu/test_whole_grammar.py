@@ -87,8 +87,8 @@ DATASETS = [
     *[{}] * 6,
     {"default_graphs": (G, H)},
     {"default_graphs": (G,), "named_graphs": (H,)},
-    {"readable": frozenset({DEFAULT_GRAPH, G})},
-    {"readable": frozenset({G, H})},
+    {"readable_graphs": frozenset({DEFAULT_GRAPH, G})},
+    {"readable_graphs": frozenset({G, H})},
 ]
 _RECURSIVE_RULES, _MAX_DEPTH = {"PATH", "TEST", "NUMBER", "PART", "GROUP"}, 7
 pytestmark = pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 300)

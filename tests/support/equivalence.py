@@ -233,7 +233,7 @@ def _check_message(message, expected: BindingsDelta, sequence: int, query: Query
 
 
 def _classify_unit(analysis, held) -> UnitKind:
-    unit = held.unit
+    unit = held.spu
     way = getattr(unit, "row_finder", None)
     name = type(unit).__name__.removesuffix("Spu")
     if way is not None:

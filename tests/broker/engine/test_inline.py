@@ -97,8 +97,8 @@ async def test_update_with_few_solutions_but_a_long_template_runs_on_the_core_th
 
 async def test_shape_that_was_abandoned_twice_is_retried_only_after_a_cooldown(engine):
     tries = []
-    at_once = engine.store.set_inline_mode
-    engine.store.set_inline_mode = lambda *, hurried: (tries.append(hurried), at_once(hurried=hurried))[1]
+    set_mode = engine.store.set_inline_mode
+    engine.store.set_inline_mode = lambda *, enabled: (tries.append(enabled), set_mode(enabled=enabled))[1]
     for number in range(60):
         await engine.scheduler.submit(update(f"DELETE {{ ?s :p ?o }} WHERE {{ ?s :p ?o ; :q {number} }}"))
     assert tries.count(True) == 3

@@ -187,7 +187,7 @@ def test_forks_generate_different_uuids_and_random_numbers(make):
     values = [value for row in world.store.query(text) for value in row]
     for reader in frozen_readers:
         sink = File()
-        reader.write_results(question(text), lambda _: JSON, sink, wanted)
+        reader.run_query(question(text), lambda _: JSON, sink, wanted)
         (row,) = parse_query_results(sink.getvalue(), format=QueryResultsFormat.JSON)
         values += row
         reader.close()
@@ -204,5 +204,5 @@ def test_query_over_its_cpu_limit_raises_over_budget(make, late_s):
     reader._process.poll = lambda: poll() if time.monotonic() > known_at else None
     endless = f"SELECT (COUNT(*) AS ?n) {{ {' '.join(f'VALUES ?{name} {{ 0 1 2 3 4 5 6 7 8 9 }}' for name in 'abcdefghij')} }}"
     with pytest.raises(OverBudget):
-        world.answer(endless, cpu_s=0.1)
-    assert world.answer("ASK {}", cpu_s=30)
+        world.answer(endless, max_cpu_s=0.1)
+    assert world.answer("ASK {}", max_cpu_s=30)

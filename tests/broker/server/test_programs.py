@@ -19,7 +19,10 @@ from triplewire.broker.server import programs
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_program_reloads_on_sighup_and_drains_on_sigterm_or_sigint(number, capsys, monkeypatch):
-    for name in ("give_back", "settle"):  # these would change the memory management of the test process
+    for name in (
+        "tune_allocator",
+        "tune_garbage_collector",
+    ):  # these would change the memory management of the test process
         monkeypatch.setattr(programs, name, lambda: None)
     steps = []
 

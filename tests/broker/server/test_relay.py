@@ -90,7 +90,7 @@ async def wait_until_connected(url, *body_lists):
 
 async def test_events_reach_the_consumers_of_all_relays_once_and_in_order(start_relay):
     r1, r2, r3 = [await start_relay(name) for name in ("r1", "r2", "r3")]
-    assert (r1.node, r1.streams) == ("r1", ["news"])
+    assert (r1.node_name, r1.stream_names) == ("r1", ["news"])
     async with (
         consume_bodies(get_stream_url(r1)) as at_r1,
         consume_bodies(get_stream_url(r2)) as at_r2,
@@ -136,7 +136,7 @@ async def test_relay_reports_its_health_metrics_and_directory(start_relay):
             assert family.type == ("counter" if name.endswith("_total") else "gauge")
             assert family.documentation
         assert families["triplewire_relay_items"].samples[0].value == health["streams"]["taken"]
-        listed = (await client.get(f"http://{r2.places.stream}/streams")).json()
+        listed = (await client.get(f"http://{r2.addresses.stream}/streams")).json()
         assert [dataset["@id"] for dataset in listed["dcat:dataset"]] == [get_stream_url(r2)]
 
 

@@ -147,7 +147,7 @@ def test_idle_timeout_raises_connection_lost(stream, quick):
     def flow():
         yield ((yield ReadChunk((yield call))),)
 
-    with pytest.raises(ConnectionLost, match="no answer"):
+    with pytest.raises(ConnectionLost, match="no response"):
         run(flow(), None, settings)
 
 
@@ -155,7 +155,7 @@ async def test_head_timeout_overrides_timeouts_in_settings(runs):
     settings = StreamSettings(timeout_s=3600, silence_s=3600)
     with FakeTracker() as server:
         server.speaks.clear()
-        with pytest.raises(ConnectionLost, match=r"no answer|no connection in time"):
+        with pytest.raises(ConnectionLost, match=r"no response|no connection in time"):
             await runs(
                 steps(HttpCall("GET", server.url, streamed=True, response_timeout_s=0.2)), None, settings
             )

@@ -19,11 +19,11 @@ class RecordingTracer:
         self.samples = samples
         self.begun, self.ended = [], []
 
-    def begin(self, traceparent, tracestate):
+    def start_trace(self, traceparent, tracestate):
         self.begun.append((traceparent, tracestate))
         return Trace(10) if self.samples else None
 
-    def end(self, trace, failure=None):  # noqa: ARG002 - the tracer's signature
+    def end_trace(self, trace, failure=None):  # noqa: ARG002 - the tracer's signature
         self.ended.append(failure)
 
 

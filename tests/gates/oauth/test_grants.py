@@ -24,13 +24,13 @@ class FakeBackend:
         self.revoked = set()
         self.issued = 0
 
-    def of(self, *_):
+    def for_client(self, *_):
         return self.scopes, ALL_RIGHTS
 
-    def lists(self, _):
+    def is_listed(self, _):
         return True
 
-    def issue(self, _, scopes, life_s):
+    def issue_token(self, _, scopes, life_s):
         self.issued += 1
         return IssuedToken(f"token {self.issued}", f"jti {self.issued}", self.now + life_s, life_s, scopes)
 

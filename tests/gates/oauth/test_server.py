@@ -210,9 +210,9 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
 
     for name in ("hash", "matches"):
         watch(office.parts.secrets, name)
-    for name in ("add", "check", "find", "page", "revoke", "revoke_token"):
+    for name in ("add", "check_can_register", "find", "page", "revoke", "revoke_token"):
         watch(office.clients, name)
-    watch(office.tokens, "issue")
+    watch(office.tokens, "issue_token")
     watch(office.keys, "rotate")
     boss = await office.bearer("boss")
     secret = await office.register("sensor")
@@ -224,7 +224,16 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
     await office.delete("/oauth/clients/sensor", headers=boss)
     verified_hashes = {name: threads.pop(name) for name in ("hash", "matches")}
     assert all(name.startswith("triplewire-secrets") for names in verified_hashes.values() for name in names)
-    assert set(threads) == {"add", "check", "find", "page", "revoke", "revoke_token", "issue", "rotate"}
+    assert set(threads) == {
+        "add",
+        "check_can_register",
+        "find",
+        "page",
+        "revoke",
+        "revoke_token",
+        "issue",
+        "rotate",
+    }
     assert {name for names in threads.values() for name in names} == {"triplewire-clients_0"}
 
 

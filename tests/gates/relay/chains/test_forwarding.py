@@ -37,7 +37,7 @@ CHAIN, OTHER = b"12345678", b"abcdefgh"
 class ForwarderHarness:
     """A forwarder with fake links and one certified chain. With an empty `source`, the chain is the node's own."""
 
-    def __init__(self, links="abc", *, begun=False, source="a", **settings):
+    def __init__(self, links="abc", *, has_events=False, source="a", **settings):
         self.name = f"node {id(self)}"
         self.counted = NodeCounts()
         self.sink = RecordingSink()
@@ -54,7 +54,7 @@ class ForwarderHarness:
         self.links = [FakeLink(name) for name in links]
         for link in self.links:
             self.forwarding.add_neighbor(link)
-        assert self.certify(CHAIN, begun=begun, source=source)
+        assert self.certify(CHAIN, has_events=begun, source=source)
 
     def certify(self, chain, key=KEY, expires=None, source="a", node="origin", **more):
         expires = time.time() + 100 if expires is None else expires
@@ -162,8 +162,8 @@ async def test_resent_batch_is_forwarded_only_if_it_is_the_newest(here):
 
 
 async def test_new_neighbor_receives_the_cached_ranges():
-    here = ForwarderHarness(begun=True, kept_bytes=1_200, backfill_s=0.2)
-    here.certify(OTHER, begun=True)
+    here = ForwarderHarness(has_events=True, kept_bytes=1_200, backfill_s=0.2)
+    here.certify(OTHER, has_events=True)
     here.forwarding.handle_batch(make_batch(7, 2), here.links[0])
     late = FakeLink("late")
     here.forwarding.add_neighbor(late)
@@ -181,8 +181,8 @@ async def test_new_neighbor_receives_the_cached_ranges():
 
 
 async def test_new_neighbor_gets_urgent_certificates_and_must_request_others(here):
-    here.certify(OTHER, begun=True)
-    here.certify(b"busy....", begun=True)
+    here.certify(OTHER, has_events=True)
+    here.certify(b"busy....", has_events=True)
     here.forwarding.handle_batch(make_batch(7, chain=b"busy...."), here.links[0])
     here.certify(b"mine....", source="")
     here.forwarding.publish(make_batch(1, chain=b"mine...."))
@@ -224,7 +224,7 @@ async def test_new_link_gets_few_certificates_despite_ten_thousand_chains():
     here = ForwarderHarness("a")
     for number in range(9_999):
         chain = number.to_bytes(8, "big")
-        here.certify(chain, begun=bool(number % 2))
+        here.certify(chain, has_events=bool(number % 2))
         if number % 2:
             here.forwarding._chains[chain].newest = number
     late = FakeLink("late")
@@ -238,7 +238,7 @@ async def test_new_link_gets_few_certificates_despite_ten_thousand_chains():
 async def test_certificate_of_a_running_chain_is_forwarded_as_begun():
     here = ForwarderHarness()
     a, b, c = here.links
-    here.certify(OTHER, begun=True, told={b: ChainHead(3, 2, 3)})
+    here.certify(OTHER, has_events=True, earlier_claims={b: ChainHead(3, 2, 3)})
     assert (a.said, b.said) == ([], [CertificateMessage("a.b.c")])
     assert c.said == [
         CertificateMessage("a.b.c"),
@@ -268,7 +268,7 @@ async def test_claims_about_the_local_chain_are_ignored():
 
 async def test_certificate_of_a_quiet_chain_is_not_sent_to_new_links(monkeypatch):
     monkeypatch.setattr("triplewire.gates.relay.chains.forwarding._IMMINENT_BATCH_S", 0.1)
-    here = ForwarderHarness(begun=True)
+    here = ForwarderHarness(has_events=True)
     here.forwarding.handle_heads(HeadsMessage({CHAIN: (3, 5)}), here.links[0])
     here.forwarding.add_neighbor(soon := FakeLink("d"))
     assert soon.said == [CertificateMessage("a.b.c", has_events=True), HeadsMessage({CHAIN: (3, 2)})]
@@ -279,7 +279,7 @@ async def test_certificate_of_a_quiet_chain_is_not_sent_to_new_links(monkeypatch
 
 
 async def test_rejoining_node_reports_expired_events_at_once():
-    here = ForwarderHarness("a", begun=True, backfill_s=0.05)
+    here = ForwarderHarness("a", has_events=True, backfill_s=0.05)
     (a,) = here.links
     here.forwarding.handle_batch(make_batch(1, 3), a)
     here.forwarding.remove_neighbor("a")
@@ -300,7 +300,7 @@ async def test_chain_start_is_announced_before_its_batches_are_forwarded():
     here = ForwarderHarness()
     a, b, c = here.links
     b.said.clear()
-    here.certify(OTHER, begun=True)
+    here.certify(OTHER, has_events=True)
     assert not b.said and not c.of(HeadsMessage)
     here.forwarding.handle_heads(HeadsMessage({OTHER: (1, 3)}), a)
     told = [CertificateMessage("a.b.c", has_events=True), HeadsMessage({OTHER: (1, 0)})]
@@ -312,7 +312,7 @@ async def test_chain_start_is_announced_before_its_batches_are_forwarded():
 
     there = ForwarderHarness("xyz")  # the view of one of those neighbors
     x, y, _ = there.links
-    there.certify(OTHER, begun=True, source="x")
+    there.certify(OTHER, has_events=True, source="x")
     there.forwarding.handle_heads(HeadsMessage({OTHER: (1, 0)}), x)
     there.forwarding.handle_batch(fourth, x)
     there.forwarding.handle_batch(first, y)
@@ -323,13 +323,13 @@ async def test_chain_start_is_announced_before_its_batches_are_forwarded():
 
 
 async def test_unannounced_chain_starts_at_its_first_batch():
-    here = ForwarderHarness(begun=True)
+    here = ForwarderHarness(has_events=True)
     b = here.links[1]
     fifth = make_batch(5)
     here.forwarding.handle_batch(fifth, here.links[0])
     assert b.said == [CertificateMessage("a.b.c", has_events=True), HeadsMessage({CHAIN: (5, 4)}), fifth]
     b.said.clear()
-    here.certify(OTHER, begun=True, expires=(later := time.time() + 60))
+    here.certify(OTHER, has_events=True, expires=(later := time.time() + 60))
     here.certify(OTHER, expires=later, source="c")
     assert b.said == [CertificateMessage("a.b.c")]
     here.forwarding.handle_batch(make_batch(3, chain=OTHER), here.links[2])
@@ -362,7 +362,7 @@ async def test_events_published_during_a_disconnection_are_recovered():
     assert not one.forwarding.has_unreplicated_events
     connect_nodes(one, other)
     await until(lambda: len(other.sink.ids) == 4, 3)
-    newcomer = ForwarderHarness("", begun=True, **settings)
+    newcomer = ForwarderHarness("", has_events=True, **settings)
     connect_nodes(one, newcomer)
     one.forwarding.publish(make_batch(5))
     await until(lambda: len(newcomer.sink.ids) == 1)
@@ -400,7 +400,7 @@ async def test_new_member_requests_only_backfill_and_old_member_everything(is_ne
     here = ForwarderHarness("ab", kept_s=0.2, backfill_s=0.1)
     if not is_new:
         await asyncio.sleep(0.11)
-    here.certify(OTHER, begun=True)
+    here.certify(OTHER, has_events=True)
     here.forwarding.handle_heads(HeadsMessage({OTHER: (1, 4)}, {OTHER: 3}), here.links[1])
     await until(lambda: here.links[1].of(ResendRequest) == [ResendRequest(OTHER, first, 4)])
     await here.forwarding.close()
@@ -436,7 +436,7 @@ async def test_handover_sends_heads_first_so_that_the_newcomer_sees_no_gap():
     await asyncio.sleep(0.01)
     one.forwarding.remove_neighbor("a")
     one.forwarding.publish(make_batch(6))
-    newcomer = ForwarderHarness("", begun=True)
+    newcomer = ForwarderHarness("", has_events=True)
     said = connect_nodes(one, newcomer).said
     assert [type(each) for each in said if not isinstance(each, CertificateMessage)][:2] == [
         HeadsMessage,

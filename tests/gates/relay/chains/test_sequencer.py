@@ -160,7 +160,7 @@ def test_rejoined_chain_resumes_at_its_position_or_after_a_marker():
 
 
 def test_positions_remembered_after_leaving_are_bounded():
-    into = make_sequencer(chains=2)
+    into = make_sequencer(max_chains=2)
     for number in range(5):
         add_batches(into, 1)
         into.add_batch(placeholder_batch(1, chain=make_chain_id(number)), 0.0)
@@ -530,7 +530,7 @@ def test_buffered_batch_inside_a_larger_one_is_delivered_once():
     assert (into.buffered_batches, into.buffered_bytes) == (0, 0)
 
 
-@pytest.mark.parametrize("limits", [{"held_parcels": 3}, {"held_bytes": 300}])
+@pytest.mark.parametrize("limits", [{"max_buffered_batches": 3}, {"max_buffered_bytes": 300}])
 def test_full_buffer_gives_up_the_oldest_gap_early(limits):
     into = make_sequencer(**limits)
     add_batches(into, 1, 3, 5, 7)
@@ -561,7 +561,7 @@ def test_chain_with_the_largest_buffer_gives_up_its_gap_first():
 
 
 def test_least_recently_used_chain_is_evicted_but_keeps_its_position():
-    into = make_sequencer(chains=2)
+    into = make_sequencer(max_chains=2)
     add_batches(into, 1, 3)
     for number in (1, 2):
         found = into.add_batch(placeholder_batch(1, chain=make_chain_id(number)), float(number))
@@ -575,7 +575,7 @@ def test_least_recently_used_chain_is_evicted_but_keeps_its_position():
 
 
 def test_evicted_chain_delivers_its_markers_and_buffered_batches():
-    into = make_sequencer(chains=1)
+    into = make_sequencer(max_chains=1)
     add_batches(into, 1, 3)
     into.start_after(make_chain_id(1), 0, 1.0)
 

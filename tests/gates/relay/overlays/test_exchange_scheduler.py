@@ -15,11 +15,11 @@ CONFIG = TrackerConfig(improve_s=2.0, improve_nodes=100)
 
 def make_overlay(nodes=20, **more):
     defaults = {
-        "collecting": None,
-        "disturbed": 0.0,
+        "grace_period": None,
+        "disturbed_at": 0.0,
         "degree": 4,
         "members": dict.fromkeys(range(nodes)),
-        "rest": SearchBackoff(),
+        "search_backoff": SearchBackoff(),
         "is_measuring": lambda _: False,
     }
     return SimpleNamespace(**{**defaults, **more})

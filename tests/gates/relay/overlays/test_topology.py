@@ -378,7 +378,7 @@ def test_exchanges_evaluated_from_a_sample_improve_a_large_overlay():
     assert tracker.figures().mean_ms < before
 
 
-@pytest.mark.parametrize("wrong", [{"degree": 1}, {"sampled": 0}, {"choice": "best"}])
+@pytest.mark.parametrize("wrong", [{"degree": 1}, {"sample_size": 0}, {"choice": "best"}])
 def test_invalid_topology_options_are_refused(wrong):
     with pytest.raises(ValueError, match="degree"):
         Topology(uniform_delay, **wrong)

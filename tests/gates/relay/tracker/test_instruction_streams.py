@@ -62,7 +62,9 @@ class StreamsHarness:
         self.world = TrackerSimulation()
         self.world.join("a")
         self.listeners = InstructionStreams(
-            self.world.tracking, lambda: self.world.now, **{"keep_alive_s": 60.0, "send_s": 60.0, **settings}
+            self.world.tracking,
+            lambda: self.world.now,
+            **{"keep_alive_s": 60.0, "send_timeout_s": 60.0, **settings},
         )
         self.opened = []
 
@@ -176,7 +178,7 @@ async def test_idle_stream_sends_keep_alive_comments():
 
 
 async def test_client_that_never_reads_is_aborted():
-    async with running_harness(send_s=0.02) as tracker:
+    async with running_harness(send_timeout_s=0.02) as tracker:
         listening = tracker.open()
         await listening.until(2)
         listening.reads.clear()

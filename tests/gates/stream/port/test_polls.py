@@ -38,7 +38,7 @@ async def test_waiting_polls_of_same_format_share_response_bytes():
     stream, polls, left = stream_with_polls()
     waiting = [FakeConnection() for _ in range(4)]
     for number, connection in enumerate(waiting):
-        polls.wait(LongPoll(polls, connection, number > 1, number == 3, 0.0))
+        polls.add(LongPoll(polls, connection, number > 1, number == 3, 0.0))
     await stream.publish([item(1)], "")
     await asyncio.sleep(0)
     assert waiting[0].answers[0] is waiting[1].answers[0]
@@ -52,7 +52,7 @@ async def test_waiting_polls_of_same_format_share_response_bytes():
 async def test_heartbeat_does_not_complete_a_long_poll():
     stream, polls, _ = stream_with_polls()
     connection = FakeConnection()
-    polls.wait(LongPoll(polls, connection, False, False, 0.0))
+    polls.add(LongPoll(polls, connection, False, False, 0.0))
     stream._send_heartbeat()
     stream._send_batch()
     assert not connection.answers
@@ -67,7 +67,7 @@ async def test_disconnected_poll_is_removed_and_expired_poll_gets_empty_response
     stream, polls, left = stream_with_polls()
     connections = [FakeConnection() for _ in range(3)]
     for since, connection in enumerate(connections):
-        polls.wait(LongPoll(polls, connection, False, False, float(since)))
+        polls.add(LongPoll(polls, connection, False, False, float(since)))
     connections[0].pending_response.on_disconnect()
     polls.expire(1.0)
     assert [len(connection.answers) for connection in connections] == [0, 1, 0]
