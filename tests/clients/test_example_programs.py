@@ -47,7 +47,7 @@ def test_last_year_example_compares_hourly_average_with_a_year_ago(fresh_broker)
         for number, value in enumerate((17, 18)):
             before = now - timedelta(days=365) + timedelta(minutes=number)
             batch.add(OBSERVE, o=Iri(f"urn:old:{number}"), time=before, value=value)
-        batch.add(OBSERVE, o=Iri("urn:new:0"), timestamp=now, value=20)
+        batch.add(OBSERVE, o=Iri("urn:new:0"), time=now, value=20)
     with connect(fresh_broker.http) as app, run_example("last_year.py", fresh_broker.http) as output:
         assert output.readline() == "2026-05-01 12:00:00+00:00 20 a year ago 17.5\n"
         app.update(OBSERVE, o=Iri("urn:new:1"), time=now + timedelta(minutes=30), value=21)

@@ -30,7 +30,7 @@ class FakeBackend:
     def is_listed(self, _):
         return True
 
-    def issue_token(self, _, scopes, life_s):
+    def issue(self, _, scopes, life_s):
         self.issued += 1
         return IssuedToken(f"token {self.issued}", f"jti {self.issued}", self.now + life_s, life_s, scopes)
 

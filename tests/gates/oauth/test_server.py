@@ -210,9 +210,9 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
 
     for name in ("hash", "matches"):
         watch(office.parts.secrets, name)
-    for name in ("add", "check_can_register", "find", "page", "revoke", "revoke_token"):
+    for name in ("add", "check_can_register", "find", "list_clients", "revoke", "revoke_token"):
         watch(office.clients, name)
-    watch(office.tokens, "issue_token")
+    watch(office.tokens, "issue")
     watch(office.keys, "rotate")
     boss = await office.bearer("boss")
     secret = await office.register("sensor")
@@ -228,7 +228,7 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
         "add",
         "check_can_register",
         "find",
-        "page",
+        "list_clients",
         "revoke",
         "revoke_token",
         "issue",

@@ -54,7 +54,7 @@ class ForwarderHarness:
         self.links = [FakeLink(name) for name in links]
         for link in self.links:
             self.forwarding.add_neighbor(link)
-        assert self.certify(CHAIN, has_events=begun, source=source)
+        assert self.certify(CHAIN, has_events=has_events, source=source)
 
     def certify(self, chain, key=KEY, expires=None, source="a", node="origin", **more):
         expires = time.time() + 100 if expires is None else expires

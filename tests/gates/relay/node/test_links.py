@@ -249,7 +249,7 @@ async def test_slow_peer_loses_the_oldest_batches_but_no_control_message():
         for number in range(300):
             link.send_batch(parcel + bytes((number % 256,)))
             await asyncio.sleep(0)
-            assert link.waiting_bytes <= 400_000
+            assert link.queued_bytes <= 400_000
         link.send(encode_message(LeaveMessage("news")))
         assert pair.a.counters.dropped > 100
         reading.resume_reading()
@@ -363,10 +363,10 @@ async def test_tls_link_needs_a_trusted_certificate(tmp_path):
 
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(authority.certificate, authority.key)
-    async with LinkedPair(server_tls=server, trust=authority.context()) as pair:
+    async with LinkedPair(server_tls=server, client_tls=authority.context()) as pair:
         pair.a.links.get("b").send(b"hello")
         await until(lambda: pair.b.got == [("a", b"hello")])
-        c = RecordingHandler("c", server_tls=server, trust=ssl.create_default_context())
+        c = RecordingHandler("c", server_tls=server, client_tls=ssl.create_default_context())
         await c.links.listen()
         c.reach(pair.b)
         await until(lambda: c.missed)
