@@ -7,5 +7,5 @@
 - `Compactor` (compaction.py) frees deleted quads when `ChurnTracker` (churn.py) finds that worthwhile.
 - `DatasetMaintenance` (maintenance.py) decides when the slow tasks run.
 
-Only the core thread writes. Syncs, snapshots and compactions run on other threads.
+Only the core writes. Syncs, snapshots and compactions run on other threads.
 """

@@ -6,8 +6,8 @@ A delta is written in one of three ways:
 - With a data directory, it goes into the journal and then into the store (persistence.py).
 - If several brokers share a journal, it goes into the store and into a queue for that journal (shared_journal_queue.py).
 
-The core thread calls `write`, and holds `store_lock` for the whole request. One maintenance thread calls `maintain`, and
-any thread may call `sync`.
+The core calls `write` with `store_lock` held, on the core thread or inline on the event loop. One maintenance thread calls
+`maintain`, and any thread may call `sync`.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Dataset:
     """The quads of the embedded store, with their journal and their maintenance.
 
     Attributes:
-        store_lock: Held by the core thread for a whole request. Forks and store replacements wait for it.
+        store_lock: Held by the core while it uses the store. Forks and store replacements wait for it.
         churn: The counts of live and dead quads.
         storage: The data directory and its journal, or None if the dataset is not persistent.
         shared_queue: The writes on their way to a journal that several brokers share, or None without such a journal.

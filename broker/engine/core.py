@@ -7,7 +7,7 @@ An update has four steps:
 3. The store writes the delta atomically.
 4. The SPUs read the new state, and each change of results becomes one notification per subscription (`_notify_group`).
 
-Only then does the next request start; the SEPA paper calls this point the end of processing. If the write fails, nothing has
+Only then does the next request start, unless a remote endpoint is slow to write; the SEPA paper calls this point the end of processing. If the write fails, nothing has
 changed and only the sender gets an error. If an SPU fails, its own subscriptions end with an error and the others continue.
 If an SPU exceeds the core's time budget, its subscriptions move to background evaluation (`background.py`).
 
@@ -170,7 +170,7 @@ class Core:
 
     def _apply_update(self, update: Update, before_write: Callable[..., None]) -> bool:
         self._store.apply(update, before_write)
-        return False
+        return False  # Only a Graph Store write reports that it created a graph.
 
     def _apply_replay(self, change: ReplayRequest, before_write: Callable[..., None]) -> bool:
         self._store.replay(change, before_write)

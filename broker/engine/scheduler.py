@@ -6,7 +6,7 @@ An update takes this general path:
     gate <- response  <- WriteQueue <- CoreThread <- outcome
                          WriteQueue -> send queues of the subscribers
 
-`Scheduler` only routes. Each of its parts has a module that explains it:
+`Scheduler` routes requests, and decides whether a subscription can resume. Each of its parts has a module that explains it:
 
 - `write_queue.py` admits updates, subscribes and unsubscribes, and delivers their outcomes in order.
 - `core_thread.py` runs those requests one at a time.

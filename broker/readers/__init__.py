@@ -12,6 +12,6 @@ it crashes, the broker crashes too.
   (backlog.py).
 - `run_forked` runs any other job on a fork of the store (forking.py).
 
-A lock that another thread holds during a fork stays locked in the child forever. So the broker uses the store
+A lock that another thread holds during a fork stays locked in the child forever. So with reader processes, the broker uses the store
 only while it holds one lock, `store_lock`, and it forks only with that lock.
 """

@@ -1,4 +1,4 @@
-"""Assembly of a broker from its settings. This is the only module that knows all its parts."""
+"""Assembly of a broker's engine, gates and routes from its settings, around the store that `app.py` opened."""
 
 from __future__ import annotations
 

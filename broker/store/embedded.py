@@ -1,7 +1,7 @@
 """The embedded store: Oxigraph in the broker's own process, in memory or on disk.
 
 An update goes through the planners (`broker/update/planners.py`), which compute its delta, and the dataset
-then writes that delta. Only the core thread writes, because concurrent updates of an on-disk store lose data.
+then writes that delta. Only the core writes, because concurrent updates of an on-disk store lose data.
 
 A query is validated and translated in `_validate_query` before Oxigraph sees it. Only `answer_by_lookup`
 skips that step, because it evaluates its few patterns itself. Queries may run on any thread, and see a
@@ -100,7 +100,7 @@ class EmbeddedStore:
 
     @property
     def store_lock(self) -> FairLock:
-        """The lock that the core thread holds while it handles a request."""
+        """The lock that the core holds while it uses the store. The core releases it while it waits for a reader process."""
         return self.dataset.store_lock
 
     def set_inline_mode(self, *, enabled: bool) -> bool:

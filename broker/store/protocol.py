@@ -77,7 +77,7 @@ class Store(Protocol):
 
     @property
     def store_lock(self) -> FairLock:
-        """The lock that the core thread holds while it handles a request."""
+        """The lock that the core holds while it uses the store. The core releases it while it waits for a reader process."""
 
     def set_inline_mode(self, *, enabled: bool) -> bool:
         """Turn inline mode on or off, and return whether the store supports that mode.

@@ -20,7 +20,7 @@ from triplewire.broker.sparql.tree import Group, Optional
 from .staged import StagedChanges
 from .templates import ConstantPlaceholder, QuadTemplate, TemplateVariable
 
-_MAX_DELTA_QUADS = 1000  # larger updates are evaluated in a reader process, which can be killed
+_MAX_DELTA_QUADS = 1000  # larger updates take the general path, which has a time budget
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,7 +37,7 @@ class WriteExecutor(Protocol):
     """The component that applies writes: the local scheduler, or a forwarder to the leader."""
 
     async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
-        """Apply a write and return its result. If a BrokerError is raised, no data has changed."""
+        """Apply a write and return its result. A rejected write raises `BrokerError`, as does a failed fsync."""
 
 
 class UpdateGate:
@@ -50,7 +50,7 @@ class UpdateGate:
         """Apply an update, and respond when all affected subscriptions have been evaluated.
 
         Raises:
-            BrokerError: The update failed, and no data has changed.
+            BrokerError: The update was rejected, or was applied but could not be made durable.
         """
         await self._apply_update(await read_update(request), request, response)
 

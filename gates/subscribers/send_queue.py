@@ -10,8 +10,8 @@ A queue degrades in two steps if its client reads too slowly:
 2. Above limits.outbox_composed_bytes, or if one send exceeds limits.send_s, it gives up, and the connection is
    closed.
 
-Notifications get their sequence numbers when they are sent, so that the numbers of a subscription rise by one on
-the wire even after coalescing.
+The core numbers the notifications. After coalescing or resuming, the queue renumbers them when they are sent, so that
+the numbers of a subscription still rise by one on the wire.
 
 After the connection is lost, the queue can remain for a while so that the client can resume. It collects the
 changes of resumable subscriptions, combines them with the recently sent ones that the client may have missed, and

@@ -1,6 +1,7 @@
 """One client's session of the Secure Event Protocol, independent of the transport.
 
-Messages are handled in the order of their arrival. All output, including responses, goes through the send queue, so
+Messages are started in the order of their arrival; a slow one holds up the next for about a second. All output
+except the reply to a ping goes through the send queue, so
 the client receives everything in the order in which the core produced it.
 
 If security is enabled, each message carries its own token and is executed for that token's client.

@@ -1,4 +1,4 @@
-"""Chooses the SPU for a query: the cheapest one that gives exactly the same changes as `NaiveSpu`.
+"""Choose the SPU for a query: the first in this list that gives exactly the same changes as `NaiveSpu`.
 
 - A basic graph pattern is joined outward from the changed quads (`joined.py`), even if FILTERs compare its
   timestamps with NOW() (`timed.py`).

@@ -24,7 +24,7 @@ from triplewire.spu.instances import ONLY_INSTANCE, TemplateInstance
 
 
 class EvaluationStrategy(Enum):
-    """The ways of keeping results up to date, as `choice.py` describes them. The values are labels in metrics."""
+    """The ways of keeping a query's results up to date. The values are released metric labels, and cannot change."""
 
     JOINED = "joined"
     KEYED = "keyed"
