@@ -14,19 +14,21 @@ class CoalescedDelta:
     and after, however many deltas are added.
     """
 
-    __slots__ = ("_net_counts", "vars")
+    __slots__ = ("_net_counts_by_row", "vars")
 
     def __init__(self, vars: tuple[str, ...]) -> None:  # noqa: A002 - head.vars is the format's own name
         self.vars = vars
-        self._net_counts: dict[Row, int] = {}  # Positive for added rows, negative for removed rows; never 0.
+        self._net_counts_by_row: dict[
+            Row, int
+        ] = {}  # Positive for added rows, negative for removed rows; never 0.
 
     def __len__(self) -> int:
         """Return the number of distinct rows that were added or removed."""
-        return len(self._net_counts)
+        return len(self._net_counts_by_row)
 
     def add(self, delta: BindingsDelta) -> None:
         """Append the next delta, in time proportional to the size of that delta."""
-        net_counts = self._net_counts
+        net_counts = self._net_counts_by_row
         for sign, bag in ((1, delta.added), (-1, delta.removed)):
             for row, count in bag.items():
                 net_count = net_counts.get(row, 0) + sign * count
@@ -35,11 +37,11 @@ class CoalescedDelta:
                 else:
                     net_counts.pop(row, None)
 
-    def delta(self) -> BindingsDelta:
+    def net_delta(self) -> BindingsDelta:
         """Return the net delta so far."""
         added: Counter[Row] = Counter()
         removed: Counter[Row] = Counter()
-        for row, count in self._net_counts.items():
+        for row, count in self._net_counts_by_row.items():
             if count > 0:
                 added[row] = count
             else:

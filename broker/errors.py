@@ -113,7 +113,7 @@ class QueryTooComplex(RequestError):
 class Unauthorized(RequestError):
     """The token is missing, invalid, expired or revoked.
 
-    The code is one of SEPA's. `challenge` is the value of the WWW-Authenticate header (RFC 6750).
+    The code is one of SEPA's. `www_authenticate_challenge` is the value of the WWW-Authenticate header (RFC 6750).
     """
 
     code = "invalid_grant"
@@ -121,7 +121,7 @@ class Unauthorized(RequestError):
 
     def __init__(self, description: str, *, code: str | None = None, challenge: str = "Bearer") -> None:
         super().__init__(description, code=code)
-        self.challenge = challenge
+        self.www_authenticate_challenge = challenge
 
 
 class Forbidden(RequestError):
@@ -146,14 +146,14 @@ class NotFound(RequestError):
 
 
 class MethodNotAllowed(RequestError):
-    """The path does not support the HTTP method. `allow` lists the supported methods."""
+    """The path does not support the HTTP method. `allowed_methods` lists the supported methods."""
 
     code = "method_not_allowed"
     status = 405
 
     def __init__(self, description: str, *, allow: tuple[str, ...]) -> None:
         super().__init__(description)
-        self.allow = allow
+        self.allowed_methods = allow
 
 
 class NotAcceptable(RequestError):
@@ -170,13 +170,13 @@ class Conflict(RequestError):
     status = 409
 
 
-class KeyOutOfOrder(Conflict):
+class IdempotencyKeyOutOfOrder(Conflict):
     """An idempotency key `NAME:NUMBER` has a lower number than a request that was already applied."""
 
     code = "idempotency_key_out_of_order"
 
 
-class KeyReused(RequestError):
+class IdempotencyKeyReused(RequestError):
     """The client has already used the idempotency key for a different request."""
 
     code = "idempotency_key_reused"
@@ -249,13 +249,13 @@ class ShuttingDown(Overloaded):
     status = 503
 
 
-class NotTheWriter(Overloaded):
+class NotTheJournalWriter(Overloaded):
     """This broker is not the writer of the shared journal. The update was not applied."""
 
     code = "not_the_writer"
 
 
-class OutcomeUnknown(Overloaded):
+class UpdateOutcomeUnknown(Overloaded):
     """The update may or may not have been applied. A retry with the same Idempotency-Key is safe."""
 
     code = "outcome_unknown"
@@ -292,13 +292,13 @@ class EndpointUnavailable(EndpointError):
         self.retry_after_s = retry_after_s
 
 
-class EvaluationFailed(EngineError):
+class SubscriptionEvaluationFailed(EngineError):
     """A subscription has ended because its query could no longer be evaluated."""
 
     code = "subscription_failed"
 
 
-class OverBudget(BrokerError):
+class TimeBudgetExceeded(BrokerError):
     """An evaluation exceeds the core's time budget and must run in the background. Clients never see this error."""
 
 
@@ -306,23 +306,23 @@ class CannotRunInline(Exception):
     """The work may be too slow for the event loop. Nothing has changed, and the core thread must do it."""
 
 
-class AlreadyApplied(Exception):
+class UpdateAlreadyApplied(Exception):
     """The request repeats one with the same idempotency key. The attributes are those of `model.UpdateResult`."""
 
     def __init__(self, sequence: int | None, created: bool, graph: str) -> None:
         super().__init__()
-        self.sequence = sequence
-        self.created = created
-        self.graph = graph
+        self.journal_sequence_number = sequence
+        self.was_graph_created = created
+        self.created_graph_iri = graph
 
 
-class WritePending(Exception):
-    """A write to a remote store is still running. When `future` is done, the core calls `finish` to complete it."""
+class RemoteWritePending(Exception):
+    """A write to a remote store is still running. When `future` is done, the core calls `finish_callback` to complete it."""
 
     def __init__(self, future: Future[bool], finish: Callable[[Any], bool]) -> None:
         super().__init__()
         self.future = future
-        self.finish = finish
+        self.finish_callback = finish
 
 
 class ProtocolError(ValueError):
@@ -343,7 +343,7 @@ class ProfileError(Exception):
 
 
 class JournalDamaged(Exception):
-    """A journal file is corrupt: at byte `offset` of `path`, the reader did not find what it `expected`.
+    """A journal file is corrupt: at byte `byte_offset` of `path`, the reader did not find what it `expected_content`.
 
     The broker never skips a damaged part of the journal. It refuses to start instead.
     """
@@ -351,8 +351,8 @@ class JournalDamaged(Exception):
     def __init__(self, path: str, offset: int, expected: str) -> None:
         super().__init__(f"{path} is damaged at byte {offset}: expected {expected}")
         self.path = path
-        self.offset = offset
-        self.expected = expected
+        self.byte_offset = offset
+        self.expected_content = expected
 
 
 class ClientError(Exception):

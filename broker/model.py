@@ -21,8 +21,8 @@ from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple, Variable
 
-from .errors import BrokerError, EvaluationFailed
-from .rights import ALL_RIGHTS, GraphSet, Rights, graph_key
+from .errors import BrokerError, SubscriptionEvaluationFailed
+from .rights import ALL_RIGHTS, GraphSet, Rights, graph_name_for_rights
 
 Term: TypeAlias = NamedNode | BlankNode | Literal | Triple
 Row: TypeAlias = tuple[Term | None, ...]
@@ -30,7 +30,7 @@ SubscriberId: TypeAlias = int
 GraphName: TypeAlias = NamedNode | BlankNode | DefaultGraph
 
 # Creates an empty bag of rows ten times faster than `Counter()`.
-new_bag: Callable[[], Counter[Row]] = partial(Counter.__new__, Counter)
+new_row_counter: Callable[[], Counter[Row]] = partial(Counter.__new__, Counter)
 
 
 class QueryForm(Enum):
@@ -42,7 +42,7 @@ class QueryForm(Enum):
     DESCRIBE = "DESCRIBE"
 
     @property
-    def is_graph(self) -> bool:
+    def returns_triples(self) -> bool:
         """Whether the results are triples instead of rows."""
         return self in {QueryForm.CONSTRUCT, QueryForm.DESCRIBE}
 
@@ -65,20 +65,20 @@ class Query:
 class Update:
     """An update operation (SPARQL 1.1 Protocol, 2.2). The lists of graphs act as USING and USING NAMED.
 
-    An update with an idempotency `key` is applied once, however often it is sent (`broker/store/idempotency.py`).
-    The broker sets `sender`, the client that owns the key, and `fingerprint`, a digest of the request.
+    An update with an idempotency `idempotency_key` is applied once, however often it is sent (`broker/store/idempotency.py`).
+    The broker sets `sender_client_id`, the client that owns the key, and `request_digest`, a digest of the request.
     """
 
     sparql: Final[str]
     using_graphs: Final[tuple[str, ...]] = ()
     using_named_graphs: Final[tuple[str, ...]] = ()
     rights: Final[Rights] = ALL_RIGHTS
-    key: Final[str] = ""
-    sender: Final[str] = ""
-    fingerprint: Final[str] = ""
+    idempotency_key: Final[str] = ""
+    sender_client_id: Final[str] = ""
+    request_digest: Final[str] = ""
 
 
-class GraphEdit(Enum):
+class GraphStoreOperation(Enum):
     """The operation that a Graph Store Protocol request performs on its graph."""
 
     REPLACE = "PUT"
@@ -87,58 +87,58 @@ class GraphEdit(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class GraphWrite:
+class GraphStoreWrite:
     """A write request of the Graph Store HTTP Protocol. A `graph` of None is the default graph.
 
-    `triples` is N-Triples text, which every kind of store can read, or N-Quads if `is_whole_dataset` is set. `key`,
-    `sender` and `fingerprint` are as in `Update`.
+    `triples` is N-Triples text, which every kind of store can read, or N-Quads if `is_whole_dataset` is set. `idempotency_key`,
+    `sender_client_id` and `request_digest` are as in `Update`.
     """
 
-    edit: GraphEdit
+    operation: GraphStoreOperation
     graph: str | None
     triples: str = ""
     rights: Rights = ALL_RIGHTS
     is_whole_dataset: bool = False
-    key: str = ""
-    sender: str = ""
-    fingerprint: str = ""
+    idempotency_key: str = ""
+    sender_client_id: str = ""
+    request_digest: str = ""
 
 
-class Receipt(NamedTuple):
+class IdempotencyReceipt(NamedTuple):
     """The record of an applied request that had an idempotency key.
 
-    An empty `fingerprint` matches any request. `sequence` is the number of the journal record, and `changed`
-    whether the request changed the dataset. `created` says that a Graph Store write created a graph, and `graph`
+    An empty `request_digest` matches any request. `journal_sequence_number` is the number of the journal record, and `has_changed_dataset`
+    whether the request changed the dataset. `was_graph_created` says that a Graph Store write created a graph, and `created_graph_iri`
     names that graph.
     """
 
-    sender: str
+    sender_client_id: str
     key: str
-    fingerprint: str = ""
-    sequence: int = 0
-    time_ms: int = 0
-    changed: bool = True
-    created: bool = False
-    graph: str = ""
+    request_digest: str = ""
+    journal_sequence_number: int = 0
+    applied_at_ms: int = 0
+    has_changed_dataset: bool = True
+    was_graph_created: bool = False
+    created_graph_iri: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class ResumePoint:
+class SubscriptionResumePoint:
     """The subscription that a reconnected client wants to resume, and the last notification that it received.
 
-    A `sequence` of None means that the later notifications are no longer available, so the subscription starts over.
+    A `last_sequence_number` of None means that the later notifications are no longer available, so the subscription starts over.
     """
 
     spuid: str
-    sequence: int | None
+    last_sequence_number: int | None
 
 
 @dataclass(frozen=True, slots=True)
 class SubscribeRequest:
     """A request to notify `subscriber` of every change in the results of `query` (SPARQL 1.1 SE Protocol).
 
-    A `resumable` subscription outlives its connection for a while. `resume` names an earlier subscription to
-    continue. If authentication is on, that subscription must belong to the same `client`, which is an OAuth client
+    A `resumable` subscription outlives its connection for a while. `resume_point` names an earlier subscription to
+    continue. If authentication is on, that subscription must belong to the same `client_id`, which is an OAuth client
     ID.
     """
 
@@ -146,8 +146,8 @@ class SubscribeRequest:
     subscriber: SubscriberId
     alias: str | None = None
     resumable: bool = False
-    resume: ResumePoint | None = None
-    client: str = ""
+    resume_point: SubscriptionResumePoint | None = None
+    client_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,27 +162,27 @@ class UnsubscribeRequest:
 class SubscriberLeft:
     """A notice to the core that a connection has closed. It is queued like any request, so no lock is needed.
 
-    The connection's subscriptions end, except `resumable_spuids`. These stay with the subscriber until a
+    The connection's subscriptions end, except `resumable_subscription_ids`. These stay with the subscriber until a
     second notice ends them or the client resumes them.
     """
 
     subscriber: SubscriberId
-    resumable_spuids: frozenset[str] = frozenset()
+    resumable_subscription_ids: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
-class ReplayRequest:
-    """A request to apply the exact delta of another broker's journal record, whose number is `sequence`.
+class JournalReplayRequest:
+    """A request to apply the exact delta of another broker's journal record, whose number is `sequence_number`.
 
     A replay is accepted even if the queue is full. It is refused if it does not follow the last record, unless
-    `skips_records` says that the delta leads from any state to that record. `client` is the origin of the
+    `allows_sequence_gap` says that the delta leads from any state to that record. `origin_client_id` is the origin of the
     update. With `is_rollback`, the delta takes back the change of that record.
     """
 
     delta: QuadDelta
-    sequence: int
-    skips_records: bool = False
-    client: str = ""
+    sequence_number: int
+    allows_sequence_gap: bool = False
+    origin_client_id: str = ""
     is_rollback: bool = False
 
 
@@ -197,7 +197,7 @@ class OffloadedWork(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class TaskDone:
+class OffloadedTaskDone:
     """A notice to the core that a background task, or a pending write to a remote store, has finished."""
 
     task: OffloadedWork | Future[bool]
@@ -212,12 +212,12 @@ class ClockTick:
 
 CoreRequest: TypeAlias = (
     Update
-    | GraphWrite
+    | GraphStoreWrite
     | SubscribeRequest
     | UnsubscribeRequest
     | SubscriberLeft
-    | ReplayRequest
-    | TaskDone
+    | JournalReplayRequest
+    | OffloadedTaskDone
     | ClockTick
 )
 
@@ -277,7 +277,7 @@ class QuadDelta:
         dropped_graphs: Graphs that cease to exist.
         emptied_graphs: Graphs that lose all their quads, if known. Clearing a graph is faster than deleting
             its quads.
-        implied_graphs: Graphs that are created by their first quad, if known.
+        implicitly_created_graphs: Graphs that are created by their first quad, if known.
     """
 
     inserted: Final[AbstractSet[Quad]]
@@ -285,7 +285,7 @@ class QuadDelta:
     created_graphs: Final[frozenset[NamedNode]] = frozenset()
     dropped_graphs: Final[frozenset[NamedNode]] = frozenset()
     emptied_graphs: Final[frozenset[GraphName]] = field(default=frozenset(), compare=False)
-    implied_graphs: Final[frozenset[NamedNode]] = field(default=frozenset(), compare=False)
+    implicitly_created_graphs: Final[frozenset[NamedNode]] = field(default=frozenset(), compare=False)
 
     def __bool__(self) -> bool:
         return bool(self.inserted or self.deleted or self.created_graphs or self.dropped_graphs)
@@ -293,16 +293,23 @@ class QuadDelta:
     def inverse(self) -> QuadDelta:
         """Return the delta that undoes this one."""
         return QuadDelta(
-            self.deleted, self.inserted, self.dropped_graphs, self.created_graphs | self.implied_graphs
+            self.deleted,
+            self.inserted,
+            self.dropped_graphs,
+            self.created_graphs | self.implicitly_created_graphs,
         )
 
-    def restricted_to(self, readable_graphs: GraphSet) -> QuadDelta:
+    def restricted_to_graphs(self, readable_graphs: GraphSet) -> QuadDelta:
         """Return the part of this delta that is in `readable_graphs`. None means all graphs."""
         if readable_graphs is None:
             return self
         return QuadDelta(
-            frozenset(quad for quad in self.inserted if graph_key(quad.graph_name) in readable_graphs),
-            frozenset(quad for quad in self.deleted if graph_key(quad.graph_name) in readable_graphs),
+            frozenset(
+                quad for quad in self.inserted if graph_name_for_rights(quad.graph_name) in readable_graphs
+            ),
+            frozenset(
+                quad for quad in self.deleted if graph_name_for_rights(quad.graph_name) in readable_graphs
+            ),
             frozenset(graph for graph in self.created_graphs if graph.value in readable_graphs),
             frozenset(graph for graph in self.dropped_graphs if graph.value in readable_graphs),
         )
@@ -318,32 +325,35 @@ class QuadPattern(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class PossibleChanges:
+class PossibleDatasetChanges:
     """An upper bound on an update's delta, for stores that do not report the exact one. It is never sent to clients.
 
-    Every added or removed quad matches one of `patterns`. `graphs` may be created or dropped without a quad.
+    Every added or removed quad matches one of `quad_patterns`. `created_or_dropped_graphs` may be created or dropped without a quad.
     """
 
-    patterns: frozenset[QuadPattern]
-    graphs: frozenset[NamedNode] = frozenset()
+    quad_patterns: frozenset[QuadPattern]
+    created_or_dropped_graphs: frozenset[NamedNode] = frozenset()
 
-    def __or__(self, other: PossibleChanges) -> PossibleChanges:
-        return PossibleChanges(self.patterns | other.patterns, self.graphs | other.graphs)
+    def __or__(self, other: PossibleDatasetChanges) -> PossibleDatasetChanges:
+        return PossibleDatasetChanges(
+            self.quad_patterns | other.quad_patterns,
+            self.created_or_dropped_graphs | other.created_or_dropped_graphs,
+        )
 
     def __bool__(self) -> bool:
-        return bool(self.patterns or self.graphs)
+        return bool(self.quad_patterns or self.created_or_dropped_graphs)
 
 
 @dataclass(slots=True)
 class Subscription:
-    """One subscriber's registration of a query. `sequence` numbers its last notification; the initial results are 0."""
+    """One subscriber's registration of a query. `last_sequence_number` numbers its last notification; the initial results are 0."""
 
     spuid: str
     query: Query
     subscriber: SubscriberId
     alias: str | None = None
-    sequence: int = 0
-    client: str = ""
+    last_sequence_number: int = 0
+    client_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -357,7 +367,7 @@ class Notification:
 
 
 @dataclass(frozen=True, slots=True)
-class Resumed:
+class SubscriptionResumed:
     """A notice that a subscription has a new connection. The changes after `sequence` become its next notification."""
 
     spuid: str
@@ -386,55 +396,59 @@ class Failure:
     def for_subscription(cls, subscription: Subscription, error: BrokerError) -> Failure:
         """Build the message that ends `subscription` because of `error`."""
         return cls(
-            EvaluationFailed.code, error.status, error.description, subscription.alias, subscription.spuid
+            SubscriptionEvaluationFailed.code,
+            error.status,
+            error.description,
+            subscription.alias,
+            subscription.spuid,
         )
 
 
 SubscriberMessage: TypeAlias = Notification | Unsubscribed | Failure
 # The messages that the core produces. The send queue turns a Resumed into a Notification.
-CoreMessage: TypeAlias = SubscriberMessage | Resumed
+CoreOutputMessage: TypeAlias = SubscriberMessage | SubscriptionResumed
 
 
 @dataclass(slots=True)
 class UpdateResult:
-    """The result of an update. `created` is true if a Graph Store write created its graph.
+    """The result of an update. `was_graph_created` is true if a Graph Store write created its graph.
 
-    `delta` is the exact change, or None if a remote store does not report it. `sequence` is the number of the journal
-    record, or None without a journal. With `replayed`, an earlier request with the same idempotency key made
+    `delta` is the exact change, or None if a remote store does not report it. `journal_sequence_number` is the number of the journal
+    record, or None without a journal. With `was_already_applied`, an earlier request with the same idempotency key made
     the change:
-    `created` and `sequence` describe that request, and `graph` is the graph that it created.
+    `was_graph_created` and `journal_sequence_number` describe that request, and `created_graph_iri` is the graph that it created.
     """
 
-    notified_count: Final[int] = 0
-    created: Final[bool] = False
+    notification_count: Final[int] = 0
+    was_graph_created: Final[bool] = False
     delta: Final[QuadDelta | None] = field(default=None, compare=False)
-    sequence: Final[int | None] = field(default=None, compare=False)
-    replayed: Final[bool] = False
-    graph: Final[str] = ""
+    journal_sequence_number: Final[int | None] = field(default=None, compare=False)
+    was_already_applied: Final[bool] = False
+    created_graph_iri: Final[str] = ""
 
 
 @dataclass(frozen=True, slots=True)
-class BackgroundResults:
+class BackgroundQueryOutput:
     """The results of background work: messages for subscribers, replies to earlier subscribe requests, and new tasks."""
 
-    messages: tuple[tuple[SubscriberId, CoreMessage], ...] = ()
+    subscriber_messages: tuple[tuple[SubscriberId, CoreOutputMessage], ...] = ()
     subscribe_replies: tuple[tuple[SubscribeRequest, Notification | BrokerError], ...] = ()
-    tasks: tuple[OffloadedWork, ...] = ()
+    tasks_to_start: tuple[OffloadedWork, ...] = ()
 
 
 @dataclass(slots=True)
-class CoreOutcome:
+class CoreRequestOutcome:
     """The result of one request to the core: the sender's reply, and the messages for subscribers in delivery order.
 
     The reply to a subscribe request is its first message. If there is none, the reply comes later, in the
-    `background` of another outcome. If `pending_write` is set, the real outcome is that of the `TaskDone` request for
+    `background_query_output` of another outcome. If `remote_write_future` is set, the real outcome is that of the `OffloadedTaskDone` request for
     that future.
     """
 
-    reply: Final[UpdateResult | None] = None
-    messages: Final[tuple[tuple[SubscriberId, CoreMessage], ...]] = ()
-    background: Final[BackgroundResults | None] = None
-    pending_write: Final[Future[bool] | None] = None
+    update_result: Final[UpdateResult | None] = None
+    subscriber_messages: Final[tuple[tuple[SubscriberId, CoreOutputMessage], ...]] = ()
+    background_query_output: Final[BackgroundQueryOutput | None] = None
+    remote_write_future: Final[Future[bool] | None] = None
 
 
 VariableValues: TypeAlias = "Mapping[Variable, Term]"
@@ -451,7 +465,7 @@ class DatasetView(Protocol):
     now_ns: int
 
     @property
-    def match(self) -> QuadMatcher:
+    def match_quads(self) -> QuadMatcher:
         """A function that finds quads, valid until the next write. Only stores that report exact deltas have one."""
 
     def evaluate(

@@ -38,43 +38,43 @@ class Rights:
     clients with the same graph rights can share subscriptions.
     """
 
-    read: GraphSet = None
-    append: GraphSet = None
-    write: GraphSet = None
-    publish: StreamSet = field(default=None, compare=False)
-    follow: StreamSet = field(default=None, compare=False)
+    readable_graphs: GraphSet = None
+    appendable_graphs: GraphSet = None
+    writable_graphs: GraphSet = None
+    publishable_streams: StreamSet = field(default=None, compare=False)
+    consumable_streams: StreamSet = field(default=None, compare=False)
 
     def may_read(self, graph: str) -> bool:
         """Return whether the client may read `graph`."""
-        return self.read is None or graph in self.read
+        return self.readable_graphs is None or graph in self.readable_graphs
 
     def may_append(self, graph: str) -> bool:
         """Return whether the client may add quads to `graph`."""
-        return self.append is None or graph in self.append or self.may_write(graph)
+        return self.appendable_graphs is None or graph in self.appendable_graphs or self.may_write(graph)
 
     def may_write(self, graph: str) -> bool:
         """Return whether the client may add quads to `graph`, remove quads from it, and drop it."""
-        return self.write is None or graph in self.write
+        return self.writable_graphs is None or graph in self.writable_graphs
 
     def may_publish(self, stream: str) -> bool:
         """Return whether the client may publish events to `stream`."""
-        return self.publish is None or stream in self.publish
+        return self.publishable_streams is None or stream in self.publishable_streams
 
     def may_consume(self, stream: str) -> bool:
         """Return whether the client may read the events of `stream`."""
-        return self.follow is None or stream in self.follow
+        return self.consumable_streams is None or stream in self.consumable_streams
 
     def __or__(self, other: Rights) -> Rights:
         return Rights(
-            _union(self.read, other.read),
-            _union(self.append, other.append),
-            _union(self.write, other.write),
-            _union(self.publish, other.publish),
-            _union(self.follow, other.follow),
+            _union_of_permitted_names(self.readable_graphs, other.readable_graphs),
+            _union_of_permitted_names(self.appendable_graphs, other.appendable_graphs),
+            _union_of_permitted_names(self.writable_graphs, other.writable_graphs),
+            _union_of_permitted_names(self.publishable_streams, other.publishable_streams),
+            _union_of_permitted_names(self.consumable_streams, other.consumable_streams),
         )
 
 
-def _union(left: GraphSet, right: GraphSet) -> GraphSet:
+def _union_of_permitted_names(left: GraphSet, right: GraphSet) -> GraphSet:
     return None if left is None or right is None else left | right
 
 
@@ -82,14 +82,14 @@ ALL_RIGHTS = Rights()
 NO_RIGHTS = Rights(frozenset(), frozenset(), frozenset(), frozenset(), frozenset())
 
 
-def graph_key(graph: NamedNode | BlankNode | DefaultGraph) -> str:
+def graph_name_for_rights(graph: NamedNode | BlankNode | DefaultGraph) -> str:
     """Return the string that identifies `graph` in `Rights`. For a blank node, no right contains that string."""
     if isinstance(graph, NamedNode):
         return graph.value
     return DEFAULT_GRAPH if isinstance(graph, DefaultGraph) else str(graph)
 
 
-def visible_dataset(
+def resolve_readable_dataset(
     readable_graphs: frozenset[str],
     request_graphs: Sequence[Sequence[str]],
     from_graphs: Sequence[Sequence[str]],
@@ -119,17 +119,17 @@ def visible_dataset(
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """The permissions that a token grants to `client`, an OAuth client ID, until the Unix time `expires_at`.
+    """The permissions that a token grants to `client_id`, an OAuth client ID, until the Unix time `expires_at`.
 
-    `issuer` and `jti` are the token's claims of those names (RFC 7519, 4.1).
+    `issuer` and `token_id` are the token's claims of those names (RFC 7519, 4.1).
     """
 
-    client: str
+    client_id: str
     scopes: frozenset[Scope] = field(default_factory=lambda: frozenset(Scope))
     rights: Rights = ALL_RIGHTS
     expires_at: float = math.inf
     issuer: str = ""
-    jti: str = ""
+    token_id: str = ""
 
     def require_scope(self, scope: Scope) -> None:
         """Raise `Forbidden` if the token lacks `scope`."""
@@ -138,7 +138,7 @@ class Access:
 
 
 # The access of every client when authentication is off.
-OPEN_ACCESS = Access("")
+UNRESTRICTED_ACCESS = Access("")
 
 
 def hash_token(token: str) -> bytes:

@@ -17,7 +17,7 @@ _ENCODING_BY_BOM: Final = {
     codecs.BOM_UTF16_LE: "utf-16-le",
     codecs.BOM_UTF16_BE: "utf-16-be",
 }
-_TOML_ERROR_POSITION = re.compile(r"at line (\d+), column (\d+)")
+_TOML_ERROR_POSITION_PATTERN = re.compile(r"at line (\d+), column (\d+)")
 
 
 class NotUtf8(UnicodeDecodeError):
@@ -94,7 +94,7 @@ def parse_toml(data: bytes) -> dict[str, Any]:
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        position = _TOML_ERROR_POSITION.search(str(error))
+        position = _TOML_ERROR_POSITION_PATTERN.search(str(error))
         raise ValueError(
             f"{error}{explain_syntax_error(text, int(position[1]), int(position[2])) if position else ''}"
         ) from None

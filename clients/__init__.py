@@ -76,7 +76,7 @@ __all__ = [
     "solutions_of",
 ]
 
-_NAMES_BY_MODULE = {
+_LAZY_EXPORTS_BY_MODULE = {
     "triplewire.jsap.values": ("Iri",),
     ".aggregator": ("Aggregator", "AsyncAggregator"),
     ".connections.asynchronous": ("AsyncConnection",),
@@ -96,14 +96,14 @@ _NAMES_BY_MODULE = {
     ".sparql": ("AsyncSparqlClient", "SparqlClient"),
     ".subscriber": ("Subscriber",),
 }
-_MODULE_BY_NAME = {name: module for module, names in _NAMES_BY_MODULE.items() for name in names}
+_MODULE_BY_LAZY_EXPORT = {name: module for module, names in _LAZY_EXPORTS_BY_MODULE.items() for name in names}
 
 if not TYPE_CHECKING:  # otherwise mypy would accept any attribute
 
     def __getattr__(name: str) -> object:
-        if name not in _MODULE_BY_NAME:
+        if name not in _MODULE_BY_LAZY_EXPORT:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        value = getattr(import_module(_MODULE_BY_NAME[name], __name__), name)
+        value = getattr(import_module(_MODULE_BY_LAZY_EXPORT[name], __name__), name)
         globals()[name] = value
         return value
 

@@ -15,7 +15,9 @@ from .settings import ClientSettings
 
 
 class Aggregator(Consumer):
-    """A `Consumer` that can also send one update of the profile, including from its callbacks.
+    """A client that subscribes to one query of an application profile and can also send one of its updates.
+
+    It is a `Consumer` with an `update` method, which its callbacks may call too.
 
     Args:
         profile: The application profile, or the path of its JSAP file.
@@ -44,16 +46,16 @@ class Aggregator(Consumer):
         super().__init__(
             profile, query_id, settings=settings, authorization=authorization, identity=identity, **named
         )
-        self._producer = Producer(self._application.profile, update_id, **self._client_options)
+        self._update_producer = Producer(self._request_builder.profile, update_id, **self._client_options)
 
     def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Send the update with values for its forced bindings. See `Producer.update`."""
-        self._producer.update(values, **bindings)
+        """Send the aggregator's SPARQL update, with the given values for its variables. See `Producer.update`."""
+        self._update_producer.update(values, **bindings)
 
     def close(self) -> None:
         """Close the WebSocket and the HTTP connections."""
         super().close()
-        self._producer.close()
+        self._update_producer.close()
 
 
 class AsyncAggregator(AsyncConsumer):
@@ -73,13 +75,15 @@ class AsyncAggregator(AsyncConsumer):
         super().__init__(
             profile, query_id, settings=settings, authorization=authorization, identity=identity, **named
         )
-        self._producer = AsyncProducer(self._application.profile, update_id, **self._client_options)
+        self._update_producer = AsyncProducer(
+            self._request_builder.profile, update_id, **self._client_options
+        )
 
     async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Send the update with values for its forced bindings. See `Producer.update`."""
-        await self._producer.update(values, **bindings)
+        """Send the aggregator's SPARQL update, with the given values for its variables. See `Producer.update`."""
+        await self._update_producer.update(values, **bindings)
 
     async def close(self) -> None:
         """Close the WebSocket and the HTTP connections."""
         await super().close()
-        await self._producer.close()
+        await self._update_producer.close()

@@ -15,7 +15,7 @@ from triplewire.clients.auth.credentials import CredentialsFile
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.flows import Method
-from triplewire.jsap.entries import Entry, read_entry
+from triplewire.jsap.entries import Entry, read_query_or_update
 from triplewire.jsap.forced_bindings import check_variable_names
 from triplewire.jsap.join_updates import join_update_texts
 from triplewire.jsap.profile import Profile
@@ -23,30 +23,30 @@ from triplewire.jsap.profile import Profile
 from .client_credentials import ClientCredentials
 from .settings import ClientSettings
 
-Values: TypeAlias = Mapping[str, object]
+VariableValues: TypeAlias = Mapping[str, object]
 
 logger = logging.getLogger("triplewire.clients")
 
-Operation = TypeVar("Operation", Query, Update)
+QueryOrUpdateT = TypeVar("QueryOrUpdateT", Query, Update)
 
 
 @dataclass(frozen=True, slots=True)
-class AddressedOperation(Generic[Operation]):
+class OperationWithEndpoint(Generic[QueryOrUpdateT]):
     """A query or update with the URL and the HTTP method to send it with. Subscriptions ignore the method."""
 
-    operation: Operation
+    operation: QueryOrUpdateT
     url: str
-    method: Method = Method.POST
+    http_method: Method = Method.POST
 
 
-class ClientOptions(TypedDict):
+class CommonClientOptions(TypedDict):
     """The keyword arguments that `SparqlClient`, `Subscriber` and `Producer` have in common."""
 
     settings: ClientSettings
     authorization: Authorization | None
 
 
-class ProfileResolver:
+class JsapRequestBuilder:
     """A builder of requests, settings and token sources from an application profile.
 
     An operation is given by its name in the profile, or as SPARQL text, which gets the profile's prefixes and
@@ -57,33 +57,33 @@ class ProfileResolver:
     def __init__(self, profile: Profile | str | PathLike[str]) -> None:
         self.profile = profile if isinstance(profile, Profile) else Profile.load(Path(profile))
 
-    def build_query(self, name: str, values: Values) -> AddressedOperation[Query]:
+    def build_query(self, name: str, values: VariableValues) -> OperationWithEndpoint[Query]:
         """Return a query with its values bound and its endpoint, or raise `ProfileError`."""
-        profile = self._profile_with_query(name, values)
+        profile = self._profile_including_query(name, values)
         endpoint = profile.query_endpoint(name)
-        return AddressedOperation(profile.query(name, values), endpoint.url, Method(endpoint.method))
+        return OperationWithEndpoint(profile.query(name, values), endpoint.url, Method(endpoint.method))
 
-    def build_update(self, name: str, values: Values) -> AddressedOperation[Update]:
+    def build_update(self, name: str, values: VariableValues) -> OperationWithEndpoint[Update]:
         """Return an update with its values bound and its endpoint, or raise `ProfileError`."""
-        profile = self._profile_with_update(name, values)
+        profile = self._profile_including_update(name, values)
         endpoint = profile.update_endpoint(name)
-        return AddressedOperation(profile.update(name, values), endpoint.url, Method(endpoint.method))
+        return OperationWithEndpoint(profile.update(name, values), endpoint.url, Method(endpoint.method))
 
-    def build_bulk_update(self, name: str, rows: Iterable[Values]) -> AddressedOperation[Update]:
+    def build_bulk_update(self, name: str, rows: Iterable[VariableValues]) -> OperationWithEndpoint[Update]:
         """Return one update that applies the named update for each row in order, or raise `ProfileError`."""
         updates = [self.build_update(name, values) for values in rows]
         if not updates:
             raise ProfileError(name, "there are no rows of values")
         return combine_updates(updates)
 
-    def build_subscription(self, name: str, values: Values) -> AddressedOperation[Query]:
+    def build_subscription(self, name: str, values: VariableValues) -> OperationWithEndpoint[Query]:
         """Return a query with its values bound and its WebSocket URL, or raise `ProfileError`."""
-        profile = self._profile_with_query(name, values)
-        return AddressedOperation(profile.query(name, values), profile.subscribe_url(name))
+        profile = self._profile_including_query(name, values)
+        return OperationWithEndpoint(profile.query(name, values), profile.subscribe_url(name))
 
-    def client_options(
+    def resolve_client_options(
         self, settings: ClientSettings | None, authorization: Authorization | None, identity: str | None
-    ) -> ClientOptions:
+    ) -> CommonClientOptions:
         """Return a client's settings and token source: those given, or else those that the profile describes."""
         settings = self.resolve_settings(settings)
         return {
@@ -144,38 +144,40 @@ class ProfileResolver:
             *map(self.profile.update_url, self.profile.updates),
         )
         addresses = EndpointUrls.from_url(urls[0]) if urls else None
-        if addresses is None or identity not in CredentialsFile().identities(addresses.token):
+        if addresses is None or identity not in CredentialsFile().identities(addresses.oauth_token):
             logger.warning(
                 "identity %r is not used: the profile's oauth is not enabled, and it is not registered at %s",
                 identity,
-                "any broker" if addresses is None else addresses.token,
+                "any broker" if addresses is None else addresses.oauth_token,
             )
             return None
-        return ClientCredentials(identity, addresses.register, addresses.token, settings=settings)
+        return ClientCredentials(identity, addresses.oauth_register, addresses.oauth_token, settings=settings)
 
-    def _profile_with_query(self, name: str, values: Values) -> Profile:
-        if name in self.profile.queries or not _is_sparql(name):
+    def _profile_including_query(self, name: str, values: VariableValues) -> Profile:
+        if name in self.profile.queries or not _is_sparql_text(name):
             return self.profile
-        return replace(self.profile, queries={name: _create_entry(name, values)})
+        return replace(self.profile, queries={name: _create_jsap_entry_for_sparql(name, values)})
 
-    def _profile_with_update(self, name: str, values: Values) -> Profile:
-        if name in self.profile.updates or not _is_sparql(name):
+    def _profile_including_update(self, name: str, values: VariableValues) -> Profile:
+        if name in self.profile.updates or not _is_sparql_text(name):
             return self.profile
-        return replace(self.profile, updates={name: _create_entry(name, values)})
+        return replace(self.profile, updates={name: _create_jsap_entry_for_sparql(name, values)})
 
 
-def combine_updates(updates: Sequence[AddressedOperation[Update]]) -> AddressedOperation[Update]:
+def combine_updates(updates: Sequence[OperationWithEndpoint[Update]]) -> OperationWithEndpoint[Update]:
     """Combine one or more updates for the same endpoint into a single request."""
     first = updates[0]
     text = join_update_texts(update.operation.sparql for update in updates)
     return replace(first, operation=replace(first.operation, sparql=text))
 
 
-def _is_sparql(name: str) -> bool:
+def _is_sparql_text(name: str) -> bool:
     """Return whether a string is SPARQL text rather than a name. Even `CLEAR ALL` contains a space."""
     return "{" in name or len(name.split()) > 1
 
 
-def _create_entry(sparql: str, values: Values) -> Entry:
+def _create_jsap_entry_for_sparql(sparql: str, values: VariableValues) -> Entry:
     check_variable_names(sparql, values)
-    return read_entry("text", {"sparql": sparql, "forcedBindings": {name: {} for name in values}}, "text")
+    return read_query_or_update(
+        "text", {"sparql": sparql, "forcedBindings": {name: {} for name in values}}, "text"
+    )

@@ -11,22 +11,22 @@ from typing import Any, Self, Unpack
 
 from triplewire.broker.errors import ClientError, ConnectionLost
 from triplewire.broker.model import Query
-from triplewire.clients.protocol.addresses import Failover, to_websocket_url
+from triplewire.clients.protocol.addresses import BrokerFailover, to_websocket_url
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncClosing
+from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin
 from triplewire.clients.protocol.session import SubscriberSession
-from triplewire.clients.protocol.session_runner import Callback, SessionRunner
+from triplewire.clients.protocol.session_runner import Callback, SubscriberSessionRunner
 from triplewire.clients.protocol.websocket import ClientWebSocket
 
 from .callbacks import CallbackOptions, Callbacks
 from .live_query import LiveQuery, SubscriptionState
-from .settings import ClientSettings, create_backoff
+from .settings import ClientSettings, create_reconnect_backoff
 from .sparql import as_query
 
 logger = logging.getLogger("triplewire.clients")
 
 
-class AsyncSubscriber(AsyncClosing):
+class AsyncSubscriber(AsyncCloseOnExitMixin):
     """The asyncio version of `Subscriber`.
 
     A callback may be a coroutine function. One task reads the WebSocket, and awaits each callback before the next.
@@ -47,36 +47,40 @@ class AsyncSubscriber(AsyncClosing):
         on_reconnect: Callable[[None], object] = lambda _: None,
         patient: bool = False,
     ) -> None:
-        self._failover = Failover(",".join(map(to_websocket_url, Failover(url).urls)))
+        self._broker_failover = BrokerFailover(",".join(map(to_websocket_url, BrokerFailover(url).urls)))
         self._settings = settings or ClientSettings()
-        self._session = SubscriberSession(reconnect=self._settings.reconnect, authorization=authorization)
-        self._runner = SessionRunner(
-            self._session,
-            create_backoff(self._settings, rng),
-            open_socket=self._open_socket,
-            call=self._call_uninterrupted,
+        self._protocol_session = SubscriberSession(
+            reconnect=self._settings.reconnect, authorization=authorization
+        )
+        self._session_runner = SubscriberSessionRunner(
+            self._protocol_session,
+            create_reconnect_backoff(self._settings, rng),
+            open_socket=self._open_websocket,
+            call=self._call_callback_uninterrupted,
             on_disconnect=on_disconnect,
             on_reconnect=on_reconnect,
         )
         self._open_lock = asyncio.Lock()
-        self._is_patient = patient
-        self._reader_task: asyncio.Task[None] | None = None
-        self._running_callbacks = 0  # in the reader task, where they can be nested
+        self._waits_without_timeout = patient
+        self._websocket_reader_task: asyncio.Task[None] | None = None
+        self._running_callback_count = 0  # in the reader task, where they can be nested
 
     @property
     def url(self) -> str:
         """The URL of the broker that the subscriber is connected to, or was last connected to."""
-        return self._failover.urls[0]
+        return self._broker_failover.urls[0]
 
     async def open(self) -> Self:
         """Connect to the broker, unless the subscriber is already open. See `Subscriber.open`."""
         async with self._open_lock:
-            if self._runner.is_closed:
+            if self._session_runner.is_closed:
                 raise ConnectionLost("this subscriber is closed")
-            if self._reader_task is None or self._reader_task.done():
-                if not self._is_patient:
-                    await self._runner.connect()
-                self._reader_task = asyncio.create_task(self._run_reader(), name="triplewire-subscriber")
+            if self._websocket_reader_task is None or self._websocket_reader_task.done():
+                if not self._waits_without_timeout:
+                    await self._session_runner.connect()
+                self._websocket_reader_task = asyncio.create_task(
+                    self._run_websocket_reader(), name="triplewire-subscriber"
+                )
         return self
 
     async def subscribe(
@@ -89,14 +93,16 @@ class AsyncSubscriber(AsyncClosing):
         """Subscribe to a query like `subscribe`, with the callbacks given as one object."""
         if not self._is_in_callback():
             await self.open()
-        live = self._session.subscribe(query, alias, callbacks)
-        waiter = self._create_waiter(live)
+        live = self._protocol_session.subscribe(query, alias, callbacks)
+        waiter = self._create_response_future(live)
         is_confirmed = False
         try:
-            await self._send_requests()
+            await self._send_outgoing_messages()
             is_confirmed = await self._wait_for_response(live, waiter)
         except ClientError:
-            self._session.discard(live)  # the request was not sent, or the error has ended the subscription
+            self._protocol_session.discard_unsent_subscription(
+                live
+            )  # the request was not sent, or the error has ended the subscription
             raise
         finally:
             if not is_confirmed and live.state is not SubscriptionState.ENDED:
@@ -107,23 +113,27 @@ class AsyncSubscriber(AsyncClosing):
 
     async def unsubscribe(self, live: LiveQuery, *, wait: bool = True) -> None:
         """End a subscription, and wait for the broker's confirmation. See `Subscriber.unsubscribe`."""
-        events = self._session.unsubscribe(live)
-        waiter = self._create_waiter(live) if wait and live.state is SubscriptionState.UNSUBSCRIBING else None
-        await self._runner.deliver(events)
-        await self._send_requests(fetch_token=wait)
+        events = self._protocol_session.unsubscribe(live)
+        waiter = (
+            self._create_response_future(live)
+            if wait and live.state is SubscriptionState.UNSUBSCRIBING
+            else None
+        )
+        await self._session_runner.deliver_events_to_callbacks(events)
+        await self._send_outgoing_messages(fetch_token=wait)
         if not await self._wait_for_response(live, waiter):
             raise ConnectionLost(f"no response from {self.url} within {self._settings.timeout_s:g} s")
 
     async def close(self) -> None:
         """Close the connection, which ends all subscriptions. A running callback may finish first."""
-        self._runner.is_closed = True
+        self._session_runner.is_closed = True
         async with self._open_lock:
-            task, socket = self._reader_task, self._runner.socket
+            task, socket = self._websocket_reader_task, self._session_runner.socket
         if socket is not None:
             await socket.close()
         if task is None or self._is_in_callback():
             return
-        if not self._running_callbacks:
+        if not self._running_callback_count:
             task.cancel()
         await asyncio.wait({task}, timeout=self._settings.timeout_s)
 
@@ -132,9 +142,11 @@ class AsyncSubscriber(AsyncClosing):
 
     def _is_in_callback(self) -> bool:
         """Return whether the caller is a callback that the reader task is waiting for."""
-        return self._reader_task is not None and asyncio.current_task() is self._reader_task
+        return (
+            self._websocket_reader_task is not None and asyncio.current_task() is self._websocket_reader_task
+        )
 
-    def _create_waiter(self, live: LiveQuery) -> asyncio.Future[None] | None:
+    def _create_response_future(self, live: LiveQuery) -> asyncio.Future[None] | None:
         if self._is_in_callback():
             return None  # waiting would deadlock: the response is not read until the callback returns
         if live.waiter is None:
@@ -147,7 +159,7 @@ class AsyncSubscriber(AsyncClosing):
             if waiter is not None:
                 # The future is shielded because another task may be waiting for it too.
                 # In Python 3.11, `wait_for` would swallow a cancellation that coincides with the response.
-                async with asyncio.timeout(None if self._is_patient else self._settings.timeout_s):
+                async with asyncio.timeout(None if self._waits_without_timeout else self._settings.timeout_s):
                     await asyncio.shield(waiter)
         except (TimeoutError, asyncio.CancelledError) as error:
             live.waiter = None
@@ -156,41 +168,47 @@ class AsyncSubscriber(AsyncClosing):
             return False
         return True
 
-    async def _send_requests(self, *, fetch_token: bool = True) -> None:
+    async def _send_outgoing_messages(self, *, fetch_token: bool = True) -> None:
         """Send the session's outgoing messages, after fetching a token if they need one.
 
         In a callback no token is fetched: the reader task does that after the callback has returned.
         """
-        if self._session.needs_token and fetch_token and not self._is_in_callback():
-            token = await self._session.token_source.token_async(self._session.refused_token)
-            await self._runner.deliver(self._session.handle_token(token))
+        if self._protocol_session.needs_token and fetch_token and not self._is_in_callback():
+            token = await self._protocol_session.token_source.token_async(
+                self._protocol_session.refused_token
+            )
+            await self._session_runner.deliver_events_to_callbacks(
+                self._protocol_session.handle_fetched_token(token)
+            )
         try:
-            await self._runner.flush()
+            await self._session_runner.send_outgoing_messages()
         except ConnectionLost:
             logger.debug("= connection lost while sending; the requests are repeated after reconnecting")
 
-    async def _run_reader(self) -> None:
+    async def _run_websocket_reader(self) -> None:
         try:
-            await self._runner.run()
+            await self._session_runner.run()
         except Exception:
             logger.exception("the subscriber's reader task failed")
         finally:
             try:
-                await self._runner.close_socket()
+                await self._session_runner.close_socket()
             finally:
-                for event in self._session.fail_all(ConnectionLost("the subscriber was closed")):
-                    event.live.settle(event.error)
+                for event in self._protocol_session.fail_all_subscriptions(
+                    ConnectionLost("the subscriber was closed")
+                ):
+                    event.subscription.settle(event.error)
 
-    async def _call_uninterrupted(self, callback: Callback, argument: Any) -> None:
+    async def _call_callback_uninterrupted(self, callback: Callback, argument: Any) -> None:
         """Call a callback, and keep `close` from cancelling the reader task meanwhile."""
-        is_reader = asyncio.current_task() is self._reader_task
-        self._running_callbacks += is_reader
+        is_reader = asyncio.current_task() is self._websocket_reader_task
+        self._running_callback_count += is_reader
         try:
-            await self._call(callback, argument)
+            await self._call_callback(callback, argument)
         finally:
-            self._running_callbacks -= is_reader
+            self._running_callback_count -= is_reader
 
-    async def _call(self, callback: Callback, argument: Any) -> None:
+    async def _call_callback(self, callback: Callback, argument: Any) -> None:
         try:
             result = callback(argument)
             if inspect.isawaitable(result):
@@ -202,9 +220,9 @@ class AsyncSubscriber(AsyncClosing):
             # Something that the callback awaited was cancelled, which must not end the reader task.
             raise RuntimeError(f"{callback!r} was cancelled") from error
 
-    async def _open_socket(self) -> ClientWebSocket:
+    async def _open_websocket(self) -> ClientWebSocket:
         """Connect to the broker that was used last or, if that fails, to one of the others."""
-        for url in self._failover:
+        for url in self._broker_failover:
             try:
                 return await ClientWebSocket.open(url, self._settings)
             except ConnectionLost as error:

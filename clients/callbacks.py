@@ -21,14 +21,14 @@ from triplewire.broker.model import Notification, Row
 from .live_query import LiveQuery
 from .solutions import Solution, rows_to_solutions
 
-CallbackCall: TypeAlias = "tuple[Callable[[Any], object], Any]"
+CallbackWithArgument: TypeAlias = "tuple[Callable[[Any], object], Any]"
 
 
 @dataclass(frozen=True, slots=True)
 class InitialResultsReceived:
     """The event that a subscription has received its initial results."""
 
-    live: LiveQuery
+    subscription: LiveQuery
     notification: Notification
 
 
@@ -36,7 +36,7 @@ class InitialResultsReceived:
 class ResultsChanged:
     """The event that a subscription's results changed. After reconnecting, the notification holds the difference."""
 
-    live: LiveQuery
+    subscription: LiveQuery
     notification: Notification
 
 
@@ -44,7 +44,7 @@ class ResultsChanged:
 class SubscriptionFailed:
     """The event that the broker refused or ended a subscription, or that the connection is permanently lost."""
 
-    live: LiveQuery
+    subscription: LiveQuery
     error: Exception
 
 
@@ -52,7 +52,7 @@ class SubscriptionFailed:
 class SubscriptionEnded:
     """The event that a subscription was unsubscribed. `spuid` is None if the broker never confirmed it."""
 
-    live: LiveQuery
+    subscription: LiveQuery
     spuid: str | None
 
 
@@ -122,26 +122,26 @@ class Callbacks:
     def on_reconnect(self, _: None) -> object:
         """Handle a restored connection. The missed changes follow as one notification."""
 
-    def told(self, event: SubscriptionEvent) -> Iterator[CallbackCall]:
+    def told(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
         """Yield the callbacks to call for an event, in order, each with its argument."""
         match event:
             case InitialResultsReceived(_, notification):
                 yield (
                     self.on_first_results,
-                    _bag_to_solutions(notification.delta.vars, notification.delta.added),
+                    _row_counts_to_solutions(notification.delta.vars, notification.delta.added),
                 )
             case ResultsChanged(_, notification):
                 delta = notification.delta
                 yield self.on_notification, notification
                 if delta.removed:
-                    yield self.on_removed, _bag_to_solutions(delta.vars, delta.removed)
+                    yield self.on_removed, _row_counts_to_solutions(delta.vars, delta.removed)
                 if delta.added:
-                    yield self.on_added, _bag_to_solutions(delta.vars, delta.added)
+                    yield self.on_added, _row_counts_to_solutions(delta.vars, delta.added)
             case SubscriptionFailed(_, error):
                 yield self.on_error, error
             case SubscriptionEnded(_, spuid):
                 yield self.on_unsubscribe, spuid
 
 
-def _bag_to_solutions(variables: tuple[str, ...], bag: Counter[Row]) -> list[Solution]:
+def _row_counts_to_solutions(variables: tuple[str, ...], bag: Counter[Row]) -> list[Solution]:
     return rows_to_solutions(variables, bag.elements())

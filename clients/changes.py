@@ -1,4 +1,4 @@
-"""`ChangeQueue` turns the events of a subscription into `Change` objects that a program iterates over.
+"""`SubscriptionChangeQueue` turns the events of a subscription into `Change` objects that a program iterates over.
 
 Notifications are accepted as soon as they arrive, because other subscriptions share the connection. They wait
 in the queue, one change for each. Once `COALESCE_THRESHOLD_ROWS` rows are waiting, further notifications are
@@ -15,11 +15,11 @@ from datetime import UTC, datetime
 
 from triplewire.broker.coalescing import CoalescedDelta
 from triplewire.broker.model import BindingsDelta
-from triplewire.jsap.forced_bindings import suggest_names
+from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 
 from .callbacks import (
-    CallbackCall,
     Callbacks,
+    CallbackWithArgument,
     InitialResultsReceived,
     ResultsChanged,
     SubscriptionEnded,
@@ -58,9 +58,9 @@ class Change:
         self.time = time
         """The time at which the client received the change, in UTC."""
         self.is_first = is_first
-        self._results: CurrentResults | None = state
+        self._current_results: CurrentResults | None = state
         if key and self.added and self.removed:
-            self._pair_modified_rows(key)
+            self._pair_old_and_new_rows_by_key(key)
 
     @property
     def rows(self) -> list[Row]:
@@ -69,23 +69,23 @@ class Change:
         Raises:
             RuntimeError: The next change has already been requested.
         """
-        if self._results is None:
+        if self._current_results is None:
             raise RuntimeError(
                 "the results have changed since; read `rows` before requesting the next change"
             )
-        return rows(self._results.vars, self._results.rows.elements())
+        return rows(self._current_results.vars, self._current_results.rows.elements())
 
     def is_past(self) -> None:
-        """Invalidate `rows`, because the results are about to change."""
-        self._results = None
+        """Make `rows` raise from now on, because the next change is about to be applied to the results."""
+        self._current_results = None
 
-    def _pair_modified_rows(self, key: tuple[str, ...]) -> None:
+    def _pair_old_and_new_rows_by_key(self, key: tuple[str, ...]) -> None:
         removed_by_key: dict[tuple[object, ...], deque[Row]] = {}
         for row in self.removed:
-            removed_by_key.setdefault(_key_terms(row, key), deque()).append(row)
+            removed_by_key.setdefault(_get_key_variable_terms(row, key), deque()).append(row)
         added, self.added = self.added, []
         for row in added:
-            old_rows = removed_by_key.get(_key_terms(row, key))
+            old_rows = removed_by_key.get(_get_key_variable_terms(row, key))
             if old_rows:
                 self.modified.append((old_rows.popleft(), row))
             else:
@@ -96,27 +96,27 @@ class Change:
         return f"<Change +{len(self.added)} -{len(self.removed)} ~{len(self.modified)}>"
 
 
-def _key_terms(row: Row, names: tuple[str, ...]) -> tuple[object, ...]:
+def _get_key_variable_terms(row: Row, names: tuple[str, ...]) -> tuple[object, ...]:
     return tuple(row.terms.get(name) for name in names)
 
 
-class ChangeQueue(Callbacks):
+class SubscriptionChangeQueue(Callbacks):
     """The changes of one subscription that the program has not read yet. A queue belongs to one event loop."""
 
     def __init__(self, key: tuple[str, ...]) -> None:
         super().__init__()
-        self._key = key
-        self._changes: deque[tuple[CoalescedDelta, datetime]] = deque()
-        self._queued_rows = 0
-        self._results = CurrentResults()
-        self._last_change: Change | None = None
-        self._wakeup = asyncio.Event()
+        self._row_key_variables = key
+        self._unread_changes: deque[tuple[CoalescedDelta, datetime]] = deque()
+        self._queued_row_count = 0
+        self._current_results = CurrentResults()
+        self._last_returned_change: Change | None = None
+        self._reader_wakeup_event = asyncio.Event()
         self.is_ended = False
-        self._error: Exception | None = None
+        self._subscription_error: Exception | None = None
 
-    def told(self, event: SubscriptionEvent) -> Iterator[CallbackCall]:
+    def told(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
         """Yield a single callback that handles any event."""
-        yield self._handle_event, event
+        yield self._handle_subscription_event, event
 
     async def next_change(self) -> Change | None:
         """Wait for the next change. Return None if the subscription has ended.
@@ -125,52 +125,60 @@ class ChangeQueue(Callbacks):
             ClientError: The subscription failed.
             ValueError: A key variable is not in the results.
         """
-        while not self._changes:
-            if self._error is not None:
-                raise self._error
+        while not self._unread_changes:
+            if self._subscription_error is not None:
+                raise self._subscription_error
             if self.is_ended:
                 return None
-            self._wakeup.clear()
-            await self._wakeup.wait()
-        coalesced, time = self._changes.popleft()
-        self._queued_rows -= len(coalesced)
-        if self._last_change is not None:
-            self._last_change.is_past()
-        delta = self._results.apply(coalesced.delta())
-        for name in self._key if delta.vars else ():
+            self._reader_wakeup_event.clear()
+            await self._reader_wakeup_event.wait()
+        coalesced, time = self._unread_changes.popleft()
+        self._queued_row_count -= len(coalesced)
+        if self._last_returned_change is not None:
+            self._last_returned_change.is_past()
+        delta = self._current_results.apply_delta(coalesced.net_delta())
+        for name in self._row_key_variables if delta.vars else ():
             if name not in delta.vars:
-                raise ValueError(f"key: there is no ?{name} in the results{suggest_names(name, delta.vars)}")
-        self._last_change = Change(delta, self._results, self._key, time, is_first=self._last_change is None)
-        return self._last_change
+                raise ValueError(
+                    f"key: there is no ?{name} in the results{format_similar_or_all_names_hint(name, delta.vars)}"
+                )
+        self._last_returned_change = Change(
+            delta,
+            self._current_results,
+            self._row_key_variables,
+            time,
+            is_first=self._last_returned_change is None,
+        )
+        return self._last_returned_change
 
-    def end(self) -> None:
+    def mark_ended(self) -> None:
         """End the queue after the changes that are already in it."""
         self.is_ended = True
-        self._wakeup.set()
+        self._reader_wakeup_event.set()
 
-    def _handle_event(self, event: SubscriptionEvent) -> None:
+    def _handle_subscription_event(self, event: SubscriptionEvent) -> None:
         match event:
             case InitialResultsReceived(_, notification) | ResultsChanged(_, notification):
-                self._enqueue(notification.delta)
+                self._enqueue_delta(notification.delta)
             case SubscriptionFailed(_, error):
-                self._error = error
+                self._subscription_error = error
             case SubscriptionEnded():
                 self.is_ended = True
-        self._wakeup.set()
+        self._reader_wakeup_event.set()
 
-    def _enqueue(self, delta: BindingsDelta) -> None:
+    def _enqueue_delta(self, delta: BindingsDelta) -> None:
         now = datetime.now(UTC)
         # Never coalesce with the first change, which may hold the initial results.
         if (
-            self._queued_rows < COALESCE_THRESHOLD_ROWS
-            or len(self._changes) < 2
-            or self._changes[-1][0].vars != delta.vars
+            self._queued_row_count < COALESCE_THRESHOLD_ROWS
+            or len(self._unread_changes) < 2
+            or self._unread_changes[-1][0].vars != delta.vars
         ):
-            self._changes.append((CoalescedDelta(delta.vars), now))
-        last, _ = self._changes[-1]
+            self._unread_changes.append((CoalescedDelta(delta.vars), now))
+        last, _ = self._unread_changes[-1]
         previous_size = len(last)
         last.add(delta)
-        self._queued_rows += len(last) - previous_size
-        self._changes[-1] = last, now
-        if not len(last) and len(self._changes) > 1:
-            self._changes.pop()
+        self._queued_row_count += len(last) - previous_size
+        self._unread_changes[-1] = last, now
+        if not len(last) and len(self._unread_changes) > 1:
+            self._unread_changes.pop()

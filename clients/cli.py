@@ -1,7 +1,7 @@
 """The entry point of the `triplewire` command.
 
 Exit codes: 0 success, 1 the broker refused or problems were found, 2 wrong usage, 3 cannot connect, 130 interrupted.
-`COMMAND_SECTIONS` names each command's module, which is imported when the command is used.
+`COMMANDS_BY_HELP_SECTION` names each command's module, which is imported when the command is used.
 """
 
 from __future__ import annotations
@@ -26,14 +26,16 @@ from triplewire.clients.commands.help import LazyCommand, LazyGroup
 EXIT_REFUSED, EXIT_USAGE, EXIT_UNREACHABLE, EXIT_INTERRUPTED = 1, 2, 3, 130
 HTTP_UNAUTHORIZED = 401
 _LOGIN_HINT = "; give --identity NAME, which `triplewire login` registers, or --token-file FILE"
-_SERVER_COMMANDS = "triplewire.broker.server.commands"
+_SERVER_COMMANDS_PACKAGE = "triplewire.broker.server.commands"
 
-COMMAND_SECTIONS = {
+COMMANDS_BY_HELP_SECTION = {
     "Servers": {
-        "serve": LazyCommand(f"{_SERVER_COMMANDS}.serve", "Run a broker"),
-        "relay": LazyCommand(f"{_SERVER_COMMANDS}.relay", "Serve streams of other brokers and relays"),
-        "tracker": LazyCommand(f"{_SERVER_COMMANDS}.serve", "Connect relays with each other"),
-        "config": LazyCommand(f"{_SERVER_COMMANDS}.config", "Print the settings"),
+        "serve": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.serve", "Run a broker"),
+        "relay": LazyCommand(
+            f"{_SERVER_COMMANDS_PACKAGE}.relay", "Serve streams of other brokers and relays"
+        ),
+        "tracker": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.serve", "Connect relays with each other"),
+        "config": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.config", "Print the settings"),
     },
     "Data": {
         "query": LazyCommand(".query", "Evaluate a SPARQL query"),
@@ -48,14 +50,16 @@ COMMAND_SECTIONS = {
         "mirror": LazyCommand(".streams.mirror", "Copy a stream to another server"),
     },
     "History": {
-        "journal": LazyCommand(f"{_SERVER_COMMANDS}.journal", "Verify, print, restore and back up a journal"),
+        "journal": LazyCommand(
+            f"{_SERVER_COMMANDS_PACKAGE}.journal", "Verify, print, restore and back up a journal"
+        ),
         "history": LazyCommand(".history.history", "Import sensor files, archive and query changes"),
     },
     "Access": {
         "register": LazyCommand(".login", "Register a client"),
         "login": LazyCommand(".login", "Get a token"),
         "logout": LazyCommand(".login", "Revoke the token"),
-        "keys": LazyCommand(f"{_SERVER_COMMANDS}.keys", "Create a TLS certificate for testing"),
+        "keys": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.keys", "Create a TLS certificate for testing"),
     },
     "Tools": {
         "top": LazyCommand(".top", "Show load, latency and queues"),
@@ -68,7 +72,7 @@ COMMAND_SECTIONS = {
 }
 
 # Commands and options that have been renamed. The old names keep working.
-LEGACY_NAMES = ("token", "--chunk-least", "--chunk-most", "--anew")
+LEGACY_COMMANDS_AND_OPTIONS = ("token", "--chunk-least", "--chunk-most", "--anew")
 
 
 def installed_version() -> str:
@@ -80,7 +84,7 @@ def installed_version() -> str:
 
 
 @click.command(
-    cls=LazyGroup, sections=COMMAND_SECTIONS, context_settings={"help_option_names": ["-h", "--help"]}
+    cls=LazyGroup, sections=COMMANDS_BY_HELP_SECTION, context_settings={"help_option_names": ["-h", "--help"]}
 )
 @click.version_option(installed_version(), prog_name="triplewire")
 def cli() -> None:

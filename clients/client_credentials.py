@@ -27,7 +27,7 @@ from triplewire.clients.auth.credentials import CredentialsFile, StoredCredentia
 from triplewire.clients.auth.oauth import ClientSecret, TokenGrant
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization, BearerToken
-from triplewire.clients.protocol.flows import Flow
+from triplewire.clients.protocol.flows import HttpFlow
 from triplewire.clients.protocol.http_drivers import HttpDriver
 
 from .settings import ClientSettings
@@ -37,7 +37,7 @@ logger = logging.getLogger("triplewire.clients")
 
 # Prevents a busy loop if a server issues tokens that expire immediately.
 _MIN_TOKEN_LIFETIME_S = 1.0
-_UNKNOWN_CLIENT_CODES = {"invalid_client", "unauthorized_client"}
+_UNKNOWN_CLIENT_ERROR_CODES = {"invalid_client", "unauthorized_client"}
 
 
 class ClientCredentials:
@@ -90,30 +90,32 @@ class ClientCredentials:
         self.identity = identity
         self._register_url = register_url
         self._token_url = token_url
-        self._issuer = issuer
-        self._uses_form = form or issuer is not None or scope is not None
-        self._scope = scope
+        self._issuer_url = issuer
+        self._uses_form_encoded_request = form or issuer is not None or scope is not None
+        self._oauth_scope = scope
         self._settings = settings or ClientSettings()
-        self._transport = transport
-        self._now, self._clock = now, clock
-        self._secret: ClientSecret | None = None
-        self._file: CredentialsFile | None = CredentialsFile(file) if remember else None
+        self._httpx_transport = transport
+        self._monotonic_clock, self._wall_clock = now, clock
+        self._client_secret: ClientSecret | None = None
+        self._credentials_file: CredentialsFile | None = CredentialsFile(file) if remember else None
         if client_secret is not None:
-            self._secret = oauth.ClientSecret(client_id or identity, client_secret)
-            self._file = self._register_url = None
+            self._client_secret = oauth.ClientSecret(client_id or identity, client_secret)
+            self._credentials_file = self._register_url = None
         self._cached_token: BearerToken | None = None
         self._lock = threading.Lock()
-        self._locks_by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = WeakKeyDictionary()
+        self._token_locks_by_event_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = (
+            WeakKeyDictionary()
+        )
 
     @property
     def at(self) -> str:
         """The URL of the issuer or token endpoint, which is the key of these credentials in the file."""
-        return self._issuer or self._token_url or ""
+        return self._issuer_url or self._token_url or ""
 
     def known(self, refused: str | None = None) -> BearerToken | None:
         """Return the cached token, or None if it is due for renewal or equals `refused`. No request is sent."""
         cached = self._cached_token
-        if cached is None or cached.text == refused or self._now() >= cached.renew_at:
+        if cached is None or cached.text == refused or self._monotonic_clock() >= cached.renew_at:
             return None
         return cached
 
@@ -132,12 +134,12 @@ class ClientCredentials:
             cached = self.known(refused)
             if cached is not None:
                 return cached
-            return self._run_flow(self._renew_token(refused))
+            return self._run_http_requests(self._renew_token(refused))
 
     async def token_async(self, refused: str | None = None) -> BearerToken:
         """Return a valid token like `token`, without blocking the event loop."""
         # Fetch on a thread, because the file and the lock can block. One thread serves all tasks of a loop.
-        lock = self._locks_by_loop.setdefault(asyncio.get_running_loop(), asyncio.Lock())
+        lock = self._token_locks_by_event_loop.setdefault(asyncio.get_running_loop(), asyncio.Lock())
         async with lock:
             cached = self.known(refused)
             return cached if cached is not None else await asyncio.to_thread(self.token, refused)
@@ -145,7 +147,7 @@ class ClientCredentials:
     def register(self) -> str:
         """Register the identity now, store its secret, and return the client ID. Raises like `token`."""
         with self._lock:
-            return self._run_flow(self._register_identity()).client_id
+            return self._run_http_requests(self._register_identity()).client_id
 
     def revoke(self, revoke_url: str | None = None) -> bool:
         """Revoke the current token (RFC 7009), and keep the secret.
@@ -171,123 +173,143 @@ class ClientCredentials:
             )
             if token is None:
                 return False
-            self._run_flow(self._revoke_token(token, revoke_url))
+            self._run_http_requests(self._revoke_token(token, revoke_url))
             self._cached_token = None
-            if self._file is not None and stored is not None:
-                self._file.save(self.at, replace(stored, token=None, expires_at=None))
+            if self._credentials_file is not None and stored is not None:
+                self._credentials_file.save(self.at, replace(stored, token=None, expires_at=None))
             return True
 
     def forget(self) -> bool:
         """Delete the secret and the token locally. Return whether the file had them."""
         with self._lock:
-            self._cached_token = self._secret = None
-            return self._file is not None and self._file.remove(self.at, self.identity)
+            self._cached_token = self._client_secret = None
+            return self._credentials_file is not None and self._credentials_file.remove(
+                self.at, self.identity
+            )
 
     def __repr__(self) -> str:
         return f"<ClientCredentials {self.identity!r} of {self.at}>"
 
-    def _run_flow(self, flow: Flow[T]) -> T:
-        with closing(HttpDriver(self._settings, transport=self._transport)) as driver:
-            return driver.run(flow)
+    def _run_http_requests(self, flow: HttpFlow[T]) -> T:
+        with closing(HttpDriver(self._settings, transport=self._httpx_transport)) as driver:
+            return driver.run_flow(flow)
 
-    def _renew_token(self, refused: str | None) -> Flow[BearerToken]:
+    def _renew_token(self, refused: str | None) -> HttpFlow[BearerToken]:
         """Fetch and cache a new token. If that fails, keep using the old token until it expires."""
         cached = self._cached_token
         try:
             token = yield from self._fetch_token(refused)
         except (BrokerRefused, ConnectionLost) as error:
-            if cached is None or cached.text == refused or self._now() >= cached.expires_at:
+            if cached is None or cached.text == refused or self._monotonic_clock() >= cached.expires_at:
                 raise
             logger.info("cannot renew the token yet: %s", error)
             token = replace(cached, renew_at=cached.expires_at)
         self._cached_token = token
         return token
 
-    def _fetch_token(self, refused: str | None) -> Flow[BearerToken]:
+    def _fetch_token(self, refused: str | None) -> HttpFlow[BearerToken]:
         """Return a token that another process has stored in the file, or else request one."""
         stored = self._load_credentials()
         if stored is not None and stored.token is not None and stored.token != refused:
-            token = self._restore_token(stored)
-            if token is not None and self._now() < token.renew_at:
+            token = self._restore_stored_token(stored)
+            if token is not None and self._monotonic_clock() < token.renew_at:
                 return token
-        secret, is_newly_registered = self._secret, False
+        secret, is_newly_registered = self._client_secret, False
         if secret is None:
             secret, is_newly_registered = (yield from self._register_identity()), True
-        requested_at = self._now()
+        requested_at = self._monotonic_clock()
         try:
-            grant = yield from self._request_grant(secret)
+            grant = yield from self._request_access_token(secret)
         except BrokerRefused as error:
-            if is_newly_registered or self._register_url is None or error.code not in _UNKNOWN_CLIENT_CODES:
+            if (
+                is_newly_registered
+                or self._register_url is None
+                or error.code not in _UNKNOWN_CLIENT_ERROR_CODES
+            ):
                 raise
             # The broker no longer knows this client, so register again if it allows that.
             secret = yield from self._register_identity(error)
-            requested_at = self._now()
-            grant = yield from self._request_grant(secret)
-        return self._store_grant(secret, grant, requested_at)
+            requested_at = self._monotonic_clock()
+            grant = yield from self._request_access_token(secret)
+        return self._store_granted_token(secret, grant, requested_at)
 
     def _load_credentials(self) -> StoredCredentials | None:
-        stored = self._file.read(self.at, self.identity) if self._file is not None else None
+        stored = (
+            self._credentials_file.read(self.at, self.identity)
+            if self._credentials_file is not None
+            else None
+        )
         if stored is not None:
-            self._secret = oauth.ClientSecret(stored.client_id, stored.secret)
+            self._client_secret = oauth.ClientSecret(stored.client_id, stored.secret)
         return stored
 
-    def _restore_token(self, stored: StoredCredentials) -> BearerToken | None:
+    def _restore_stored_token(self, stored: StoredCredentials) -> BearerToken | None:
         cached = self._cached_token
         if stored.token is None or (cached is not None and stored.token == cached.text):
             return None  # the cached token has more precise deadlines
         if stored.expires_at is None:
             return BearerToken(stored.token)
-        return _create_token(stored.token, stored.expires_at - self._clock(), self._now())
+        return _create_bearer_token(
+            stored.token, stored.expires_at - self._wall_clock(), self._monotonic_clock()
+        )
 
-    def _register_identity(self, original_error: BrokerRefused | None = None) -> Flow[ClientSecret]:
+    def _register_identity(self, original_error: BrokerRefused | None = None) -> HttpFlow[ClientSecret]:
         if self._register_url is None:
             raise ClientError(f"no credentials for {self.identity!r} at {self.at}: register it first")
-        previous_secret = self._secret
+        previous_secret = self._client_secret
         try:
-            secret = yield from oauth.register(self._register_url, self.identity, self._settings)
+            secret = yield from oauth.register_client(self._register_url, self.identity, self._settings)
         except BrokerRefused as error:
             # Another process may have just registered the same identity.
             self._load_credentials()
-            if self._secret is not None and self._secret != previous_secret:
-                return self._secret
+            if self._client_secret is not None and self._client_secret != previous_secret:
+                return self._client_secret
             raise (original_error or error) from error
-        self._secret = secret
-        if self._file is not None:
-            self._file.save(self.at, StoredCredentials(self.identity, secret.client_id, secret.secret))
+        self._client_secret = secret
+        if self._credentials_file is not None:
+            self._credentials_file.save(
+                self.at, StoredCredentials(self.identity, secret.client_id, secret.secret)
+            )
         return secret
 
-    def _request_grant(self, secret: ClientSecret) -> Flow[TokenGrant]:
+    def _request_access_token(self, secret: ClientSecret) -> HttpFlow[TokenGrant]:
         if self._token_url is None:
-            assert self._issuer is not None  # the constructor requires one of the two
-            self._token_url = (yield from oauth.discover(self._issuer, self._settings)).token_url
-        if self._uses_form:
+            assert self._issuer_url is not None  # the constructor requires one of the two
+            self._token_url = (
+                yield from oauth.discover_provider_endpoints(self._issuer_url, self._settings)
+            ).token_url
+        if self._uses_form_encoded_request:
             return (
-                yield from oauth.request_standard_token(self._token_url, secret, self._settings, self._scope)
+                yield from oauth.request_oauth2_token(
+                    self._token_url, secret, self._settings, self._oauth_scope
+                )
             )
         return (yield from oauth.request_sepa_token(self._token_url, secret, self._settings))
 
-    def _revoke_token(self, token: str, url: str | None) -> Flow[None]:
-        if url is None and self._issuer is not None:
-            url = (yield from oauth.discover(self._issuer, self._settings)).revoke_url
-        if url is not None and self._secret is not None:
-            yield from oauth.revoke(url, self._secret, token, self._settings)
+    def _revoke_token(self, token: str, url: str | None) -> HttpFlow[None]:
+        if url is None and self._issuer_url is not None:
+            url = (yield from oauth.discover_provider_endpoints(self._issuer_url, self._settings)).revoke_url
+        if url is not None and self._client_secret is not None:
+            yield from oauth.revoke_token(url, self._client_secret, token, self._settings)
 
-    def _store_grant(self, secret: ClientSecret, grant: TokenGrant, requested_at: float) -> BearerToken:
+    def _store_granted_token(
+        self, secret: ClientSecret, grant: TokenGrant, requested_at: float
+    ) -> BearerToken:
         lifetime_s = max(grant.expires_in_s, _MIN_TOKEN_LIFETIME_S)
-        token = _create_token(grant.token, lifetime_s, requested_at)
+        token = _create_bearer_token(grant.token, lifetime_s, requested_at)
         if self._cached_token is not None and self._cached_token.text == token.text:
             # The broker returns the same token while it is valid, so do not ask again before it expires.
             token = replace(token, renew_at=token.expires_at)
-        if self._file is not None:
-            expires_at = None if math.isinf(lifetime_s) else round(self._clock() + lifetime_s, 3)
+        if self._credentials_file is not None:
+            expires_at = None if math.isinf(lifetime_s) else round(self._wall_clock() + lifetime_s, 3)
             stored = StoredCredentials(
                 self.identity, secret.client_id, secret.secret, grant.token, expires_at
             )
-            self._file.save(self.at, stored)
+            self._credentials_file.save(self.at, stored)
         return token
 
 
-def _create_token(text: str, lifetime_s: float, issued_at: float) -> BearerToken:
+def _create_bearer_token(text: str, lifetime_s: float, issued_at: float) -> BearerToken:
     return BearerToken(text, issued_at + max(0.9 * lifetime_s, lifetime_s - 5), issued_at + lifetime_s)
 
 
@@ -304,4 +326,4 @@ def resolve_authorization(
     if authorization is not None:
         raise ValueError("identity and authorization exclude each other")
     addresses = EndpointUrls.from_url(url)
-    return ClientCredentials(identity, addresses.register, addresses.token, settings=settings)
+    return ClientCredentials(identity, addresses.oauth_register, addresses.oauth_token, settings=settings)

@@ -7,10 +7,10 @@ from os import PathLike
 from typing import Any, Generic, TypeVar
 
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncClosing, Closing
+from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
 from triplewire.jsap.profile import Profile
 
-from .application import ProfileResolver
+from .application import JsapRequestBuilder
 from .async_subscriber import AsyncSubscriber
 from .callbacks import Callbacks
 from .live_query import LiveQuery
@@ -35,16 +35,16 @@ class _ConsumerBase(Callbacks, Generic[SubscriberT]):
         **callbacks: Any,
     ) -> None:
         super().__init__(**callbacks)
-        self._application = ProfileResolver(profile)
-        self._query_id = query_id
-        self._alias = alias
-        self._client_options = self._application.client_options(settings, authorization, identity)
+        self._request_builder = JsapRequestBuilder(profile)
+        self._profile_query_id = query_id
+        self._subscription_alias = alias
+        self._client_options = self._request_builder.resolve_client_options(settings, authorization, identity)
         self._settings = self._client_options["settings"]  # for subclasses
         self._subscriber: SubscriberT | None = None
         self.live: LiveQuery | None = None
 
 
-class Consumer(_ConsumerBase[Subscriber], Closing):
+class Consumer(_ConsumerBase[Subscriber], CloseOnExitMixin):
     """A blocking client that subscribes to one query of an application profile.
 
     A consumer has its own WebSocket and callback thread. Pass callbacks as keyword arguments
@@ -80,11 +80,15 @@ class Consumer(_ConsumerBase[Subscriber], Closing):
             BrokerRefused: The broker refused the subscription.
             ConnectionLost: The broker is unreachable, or sent no initial results in time.
         """
-        request = self._application.build_subscription(self._query_id, {**(values or {}), **bindings})
+        request = self._request_builder.build_subscription(
+            self._profile_query_id, {**(values or {}), **bindings}
+        )
         self.unsubscribe()
         if self._subscriber is None:
             self._subscriber = Subscriber(request.url, **self._client_options)
-        self.live = self._subscriber.follow(request.operation, self._alias or self._query_id, self)
+        self.live = self._subscriber.follow(
+            request.operation, self._subscription_alias or self._profile_query_id, self
+        )
         return self.live
 
     def unsubscribe(self) -> None:
@@ -103,16 +107,20 @@ class Consumer(_ConsumerBase[Subscriber], Closing):
             self._subscriber.close()
 
 
-class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncClosing):
+class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncCloseOnExitMixin):
     """The asyncio version of `Consumer`. Callbacks may be coroutine functions."""
 
     async def subscribe(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveQuery:
         """Subscribe to the query, and wait for the initial results. See `Consumer.subscribe`."""
-        request = self._application.build_subscription(self._query_id, {**(values or {}), **bindings})
+        request = self._request_builder.build_subscription(
+            self._profile_query_id, {**(values or {}), **bindings}
+        )
         await self.unsubscribe()
         if self._subscriber is None:
             self._subscriber = AsyncSubscriber(request.url, **self._client_options)
-        self.live = await self._subscriber.follow(request.operation, self._alias or self._query_id, self)
+        self.live = await self._subscriber.follow(
+            request.operation, self._subscription_alias or self._profile_query_id, self
+        )
         return self.live
 
     async def unsubscribe(self) -> None:

@@ -8,11 +8,11 @@ from typing import Any, Generic, TypeVar
 
 from triplewire.broker.model import Query
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncClosing, Closing
+from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
 from triplewire.clients.protocol.flows import QueryResults
 from triplewire.jsap.profile import Profile
 
-from .application import ProfileResolver
+from .application import JsapRequestBuilder
 from .async_subscriber import AsyncSubscriber
 from .callbacks import CALLBACK_NAMES, Callbacks
 from .live_query import LiveQuery
@@ -20,14 +20,14 @@ from .settings import ClientSettings
 from .sparql import AsyncSparqlClient, SparqlClient
 from .subscriber import Subscriber
 
-ClientT = TypeVar("ClientT", SparqlClient, AsyncSparqlClient)
+SparqlClientT = TypeVar("SparqlClientT", SparqlClient, AsyncSparqlClient)
 SubscriberT = TypeVar("SubscriberT", Subscriber, AsyncSubscriber)
 
 
-class _GenericClientBase(Generic[ClientT, SubscriberT]):
+class _GenericClientBase(Generic[SparqlClientT, SubscriberT]):
     """The parts of `GenericClient` and `AsyncGenericClient` that do no I/O."""
 
-    _client_class: type[ClientT]
+    _sparql_client_class: type[SparqlClientT]
     _subscriber_class: type[SubscriberT]
 
     def __init__(
@@ -38,27 +38,27 @@ class _GenericClientBase(Generic[ClientT, SubscriberT]):
         authorization: Authorization | None = None,
         identity: str | None = None,
     ) -> None:
-        self._application = ProfileResolver(profile)
-        self._client_options = self._application.client_options(settings, authorization, identity)
-        self._sparql_client: ClientT = self._client_class(**self._client_options)
-        self._subscribers: dict[str, SubscriberT] = {}  # by URL
+        self._request_builder = JsapRequestBuilder(profile)
+        self._client_options = self._request_builder.resolve_client_options(settings, authorization, identity)
+        self._sparql_client: SparqlClientT = self._sparql_client_class(**self._client_options)
+        self._subscribers_by_url: dict[str, SubscriberT] = {}  # by URL
 
-    def _prepare_subscription(
+    def _resolve_subscribe_arguments(
         self, query: str, values: Mapping[str, object] | None, keywords: dict[str, Any]
     ) -> tuple[SubscriberT, Query, Callbacks]:
         """Return the subscriber, the bound query and the callbacks for the arguments of `subscribe`."""
         callbacks = {name: value for name, value in keywords.items() if name in CALLBACK_NAMES}
         bindings = {name: value for name, value in keywords.items() if name not in CALLBACK_NAMES}
-        request = self._application.build_subscription(query, {**(values or {}), **bindings})
-        if request.url not in self._subscribers:
+        request = self._request_builder.build_subscription(query, {**(values or {}), **bindings})
+        if request.url not in self._subscribers_by_url:
             # `setdefault` is atomic, so threads agree on one subscriber. The other one never connects.
-            self._subscribers.setdefault(
+            self._subscribers_by_url.setdefault(
                 request.url, self._subscriber_class(request.url, **self._client_options)
             )
-        return self._subscribers[request.url], request.operation, Callbacks(**callbacks)
+        return self._subscribers_by_url[request.url], request.operation, Callbacks(**callbacks)
 
 
-class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
+class GenericClient(_GenericClientBase[SparqlClient, Subscriber], CloseOnExitMixin):
     """A blocking client for any query or update of an application profile.
 
     Threads can share a client. Subscriptions at the same URL share a WebSocket.
@@ -73,7 +73,7 @@ class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
         ProfileError: The profile is invalid.
     """
 
-    _client_class = SparqlClient
+    _sparql_client_class = SparqlClient
     _subscriber_class = Subscriber
 
     def query(
@@ -94,13 +94,13 @@ class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
             BrokerRefused: The broker refused the query.
             ConnectionLost: The broker is unreachable, or did not respond in time.
         """
-        request = self._application.build_query(query, {**(values or {}), **bindings})
-        return self._sparql_client.query(request.operation, request.method, endpoint=request.url)
+        request = self._request_builder.build_query(query, {**(values or {}), **bindings})
+        return self._sparql_client.query(request.operation, request.http_method, endpoint=request.url)
 
     def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send an update, given by name or as SPARQL. The values and exceptions are those of `query`."""
-        request = self._application.build_update(update, {**(values or {}), **bindings})
-        self._sparql_client.update(request.operation, request.method, endpoint=request.url)
+        request = self._request_builder.build_update(update, {**(values or {}), **bindings})
+        self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
 
     def subscribe(
         self,
@@ -126,7 +126,7 @@ class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
             BrokerRefused: The broker refused the subscription.
             ConnectionLost: The broker is unreachable, or sent no initial results in time.
         """
-        subscriber, bound_query, callbacks = self._prepare_subscription(query, values, named)
+        subscriber, bound_query, callbacks = self._resolve_subscribe_arguments(query, values, named)
         return subscriber.follow(bound_query, alias, callbacks)
 
     def unsubscribe(self, live: LiveQuery) -> None:
@@ -135,35 +135,35 @@ class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
         Raises:
             ConnectionLost: The broker did not confirm in time.
         """
-        for subscriber in self._subscribers.copy().values():
+        for subscriber in self._subscribers_by_url.copy().values():
             subscriber.unsubscribe(live)  # a subscriber ignores the subscriptions of others
 
     def close(self) -> None:
         """Close all connections."""
-        for subscriber in self._subscribers.copy().values():
+        for subscriber in self._subscribers_by_url.copy().values():
             subscriber.close()
         self._sparql_client.close()
 
 
-class AsyncGenericClient(_GenericClientBase[AsyncSparqlClient, AsyncSubscriber], AsyncClosing):
+class AsyncGenericClient(_GenericClientBase[AsyncSparqlClient, AsyncSubscriber], AsyncCloseOnExitMixin):
     """The asyncio version of `GenericClient`. Callbacks may be coroutine functions."""
 
-    _client_class = AsyncSparqlClient
+    _sparql_client_class = AsyncSparqlClient
     _subscriber_class = AsyncSubscriber
 
     async def query(
         self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> QueryResults:
         """Run a query, given by name or as SPARQL. See `GenericClient.query`."""
-        request = self._application.build_query(query, {**(values or {}), **bindings})
-        return await self._sparql_client.query(request.operation, request.method, endpoint=request.url)
+        request = self._request_builder.build_query(query, {**(values or {}), **bindings})
+        return await self._sparql_client.query(request.operation, request.http_method, endpoint=request.url)
 
     async def update(
         self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> None:
         """Send an update, given by name or as SPARQL. See `GenericClient.update`."""
-        request = self._application.build_update(update, {**(values or {}), **bindings})
-        await self._sparql_client.update(request.operation, request.method, endpoint=request.url)
+        request = self._request_builder.build_update(update, {**(values or {}), **bindings})
+        await self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
 
     async def subscribe(
         self,
@@ -174,16 +174,16 @@ class AsyncGenericClient(_GenericClientBase[AsyncSparqlClient, AsyncSubscriber],
         **named: Any,
     ) -> LiveQuery:
         """Subscribe to a query, and wait for the initial results. See `GenericClient.subscribe`."""
-        subscriber, bound_query, callbacks = self._prepare_subscription(query, values, named)
+        subscriber, bound_query, callbacks = self._resolve_subscribe_arguments(query, values, named)
         return await subscriber.follow(bound_query, alias, callbacks)
 
     async def unsubscribe(self, live: LiveQuery) -> None:
         """End a subscription, and wait for the broker's confirmation."""
-        for subscriber in self._subscribers.copy().values():
+        for subscriber in self._subscribers_by_url.copy().values():
             await subscriber.unsubscribe(live)  # a subscriber ignores the subscriptions of others
 
     async def close(self) -> None:
         """Close all connections."""
-        for subscriber in self._subscribers.copy().values():
+        for subscriber in self._subscribers_by_url.copy().values():
             await subscriber.close()
         await self._sparql_client.close()

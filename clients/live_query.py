@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Any, Protocol
 
 from triplewire.broker.errors import ConnectionLost
-from triplewire.broker.model import BindingsDelta, Query, ResumePoint, Row
+from triplewire.broker.model import BindingsDelta, Query, Row, SubscriptionResumePoint
 
 from .solutions import Solution, rows_to_solutions
 
@@ -25,9 +25,9 @@ class CurrentResults:
         self.vars: tuple[str, ...] = ()
         self.rows: Counter[Row] = Counter()
 
-    def apply(self, delta: BindingsDelta) -> BindingsDelta:
+    def apply_delta(self, delta: BindingsDelta) -> BindingsDelta:
         """Apply a delta, and return it with its columns in the order of `vars`. The cost is proportional to the delta."""
-        change = self._align_columns(delta)
+        change = self._match_delta_column_order(delta)
         self.rows.update(change.added)
         for row, count in change.removed.items():
             remaining = self.rows[row] - count
@@ -37,15 +37,15 @@ class CurrentResults:
                 del self.rows[row]
         return change
 
-    def replace(self, initial_results: BindingsDelta) -> BindingsDelta:
+    def replace_all_rows(self, initial_results: BindingsDelta) -> BindingsDelta:
         """Replace all rows with new initial results, and return the difference."""
-        new_results = self._align_columns(initial_results)
+        new_results = self._match_delta_column_order(initial_results)
         difference = BindingsDelta.between(self.vars, self.rows, new_results.added)
         # Copy the rows, because the delta belongs to the receiver of the notification.
         self.rows = Counter(new_results.added)
         return difference
 
-    def _align_columns(self, delta: BindingsDelta) -> BindingsDelta:
+    def _match_delta_column_order(self, delta: BindingsDelta) -> BindingsDelta:
         if delta.vars == self.vars:
             return delta
         if not self.rows:
@@ -55,8 +55,8 @@ class CurrentResults:
         source_indexes = [delta.vars.index(name) if name in delta.vars else None for name in self.vars]
         return BindingsDelta(
             self.vars,
-            _reorder_columns(delta.added, source_indexes),
-            _reorder_columns(delta.removed, source_indexes),
+            _reorder_row_columns(delta.added, source_indexes),
+            _reorder_row_columns(delta.removed, source_indexes),
         )
 
     def _add_variables(self, names: tuple[str, ...]) -> None:
@@ -66,7 +66,7 @@ class CurrentResults:
             self.rows = Counter({row + unbound: count for row, count in self.rows.items()})
 
 
-def _reorder_columns(rows: Counter[Row], source_indexes: list[int | None]) -> Counter[Row]:
+def _reorder_row_columns(rows: Counter[Row], source_indexes: list[int | None]) -> Counter[Row]:
     reordered: Counter[Row] = Counter()
     for row, count in rows.items():
         reordered[tuple(row[index] if index is not None else None for index in source_indexes)] += count
@@ -123,7 +123,9 @@ class LiveQuery:
         self.state = SubscriptionState.WAITING
         self.spuid: str | None = None
         self.sequence = 0
-        self.resume_point: ResumePoint | None = None  # the last notification before the connection was lost
+        self.resume_point: SubscriptionResumePoint | None = (
+            None  # the last notification before the connection was lost
+        )
         self.has_initial_results = False
         self.wire_alias = ""  # unique within the session, unlike `alias`
         self.results = CurrentResults()
@@ -143,7 +145,10 @@ class LiveQuery:
         return rows_to_solutions(self.results.vars, rows.elements())
 
     def settle(self, error: Exception | None = None) -> bool:
-        """Wake the caller that waits for the broker's response, raising `error` if given. Return whether one waited."""
+        """Wake the caller that awaits the response to a subscribe or unsubscribe. Return whether one was waiting.
+
+        If `error` is given, that caller raises it.
+        """
         waiter, self.waiter = self.waiter, None
         if waiter is None or waiter.done():
             return False

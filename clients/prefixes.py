@@ -11,9 +11,9 @@ from triplewire.broker.model import Term
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
 
-_UNQUOTED_DATATYPES = {XSD + name for name in ("integer", "decimal", "double", "boolean")}
+_UNQUOTED_LITERAL_DATATYPES = {XSD + name for name in ("integer", "decimal", "double", "boolean")}
 # Narrower than PN_LOCAL: only names that need no escapes and do not end with a period.
-_LOCAL_NAME_PATTERN = re.compile(r"[A-Za-z0-9_](?:[\w.\-]*[\w\-])?")
+_PREFIXED_LOCAL_NAME_PATTERN = re.compile(r"[A-Za-z0-9_](?:[\w.\-]*[\w\-])?")
 # A terminal interprets control characters, so data must not contain them when printed. Oxigraph does not escape
 # those of Latin-1.
 _CONTROL_CHARACTER_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f]")
@@ -31,13 +31,13 @@ class TermFormatter:
         prefix_by_namespace = {
             iri: prefix for prefix, iri in {**WELL_KNOWN_PREFIXES, **namespaces}.items() if iri
         }
-        self._namespaces_by_length = sorted(prefix_by_namespace.items(), key=lambda pair: -len(pair[0]))
+        self._namespaces_longest_first = sorted(prefix_by_namespace.items(), key=lambda pair: -len(pair[0]))
 
     @classmethod
     def from_query(cls, sparql: str) -> TermFormatter:
         """Create a formatter with the prefixes that a query declares, in addition to the well-known ones."""
         prologue = Prologue()
-        prologue.read(sparql)
+        prologue.apply_declarations(sparql)
         return cls(prologue.prefixes)
 
     def format(self, term: Term) -> str:
@@ -55,9 +55,9 @@ class TermFormatter:
         return str(term)
 
     def _format_iri(self, node: NamedNode) -> str:
-        for namespace, prefix in self._namespaces_by_length:
+        for namespace, prefix in self._namespaces_longest_first:
             local_name = node.value.removeprefix(namespace)
-            if len(local_name) < len(node.value) and _LOCAL_NAME_PATTERN.fullmatch(local_name):
+            if len(local_name) < len(node.value) and _PREFIXED_LOCAL_NAME_PATTERN.fullmatch(local_name):
                 return f"{prefix}:{local_name}"
         return str(node)
 
@@ -65,6 +65,6 @@ class TermFormatter:
         datatype = literal.datatype
         if literal.language is not None or datatype.value == XSD + "string":
             return str(literal)
-        if datatype.value in _UNQUOTED_DATATYPES:
+        if datatype.value in _UNQUOTED_LITERAL_DATATYPES:
             return literal.value
         return f"{Literal(literal.value)}^^{self._format_iri(datatype)}"

@@ -7,20 +7,20 @@ from os import PathLike
 from typing import Generic, TypeVar
 
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncClosing, Closing
+from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
 from triplewire.jsap.profile import Profile
 
-from .application import ProfileResolver
+from .application import JsapRequestBuilder
 from .settings import ClientSettings
 from .sparql import AsyncSparqlClient, SparqlClient
 
-ClientT = TypeVar("ClientT", SparqlClient, AsyncSparqlClient)
+SparqlClientT = TypeVar("SparqlClientT", SparqlClient, AsyncSparqlClient)
 
 
-class _ProducerBase(Generic[ClientT]):
+class _ProducerBase(Generic[SparqlClientT]):
     """The constructor that `Producer` and `AsyncProducer` share."""
 
-    _client_class: type[ClientT]
+    _sparql_client_class: type[SparqlClientT]
 
     def __init__(
         self,
@@ -31,13 +31,13 @@ class _ProducerBase(Generic[ClientT]):
         authorization: Authorization | None = None,
         identity: str | None = None,
     ) -> None:
-        self._application = ProfileResolver(profile)
-        self._update_id = update_id
-        options = self._application.client_options(settings, authorization, identity)
-        self._sparql_client: ClientT = self._client_class(**options)
+        self._request_builder = JsapRequestBuilder(profile)
+        self._profile_update_id = update_id
+        options = self._request_builder.resolve_client_options(settings, authorization, identity)
+        self._sparql_client: SparqlClientT = self._sparql_client_class(**options)
 
 
-class Producer(_ProducerBase[SparqlClient], Closing):
+class Producer(_ProducerBase[SparqlClient], CloseOnExitMixin):
     """A blocking client that sends one update of an application profile. Threads can share a producer.
 
     Args:
@@ -51,7 +51,7 @@ class Producer(_ProducerBase[SparqlClient], Closing):
         ProfileError: The profile is invalid.
     """
 
-    _client_class = SparqlClient
+    _sparql_client_class = SparqlClient
 
     def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send the update, and wait until the broker has applied it.
@@ -65,33 +65,33 @@ class Producer(_ProducerBase[SparqlClient], Closing):
             BrokerRefused: The broker refused the update.
             ConnectionLost: The broker is unreachable, or did not respond in time.
         """
-        request = self._application.build_update(self._update_id, {**(values or {}), **bindings})
-        self._sparql_client.update(request.operation, request.method, endpoint=request.url)
+        request = self._request_builder.build_update(self._profile_update_id, {**(values or {}), **bindings})
+        self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
 
     def update_many(self, rows: Iterable[Mapping[str, object]]) -> None:
         """Apply the update once for each row of values, atomically and in one request. Raises like `update`."""
-        request = self._application.build_bulk_update(self._update_id, rows)
-        self._sparql_client.update(request.operation, request.method, endpoint=request.url)
+        request = self._request_builder.build_bulk_update(self._profile_update_id, rows)
+        self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
 
     def close(self) -> None:
         """Close the HTTP connections."""
         self._sparql_client.close()
 
 
-class AsyncProducer(_ProducerBase[AsyncSparqlClient], AsyncClosing):
-    """The asyncio version of `Producer`."""
+class AsyncProducer(_ProducerBase[AsyncSparqlClient], AsyncCloseOnExitMixin):
+    """An asyncio client that sends one SPARQL update of an application profile. See `Producer`."""
 
-    _client_class = AsyncSparqlClient
+    _sparql_client_class = AsyncSparqlClient
 
     async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send the update, and wait until the broker has applied it. See `Producer.update`."""
-        request = self._application.build_update(self._update_id, {**(values or {}), **bindings})
-        await self._sparql_client.update(request.operation, request.method, endpoint=request.url)
+        request = self._request_builder.build_update(self._profile_update_id, {**(values or {}), **bindings})
+        await self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
 
     async def update_many(self, rows: Iterable[Mapping[str, object]]) -> None:
         """Apply the update once for each row of values, atomically and in one request."""
-        request = self._application.build_bulk_update(self._update_id, rows)
-        await self._sparql_client.update(request.operation, request.method, endpoint=request.url)
+        request = self._request_builder.build_bulk_update(self._profile_update_id, rows)
+        await self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
 
     async def close(self) -> None:
         """Close the HTTP connections."""

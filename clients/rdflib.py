@@ -21,12 +21,12 @@ from rdflib.plugins.stores.memory import SimpleMemory
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Notification, Query, Row, Term
 from triplewire.broker.namespaces import XSD_STRING
-from triplewire.broker.sparql.texts import first_word
+from triplewire.broker.sparql.texts import first_keyword
 from triplewire.clients.callbacks import CallbackOptions
 from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import Closing
+from triplewire.clients.protocol.closing import CloseOnExitMixin
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.solutions import Solution
 from triplewire.clients.sparql import as_query
@@ -36,9 +36,9 @@ __all__ = ["LiveGraph", "graph", "rows", "term"]
 
 RdflibTerm: TypeAlias = rdflib.URIRef | rdflib.BNode | rdflib.Literal
 RdflibTriple: TypeAlias = tuple[RdflibTerm, RdflibTerm, RdflibTerm]
-OnChange: TypeAlias = Callable[[list[RdflibTriple], list[RdflibTriple]], object]
+GraphChangeCallback: TypeAlias = Callable[[list[RdflibTriple], list[RdflibTriple]], object]
 
-_TRIPLE_VARIABLES = ("subject", "predicate", "object")
+_TRIPLE_VARIABLE_NAMES = ("subject", "predicate", "object")
 
 
 def term(given: Term) -> RdflibTerm:
@@ -53,11 +53,11 @@ def term(given: Term) -> RdflibTerm:
         case BlankNode():
             return rdflib.BNode(given.value)
         case Literal():
-            return _convert_literal(given)
+            return _to_rdflib_literal(given)
     raise ValueError(f"rdflib has no term like {given}")
 
 
-def _convert_literal(literal: Literal) -> rdflib.Literal:
+def _to_rdflib_literal(literal: Literal) -> rdflib.Literal:
     if literal.language is not None:
         return rdflib.Literal(literal.value, lang=literal.language)
     # rdflib distinguishes a literal with the datatype xsd:string from the same literal without a datatype.
@@ -78,7 +78,7 @@ def graph(triples: Iterable[Triple]) -> rdflib.Graph:
     return result
 
 
-class LiveGraph(Closing, rdflib.Graph):
+class LiveGraph(CloseOnExitMixin, rdflib.Graph):
     """A read-only `rdflib.Graph` that holds the current results of a CONSTRUCT or DESCRIBE query.
 
     ::
@@ -113,44 +113,44 @@ class LiveGraph(Closing, rdflib.Graph):
         identity: str | None = None,
         authorization: Authorization | None = None,
         settings: ClientSettings | None = None,
-        on_change: OnChange | None = None,
+        on_change: GraphChangeCallback | None = None,
     ) -> None:
         query = as_query(sparql)
-        query_form = first_word(query.sparql)
+        query_form = first_keyword(query.sparql)
         if query_form in {"SELECT", "ASK"}:
             raise ValueError(f"a live graph needs CONSTRUCT or DESCRIBE, not {query_form}")
-        store = _LiveStore(on_change)
+        store = _SubscribedTripleStore(on_change)
         super().__init__(store=store)
-        self._live_store = store
+        self._subscribed_triple_store = store
         subscriber = Subscriber(
             subscribe_url(url),
             settings=settings,
             authorization=resolve_authorization(url, identity, authorization, settings),
         )
-        self._finalizer = weakref.finalize(self, _end_subscription, subscriber, store)
+        self._subscription_finalizer = weakref.finalize(self, _end_subscription, subscriber, store)
         try:
-            subscriber.subscribe(query, **store.callbacks())
+            subscriber.subscribe(query, **store.subscription_callbacks())
         except ClientError:
-            self._finalizer()
+            self._subscription_finalizer()
             raise
-        if store.error is not None:
-            self._finalizer()
-            raise store.error
+        if store.subscription_error is not None:
+            self._subscription_finalizer()
+            raise store.subscription_error
 
     @property
     def lock(self) -> RLock:
         """A lock that keeps the graph from changing while it is held."""
-        return self._live_store.lock
+        return self._subscribed_triple_store.lock
 
     @property
     def closed(self) -> bool:
         """Whether the subscription has ended."""
-        return self._live_store.is_closed
+        return self._subscribed_triple_store.is_closed
 
     @property
     def error(self) -> Exception | None:
         """The error that ended the subscription, or None."""
-        return self._live_store.error
+        return self._subscribed_triple_store.subscription_error
 
     def wait(self, changes: int = 1, timeout_s: float | None = 30.0) -> Self:
         """Wait until the graph has changed, and return it.
@@ -165,46 +165,46 @@ class LiveGraph(Closing, rdflib.Graph):
         """
         if changes < 1:
             raise ValueError(f"there is nothing to wait for: changes={changes}")
-        self._live_store.wait(changes, timeout_s)
+        self._subscribed_triple_store.wait_for_changes(changes, timeout_s)
         return self
 
     def close(self, commit_pending_transaction: bool = False) -> None:  # noqa: ARG002 - rdflib's signature
         """End the subscription. The graph keeps its triples."""
-        self._finalizer()
+        self._subscription_finalizer()
 
 
-def _end_subscription(subscriber: Subscriber, store: _LiveStore) -> None:
-    store.end()
+def _end_subscription(subscriber: Subscriber, store: _SubscribedTripleStore) -> None:
+    store.mark_subscription_ended()
     with contextlib.suppress(ClientError):
         subscriber.close()
 
 
-class _LiveStore(SimpleMemory):
+class _SubscribedTripleStore(SimpleMemory):
     """The rdflib store of a `LiveGraph`. The subscriber's thread changes it, and any thread may read it.
 
     Triples are indexed by subject, predicate and object. Only the handling of prefixes is inherited from
     `SimpleMemory`. A reader gets a snapshot, and each notification is applied atomically.
     """
 
-    def __init__(self, on_change: OnChange | None = None) -> None:
+    def __init__(self, on_change: GraphChangeCallback | None = None) -> None:
         super().__init__()
         self.lock = threading.RLock()
-        self.error: Exception | None = None
+        self.subscription_error: Exception | None = None
         self.is_closed = False
-        self._state_changed = threading.Condition(self.lock)
+        self._state_change_condition = threading.Condition(self.lock)
         self._on_change = on_change
         self._triples: set[RdflibTriple] = set()
-        self._indexes: tuple[dict[Any, set[RdflibTriple]], ...] = ({}, {}, {})
-        self._change_count = 0
-        self._awaited_count = 0  # the changes that calls of `wait` have consumed
+        self._term_indexes_by_position: tuple[dict[Any, set[RdflibTriple]], ...] = ({}, {}, {})
+        self._received_change_count = 0
+        self._consumed_change_count = 0  # the changes that calls of `wait` have consumed
 
-    def callbacks(self) -> CallbackOptions:
+    def subscription_callbacks(self) -> CallbackOptions:
         """Return the subscription callbacks that update this store."""
         return {
-            "on_first_results": self._on_first_results,
+            "on_first_results": self._on_initial_results,
             "on_notification": self._on_notification,
-            "on_error": self.end,
-            "on_unsubscribe": lambda _: self.end(),
+            "on_error": self.mark_subscription_ended,
+            "on_unsubscribe": lambda _: self.mark_subscription_ended(),
         }
 
     def triples(self, triple_pattern: Any, context: Any = None) -> Iterator[Any]:  # noqa: ARG002 - rdflib's signature
@@ -213,7 +213,9 @@ class _LiveStore(SimpleMemory):
             candidates = self._triples
             for position, pattern_term in enumerate(triple_pattern):
                 if pattern_term is not None:
-                    candidates = min(candidates, self._indexes[position].get(pattern_term, set()), key=len)
+                    candidates = min(
+                        candidates, self._term_indexes_by_position[position].get(pattern_term, set()), key=len
+                    )
             matching = [
                 triple
                 for triple in candidates
@@ -233,47 +235,47 @@ class _LiveStore(SimpleMemory):
 
     remove = add
 
-    def wait(self, changes: int, timeout_s: float | None) -> None:
-        """Wait for a number of changes that no earlier `wait` has consumed.
+    def wait_for_changes(self, changes: int, timeout_s: float | None) -> None:
+        """Block until `changes` more notifications have arrived than earlier calls have waited for.
 
         Raises:
             TimeoutError: Too few changes arrived in time.
             ClientError: The subscription has ended.
         """
-        with self._state_changed:
-            target_count = self._awaited_count + changes
-            self._state_changed.wait_for(
-                lambda: self._change_count >= target_count or self.is_closed, timeout_s
+        with self._state_change_condition:
+            target_count = self._consumed_change_count + changes
+            self._state_change_condition.wait_for(
+                lambda: self._received_change_count >= target_count or self.is_closed, timeout_s
             )
-            if self._change_count >= target_count:
-                self._awaited_count = target_count
+            if self._received_change_count >= target_count:
+                self._consumed_change_count = target_count
             elif self.is_closed:
                 raise ClientError(
-                    f"the subscription has ended: {self.error or 'it was closed'}"
-                ) from self.error
+                    f"the subscription has ended: {self.subscription_error or 'it was closed'}"
+                ) from self.subscription_error
             else:
                 raise TimeoutError(
-                    f"{self._change_count - self._awaited_count} of {changes} changes arrived within {timeout_s:g} s"
+                    f"{self._received_change_count - self._consumed_change_count} of {changes} changes arrived within {timeout_s:g} s"
                 )
 
-    def end(self, error: Exception | None = None) -> None:
+    def mark_subscription_ended(self, error: Exception | None = None) -> None:
         """Mark the subscription as ended, and wake all waiting threads."""
-        with self._state_changed:
-            self.error = self.error or error
+        with self._state_change_condition:
+            self.subscription_error = self.subscription_error or error
             self.is_closed = True
-            self._state_changed.notify_all()
+            self._state_change_condition.notify_all()
 
-    def _on_first_results(self, solutions: list[Solution]) -> None:
+    def _on_initial_results(self, solutions: list[Solution]) -> None:
         self._apply_delta(
-            (tuple(solution[variable] for variable in _TRIPLE_VARIABLES) for solution in solutions), ()
+            (tuple(solution[variable] for variable in _TRIPLE_VARIABLE_NAMES) for solution in solutions), ()
         )
 
     def _on_notification(self, notification: Notification) -> None:
         delta = notification.delta
         self._apply_delta(delta.added, delta.removed)
-        with self._state_changed:
-            self._change_count += 1
-            self._state_changed.notify_all()
+        with self._state_change_condition:
+            self._received_change_count += 1
+            self._state_change_condition.notify_all()
 
     def _apply_delta(self, added: Iterable[Row], removed: Iterable[Row]) -> None:
         if self.is_closed:
@@ -281,18 +283,18 @@ class _LiveStore(SimpleMemory):
         try:
             added_triples, removed_triples = _rows_to_triples(added), _rows_to_triples(removed)
         except ValueError as error:  # the graph would be incorrect from now on
-            self.end(error)
+            self.mark_subscription_ended(error)
             return
         with self.lock:
             for triple in removed_triples:
                 self._triples.discard(triple)
-                for index, part in zip(self._indexes, triple, strict=True):
+                for index, part in zip(self._term_indexes_by_position, triple, strict=True):
                     index[part].discard(triple)
                     if not index[part]:
                         del index[part]
             for triple in added_triples:
                 self._triples.add(triple)
-                for index, part in zip(self._indexes, triple, strict=True):
+                for index, part in zip(self._term_indexes_by_position, triple, strict=True):
                     index.setdefault(part, set()).add(triple)
         if self._on_change is not None:
             self._on_change(added_triples, removed_triples)

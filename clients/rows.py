@@ -8,7 +8,7 @@ from typing import Any
 from triplewire.broker.model import Bindings
 from triplewire.broker.model import Row as Terms
 from triplewire.clients.protocol.flows import QueryResults
-from triplewire.jsap.forced_bindings import suggest_names
+from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 from triplewire.jsap.values import to_python_value
 
 from .solutions import Solution, row_to_solution
@@ -49,7 +49,7 @@ class Row(Mapping[str, Any]):
             return self[name]
         except KeyError:
             raise AttributeError(
-                f"there is no ?{name} in the results{suggest_names(name, self._names)}"
+                f"there is no ?{name} in the results{format_similar_or_all_names_hint(name, self._names)}"
             ) from None
 
     def __iter__(self) -> Iterator[str]:

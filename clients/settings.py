@@ -46,7 +46,7 @@ class ClientSettings:
     verify: bool = True
 
 
-def create_backoff(settings: ClientSettings, rng: Random | None = None) -> Backoff:
+def create_reconnect_backoff(settings: ClientSettings, rng: Random | None = None) -> Backoff:
     """Return the back-off that the `backoff_*` settings describe."""
     return Backoff(
         settings.backoff_first_s, settings.backoff_longest_s, factor=settings.backoff_factor, rng=rng

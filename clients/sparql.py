@@ -14,8 +14,8 @@ from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.broker.model import Bindings, Query, Update
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.flows import Method, QueryResults, SparqlFlows
+from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
+from triplewire.clients.protocol.flows import Method, QueryResults, SparqlRequestFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
 from triplewire.jsap.forced_bindings import bind, check_variable_names
 from triplewire.jsap.terms import ForcedBinding
@@ -24,10 +24,10 @@ from .rows import Row, results_to_rows
 from .settings import ClientSettings
 from .solutions import Solution, solutions_of
 
-Values: TypeAlias = Mapping[str, object]
+VariableValues: TypeAlias = Mapping[str, object]
 
 
-class SparqlClient(Closing):
+class SparqlClient(CloseOnExitMixin):
     """A blocking client that queries and updates a broker or any SPARQL 1.1 endpoint.
 
     Threads can share a client, which pools its connections.
@@ -53,17 +53,17 @@ class SparqlClient(Closing):
         transport: httpx.BaseTransport | None = None,
     ) -> None:
         settings = settings or ClientSettings()
-        self._addresses = EndpointUrls.from_url(url)
-        self._update_url = update_url or self._addresses.update
-        self._flows = SparqlFlows(settings, authorization)
-        self._driver = HttpDriver(settings, transport=transport)
+        self._endpoint_urls = EndpointUrls.from_url(url)
+        self._update_url = update_url or self._endpoint_urls.update
+        self._request_flows = SparqlRequestFlows(settings, authorization)
+        self._http_driver = HttpDriver(settings, transport=transport)
 
     def query(
         self,
         query: str | Query,
         method: Method = Method.POST,
         *,
-        values: Values | None = None,
+        values: VariableValues | None = None,
         endpoint: str | None = None,
     ) -> QueryResults:
         """Run a query of any form.
@@ -83,23 +83,23 @@ class SparqlClient(Closing):
             BrokerRefused: The broker refused the query.
             ConnectionLost: The broker is unreachable, or did not respond in time.
         """
-        return self._driver.run(
-            self._flows.query(endpoint or self._addresses.query, as_query(query, values), method)
+        return self._http_driver.run_flow(
+            self._request_flows.query(endpoint or self._endpoint_urls.query, as_query(query, values), method)
         )
 
-    def rows(self, query: str | Query, values: Values | None = None) -> list[Row]:
+    def rows(self, query: str | Query, values: VariableValues | None = None) -> list[Row]:
         """Run a query, and return its results as rows with Python values. Raises like `query`."""
         return results_to_rows(self.query(query, values=values))
 
-    def select(self, query: str | Query, values: Values | None = None) -> list[Solution]:
+    def select(self, query: str | Query, values: VariableValues | None = None) -> list[Solution]:
         """Run a SELECT query, and return each row as a mapping from variable names to terms. Raises like `query`."""
         return solutions_of(expect_bindings(self.query(query, values=values)))
 
-    def ask(self, query: str | Query, values: Values | None = None) -> bool:
+    def ask(self, query: str | Query, values: VariableValues | None = None) -> bool:
         """Run an ASK query, and return its result. Raises like `query`."""
         return expect_boolean(self.query(query, values=values))
 
-    def construct(self, query: str | Query, values: Values | None = None) -> list[Triple]:
+    def construct(self, query: str | Query, values: VariableValues | None = None) -> list[Triple]:
         """Run a CONSTRUCT or DESCRIBE query, and return its triples. Raises like `query`."""
         return expect_triples(self.query(query, values=values))
 
@@ -114,20 +114,22 @@ class SparqlClient(Closing):
         Yields:
             An iterator over the chunks of the response body, valid within the `with` block.
         """
-        reply = self._driver.run(self._flows.download(self._addresses.query, as_query(query), accept))
-        chunks = self._driver.iter_body(reply)
+        reply = self._http_driver.run_flow(
+            self._request_flows.download(self._endpoint_urls.query, as_query(query), accept)
+        )
+        chunks = self._http_driver.iter_response_body(reply)
         try:
             yield chunks
         finally:
             chunks.close()
-            reply.stream.close()
+            reply.streamed_response.close()
 
     def update(
         self,
         update: str | Update,
         method: Method = Method.POST,
         *,
-        values: Values | None = None,
+        values: VariableValues | None = None,
         endpoint: str | None = None,
     ) -> None:
         """Send an update, and wait until the broker has applied it and queued all notifications.
@@ -135,18 +137,22 @@ class SparqlClient(Closing):
         The update is retried only if the broker responds that it has not started it (429 or 503). The
         arguments and exceptions are those of `query`.
         """
-        self._driver.run(self._flows.update(endpoint or self._update_url, as_update(update, values), method))
+        self._http_driver.run_flow(
+            self._request_flows.update(endpoint or self._update_url, as_update(update, values), method)
+        )
 
     def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
-        self._driver.run(self._flows.add_to_graph(self._addresses.graph_store, graph, triples))
+        self._http_driver.run_flow(
+            self._request_flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples)
+        )
 
     def close(self) -> None:
         """Close the connections. The client cannot be used afterwards."""
-        self._driver.close()
+        self._http_driver.close()
 
 
-class AsyncSparqlClient(AsyncClosing):
+class AsyncSparqlClient(AsyncCloseOnExitMixin):
     """The asyncio version of `SparqlClient`."""
 
     def __init__(
@@ -159,86 +165,98 @@ class AsyncSparqlClient(AsyncClosing):
         transport: httpx.AsyncBaseTransport | None = None,
     ) -> None:
         settings = settings or ClientSettings()
-        self._addresses = EndpointUrls.from_url(url)
-        self._update_url = update_url or self._addresses.update
-        self._flows = SparqlFlows(settings, authorization)
-        self._driver = AsyncHttpDriver(settings, transport=transport)
+        self._endpoint_urls = EndpointUrls.from_url(url)
+        self._update_url = update_url or self._endpoint_urls.update
+        self._request_flows = SparqlRequestFlows(settings, authorization)
+        self._http_driver = AsyncHttpDriver(settings, transport=transport)
 
     async def query(
         self,
         query: str | Query,
         method: Method = Method.POST,
         *,
-        values: Values | None = None,
+        values: VariableValues | None = None,
         endpoint: str | None = None,
     ) -> QueryResults:
         """Run a query of any form. See `SparqlClient.query`."""
-        return await self._driver.run(
-            self._flows.query(endpoint or self._addresses.query, as_query(query, values), method)
+        return await self._http_driver.run_flow(
+            self._request_flows.query(endpoint or self._endpoint_urls.query, as_query(query, values), method)
         )
 
-    async def rows(self, query: str | Query, values: Values | None = None) -> list[Row]:
+    async def rows(self, query: str | Query, values: VariableValues | None = None) -> list[Row]:
         """Run a query, and return its results as rows with Python values."""
         return results_to_rows(await self.query(query, values=values))
 
-    async def select(self, query: str | Query, values: Values | None = None) -> list[Solution]:
+    async def select(self, query: str | Query, values: VariableValues | None = None) -> list[Solution]:
         """Run a SELECT query, and return each row as a mapping from variable names to terms."""
         return solutions_of(expect_bindings(await self.query(query, values=values)))
 
-    async def ask(self, query: str | Query, values: Values | None = None) -> bool:
+    async def ask(self, query: str | Query, values: VariableValues | None = None) -> bool:
         """Run an ASK query, and return its result."""
         return expect_boolean(await self.query(query, values=values))
 
-    async def construct(self, query: str | Query, values: Values | None = None) -> list[Triple]:
+    async def construct(self, query: str | Query, values: VariableValues | None = None) -> list[Triple]:
         """Run a CONSTRUCT or DESCRIBE query, and return its triples."""
         return expect_triples(await self.query(query, values=values))
 
     @asynccontextmanager
     async def download(self, query: str | Query, accept: str) -> AsyncIterator[AsyncIterator[bytes]]:
         """Run a query, and stream its serialized results. See `SparqlClient.download`."""
-        reply = await self._driver.run(self._flows.download(self._addresses.query, as_query(query), accept))
-        chunks = self._driver.iter_body(reply)
+        reply = await self._http_driver.run_flow(
+            self._request_flows.download(self._endpoint_urls.query, as_query(query), accept)
+        )
+        chunks = self._http_driver.iter_response_body(reply)
         try:
             yield chunks
         finally:
             await chunks.aclose()
-            await reply.stream.aclose()
+            await reply.streamed_response.aclose()
 
     async def update(
         self,
         update: str | Update,
         method: Method = Method.POST,
         *,
-        values: Values | None = None,
+        values: VariableValues | None = None,
         endpoint: str | None = None,
     ) -> None:
         """Send an update, and wait until the broker has applied it. See `SparqlClient.update`."""
-        await self._driver.run(
-            self._flows.update(endpoint or self._update_url, as_update(update, values), method)
+        await self._http_driver.run_flow(
+            self._request_flows.update(endpoint or self._update_url, as_update(update, values), method)
         )
 
     async def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol."""
-        await self._driver.run(self._flows.add_to_graph(self._addresses.graph_store, graph, triples))
+        await self._http_driver.run_flow(
+            self._request_flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples)
+        )
 
     async def close(self) -> None:
         """Close the connections. The client cannot be used afterwards."""
-        await self._driver.close()
+        await self._http_driver.close()
 
 
-def as_query(query: str | Query, values: Values | None = None) -> Query:
+def as_query(query: str | Query, values: VariableValues | None = None) -> Query:
     """Return a `Query` with `values` bound to its variables. A query given as text has no dataset parameters."""
     operation = Query(query) if isinstance(query, str) else query
-    return replace(operation, sparql=_bind_values(operation.sparql, values)) if values else operation
+    return (
+        replace(operation, sparql=_bind_values_to_variables(operation.sparql, values))
+        if values
+        else operation
+    )
 
 
-def as_update(update: str | Update, values: Values | None = None) -> Update:
+def as_update(update: str | Update, values: VariableValues | None = None) -> Update:
     """Return an `Update` with `values` bound to its variables. An update given as text has no dataset parameters."""
     operation = Update(update) if isinstance(update, str) else update
-    return replace(operation, sparql=_bind_values(operation.sparql, values)) if values else operation
+    return (
+        replace(operation, sparql=_bind_values_to_variables(operation.sparql, values))
+        if values
+        else operation
+    )
 
 
-def _bind_values(sparql: str, values: Values) -> str:
+def _bind_values_to_variables(sparql: str, values: VariableValues) -> str:
     check_variable_names(sparql, values)
     return bind(sparql, {name: ForcedBinding() for name in values}, values, {})
 

@@ -2,7 +2,7 @@
 
 A `Subscriber` runs an `AsyncSubscriber` on the event loop that all blocking clients share. Callbacks may block, so they
 must not run on that loop. Instead, each task of the subscriber has a thread that waits for it and runs its callbacks,
-through a `_CallbackChannel`:
+through a `_ThreadCallbackQueue`:
 
 - The reader task has a dedicated thread, which runs nearly all callbacks. The task awaits each callback before it reads
   on, which keeps the order and bounds the memory.
@@ -27,8 +27,8 @@ from typing import Any, Self, TypeVar, Unpack
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Query
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import Closing
-from triplewire.clients.protocol.loop_thread import SHARED_LOOP
+from triplewire.clients.protocol.closing import CloseOnExitMixin
+from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
 from triplewire.clients.protocol.session_runner import Callback
 
 from .async_subscriber import AsyncSubscriber
@@ -40,7 +40,7 @@ from .sparql import as_query
 T = TypeVar("T")
 
 
-class Subscriber(Closing):
+class Subscriber(CloseOnExitMixin):
     """A blocking client that subscribes to queries over one WebSocket. Threads can share a subscriber.
 
     The first `subscribe` opens the connection, as do `open` and `with`. A lost connection is opened again.
@@ -93,7 +93,7 @@ class Subscriber(Closing):
         Raises:
             ConnectionLost: The broker is unreachable. The first connection is not retried, only later ones are.
         """
-        self._run_on_loop(self._async_subscriber.open())
+        self._run_on_shared_event_loop(self._async_subscriber.open())
         return self
 
     def subscribe(
@@ -119,7 +119,7 @@ class Subscriber(Closing):
 
     def follow(self, query: Query, alias: str | None, callbacks: Callbacks) -> LiveQuery:
         """Subscribe to a query like `subscribe`, with the callbacks given as one object."""
-        return self._run_on_loop(self._async_subscriber.follow(query, alias, callbacks))
+        return self._run_on_shared_event_loop(self._async_subscriber.follow(query, alias, callbacks))
 
     def unsubscribe(self, live: LiveQuery, *, wait: bool = True) -> None:
         """End a subscription.
@@ -131,79 +131,81 @@ class Subscriber(Closing):
         Raises:
             ConnectionLost: The broker did not confirm in time.
         """
-        self._run_on_loop(self._async_subscriber.unsubscribe(live, wait=wait))
+        self._run_on_shared_event_loop(self._async_subscriber.unsubscribe(live, wait=wait))
 
     def close(self) -> None:
         """Close the connection, which ends all subscriptions. A running callback may finish first."""
-        if self._async_subscriber.is_inherited:
+        if self._async_subscriber.is_inherited_by_fork:
             return  # the connection belongs to the parent process
-        if SHARED_LOOP.is_current:
+        if SHARED_EVENT_LOOP_THREAD.is_current_thread:
             # The garbage collector may run a finalizer on the loop's thread, which cannot wait for the loop.
-            SHARED_LOOP.submit(_CallbackChannel().attach(self._async_subscriber.close()))
+            SHARED_EVENT_LOOP_THREAD.submit(
+                _ThreadCallbackQueue().await_with_this_queue(self._async_subscriber.close())
+            )
             return
-        self._run_on_loop(self._async_subscriber.close())
+        self._run_on_shared_event_loop(self._async_subscriber.close())
         thread = self._async_subscriber.callback_thread
-        if self._async_subscriber.is_reader_done and thread and thread is not threading.current_thread():
+        if self._async_subscriber.is_reader_task_done and thread and thread is not threading.current_thread():
             thread.join(self._settings.timeout_s)
 
     def __enter__(self) -> Self:
         return self.open()
 
-    def _run_on_loop(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _run_on_shared_event_loop(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the shared loop, and run the callbacks that it causes on the current thread."""
-        if self._async_subscriber.is_inherited:
+        if self._async_subscriber.is_inherited_by_fork:
             coroutine.close()
             raise ConnectionLost(
                 "this subscriber was opened before a fork; create a new one in the child process"
             )
-        channel = _CallbackChannel()
-        future = SHARED_LOOP.submit(channel.attach(coroutine))
+        channel = _ThreadCallbackQueue()
+        future = SHARED_EVENT_LOOP_THREAD.submit(channel.await_with_this_queue(coroutine))
         future.add_done_callback(lambda _: channel.close())
-        channel.serve(cancel_task=future.cancel)
+        channel.run_callbacks_until_closed(cancel_task=future.cancel)
         return future.result()
 
 
-class _CallbackChannel:
-    """A queue through which a task has its callbacks run by a thread."""
+class _ThreadCallbackQueue:
+    """A queue through which an asyncio task passes callbacks to one thread, which runs them."""
 
     def __init__(self, thread: threading.Thread | None = None) -> None:
-        self.thread = thread or threading.current_thread()
-        self._calls: SimpleQueue[tuple[Callback, Any, asyncio.Future[Exception | None]] | None] = (
-            SimpleQueue()
-        )
-        self._is_abandoned = False
+        self.callback_thread = thread or threading.current_thread()
+        self._pending_callback_calls: SimpleQueue[
+            tuple[Callback, Any, asyncio.Future[Exception | None]] | None
+        ] = SimpleQueue()
+        self._is_thread_interrupted = False
 
-    async def attach(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Await a coroutine, with this channel as the channel of the current task."""
-        _current_channel.set(self)
+    async def await_with_this_queue(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Await a coroutine, and send the callbacks that it causes through this queue."""
+        _current_callback_queue.set(self)
         return await coroutine
 
-    async def call(self, callback: Callback, argument: Any) -> None:
+    async def run_callback_on_thread(self, callback: Callback, argument: Any) -> None:
         """Have the thread run a callback, wait until the callback has returned, and raise its exception."""
-        if self._is_abandoned:
+        if self._is_thread_interrupted:
             return
         outcome: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
-        self._calls.put((callback, argument, outcome))
+        self._pending_callback_calls.put((callback, argument, outcome))
         if (error := await outcome) is not None:
             raise error
 
-    def serve(self, cancel_task: Callable[[], object]) -> None:
-        """Run callbacks until the channel is closed. On Ctrl-C or `sys.exit`, cancel the task."""
+    def run_callbacks_until_closed(self, cancel_task: Callable[[], object]) -> None:
+        """Run the queued callbacks until the queue is closed. On Ctrl-C or `sys.exit`, call `cancel_task`."""
         try:
-            while (call := self._calls.get()) is not None:
+            while (call := self._pending_callback_calls.get()) is not None:
                 _run_callback(*call)
                 del call  # do not keep the rows alive until the next notification
         except BaseException:
-            self._is_abandoned = True
+            self._is_thread_interrupted = True
             cancel_task()
             raise
 
     def close(self) -> None:
-        """Make `serve` return."""
-        self._calls.put(None)
+        """Make `run_callbacks_until_closed` return after the callbacks that are already queued."""
+        self._pending_callback_calls.put(None)
 
 
-_current_channel: ContextVar[_CallbackChannel] = ContextVar("callback_channel")
+_current_callback_queue: ContextVar[_ThreadCallbackQueue] = ContextVar("callback_channel")
 
 
 def _run_callback(callback: Callback, argument: Any, outcome: asyncio.Future[Exception | None]) -> None:
@@ -232,33 +234,35 @@ class _ThreadedSubscriber(AsyncSubscriber):
     _owner_pid: int | None = None
 
     @property
-    def is_inherited(self) -> bool:
+    def is_inherited_by_fork(self) -> bool:
         """Whether the connection was opened by a parent of this process."""
         return self._owner_pid not in {None, os.getpid()}
 
     @property
-    def is_reader_done(self) -> bool:
+    def is_reader_task_done(self) -> bool:
         """Whether the reader task has ended, so that the callback thread is about to exit."""
-        return self._reader_task is not None and self._reader_task.done()
+        return self._websocket_reader_task is not None and self._websocket_reader_task.done()
 
     def _is_in_callback(self) -> bool:
-        return _current_channel.get().thread is self.callback_thread
+        return _current_callback_queue.get().callback_thread is self.callback_thread
 
-    async def _call(self, callback: Callback, argument: Any) -> None:
-        await _current_channel.get().call(callback, argument)
+    async def _call_callback(self, callback: Callback, argument: Any) -> None:
+        await _current_callback_queue.get().run_callback_on_thread(callback, argument)
 
-    async def _run_reader(self) -> None:
+    async def _run_websocket_reader(self) -> None:
         loop, task = asyncio.get_running_loop(), asyncio.current_task()
         assert task is not None
         self._owner_pid = os.getpid()
         self.callback_thread = threading.Thread(
-            target=lambda: channel.serve(cancel_task=lambda: loop.call_soon_threadsafe(task.cancel)),
+            target=lambda: channel.run_callbacks_until_closed(
+                cancel_task=lambda: loop.call_soon_threadsafe(task.cancel)
+            ),
             name="triplewire-subscriber",
             daemon=True,
         )
-        channel = _CallbackChannel(self.callback_thread)
+        channel = _ThreadCallbackQueue(self.callback_thread)
         self.callback_thread.start()
         try:
-            await channel.attach(super()._run_reader())
+            await channel.await_with_this_queue(super()._run_websocket_reader())
         finally:
             channel.close()

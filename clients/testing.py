@@ -19,10 +19,12 @@ import pytest
 from triplewire.clients.connections.asynchronous import ConnectionOptions
 from triplewire.clients.connections.blocking import connect
 from triplewire.clients.protocol.addresses import subscribe_url
-from triplewire.clients.protocol.loop_thread import LoopThread
+from triplewire.clients.protocol.loop_thread import EventLoopThread
 from triplewire.jsap.profile import Profile
 
-_BROKER_LOOP = LoopThread()  # shared by all embedded brokers, and separate from the clients' loop
+_BROKER_EVENT_LOOP_THREAD = (
+    EventLoopThread()
+)  # shared by all embedded brokers, and separate from the clients' loop
 
 
 class EmbeddedBroker:
@@ -78,11 +80,11 @@ def embedded_broker(**settings: object) -> Iterator[EmbeddedBroker]:
         **settings: Settings of the broker, with `__` in place of the dot, such as `limits__update_s=1`.
     """
     running = _run_broker(settings)
-    broker = _BROKER_LOOP.run(running.__aenter__())
+    broker = _BROKER_EVENT_LOOP_THREAD.run(running.__aenter__())
     try:
         yield broker
     finally:
-        _BROKER_LOOP.run(running.__aexit__(None, None, None))
+        _BROKER_EVENT_LOOP_THREAD.run(running.__aexit__(None, None, None))
 
 
 @asynccontextmanager
@@ -105,7 +107,7 @@ async def _run_broker(settings: dict[str, object]) -> AsyncIterator[EmbeddedBrok
 
 
 @pytest.fixture(name="triplewire")
-def _triplewire() -> Iterator[EmbeddedBroker]:
+def _embedded_broker_fixture() -> Iterator[EmbeddedBroker]:
     """Provide an empty broker for one test."""
     with embedded_broker() as broker:
         yield broker

@@ -26,7 +26,7 @@ EXIT_FAILED, EXIT_USAGE, EXIT_UNREACHABLE, EXIT_INTERRUPTED = 1, 2, 3, 130
 _DEFAULT_PORTS = {"http": 80, "https": 443, "ws": 80, "wss": 443}
 
 
-def broker_options(command: CommandT) -> CommandT:
+def add_broker_options(command: CommandT) -> CommandT:
     """Add the `--jsap`, `--url` and `--ws` options to a click command."""
     command = click.option(
         "--ws",
@@ -43,7 +43,7 @@ def broker_options(command: CommandT) -> CommandT:
     )(command)
 
 
-def build_broker_overrides(url: str | None, ws: str | None = None) -> dict[str, object]:
+def build_broker_address_overrides(url: str | None, ws: str | None = None) -> dict[str, object]:
     """Build the profile overrides that select the broker at `url` and the WebSocket endpoint at `ws`.
 
     Raises:
@@ -53,8 +53,8 @@ def build_broker_overrides(url: str | None, ws: str | None = None) -> dict[str, 
     if url is not None:
         addresses = EndpointUrls.from_url(url)
         members["sparql11protocol"] = {
-            **build_endpoint_member(addresses.query, "query"),
-            **build_endpoint_member(addresses.update, "update"),
+            **build_jsap_endpoint_settings(addresses.query, "query"),
+            **build_jsap_endpoint_settings(addresses.update, "update"),
         }
         ws = ws or addresses.subscribe
     if ws is not None:
@@ -69,7 +69,7 @@ def build_broker_overrides(url: str | None, ws: str | None = None) -> dict[str, 
     return members
 
 
-def build_endpoint_member(url: str, operation: str) -> dict[str, Any]:
+def build_jsap_endpoint_settings(url: str, operation: str) -> dict[str, Any]:
     """Build a profile's `sparql11protocol` member for the "query" or "update" operation at `url`.
 
     Raises:
@@ -86,7 +86,7 @@ def build_endpoint_member(url: str, operation: str) -> dict[str, Any]:
     }
 
 
-def run_until_stopped(coroutine: Coroutine[Any, Any, int | None]) -> int:
+def run_until_done_or_signal(coroutine: Coroutine[Any, Any, int | None]) -> int:
     """Run a coroutine until it returns or SIGINT or SIGTERM cancels it, and return the exit code.
 
     The exit code is the coroutine's result, or 0 if the coroutine returns None or is canceled.

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.clients import ClientSettings
-from triplewire.clients.settings import create_backoff
+from triplewire.clients.settings import create_reconnect_backoff
 
 logger = logging.getLogger("triplewire.conf")
 
@@ -25,7 +25,7 @@ async def retry_update(
     Raises:
         BrokerRefused: The update is invalid, so a retry would also fail.
     """
-    backoff = create_backoff(settings or ClientSettings())
+    backoff = create_reconnect_backoff(settings or ClientSettings())
     while True:
         try:
             await update()
@@ -33,15 +33,15 @@ async def retry_update(
             # After status 429 or 5xx, the same request may succeed later.
             if isinstance(error, BrokerRefused) and error.status != 429 and error.status < 500:
                 raise
-            delay_s = backoff.next_s()
+            delay_s = backoff.next_delay_s()
             logger.warning("%s; retrying in %.1f s", error, delay_s)
-            if await _wait_for_event(stopping or asyncio.Event(), delay_s):
+            if await _wait_for_event_or_timeout(stopping or asyncio.Event(), delay_s):
                 return
         else:
             return
 
 
-async def _wait_for_event(event: asyncio.Event, timeout_s: float) -> bool:
+async def _wait_for_event_or_timeout(event: asyncio.Event, timeout_s: float) -> bool:
     try:
         async with asyncio.timeout(timeout_s):
             return await event.wait()

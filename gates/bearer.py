@@ -9,7 +9,7 @@ import re
 
 from triplewire.broker.errors import Unauthorized
 
-_B64TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")
+_BEARER_TOKEN_PATTERN = re.compile(r"[A-Za-z0-9._~+/-]+=*")
 
 
 def parse_bearer_token(header: str | None) -> str | None:
@@ -22,7 +22,7 @@ def parse_bearer_token(header: str | None) -> str | None:
     if scheme.lower() != "bearer":
         return None
     token = token.strip()
-    if _B64TOKEN.fullmatch(token) is None:
+    if _BEARER_TOKEN_PATTERN.fullmatch(token) is None:
         raise Unauthorized(
             "the Authorization header must be Bearer and one token",
             code="invalid_request",

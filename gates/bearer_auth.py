@@ -13,14 +13,14 @@ class BearerAuth(httpx.Auth):
     """httpx authentication that sends a bearer token, and retries once with a new token after a 401 response."""
 
     def __init__(self, tokens: TokenSource) -> None:
-        self._tokens = tokens
+        self._token_source = tokens
 
     async def async_auth_flow(self, request: httpx.Request) -> AsyncGenerator[httpx.Request, httpx.Response]:
         """Add the token to a request. Raise ClientError if no token can be obtained."""
-        token = await self._tokens.token_async()
+        token = await self._token_source.token_async()
         request.headers["Authorization"] = f"Bearer {token.text}"
         response = yield request
         if response.status_code == httpx.codes.UNAUTHORIZED:
-            token = await self._tokens.token_async(token.text)
+            token = await self._token_source.token_async(token.text)
             request.headers["Authorization"] = f"Bearer {token.text}"
             yield request

@@ -37,29 +37,29 @@ from triplewire.gates.http.response import HttpResponse
 log = logging.getLogger("triplewire.broker.replication")
 
 METHODS = ("GET", "OPTIONS")
-EPOCH_HEADER = "Triplewire-Epoch"
-WRITER_HEADER = "Triplewire-Writer"
-_CHUNK_BYTES = 128 * 1024
-_MAX_TIMER_DELAY_S = (
+JOURNAL_EPOCH_ID_HEADER = "Triplewire-Epoch"
+OXIGRAPH_VERSION_HEADER = "Triplewire-Writer"
+_RESPONSE_CHUNK_BYTES = 128 * 1024
+_MAX_TOKEN_CHECK_INTERVAL_S = (
     3600.0  # the system clock may be adjusted, so token expiry is checked at least this often
 )
 
 
-class JournalGate:
+class JournalReplicationGate:
     """The gate that serves the journal and its snapshot to followers. Create it on the event loop."""
 
     def __init__(self, dataset: Dataset, config: JournalConfig, authority: Authority) -> None:
         self._dataset = dataset
-        self._authority = authority
+        self._token_authority = authority
         self._config = config
         self._loop = asyncio.get_running_loop()
-        self._wakeups: set[asyncio.Event] = set()
+        self._follower_wakeup_events: set[asyncio.Event] = set()
         self._is_closing = False
         self.follower_count = 0
-        self._sent_sequences: dict[
+        self._last_sent_sequence_by_follower: dict[
             asyncio.Event, int
         ] = {}  # the last record sent to each follower, by its wakeup event
-        dataset.add_listener(lambda _: self._wake_followers_threadsafe())
+        dataset.add_change_listener(lambda _: self._wake_followers_threadsafe())
 
     def close(self) -> None:
         """End the streams of all followers, because the broker is shutting down."""
@@ -67,20 +67,24 @@ class JournalGate:
         self._wake_followers()
 
     @property
-    def max_follower_lag(self) -> int:
+    def max_follower_lag_records(self) -> int:
         """The number of records that have not yet been sent to the slowest follower."""
-        persistence = self._dataset.storage
-        if persistence is None or not self._sent_sequences:
+        persistence = self._dataset.persistent_storage
+        if persistence is None or not self._last_sent_sequence_by_follower:
             return 0
-        return max(0, persistence.journal.committed_sequence - min(self._sent_sequences.values()))
+        return max(
+            0,
+            persistence.journal.committed_sequence_number
+            - min(self._last_sent_sequence_by_follower.values()),
+        )
 
     def _wake_followers_threadsafe(self) -> None:
         """Wake the followers' streams from the core thread."""
-        if self._wakeups:
+        if self._follower_wakeup_events:
             self._loop.call_soon_threadsafe(self._wake_followers)
 
     def _wake_followers(self) -> None:
-        for event in self._wakeups:
+        for event in self._follower_wakeup_events:
             event.set()
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
@@ -91,10 +95,10 @@ class JournalGate:
             Gone: The requested records are no longer retained, or belong to another history than the follower's.
             TooManyRequests: The limit journal.followers is reached.
         """
-        request.access.require_scope(Scope.ADMIN)
+        request.client_access.require_scope(Scope.ADMIN)
         if request.method not in {"GET", "HEAD"}:
             raise MethodNotAllowed(f"{request.method} is not allowed for the journal", allow=METHODS)
-        persistence = self._dataset.storage
+        persistence = self._dataset.persistent_storage
         if persistence is None:
             raise NotFound("there is no journal to follow here: start with --data")
         if self.follower_count >= self._config.followers:
@@ -102,7 +106,9 @@ class JournalGate:
         self.follower_count += 1
         try:
             if request.path.endswith("/snapshot"):
-                await self._send_snapshot(persistence.directory, persistence.epochs.current_id, response)
+                await self._send_snapshot(
+                    persistence.directory, persistence.journal_epochs.current_epoch_id, response
+                )
             else:
                 await self._serve_records(request, response, persistence.journal)
         finally:
@@ -111,33 +117,38 @@ class JournalGate:
     async def _send_snapshot(self, directory: Path, epoch: str, response: HttpResponse) -> None:
         stream = await asyncio.to_thread(SnapshotStream, directory, epoch)
         try:
-            await response.start(200, SNAPSHOT_MEDIA_TYPE, [("Cache-Control", "no-store")])
+            await response.start_streaming(200, SNAPSHOT_MEDIA_TYPE, [("Cache-Control", "no-store")])
             for chunk in stream.chunks():
                 await response.send_chunk(chunk)
-            await response.end()
+            await response.end_streaming()
         finally:
             stream.close()
 
     async def _serve_records(self, request: HttpRequest, response: HttpResponse, journal: Journal) -> None:
-        parameters = request.parameters()
+        parameters = request.url_parameters()
         epoch, after = parameters.get_single("epoch") or "", parameters.get_single("after") or ""
         if not after.isascii() or not after.isdigit():
             raise MalformedRequest("after must be the number of a record")
         sequence = int(after)
-        persistence = self._dataset.storage
+        persistence = self._dataset.persistent_storage
         assert persistence is not None
-        if not persistence.epochs.contains_record(epoch, sequence) or sequence > journal.committed_sequence:
+        if (
+            not persistence.journal_epochs.contains_record(epoch, sequence)
+            or sequence > journal.committed_sequence_number
+        ):
             raise Gone(
                 f"record {sequence} of epoch {epoch:.32} is not one of this journal's: begin with a snapshot"
             )
-        if sequence + 1 < journal.first_sequence:
-            raise Gone(f"the journal begins with record {journal.first_sequence}: begin with a snapshot")
-        await response.start(
+        if sequence + 1 < journal.first_sequence_number:
+            raise Gone(
+                f"the journal begins with record {journal.first_sequence_number}: begin with a snapshot"
+            )
+        await response.start_streaming(
             200,
             RECORDS_MEDIA_TYPE,
             [
-                (EPOCH_HEADER, persistence.epochs.current_id),
-                (WRITER_HEADER, OXIGRAPH_VERSION),
+                (JOURNAL_EPOCH_ID_HEADER, persistence.journal_epochs.current_epoch_id),
+                (OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION),
                 ("Cache-Control", "no-store"),
                 ("X-Accel-Buffering", "no"),
             ],
@@ -146,7 +157,7 @@ class JournalGate:
         send_task = asyncio.create_task(self._stream_records(response, journal, sequence))
         disconnect_task = asyncio.create_task(request.wait_for_disconnect())
         expiry_task = asyncio.create_task(
-            wait_until_unauthorized(self._authority, request.access, Scope.ADMIN)
+            wait_until_unauthorized(self._token_authority, request.client_access, Scope.ADMIN)
         )
         try:
             await asyncio.wait({send_task, disconnect_task, expiry_task}, return_when=asyncio.FIRST_COMPLETED)
@@ -162,8 +173,8 @@ class JournalGate:
 
     async def _stream_records(self, response: HttpResponse, journal: Journal, after: int) -> None:
         wakeup = asyncio.Event()
-        self._wakeups.add(wakeup)
-        self._sent_sequences[wakeup] = after
+        self._follower_wakeup_events.add(wakeup)
+        self._last_sent_sequence_by_follower[wakeup] = after
         reader = journal.read(after)
         try:
             while not self._is_closing:
@@ -173,41 +184,41 @@ class JournalGate:
                 for _, data in reader.encoded_records():
                     parts.append(data)
                     size += len(data)
-                    if size >= _CHUNK_BYTES:
+                    if size >= _RESPONSE_CHUNK_BYTES:
                         await response.send_chunk(b"".join(parts))
                         parts, size = [], 0
-                parts.append(encode_heartbeat(journal.committed_sequence))
+                parts.append(encode_heartbeat(journal.committed_sequence_number))
                 await response.send_chunk(b"".join(parts))
-                self._sent_sequences[wakeup] = reader.next_sequence - 1
+                self._last_sent_sequence_by_follower[wakeup] = reader.next_sequence_number - 1
                 try:
                     async with asyncio.timeout(self._config.beat_s):
                         await wakeup.wait()
                 except TimeoutError:
                     continue
-            await response.end()
+            await response.end_streaming()
         except (
             StoreError
         ) as error:  # the records of a slow follower were deleted; it restarts from a snapshot
             log.warning("disconnecting a follower: %s", error.description)
-            await response.end()
+            await response.end_streaming()
         finally:
             reader.close()
-            self._wakeups.discard(wakeup)
-            del self._sent_sequences[wakeup]
+            self._follower_wakeup_events.discard(wakeup)
+            del self._last_sent_sequence_by_follower[wakeup]
 
 
 async def wait_until_unauthorized(authority: Authority, access: Access, scope: Scope) -> None:
     """Wait until the token of `access` expires, is revoked, or no longer grants `scope`."""
     changed = asyncio.Event()
-    stop_listening = authority.listen(changed.set)
+    stop_listening = authority.add_permission_change_listener(changed.set)
     try:
         while (remaining_s := access.expires_at - time.time()) > 0:
             changed.clear()
-            current_access = authority.revalidate(access)
+            current_access = authority.revalidate_access(access)
             if current_access is None or scope not in current_access.scopes:
                 return
             try:
-                async with asyncio.timeout(min(remaining_s, _MAX_TIMER_DELAY_S)):
+                async with asyncio.timeout(min(remaining_s, _MAX_TOKEN_CHECK_INTERVAL_S)):
                     await changed.wait()
             except TimeoutError:
                 continue

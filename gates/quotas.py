@@ -26,8 +26,8 @@ from triplewire.broker.security.sites import rate_limit_key
 QuotaResource: TypeAlias = Literal["queries", "subscriptions", "sockets"]
 
 # The limit applies separately to clients and to addresses.
-MAX_IDLE_ACCOUNTS = 100_000
-_BYTE_BURST_S = 1.0  # a burst may contain the bytes of this many seconds
+MAX_IDLE_QUOTA_ACCOUNTS = 100_000
+_BYTE_RATE_BURST_WINDOW_S = 1.0  # a burst may contain the bytes of this many seconds
 
 
 class Quotas:
@@ -41,14 +41,16 @@ class Quotas:
         self,
         limits: LimitsConfig,
         now: Callable[[], float] = time.monotonic,
-        max_idle_accounts: int = MAX_IDLE_ACCOUNTS,
+        max_idle_accounts: int = MAX_IDLE_QUOTA_ACCOUNTS,
     ) -> None:
-        clients = _AccountTable("this client", "client", _get_client_limits(limits), max_idle_accounts)
-        addresses = _AccountTable("this address", "address", _get_address_limits(limits), max_idle_accounts)
-        self._now = now
-        self._clients = clients if clients.has_limits else None
-        self._addresses = addresses if addresses.has_limits else None
-        self.has_address_limits = addresses.has_limits
+        clients = _QuotaAccountTable("this client", "client", _get_client_limits(limits), max_idle_accounts)
+        addresses = _QuotaAccountTable(
+            "this address", "address", _get_ip_address_limits(limits), max_idle_accounts
+        )
+        self._clock = now
+        self._client_accounts = clients if clients.has_limits else None
+        self._ip_address_accounts = addresses if addresses.has_limits else None
+        self.has_ip_address_limits = addresses.has_limits
 
     def count_request(self, client: str, address: str | None) -> None:
         """Count one HTTP request or WebSocket message.
@@ -56,46 +58,48 @@ class Quotas:
         Raises:
             TooManyRequests: The rate of requests or bytes is exceeded. The request is then not counted.
         """
-        accounts = self._find_accounts(client, address)
+        accounts = self._find_client_and_address_accounts(client, address)
         if accounts:
-            now = self._now()
+            now = self._clock()
             for table, account in accounts:
-                table.check_rates(account, now)
+                table.check_rate_limits(account, now)
             for table, account in accounts:
                 table.charge_request(account, now)
 
-    def count_bytes(self, client: str, address: str | None, size: int) -> None:
+    def count_received_bytes(self, client: str, address: str | None, size: int) -> None:
         """Count the received bytes of a body or message. Any excess makes the next `count_request` fail."""
-        for table, account in self._find_accounts(client, address):
-            table.charge_bytes(account, size, self._now())
+        for table, account in self._find_client_and_address_accounts(client, address):
+            table.charge_bytes(account, size, self._clock())
 
-    def acquire(self, resource: QuotaResource, client: str, address: str | None) -> None:
-        """Count one more open `resource`, until `release` is called.
+    def acquire_resource(self, resource: QuotaResource, client: str, address: str | None) -> None:
+        """Count one more open `resource`, until `release_resource` is called.
 
         Raises:
             TooManyRequests: The limit is reached. The resource is then not counted.
         """
-        accounts = self._find_accounts(client, address)
+        accounts = self._find_client_and_address_accounts(client, address)
         for table, account in accounts:
             table.check_can_acquire(account, resource)
         for table, account in accounts:
-            table.acquire(account, resource)
+            table.acquire_resource(account, resource)
 
-    def release(self, resource: QuotaResource, client: str, address: str | None, count: int = 1) -> None:
+    def release_resource(
+        self, resource: QuotaResource, client: str, address: str | None, count: int = 1
+    ) -> None:
         """Release `count` resources that were acquired earlier."""
-        for table, account in self._find_accounts(client, address):
-            table.release(account, resource, count)
+        for table, account in self._find_client_and_address_accounts(client, address):
+            table.release_resource(account, resource, count)
 
-    def hold(self, resource: QuotaResource, client: str, address: str | None) -> QuotaLease:
+    def hold_resource(self, resource: QuotaResource, client: str, address: str | None) -> QuotaReservation:
         """Return a context manager that acquires a resource on entry and releases it on exit."""
-        return QuotaLease(self, resource, client, address)
+        return QuotaReservation(self, resource, client, address)
 
-    def _find_accounts(
+    def _find_client_and_address_accounts(
         self, client: str, address: str | None
-    ) -> tuple[tuple[_AccountTable, _QuotaAccount], ...]:
+    ) -> tuple[tuple[_QuotaAccountTable, _QuotaAccount], ...]:
         """Return the accounts of the client and the address, each with its table, omitting those without limits."""
-        clients = self._clients if client else None
-        addresses = self._addresses if address else None
+        clients = self._client_accounts if client else None
+        addresses = self._ip_address_accounts if address else None
         if clients is None:
             if addresses is None:
                 return ()
@@ -110,22 +114,22 @@ class Quotas:
         )
 
 
-class QuotaLease:
+class QuotaReservation:
     """A context manager that holds one resource of a client's quota."""
 
-    __slots__ = ("_client_and_address", "_quotas", "_resource")
+    __slots__ = ("_client_and_address", "_quotas", "_resource_type")
 
     def __init__(self, quotas: Quotas, resource: QuotaResource, client: str, address: str | None) -> None:
         self._quotas = quotas
-        self._resource: QuotaResource = resource
+        self._resource_type: QuotaResource = resource
         self._client_and_address = (client, address)
 
     def __enter__(self) -> Self:
-        self._quotas.acquire(self._resource, *self._client_and_address)
+        self._quotas.acquire_resource(self._resource_type, *self._client_and_address)
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._quotas.release(self._resource, *self._client_and_address)
+        self._quotas.release_resource(self._resource_type, *self._client_and_address)
 
 
 class ConnectionQuotaUsage:
@@ -135,7 +139,7 @@ class ConnectionQuotaUsage:
         """Acquire a socket for the address. Raise TooManyRequests if the address has too many."""
         self._quotas = quotas
         self._address = address
-        self._acquired_counts: Counter[tuple[QuotaResource, str, str | None]] = Counter()
+        self._acquired_resource_counts: Counter[tuple[QuotaResource, str, str | None]] = Counter()
         self._acquire("sockets", "", address)
 
     def count_message(self, client: str, size: int) -> None:
@@ -145,8 +149,8 @@ class ConnectionQuotaUsage:
             TooManyRequests: A rate is exceeded, or the client has too many sockets.
         """
         self._quotas.count_request(client, self._address)
-        self._quotas.count_bytes(client, self._address, size)
-        if client and not self._acquired_counts["sockets", client, None]:
+        self._quotas.count_received_bytes(client, self._address, size)
+        if client and not self._acquired_resource_counts["sockets", client, None]:
             self._acquire("sockets", client, None)
 
     def acquire_subscription(self, client: str) -> None:
@@ -156,31 +160,31 @@ class ConnectionQuotaUsage:
     def release_subscription(self, client: str) -> None:
         """Release one subscription of a client, if it has any."""
         key: tuple[QuotaResource, str, str | None] = ("subscriptions", client, self._address)
-        if self._acquired_counts[key]:
-            self._acquired_counts[key] -= 1
-            self._quotas.release(*key)
+        if self._acquired_resource_counts[key]:
+            self._acquired_resource_counts[key] -= 1
+            self._quotas.release_resource(*key)
 
     def close(self) -> None:
         """Release all resources of the connection."""
-        for key, count in self._acquired_counts.items():
+        for key, count in self._acquired_resource_counts.items():
             if count:
-                self._quotas.release(*key, count)
-        self._acquired_counts.clear()
+                self._quotas.release_resource(*key, count)
+        self._acquired_resource_counts.clear()
 
     def _acquire(self, resource: QuotaResource, client: str, address: str | None) -> None:
-        self._quotas.acquire(resource, client, address)
-        self._acquired_counts[resource, client, address] += 1
+        self._quotas.acquire_resource(resource, client, address)
+        self._acquired_resource_counts[resource, client, address] += 1
 
 
 class _AccountLimits(NamedTuple):
     """The limits for each client, or for each address. 0 means no limit."""
 
-    requests_s: float
+    requests_per_s: float
     burst: int
     queries: int
     subscriptions: int
     sockets: int
-    bytes_s: float
+    bytes_per_s: float
 
 
 def _get_client_limits(limits: LimitsConfig) -> _AccountLimits:
@@ -194,7 +198,7 @@ def _get_client_limits(limits: LimitsConfig) -> _AccountLimits:
     )
 
 
-def _get_address_limits(limits: LimitsConfig) -> _AccountLimits:
+def _get_ip_address_limits(limits: LimitsConfig) -> _AccountLimits:
     return _AccountLimits(
         limits.address_requests_s,
         limits.address_burst,
@@ -206,46 +210,48 @@ def _get_address_limits(limits: LimitsConfig) -> _AccountLimits:
 
 
 class _QuotaAccount:
-    """The usage of one client or address: until when its rates are spent, and how many resources it has open."""
+    """The quota usage of one client or IP address: its rate limit state and its open resources."""
 
     __slots__ = (
-        "bytes_spent_until",
-        "key",
-        "open_resources",
+        "byte_allowance_used_until",
+        "client_id_or_address",
+        "open_resource_count",
         "queries",
-        "requests_spent_until",
+        "request_allowance_used_until",
         "sockets",
         "subscriptions",
     )
 
     def __init__(self, key: str) -> None:
-        self.key = key
-        self.requests_spent_until = self.bytes_spent_until = -math.inf
+        self.client_id_or_address = key
+        self.request_allowance_used_until = self.byte_allowance_used_until = -math.inf
         self.queries = self.subscriptions = self.sockets = 0
-        self.open_resources = 0
+        self.open_resource_count = 0
 
 
-class _AccountTable:
+class _QuotaAccountTable:
     """The accounts of all clients, or of all addresses, and the limits that apply to them."""
 
     def __init__(
         self, subject: str, setting_prefix: str, limits: _AccountLimits, max_idle_accounts: int
     ) -> None:
-        self._subject = subject
-        self._setting_prefix = setting_prefix
+        self._error_message_subject = subject
+        self._setting_name_prefix = setting_prefix
         self._limits = limits
         self._max_idle_accounts = max_idle_accounts
-        self._request_cost_s = 1 / limits.requests_s if limits.requests_s else 0.0
-        self._max_burst_s = max(limits.burst - 1, 0) * self._request_cost_s + 1e-9  # tolerate rounding errors
+        self._seconds_per_allowed_request = 1 / limits.requests_per_s if limits.requests_per_s else 0.0
+        self._request_burst_window_s = (
+            max(limits.burst - 1, 0) * self._seconds_per_allowed_request + 1e-9
+        )  # tolerate rounding errors
         self._idle_accounts: OrderedDict[str, _QuotaAccount] = OrderedDict()
-        self._active_accounts: dict[str, _QuotaAccount] = {}
+        self._accounts_with_open_resources: dict[str, _QuotaAccount] = {}
 
     @property
     def has_limits(self) -> bool:
         return any(self._limits._replace(burst=0))
 
     def get_or_create_account(self, key: str) -> _QuotaAccount:
-        account = self._active_accounts.get(key)
+        account = self._accounts_with_open_resources.get(key)
         if account is not None:
             return account
         account = self._idle_accounts.get(key)
@@ -256,23 +262,31 @@ class _AccountTable:
         self._evict_idle_account()
         return account
 
-    def check_rates(self, account: _QuotaAccount, now: float) -> None:
-        if account.requests_spent_until - now > self._max_burst_s:
+    def check_rate_limits(self, account: _QuotaAccount, now: float) -> None:
+        if account.request_allowance_used_until - now > self._request_burst_window_s:
             setting = self._format_setting_name("requests_s")
-            violation = f"sends more than {self._limits.requests_s:g} requests a second ({setting})"
-            raise self._build_quota_error(violation, account.requests_spent_until - now - self._max_burst_s)
-        if account.bytes_spent_until - now > _BYTE_BURST_S:
+            violation = f"sends more than {self._limits.requests_per_s:g} requests a second ({setting})"
+            raise self._build_quota_error(
+                violation, account.request_allowance_used_until - now - self._request_burst_window_s
+            )
+        if account.byte_allowance_used_until - now > _BYTE_RATE_BURST_WINDOW_S:
             setting = self._format_setting_name("bytes_s")
-            violation = f"has sent more than {self._limits.bytes_s:g} bytes a second ({setting})"
-            raise self._build_quota_error(violation, account.bytes_spent_until - now - _BYTE_BURST_S)
+            violation = f"has sent more than {self._limits.bytes_per_s:g} bytes a second ({setting})"
+            raise self._build_quota_error(
+                violation, account.byte_allowance_used_until - now - _BYTE_RATE_BURST_WINDOW_S
+            )
 
     def charge_request(self, account: _QuotaAccount, now: float) -> None:
-        if self._request_cost_s:
-            account.requests_spent_until = max(now, account.requests_spent_until) + self._request_cost_s
+        if self._seconds_per_allowed_request:
+            account.request_allowance_used_until = (
+                max(now, account.request_allowance_used_until) + self._seconds_per_allowed_request
+            )
 
     def charge_bytes(self, account: _QuotaAccount, size: int, now: float) -> None:
-        if self._limits.bytes_s:
-            account.bytes_spent_until = max(account.bytes_spent_until, now) + size / self._limits.bytes_s
+        if self._limits.bytes_per_s:
+            account.byte_allowance_used_until = (
+                max(account.byte_allowance_used_until, now) + size / self._limits.bytes_per_s
+            )
 
     def check_can_acquire(self, account: _QuotaAccount, resource: QuotaResource) -> None:
         limit = getattr(self._limits, resource)
@@ -282,18 +296,22 @@ class _AccountTable:
                 1,
             )
 
-    def acquire(self, account: _QuotaAccount, resource: QuotaResource) -> None:
+    def acquire_resource(self, account: _QuotaAccount, resource: QuotaResource) -> None:
         setattr(account, resource, getattr(account, resource) + 1)
-        account.open_resources += 1
-        if account.open_resources == 1:
-            self._active_accounts[account.key] = self._idle_accounts.pop(account.key)
+        account.open_resource_count += 1
+        if account.open_resource_count == 1:
+            self._accounts_with_open_resources[account.client_id_or_address] = self._idle_accounts.pop(
+                account.client_id_or_address
+            )
 
-    def release(self, account: _QuotaAccount, resource: QuotaResource, count: int) -> None:
+    def release_resource(self, account: _QuotaAccount, resource: QuotaResource, count: int) -> None:
         setattr(account, resource, getattr(account, resource) - count)
-        account.open_resources -= count
+        account.open_resource_count -= count
         assert getattr(account, resource) >= 0, f"more {resource} were released than acquired"
-        if not account.open_resources:
-            self._idle_accounts[account.key] = self._active_accounts.pop(account.key)
+        if not account.open_resource_count:
+            self._idle_accounts[account.client_id_or_address] = self._accounts_with_open_resources.pop(
+                account.client_id_or_address
+            )
             self._evict_idle_account()
 
     def _evict_idle_account(self) -> None:
@@ -301,9 +319,9 @@ class _AccountTable:
             self._idle_accounts.popitem(last=False)
 
     def _format_setting_name(self, setting: str) -> str:
-        return f"limits.{self._setting_prefix}_{setting}"
+        return f"limits.{self._setting_name_prefix}_{setting}"
 
     def _build_quota_error(self, violation: str, wait_s: float) -> TooManyRequests:
-        error = TooManyRequests(f"{self._subject} {violation}")
+        error = TooManyRequests(f"{self._error_message_subject} {violation}")
         error.retry_after_s = max(1, math.ceil(wait_s))
         return error

@@ -21,11 +21,11 @@ class ServerCertificate:
             ConfigError: The files are not a certificate and its key.
         """
         self.config = config
-        self._latest_context = _create_context(config)
+        self._last_loaded_ssl_context = _create_context(config)
         self.context = _create_context(config)
         # A context in use cannot replace its certificate and key atomically, but each handshake can switch to
         # another context. OpenSSL calls this callback even if the client sends no server name.
-        self.context.sni_callback = self._select_latest_context
+        self.context.sni_callback = self._switch_to_reloaded_ssl_context
 
     def reload(self) -> bool:
         """Load the files again for new connections, and return whether that succeeded.
@@ -34,20 +34,20 @@ class ServerCertificate:
         are not affected.
         """
         try:
-            self._latest_context = _create_context(self.config)
+            self._last_loaded_ssl_context = _create_context(self.config)
         except ConfigError as error:
             log.error("keeping the previous certificate: %s", error)  # noqa: TRY400 - a traceback adds nothing
             return False
         log.info("reloaded the certificate from %s", self.config.certificate)
         return True
 
-    def _select_latest_context(
+    def _switch_to_reloaded_ssl_context(
         self,
         connection: ssl.SSLSocket | ssl.SSLObject,
         name: str | None,  # noqa: ARG002 - all server names share one certificate
         context: ssl.SSLContext,  # noqa: ARG002 - required by the callback's signature
     ) -> None:
-        connection.context = self._latest_context
+        connection.context = self._last_loaded_ssl_context
 
 
 def _create_context(config: TlsConfig) -> ssl.SSLContext:

@@ -15,27 +15,27 @@ from pyoxigraph import Store
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ProfileError, RequestError, SparqlSyntaxError
 from triplewire.broker.namespaces import XSD
-from triplewire.broker.sparql.guard import check_query, check_update
-from triplewire.broker.sparql.lexer import is_variable_name, splice, tokens
+from triplewire.broker.sparql.guard import check_query_limits, check_update_limits
+from triplewire.broker.sparql.lexer import is_variable_name, replace_text_spans, tokens
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.texts import first_word
+from triplewire.broker.sparql.texts import first_keyword
 from triplewire.broker.sparql.validation import check_syntax
 
 from . import prologue, variable_scan
 from .entries import Entry
-from .forced_bindings import TextEdit, compute_binding_edits, did_you_mean
-from .json_members import join_path
-from .lexical import INTEGER_DATATYPES, XSD_NAMES, to_lexical_form
-from .terms import BINDING_TYPES, ForcedBinding, expand_iri, format_term
+from .forced_bindings import TextEdit, compute_binding_edits, format_did_you_mean_hint
+from .json_members import join_dotted_path
+from .lexical import INTEGER_DATATYPES, XSD_DATATYPE_NAMES, to_lexical_form
+from .terms import FORCED_BINDING_TYPE_NAMES, ForcedBinding, expand_iri, format_term
 
 Severity: TypeAlias = Literal["error", "warning"]
 
 # Common URI schemes, which must not be reported as undeclared prefixes.
-_URI_SCHEMES = re.compile(
+_COMMON_URI_SCHEME_PATTERN = re.compile(
     r"https?|urn|mailto|tel|file|ftp|data|did|geo|info|tag|wss?|mqtts?|coaps?|sip", re.IGNORECASE
 )
 
-_SAMPLE_BY_DATATYPE = {
+_SAMPLE_LITERAL_BY_DATATYPE = {
     **dict.fromkeys(INTEGER_DATATYPES | {XSD + "decimal", XSD + "double", XSD + "float"}, "1"),
     XSD + "boolean": "true",
     XSD + "dateTime": "2000-01-01T00:00:00Z",
@@ -48,7 +48,7 @@ _SAMPLE_BY_DATATYPE = {
 _DUMMY_BASE_IRI = "http://localhost/"
 _EMPTY_STORE = Store()
 # A text that exceeds the broker's default limits could crash this process too.
-_DEFAULT_LIMITS = LimitsConfig()
+_DEFAULT_BROKER_LIMITS = LimitsConfig()
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,26 +85,28 @@ def make_warning(path: str, message: str, line: int | None = None, column: int |
     return Problem(path, "warning", message, line, column)
 
 
-def check_entry(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
+def check_query_or_update(
+    entry: Entry, namespaces: Mapping[str, str], *, is_update: bool
+) -> Iterator[Problem]:
     """Yield the problems in the forced bindings, prefixes and syntax of a query or update."""
     variable_names = variable_scan.scan_variables(entry.sparql).variable_names()
     binding_problems = [
         problem
         for name, declared in entry.forced_bindings.items()
-        for problem in _check_binding(
+        for problem in _check_forced_binding(
             name, declared, variable_names, namespaces, f"{entry.path}.forcedBindings.{name}"
         )
     ]
     yield from binding_problems
-    undeclared = _find_undeclared_prefixes(entry.sparql, namespaces, join_path(entry.path, "sparql"))
+    undeclared = _find_undeclared_prefixes(entry.sparql, namespaces, join_dotted_path(entry.path, "sparql"))
     yield from undeclared.values()
     if not any(problem.severity == "error" for problem in binding_problems):
         # So that a missing prefix does not hide what else is wrong with the text.
         all_namespaces = {**namespaces, **{prefix: f"urn:undeclared:{prefix}:" for prefix in undeclared}}
-        yield from _check_bound_syntax(entry, all_namespaces, is_update=is_update)
+        yield from _check_syntax_after_binding(entry, all_namespaces, is_update=is_update)
 
 
-def _check_binding(
+def _check_forced_binding(
     name: str,
     binding: ForcedBinding,
     variable_names: frozenset[str],
@@ -114,49 +116,55 @@ def _check_binding(
     if not is_variable_name(name):
         yield make_error(path, f"{name!r} is not the name of a variable")
     elif name not in variable_names:
-        yield make_warning(path, f"?{name} does not occur in the text{did_you_mean(name, variable_names)}")
-    if binding.type not in BINDING_TYPES:
+        yield make_warning(
+            path, f"?{name} does not occur in the text{format_did_you_mean_hint(name, variable_names)}"
+        )
+    if binding.type not in FORCED_BINDING_TYPE_NAMES:
         yield make_error(
-            join_path(path, "type"),
-            f"{binding.type!r} is not a type; expected one of {', '.join(BINDING_TYPES)}",
+            join_dotted_path(path, "type"),
+            f"{binding.type!r} is not a type; expected one of {', '.join(FORCED_BINDING_TYPE_NAMES)}",
         )
         return
     if binding.datatype is not None:
-        yield from _check_datatype(binding.datatype, namespaces, join_path(path, "datatype"))
-    yield from _check_default(name, binding, namespaces, path)
+        yield from _check_datatype(binding.datatype, namespaces, join_dotted_path(path, "datatype"))
+    yield from _check_binding_default_value(name, binding, namespaces, path)
 
 
 def _check_datatype(datatype: str, namespaces: Mapping[str, str], path: str) -> Iterator[Problem]:
     try:
         datatype_iri = expand_iri(datatype, namespaces)
     except ValueError:
-        return  # `_check_default` reports the invalid datatype
+        return  # `_check_binding_default_value` reports the invalid datatype
     yield from _check_iri_prefix(datatype, namespaces, path)
     local_name = datatype_iri.removeprefix(XSD)
-    if datatype_iri.startswith(XSD) and local_name not in XSD_NAMES:
+    if datatype_iri.startswith(XSD) and local_name not in XSD_DATATYPE_NAMES:
         suggestion = next(
-            (xsd_name for xsd_name in XSD_NAMES if xsd_name.lower() == local_name.lower()), None
+            (xsd_name for xsd_name in XSD_DATATYPE_NAMES if xsd_name.lower() == local_name.lower()), None
         )
-        hint = f"; did you mean xsd:{suggestion}?" if suggestion else did_you_mean(local_name, XSD_NAMES)
+        hint = (
+            f"; did you mean xsd:{suggestion}?"
+            if suggestion
+            else format_did_you_mean_hint(local_name, XSD_DATATYPE_NAMES)
+        )
         yield make_warning(path, f"XSD has no datatype {local_name}{hint}")
 
 
-def _check_default(
+def _check_binding_default_value(
     name: str, binding: ForcedBinding, namespaces: Mapping[str, str], path: str
 ) -> Iterator[Problem]:
-    value = _make_sample_value(name, binding, namespaces) if binding.is_required else binding.value
+    value = _make_sample_binding_value(name, binding, namespaces) if binding.is_required else binding.value
     values = value if isinstance(value, tuple) else (value,)
     for item in values:
         try:
             format_term(item, binding, namespaces)
         except ProfileError as problem:
-            yield make_error(join_path(path, "value"), problem.description)
+            yield make_error(join_dotted_path(path, "value"), problem.description)
             continue
         if isinstance(item, str) and binding.type == "uri" and not binding.is_required:
-            yield from _check_iri_prefix(item, namespaces, join_path(path, "value"))
+            yield from _check_iri_prefix(item, namespaces, join_dotted_path(path, "value"))
         if binding.type in {"literal", "typed-literal"} and binding.datatype:
             yield from _check_lexical_form(
-                item, expand_iri(binding.datatype, namespaces), join_path(path, "value")
+                item, expand_iri(binding.datatype, namespaces), join_dotted_path(path, "value")
             )
 
 
@@ -175,7 +183,7 @@ def _check_iri_prefix(iri_text: str, namespaces: Mapping[str, str], path: str) -
     if (
         colon
         and prefix not in namespaces
-        and not _URI_SCHEMES.fullmatch(prefix)
+        and not _COMMON_URI_SCHEME_PATTERN.fullmatch(prefix)
         and not local_name.startswith("//")
     ):
         yield make_warning(path, f"{prefix} is not a declared prefix; {iri_text!r} is treated as a full IRI")
@@ -186,30 +194,34 @@ def _find_undeclared_prefixes(sparql: str, namespaces: Mapping[str, str], path: 
     return {
         prefix: make_error(
             path,
-            f"the prefix {prefix}: is not declared{did_you_mean(prefix, declared_prefixes)}",
-            *line_and_column(sparql, token.start),
+            f"the prefix {prefix}: is not declared{format_did_you_mean_hint(prefix, declared_prefixes)}",
+            *line_and_column(sparql, token.start_offset),
         )
         for prefix, token in prologue.used_prefixes(sparql).items()
         if prefix not in declared_prefixes
     }
 
 
-def _check_bound_syntax(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
-    path, values = join_path(entry.path, "sparql"), make_sample_values(entry, namespaces)
+def _check_syntax_after_binding(
+    entry: Entry, namespaces: Mapping[str, str], *, is_update: bool
+) -> Iterator[Problem]:
+    path, values = join_dotted_path(entry.path, "sparql"), make_sample_binding_values(entry, namespaces)
     try:
         edits = compute_binding_edits(
             entry.sparql, entry.forced_bindings, values, namespaces, path=f"{entry.path}.forcedBindings"
         )
-        bound_sparql = splice(entry.sparql, edits)
-        prefixes = prologue.missing_declarations(bound_sparql, namespaces)
+        bound_sparql = replace_text_spans(entry.sparql, edits)
+        prefixes = prologue.build_missing_prefix_declarations(bound_sparql, namespaces)
     except ProfileError as problem:
         yield make_error(problem.path, problem.description)
         return
-    if not first_word(bound_sparql):
+    if not first_keyword(bound_sparql):
         yield make_error(path, f"there is no {'update' if is_update else 'query'} in it")
         return
     find_fault, find_fault_as_other_kind = (
-        (find_update_fault, find_query_fault) if is_update else (find_query_fault, find_update_fault)
+        (find_update_syntax_error, find_query_syntax_error)
+        if is_update
+        else (find_query_syntax_error, find_update_syntax_error)
     )
     fault = find_fault(prefixes + bound_sparql)
     if fault is None:
@@ -220,7 +232,7 @@ def _check_bound_syntax(entry: Entry, namespaces: Mapping[str, str], *, is_updat
     elif fault.offset is None:
         yield make_error(path, fault.reason)
     else:
-        offset = to_source_offset(edits, fault.offset - len(prefixes))
+        offset = map_offset_to_unedited_text(edits, fault.offset - len(prefixes))
         yield make_error(
             path,
             fault.reason + _describe_bound_variable(entry, offset),
@@ -231,13 +243,13 @@ def _check_bound_syntax(entry: Entry, namespaces: Mapping[str, str], *, is_updat
 def _describe_bound_variable(entry: Entry, offset: int) -> str:
     """Return a message suffix that names the forced variable at `offset`, or an empty string if there is none."""
     variable_tokens = (
-        token for token in tokens(entry.sparql) if token.kind == "variable" and token.start == offset
+        token for token in tokens(entry.sparql) if token.kind == "variable" and token.start_offset == offset
     )
     name = next((token.text[1:] for token in variable_tokens), None)
     return f", a value of ?{name}" if name in entry.forced_bindings else ""
 
 
-def to_source_offset(edits: list[TextEdit], offset: int) -> int:
+def map_offset_to_unedited_text(edits: list[TextEdit], offset: int) -> int:
     """Map an offset in the edited text back to the offset in the original text."""
     growth = 0
     for start, end, replacement in edits:
@@ -249,16 +261,16 @@ def to_source_offset(edits: list[TextEdit], offset: int) -> int:
     return max(0, offset - growth)
 
 
-def make_sample_values(entry: Entry, namespaces: Mapping[str, str]) -> dict[str, object]:
+def make_sample_binding_values(entry: Entry, namespaces: Mapping[str, str]) -> dict[str, object]:
     """Make a sample value for each forced binding that has no default."""
     return {
-        name: _make_sample_value(name, binding, namespaces)
+        name: _make_sample_binding_value(name, binding, namespaces)
         for name, binding in entry.forced_bindings.items()
         if binding.is_required
     }
 
 
-def _make_sample_value(name: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
+def _make_sample_binding_value(name: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
     """Make an arbitrary value of the binding's declared type."""
     match binding.type:
         case "uri":
@@ -269,34 +281,34 @@ def _make_sample_value(name: str, binding: ForcedBinding, namespaces: Mapping[st
         datatype = expand_iri(binding.datatype or "xsd:string", namespaces)
     except ValueError:
         datatype = ""  # `term` reports the invalid datatype
-    return _SAMPLE_BY_DATATYPE.get(datatype, "sample")
+    return _SAMPLE_LITERAL_BY_DATATYPE.get(datatype, "sample")
 
 
-class SyntaxFault(NamedTuple):
+class SyntaxErrorDetails(NamedTuple):
     """The reason why a text is not valid SPARQL, and the offset of the mistake if it is known."""
 
     reason: str
     offset: int | None
 
 
-def find_query_fault(text: str) -> SyntaxFault | None:
+def find_query_syntax_error(text: str) -> SyntaxErrorDetails | None:
     """Return the syntax error or exceeded limit of a query, or None if the query is valid."""
-    return _find_fault(text, update=False)
+    return _find_sparql_syntax_error(text, update=False)
 
 
-def find_update_fault(text: str) -> SyntaxFault | None:
+def find_update_syntax_error(text: str) -> SyntaxErrorDetails | None:
     """Return the syntax error or exceeded limit of an update, or None if the update is valid."""
-    return _find_fault(text, update=True)
+    return _find_sparql_syntax_error(text, update=True)
 
 
-def _find_fault(text: str, *, update: bool) -> SyntaxFault | None:
+def _find_sparql_syntax_error(text: str, *, update: bool) -> SyntaxErrorDetails | None:
     try:
-        (check_update if update else check_query)(text, _DEFAULT_LIMITS)
+        (check_update_limits if update else check_query_limits)(text, _DEFAULT_BROKER_LIMITS)
         check_syntax(text.rstrip(), Prologue(_DUMMY_BASE_IRI), update=update)
     except SparqlSyntaxError as error:
-        return SyntaxFault(error.reason, error.offset)
+        return SyntaxErrorDetails(error.reason, error.offset)
     except RequestError as error:
-        return SyntaxFault(error.description, None)
+        return SyntaxErrorDetails(error.description, None)
     return None
 
 

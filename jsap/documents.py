@@ -20,12 +20,12 @@ import yaml
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.text_files import decode_text, explain_syntax_error
 
-from .json_members import Members, get_object, get_string, get_strings, json_type_name
+from .json_members import JsonMembers, get_object, get_string, get_strings, json_type_name
 
-Document: TypeAlias = dict[str, Any]
+ProfileDocument: TypeAlias = dict[str, Any]
 
 YAML_SUFFIXES = frozenset({".yaml", ".yml", ".ysap"})
-GRAPH_MEMBERS = ("default-graph-uri", "named-graph-uri", "using-graph-uri", "using-named-graph-uri")
+GRAPH_URI_KEYS = ("default-graph-uri", "named-graph-uri", "using-graph-uri", "using-named-graph-uri")
 
 # Deeper than any realistic profile, and far below Python's recursion limit.
 _MAX_NESTING_DEPTH = 100
@@ -56,17 +56,17 @@ class _JsonTypesYamlLoader(yaml.SafeLoader):
 
 
 _INTEGER_PATTERN = r"-?(?:0|[1-9][0-9]*)"
-_JSON_SCALAR_RESOLVERS = (
+_YAML_RESOLVERS_FOR_JSON_SCALARS = (
     ("bool", "true|false", "tf"),
     ("int", _INTEGER_PATTERN, "-0123456789"),
     ("float", rf"{_INTEGER_PATTERN}\.[0-9]+(?:[eE][-+][0-9]+)?", "-0123456789"),
 )
-_REPLACED_YAML_TAGS = {f"tag:yaml.org,2002:{name}" for name in ("bool", "int", "float", "timestamp")}
+_OVERRIDDEN_YAML_TYPE_TAGS = {f"tag:yaml.org,2002:{name}" for name in ("bool", "int", "float", "timestamp")}
 _JsonTypesYamlLoader.yaml_implicit_resolvers = {
-    first: [(tag, pattern) for tag, pattern in resolvers if tag not in _REPLACED_YAML_TAGS]
+    first: [(tag, pattern) for tag, pattern in resolvers if tag not in _OVERRIDDEN_YAML_TYPE_TAGS]
     for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
 }
-for _name, _pattern, _first in _JSON_SCALAR_RESOLVERS:
+for _name, _pattern, _first in _YAML_RESOLVERS_FOR_JSON_SCALARS:
     _JsonTypesYamlLoader.add_implicit_resolver(
         f"tag:yaml.org,2002:{_name}", re.compile(f"^(?:{_pattern})$"), list(_first)
     )
@@ -93,7 +93,9 @@ def parse_document(content: str, *, name: str = "the profile", is_yaml: bool = F
         ProfileError: The top-level value is not an object.
     """
     try:
-        document = copy_as_json(_parse_yaml(content, name) if is_yaml else _parse_json(content, name))
+        document = copy_to_plain_dicts_and_lists(
+            _parse_yaml(content, name) if is_yaml else _parse_json(content, name)
+        )
     except RecursionError as error:
         raise ProfileError("", f"{name} is nested too deep") from error
     if not isinstance(document, dict):
@@ -101,7 +103,7 @@ def parse_document(content: str, *, name: str = "the profile", is_yaml: bool = F
     return document
 
 
-def copy_as_json(value: Any, depth: int = 0) -> Any:
+def copy_to_plain_dicts_and_lists(value: Any, depth: int = 0) -> Any:
     """Copy a value recursively into plain dicts and lists, converting keys to strings.
 
     Raises:
@@ -110,9 +112,9 @@ def copy_as_json(value: Any, depth: int = 0) -> Any:
     if depth > _MAX_NESTING_DEPTH:
         raise ProfileError("", f"the profile is nested more than {_MAX_NESTING_DEPTH} deep")
     if isinstance(value, Mapping):
-        return {str(key): copy_as_json(member, depth + 1) for key, member in value.items()}
+        return {str(key): copy_to_plain_dicts_and_lists(member, depth + 1) for key, member in value.items()}
     if isinstance(value, list | tuple):
-        return [copy_as_json(item, depth + 1) for item in value]
+        return [copy_to_plain_dicts_and_lists(item, depth + 1) for item in value]
     return value
 
 
@@ -142,7 +144,7 @@ def _describe_error(error: Exception) -> str:
 # --- includes ---------------------------------------------------------------------------------------------------------
 
 
-def load_document(path: Path, include_chain: tuple[Path, ...] = ()) -> Document:
+def load_document_with_includes(path: Path, include_chain: tuple[Path, ...] = ()) -> ProfileDocument:
     """Load a profile file and merge the files that it includes. `include_chain` lists the files that led to this one.
 
     Raises:
@@ -160,23 +162,23 @@ def load_document(path: Path, include_chain: tuple[Path, ...] = ()) -> Document:
 
 
 def resolve_includes(
-    document: Members, folder: Path | None, include_chain: tuple[Path, ...] = ()
-) -> Document:
+    document: JsonMembers, folder: Path | None, include_chain: tuple[Path, ...] = ()
+) -> ProfileDocument:
     """Upgrade a document to the current layout, and merge in the files that it includes, relative to `folder`."""
-    result = upgrade_layout(document)
+    result = upgrade_legacy_profile_layout(document)
     for index, name in enumerate(result.pop("include", ())):
         included_path = _find_included_file(name, folder, f"include[{index}]")
-        result = merge_documents(result, load_document(included_path, include_chain))
+        result = merge_documents(result, load_document_with_includes(included_path, include_chain))
     return result
 
 
-def merge_documents(parent: Members, child: Members) -> Document:
+def merge_documents(parent: JsonMembers, child: JsonMembers) -> ProfileDocument:
     """Merge an included document (`child`) into the document that includes it (`parent`).
 
     The child takes precedence. Its scalars, and its entries and namespaces of the same name, replace the
     parent's. Lists of graphs are united. `extended` is merged recursively, and its arrays are concatenated.
     """
-    return {**parent, **{name: _merge_member(name, parent, value) for name, value in child.items()}}
+    return {**parent, **{name: _merge_top_level_value(name, parent, value) for name, value in child.items()}}
 
 
 def deep_merge(parent: Any, child: Any, *, append: bool = False) -> Any:
@@ -216,7 +218,7 @@ def _find_included_file(name: str, folder: Path | None, path: str) -> Path:
     raise ProfileError(path, f"there is no file {sibling_path} to include")
 
 
-def _merge_member(name: str, parent: Members, child: Any) -> Any:
+def _merge_top_level_value(name: str, parent: JsonMembers, child: Any) -> Any:
     parent_value = parent.get(name)
     if name == "extended":
         return child if parent_value is None else deep_merge(parent_value, child, append=True)
@@ -245,7 +247,7 @@ def _merge_graph_lists(parent_graphs: Any, child_graphs: Any) -> Any:
 # --- legacy layouts ---
 
 
-def upgrade_layout(document: Members) -> Document:
+def upgrade_legacy_profile_layout(document: JsonMembers) -> ProfileDocument:
     """Convert a document from the layouts of older SEPA versions and other clients to the current JSAP layout.
 
     - Until March 2018, `parameters` contained `host`, `ports`, `paths`, `methods`, `formats` and `security`.
@@ -260,38 +262,40 @@ def upgrade_layout(document: Members) -> Document:
     """
     top_level = {name: value for name, value in document.items() if name != "parameters"}
     upgraded = {**_convert_legacy_parameters(get_object(document, "parameters")), **top_level}
-    _move_legacy_security(upgraded)
-    _normalize_includes(upgraded)
-    _normalize_graphs(upgraded)
+    _move_legacy_security_to_oauth(upgraded)
+    _normalize_include_keys(upgraded)
+    _normalize_graph_uri_settings(upgraded)
     for kind in ("updates", "queries"):
         if isinstance(upgraded.get(kind), dict):
-            upgraded[kind] = {name: _upgrade_entry(entry) for name, entry in upgraded[kind].items()}
+            upgraded[kind] = {
+                name: _upgrade_legacy_query_or_update(entry) for name, entry in upgraded[kind].items()
+            }
     return upgraded
 
 
-def _upgrade_entry(entry: Any) -> Any:
+def _upgrade_legacy_query_or_update(entry: Any) -> Any:
     """Convert a query or update to the current layout. Other values are returned unchanged, and reported later."""
     if not isinstance(entry, dict):
         return entry
     upgraded = dict(entry)
-    _normalize_graphs(upgraded)
+    _normalize_graph_uri_settings(upgraded)
     return upgraded
 
 
-def _normalize_graphs(parent: Document) -> None:
+def _normalize_graph_uri_settings(parent: ProfileDocument) -> None:
     graphs = parent.get("graphs")
     if isinstance(graphs, dict):
-        parent["graphs"] = dict(_normalize_graph_member(name, value) for name, value in graphs.items())
+        parent["graphs"] = dict(_normalize_graph_uri_setting(name, value) for name, value in graphs.items())
 
 
-def _normalize_graph_member(name: str, value: Any) -> tuple[str, Any]:
+def _normalize_graph_uri_setting(name: str, value: Any) -> tuple[str, Any]:
     normalized_name = name.strip().replace("_", "-")
-    if normalized_name not in GRAPH_MEMBERS:
+    if normalized_name not in GRAPH_URI_KEYS:
         return name, value
     return normalized_name, [value] if isinstance(value, str) else value
 
 
-def _normalize_includes(document: Document) -> None:
+def _normalize_include_keys(document: ProfileDocument) -> None:
     includes: list[str] = []
     for name in ("include", "#include"):
         includes += get_strings(document, name) or ()
@@ -300,7 +304,7 @@ def _normalize_includes(document: Document) -> None:
         document["include"] = includes
 
 
-def _convert_legacy_parameters(parameters: Members) -> Document:
+def _convert_legacy_parameters(parameters: JsonMembers) -> ProfileDocument:
     """Convert the legacy `parameters` object to top-level members of the current layout."""
     if not parameters:
         return {}
@@ -309,17 +313,21 @@ def _convert_legacy_parameters(parameters: Members) -> Document:
         get_object(parameters, "paths", "parameters"),
     )
     converted_names = ("ports", "paths", "methods", "formats", "security")
-    document: Document = {name: value for name, value in parameters.items() if name not in converted_names}
+    document: ProfileDocument = {
+        name: value for name, value in parameters.items() if name not in converted_names
+    }
     if any(name in parameters for name in converted_names):
         document.setdefault("sparql11protocol", _convert_legacy_http_protocol(parameters, ports, paths))
-        document.setdefault("sparql11seprotocol", _convert_legacy_se_protocol(ports, paths))
+        document.setdefault("sparql11seprotocol", _convert_legacy_subscribe_protocol(ports, paths))
         oauth = _convert_legacy_oauth(document.get("host"), ports.get("https"), paths)
         security = dict(get_object(parameters, "security", "parameters"))
         document.setdefault("oauth", {**oauth, **_drop_none_values(authentication=security or None)})
     return document
 
 
-def _convert_legacy_http_protocol(parameters: Members, ports: Members, paths: Members) -> Document:
+def _convert_legacy_http_protocol(
+    parameters: JsonMembers, ports: JsonMembers, paths: JsonMembers
+) -> ProfileDocument:
     methods, formats = (
         get_object(parameters, "methods", "parameters"),
         get_object(parameters, "formats", "parameters"),
@@ -331,7 +339,7 @@ def _convert_legacy_http_protocol(parameters: Members, ports: Members, paths: Me
     return {"protocol": "http", **_drop_none_values(port=ports.get("http")), **operations}
 
 
-def _convert_legacy_se_protocol(ports: Members, paths: Members) -> Document:
+def _convert_legacy_subscribe_protocol(ports: JsonMembers, paths: JsonMembers) -> ProfileDocument:
     path = get_string(paths, "subscribe", "parameters.paths") or "/subscribe"
     secure_prefix = get_string(paths, "securePath", "parameters.paths") or ""
     return {
@@ -343,7 +351,7 @@ def _convert_legacy_se_protocol(ports: Members, paths: Members) -> Document:
     }
 
 
-def _move_legacy_security(document: Document) -> None:
+def _move_legacy_security_to_oauth(document: ProfileDocument) -> None:
     """Move the OAuth settings from `sparql11seprotocol.security` (the layout of 2018) to `oauth`."""
     protocol = document.get("sparql11seprotocol")
     if not isinstance(protocol, dict) or not protocol.get("security"):
@@ -363,7 +371,7 @@ def _move_legacy_security(document: Document) -> None:
     document["oauth"] = {**legacy_oauth, "authentication": dict(security), **get_object(document, "oauth")}
 
 
-def _convert_legacy_oauth(host: Any, port: Any, paths: Members) -> Document:
+def _convert_legacy_oauth(host: Any, port: Any, paths: JsonMembers) -> ProfileDocument:
     """Build the `oauth` member from legacy paths, which refer to the broker's host over HTTPS, by default on port 8443."""
 
     def build_url(*names: str) -> str | None:
@@ -377,5 +385,5 @@ def _convert_legacy_oauth(host: Any, port: Any, paths: Members) -> Document:
     )
 
 
-def _drop_none_values(**values: Any) -> Document:
+def _drop_none_values(**values: Any) -> ProfileDocument:
     return {name: value for name, value in values.items() if value is not None}

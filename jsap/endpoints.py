@@ -10,12 +10,15 @@ from typing import Any
 
 from triplewire.broker.errors import ProfileError
 
-from .json_members import Members, get_object, get_string, join_path
+from .json_members import JsonMembers, get_object, get_string, join_dotted_path
 
-HTTP_PROTOCOL, SE_PROTOCOL = "sparql11protocol", "sparql11seprotocol"
-SCHEMES = {HTTP_PROTOCOL: ("http", "https"), SE_PROTOCOL: ("ws", "wss")}
-METHODS = {"query": ("GET", "POST", "URL_ENCODED_POST"), "update": ("POST", "URL_ENCODED_POST")}
-FORMATS = {"query": ("JSON", "XML", "CSV"), "update": ("JSON", "HTML")}
+HTTP_PROTOCOL_KEY, SUBSCRIBE_PROTOCOL_KEY = "sparql11protocol", "sparql11seprotocol"
+URL_SCHEMES_BY_PROTOCOL = {HTTP_PROTOCOL_KEY: ("http", "https"), SUBSCRIBE_PROTOCOL_KEY: ("ws", "wss")}
+HTTP_METHODS_BY_OPERATION = {
+    "query": ("GET", "POST", "URL_ENCODED_POST"),
+    "update": ("POST", "URL_ENCODED_POST"),
+}
+RESPONSE_FORMATS_BY_OPERATION = {"query": ("JSON", "XML", "CSV"), "update": ("JSON", "HTML")}
 
 _DEFAULT_PORTS = {"http": 8000, "https": 443, "ws": 9000, "wss": 443}
 
@@ -35,41 +38,47 @@ class Endpoint:
     format: str = ""
 
 
-def build_http_endpoint(operation: str, protocol: Members, host: str | None) -> Endpoint:
+def build_http_endpoint(operation: str, protocol: JsonMembers, host: str | None) -> Endpoint:
     """Build the HTTP endpoint for an `operation`, which is "query" or "update".
 
     Raises:
         ProfileError: The host is missing, or a member is invalid.
     """
-    protocol_name = get_string(protocol, "protocol", HTTP_PROTOCOL)
+    protocol_name = get_string(protocol, "protocol", HTTP_PROTOCOL_KEY)
     # jena_api means SEPA's in-process engine; such a profile is served over HTTP here.
     scheme = "https" if protocol_name == "https" else "http"
-    settings = get_object(protocol, operation, HTTP_PROTOCOL)
-    path = get_string(settings, "path", join_path(HTTP_PROTOCOL, operation)) or "/sparql"
+    settings = get_object(protocol, operation, HTTP_PROTOCOL_KEY)
+    path = get_string(settings, "path", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "/sparql"
     return Endpoint(
-        _build_url(scheme, host, protocol.get("port"), path, HTTP_PROTOCOL),
-        (get_string(settings, "method", join_path(HTTP_PROTOCOL, operation)) or "URL_ENCODED_POST").upper(),
-        (get_string(settings, "format", join_path(HTTP_PROTOCOL, operation)) or "JSON").upper(),
+        _build_url(scheme, host, protocol.get("port"), path, HTTP_PROTOCOL_KEY),
+        (
+            get_string(settings, "method", join_dotted_path(HTTP_PROTOCOL_KEY, operation))
+            or "URL_ENCODED_POST"
+        ).upper(),
+        (get_string(settings, "format", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "JSON").upper(),
     )
 
 
-def build_subscribe_endpoint(protocol: Members, host: str | None) -> Endpoint:
+def build_subscribe_endpoint(protocol: JsonMembers, host: str | None) -> Endpoint:
     """Build the WebSocket endpoint for the protocol that the profile selects from `availableProtocols`.
 
     Raises:
         ProfileError: The host is missing, or the selected protocol is not available.
     """
-    name = get_string(protocol, "protocol", SE_PROTOCOL) or "ws"
-    available = get_object(protocol, "availableProtocols", SE_PROTOCOL)
-    if name not in available and name not in SCHEMES[SE_PROTOCOL]:
+    name = get_string(protocol, "protocol", SUBSCRIBE_PROTOCOL_KEY) or "ws"
+    available = get_object(protocol, "availableProtocols", SUBSCRIBE_PROTOCOL_KEY)
+    if name not in available and name not in URL_SCHEMES_BY_PROTOCOL[SUBSCRIBE_PROTOCOL_KEY]:
         raise ProfileError(
-            join_path(SE_PROTOCOL, "protocol"), f"{name!r} is not one of the availableProtocols"
+            join_dotted_path(SUBSCRIBE_PROTOCOL_KEY, "protocol"),
+            f"{name!r} is not one of the availableProtocols",
         )
-    path = join_path(SE_PROTOCOL, f"availableProtocols.{name}")
-    settings = get_object(available, name, join_path(SE_PROTOCOL, "availableProtocols"))
-    scheme = get_string(settings, "scheme", path) or (name if name in SCHEMES[SE_PROTOCOL] else "ws")
-    if scheme not in SCHEMES[SE_PROTOCOL]:
-        raise ProfileError(join_path(path, "scheme"), f"expected ws or wss, not {scheme!r}")
+    path = join_dotted_path(SUBSCRIBE_PROTOCOL_KEY, f"availableProtocols.{name}")
+    settings = get_object(available, name, join_dotted_path(SUBSCRIBE_PROTOCOL_KEY, "availableProtocols"))
+    scheme = get_string(settings, "scheme", path) or (
+        name if name in URL_SCHEMES_BY_PROTOCOL[SUBSCRIBE_PROTOCOL_KEY] else "ws"
+    )
+    if scheme not in URL_SCHEMES_BY_PROTOCOL[SUBSCRIBE_PROTOCOL_KEY]:
+        raise ProfileError(join_dotted_path(path, "scheme"), f"expected ws or wss, not {scheme!r}")
     return Endpoint(
         _build_url(
             scheme, host, settings.get("port"), get_string(settings, "path", path) or "/subscribe", path
@@ -97,5 +106,5 @@ def parse_port(port: Any, member_path: str) -> int | None:
     except (TypeError, ValueError):
         number = -1
     if isinstance(port, bool) or not 0 < number < 65536:
-        raise ProfileError(join_path(member_path, "port"), f"{port!r} is not a port")
+        raise ProfileError(join_dotted_path(member_path, "port"), f"{port!r} is not a port")
     return number

@@ -10,26 +10,26 @@ from typing import Any, TypeAlias
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.namespaces import STANDARD_PREFIXES
 
-from .documents import GRAPH_MEMBERS
-from .endpoints import HTTP_PROTOCOL, SE_PROTOCOL
+from .documents import GRAPH_URI_KEYS
+from .endpoints import HTTP_PROTOCOL_KEY, SUBSCRIBE_PROTOCOL_KEY
 from .json_members import (
-    Members,
-    freeze_json,
+    JsonMembers,
+    copy_json_as_immutable,
     get_boolean,
     get_object,
     get_string,
     get_strings,
-    join_path,
+    join_dotted_path,
     json_type_name,
 )
 from .terms import ForcedBinding
 
-_OptionalGraphs: TypeAlias = tuple[str, ...] | None
-_EntryAndProfileGraphs: TypeAlias = tuple[_OptionalGraphs, _OptionalGraphs]
+_OptionalGraphIris: TypeAlias = tuple[str, ...] | None
+_GraphIrisWithProfileFallback: TypeAlias = tuple[_OptionalGraphIris, _OptionalGraphIris]
 DefaultAndNamedGraphs: TypeAlias = tuple[tuple[str, ...], tuple[str, ...]]
 
 
-def _empty_members() -> Members:
+def _empty_json_object() -> JsonMembers:
     return MappingProxyType({})
 
 
@@ -43,24 +43,30 @@ class ProfileGraphs:
     using_named: tuple[str, ...] | None = None
 
     @classmethod
-    def of(cls, parent: Members, path: str = "") -> ProfileGraphs:
+    def of(cls, parent: JsonMembers, path: str = "") -> ProfileGraphs:
         """Read the `graphs` member of a profile or an entry."""
         graphs = get_object(parent, "graphs", path)
-        return cls(*(get_strings(graphs, name, join_path(path, "graphs")) for name in GRAPH_MEMBERS))
+        return cls(*(get_strings(graphs, name, join_dotted_path(path, "graphs")) for name in GRAPH_URI_KEYS))
 
     def query_dataset(self, profile_graphs: ProfileGraphs) -> DefaultAndNamedGraphs:
-        """Return the default and named graphs for an entry's query, falling back to `profile_graphs`."""
-        return _resolve_dataset((self.default, profile_graphs.default), (self.named, profile_graphs.named))
+        """Return the default and named graphs for a query: these, or the profile-wide ones where unspecified."""
+        return _resolve_default_and_named_graphs(
+            (self.default, profile_graphs.default), (self.named, profile_graphs.named)
+        )
 
     def update_dataset(self, profile_graphs: ProfileGraphs) -> DefaultAndNamedGraphs:
-        """Return the USING and USING NAMED graphs for an entry's update, falling back to `profile_graphs`."""
-        return _resolve_dataset(
+        """Return the USING and USING NAMED graphs for an update: these, or the profile-wide ones where unspecified."""
+        return _resolve_default_and_named_graphs(
             (self.using, profile_graphs.using), (self.using_named, profile_graphs.using_named)
         )
 
 
-def _resolve_dataset(default: _EntryAndProfileGraphs, named: _EntryAndProfileGraphs) -> DefaultAndNamedGraphs:
-    """Choose between an entry's graphs and the profile's. An entry's explicitly empty list overrides the profile.
+def _resolve_default_and_named_graphs(
+    default: _GraphIrisWithProfileFallback, named: _GraphIrisWithProfileFallback
+) -> DefaultAndNamedGraphs:
+    """Return the default and named graphs of a query or update: its own if specified, else the JSAP profile's.
+
+    An explicitly empty list counts as specified.
 
     If no named graphs are specified, the default graphs are also the named graphs, as in SEPA.
     """
@@ -93,9 +99,9 @@ class Entry:
     forced_bindings: Mapping[str, ForcedBinding]
     graphs: ProfileGraphs
     host: str | None
-    protocol: Members
-    se_protocol: Members
-    authentication: Members = field(repr=False)
+    protocol: JsonMembers
+    se_protocol: JsonMembers
+    authentication: JsonMembers = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,12 +114,12 @@ class OAuth:
     token: str | None = None
     ssl: str | None = None
     trust_all: bool = False
-    trust_material: Members = field(default_factory=_empty_members, repr=False)
-    registration: Members = field(default_factory=_empty_members, repr=False)
-    authentication: Members = field(default_factory=_empty_members, repr=False)
+    trust_material: JsonMembers = field(default_factory=_empty_json_object, repr=False)
+    registration: JsonMembers = field(default_factory=_empty_json_object, repr=False)
+    authentication: JsonMembers = field(default_factory=_empty_json_object, repr=False)
 
 
-def read_entries(document: Members, kind: str) -> Mapping[str, Entry]:
+def read_queries_or_updates(document: JsonMembers, kind: str) -> Mapping[str, Entry]:
     """Read the `updates` or `queries` of a document into a mapping from ID to entry.
 
     Raises:
@@ -121,17 +127,17 @@ def read_entries(document: Members, kind: str) -> Mapping[str, Entry]:
     """
     section = get_object(document, kind)
     return MappingProxyType(
-        {name: read_entry(name, value, f"{kind}.{name}") for name, value in section.items()}
+        {name: read_query_or_update(name, value, f"{kind}.{name}") for name, value in section.items()}
     )
 
 
-def read_entry(name: str, value: Any, path: str) -> Entry:
+def read_query_or_update(name: str, value: Any, path: str) -> Entry:
     """Build a query or update entry from its JSON object."""
     if not isinstance(value, Mapping):
         raise ProfileError(path, f"expected an object, not {json_type_name(value)}")
     sparql = get_string(value, "sparql", path)
     if sparql is None:
-        raise ProfileError(join_path(path, "sparql"), "missing")
+        raise ProfileError(join_dotted_path(path, "sparql"), "missing")
     return Entry(
         id=name,
         path=path,
@@ -139,13 +145,13 @@ def read_entry(name: str, value: Any, path: str) -> Entry:
         forced_bindings=_read_forced_bindings(value, path),
         graphs=ProfileGraphs.of(value, path),
         host=get_string(value, "host", path),
-        protocol=freeze_json(get_object(value, HTTP_PROTOCOL, path)),
-        se_protocol=freeze_json(get_object(value, SE_PROTOCOL, path)),
-        authentication=freeze_json(get_object(value, "authentication", path)),
+        protocol=copy_json_as_immutable(get_object(value, HTTP_PROTOCOL_KEY, path)),
+        se_protocol=copy_json_as_immutable(get_object(value, SUBSCRIBE_PROTOCOL_KEY, path)),
+        authentication=copy_json_as_immutable(get_object(value, "authentication", path)),
     )
 
 
-def read_namespaces(document: Members) -> Mapping[str, str]:
+def read_namespaces(document: JsonMembers) -> Mapping[str, str]:
     """Return the built-in namespaces, extended and overridden by those of the profile."""
     declared = get_object(document, "namespaces")
     iri_by_prefix = {prefix: get_string(declared, prefix, "namespaces") for prefix in declared}
@@ -154,7 +160,7 @@ def read_namespaces(document: Members) -> Mapping[str, str]:
     )
 
 
-def read_oauth(document: Members) -> OAuth:
+def read_oauth(document: JsonMembers) -> OAuth:
     """Read the profile's OAuth settings, whose URLs are either top-level members or nested `endpoint` members."""
     settings = get_object(document, "oauth")
     registration = get_object(settings, "registration", "oauth")
@@ -168,29 +174,29 @@ def read_oauth(document: Members) -> OAuth:
         or get_string(settings, "tokenRequest", "oauth"),
         ssl=get_string(settings, "ssl", "oauth"),
         trust_all=get_boolean(settings, "trustall", "oauth", default=False),
-        trust_material=freeze_json(get_object(settings, "loadTrustMaterial", "oauth")),
-        registration=freeze_json(registration),
-        authentication=freeze_json(authentication),
+        trust_material=copy_json_as_immutable(get_object(settings, "loadTrustMaterial", "oauth")),
+        registration=copy_json_as_immutable(registration),
+        authentication=copy_json_as_immutable(authentication),
     )
 
 
-def _read_forced_bindings(value: Members, path: str) -> Mapping[str, ForcedBinding]:
-    bindings_path = join_path(path, "forcedBindings")
+def _read_forced_bindings(value: JsonMembers, path: str) -> Mapping[str, ForcedBinding]:
+    bindings_path = join_dotted_path(path, "forcedBindings")
     bindings = get_object(value, "forcedBindings", path)
     return MappingProxyType(
         {
             name: _read_forced_binding(
-                get_object(bindings, name, bindings_path), join_path(bindings_path, name)
+                get_object(bindings, name, bindings_path), join_dotted_path(bindings_path, name)
             )
             for name in bindings
         }
     )
 
 
-def _read_forced_binding(value: Members, path: str) -> ForcedBinding:
+def _read_forced_binding(value: JsonMembers, path: str) -> ForcedBinding:
     return ForcedBinding(
         type=get_string(value, "type", path) or "literal",
-        value=freeze_json(value.get("value")),
+        value=copy_json_as_immutable(value.get("value")),
         datatype=get_string(value, "datatype", path) or None,
         language=get_string(value, "language", path) or None,
     )

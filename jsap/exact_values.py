@@ -18,8 +18,8 @@ from triplewire.broker.namespaces import XSD
 from .lexical import to_lexical_form
 
 
-class ExactValue:
-    """A value whose original literal is in `term`; `term` is None for a computed value."""
+class ValueWithOriginalLiteral:
+    """A Python value that remembers in `term` the RDF literal it was read from, or None if it was computed."""
 
     DATATYPES: ClassVar[frozenset[str]]
     """The declared datatypes for which the original lexical form is used."""
@@ -53,31 +53,34 @@ class ExactValue:
         return reduced[0], reduced[1], {"term": self.term}
 
 
-class ExactDateTime(ExactValue, datetime):
+class ExactDateTime(ValueWithOriginalLiteral, datetime):
     """A datetime whose literal has fractions of a microsecond."""
 
     DATATYPES = frozenset({XSD + "dateTime", XSD + "dateTimeStamp"})
 
 
-class ExactTime(ExactValue, time):
+class ExactTime(ValueWithOriginalLiteral, time):
     """A time whose literal has fractions of a microsecond."""
 
     DATATYPES = frozenset({XSD + "time"})
 
 
-class ExactDate(ExactValue, date):
+class ExactDate(ValueWithOriginalLiteral, date):
     """A date whose literal has a time zone."""
 
     DATATYPES = frozenset({XSD + "date"})
 
 
-class ExactDuration(ExactValue, timedelta):
+class ExactDuration(ValueWithOriginalLiteral, timedelta):
     """A timedelta whose literal has fractions of a microsecond, or the datatype xsd:duration."""
 
     DATATYPES = frozenset({XSD + "dayTimeDuration", XSD + "duration"})
 
 
-class ExactDecimal(ExactValue, Decimal):
-    """A stored decimal that Oxigraph cannot compute with; a plain Decimal of that value is bound as a double."""
+class ExactDecimal(ValueWithOriginalLiteral, Decimal):
+    """A Decimal read from a literal that is too large or too precise for Oxigraph's arithmetic.
+
+    It is bound as its original literal, whereas a plain Decimal of that value is bound as a double.
+    """
 
     DATATYPES = frozenset({XSD + "decimal"})

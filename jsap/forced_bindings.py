@@ -22,19 +22,19 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.sparql.lexer import splice
+from triplewire.broker.sparql.lexer import replace_text_spans
 
-from .json_members import join_path
+from .json_members import join_dotted_path
 from .lexical import INTEGER_DATATYPES
 from .terms import ForcedBinding, format_term
-from .variable_scan import VariableRole, VariableScan, VariableScope, VariableUse, scan_variables
+from .variable_scan import VariableRole, VariableScanResult, VariableScope, VariableUse, scan_variables
 
 TextEdit: TypeAlias = tuple[int, int, str]  # start offset, end offset, replacement
 
-_MAX_LISTED_NAMES = 10
+_MAX_NAMES_IN_ERROR_MESSAGE = 10
 _ABSOLUTE_IRI = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")  # RFC 3986, 3.1
 # Oxigraph evaluates `?s NOT IN ()` to an error if ?s is an IRI, so an empty list gets a member that matches nothing.
-_EMPTY_LIST_MEMBER = "<urn:triplewire:empty-list>"
+_EMPTY_IN_LIST_PLACEHOLDER = "<urn:triplewire:empty-list>"
 _INTEGER_LITERAL = re.compile(r'"\+?([0-9]+)"(?:\^\^<(.*)>)?')  # a literal as `term` writes it
 
 
@@ -63,7 +63,9 @@ def bind(
         ProfileError: A value is missing, does not fit its type, or belongs to no forced binding; or the text assigns
             the variable itself.
     """
-    return splice(sparql, compute_binding_edits(sparql, forced_bindings, values, namespaces, path=path))
+    return replace_text_spans(
+        sparql, compute_binding_edits(sparql, forced_bindings, values, namespaces, path=path)
+    )
 
 
 def check_variable_names(sparql: str, values: Mapping[str, object]) -> None:
@@ -71,7 +73,10 @@ def check_variable_names(sparql: str, values: Mapping[str, object]) -> None:
     variable_names = scan_variables(sparql).variable_names()
     for name in values:
         if name not in variable_names:
-            raise ProfileError(name, f"there is no ?{name} in the text{suggest_names(name, variable_names)}")
+            raise ProfileError(
+                name,
+                f"there is no ?{name} in the text{format_similar_or_all_names_hint(name, variable_names)}",
+            )
 
 
 def compute_binding_edits(
@@ -83,13 +88,13 @@ def compute_binding_edits(
     path: str = "",
 ) -> list[TextEdit]:
     """Compute the text edits that `bind` applies, sorted by offset as `splice` requires."""
-    resolved_values = _apply_defaults(forced_bindings, values, path)
+    resolved_values = _apply_default_binding_values(forced_bindings, values, path)
     if not resolved_values:
         return []
     single_terms: dict[str, str] = {}
     term_lists: dict[str, list[str]] = {}
     for name, value in resolved_values.items():
-        binding, binding_path = forced_bindings[name], join_path(path, name)
+        binding, binding_path = forced_bindings[name], join_dotted_path(path, name)
         if isinstance(value, list | tuple):
             term_lists[name] = [format_term(item, binding, namespaces, binding_path) for item in value]
         elif isinstance(value, set | frozenset):
@@ -99,54 +104,54 @@ def compute_binding_edits(
     scan = scan_variables(sparql)
     _reject_relative_iris(scan, single_terms, values, path)
     edits = [
-        *_SingleValueBinder(scan, single_terms, path).edits(),
-        *_MultiValueBinder(scan, term_lists, path).edits(),
+        *_SingleValueVariableBinder(scan, single_terms, path).iter_sparql_text_edits(),
+        *_MultiValueVariableBinder(scan, term_lists, path).iter_sparql_text_edits(),
     ]
     return sorted(edits, key=lambda edit: edit[:2])
 
 
-def did_you_mean(name: str, candidates: Iterable[str]) -> str:
+def format_did_you_mean_hint(name: str, candidates: Iterable[str]) -> str:
     """Return a message suffix that suggests candidates similar to `name`, or an empty string if none is similar."""
     close_matches = difflib.get_close_matches(name, candidates, n=3, cutoff=0.6)
     return f"; did you mean {' or '.join(close_matches)}?" if close_matches else ""
 
 
-def suggest_names(name: str, candidates: Iterable[str]) -> str:
+def format_similar_or_all_names_hint(name: str, candidates: Iterable[str]) -> str:
     """Return a message suffix that suggests candidates similar to `name`, or else lists the candidates."""
     names = list(candidates)
-    if hint := did_you_mean(name, names):
+    if hint := format_did_you_mean_hint(name, names):
         return hint
-    if len(names) > _MAX_LISTED_NAMES:
-        return f"; there are {', '.join(sorted(names)[:_MAX_LISTED_NAMES])} and {len(names) - _MAX_LISTED_NAMES} more"
+    if len(names) > _MAX_NAMES_IN_ERROR_MESSAGE:
+        return f"; there are {', '.join(sorted(names)[:_MAX_NAMES_IN_ERROR_MESSAGE])} and {len(names) - _MAX_NAMES_IN_ERROR_MESSAGE} more"
     return f"; there are {', '.join(sorted(names))}" if names else "; there are none"
 
 
-def _apply_defaults(
+def _apply_default_binding_values(
     forced_bindings: Mapping[str, ForcedBinding], values: Mapping[str, object], path: str
 ) -> dict[str, object]:
     """Return the value of each forced variable: the caller's value if there is one, otherwise the default."""
     for name in values:
         if name not in forced_bindings:
             raise ProfileError(
-                join_path(path, name),
-                f"no forced binding is called {name!r}{suggest_names(name, forced_bindings)}",
+                join_dotted_path(path, name),
+                f"no forced binding is called {name!r}{format_similar_or_all_names_hint(name, forced_bindings)}",
             )
     resolved_values: dict[str, object] = {}
     for name, binding in forced_bindings.items():
         value = values.get(name)
         if value is None:
             if binding.is_required:
-                raise ProfileError(join_path(path, name), f"?{name} needs a value; it has no default")
+                raise ProfileError(join_dotted_path(path, name), f"?{name} needs a value; it has no default")
             value = binding.value
         resolved_values[name] = value
     return resolved_values
 
 
 def _reject_relative_iris(
-    scan: VariableScan, terms: Mapping[str, str], caller_values: Mapping[str, object], path: str
+    scan: VariableScanResult, terms: Mapping[str, str], caller_values: Mapping[str, object], path: str
 ) -> None:
     """Raise ProfileError if the caller gave a relative IRI, such as `room1`, and the text has no BASE to resolve it."""
-    if any(token.is_word("BASE") for token in scan.tokens):
+    if any(token.is_keyword("BASE") for token in scan.tokens):
         return
     for name, term_text in terms.items():
         if (
@@ -155,103 +160,109 @@ def _reject_relative_iris(
             and not _ABSOLUTE_IRI.match(term_text)
         ):
             raise ProfileError(
-                join_path(path, name),
+                join_dotted_path(path, name),
                 f"{term_text} is not an absolute IRI, and the text has no BASE to complete it",
             )
 
 
 @dataclass
-class _SingleValueBinder:
+class _SingleValueVariableBinder:
     """Generator of the text edits for variables that have one value each."""
 
-    scan: VariableScan
-    terms: Mapping[str, str]
-    path: str
+    variable_scan: VariableScanResult
+    term_by_variable: Mapping[str, str]
+    path_for_error_messages: str
 
-    def edits(self) -> Iterable[TextEdit]:
-        """Yield an edit for each use of a bound variable, in text order."""
-        for use in self.scan.uses:
-            term_text = self.terms.get(use.name)
-            if term_text is not None and (term_text != "UNDEF" or use.role is VariableRole.DATA):
-                yield self._edit_for_use(use, term_text)
+    def iter_sparql_text_edits(self) -> Iterable[TextEdit]:
+        """Yield the edits to the SPARQL text that replace each use of a variable by its value, in text order."""
+        for use in self.variable_scan.variable_uses:
+            term_text = self.term_by_variable.get(use.name)
+            if term_text is not None and (term_text != "UNDEF" or use.role is VariableRole.IN_VALUES_DATA):
+                yield self._build_edit_for_variable_use(use, term_text)
 
-    def _edit_for_use(self, use: VariableUse, term_text: str) -> TextEdit:
-        if use.role is VariableRole.ASSIGNED:
+    def _build_edit_for_variable_use(self, use: VariableUse, term_text: str) -> TextEdit:
+        if use.role is VariableRole.AS_OR_VALUES_TARGET:
             raise ProfileError(
-                join_path(self.path, use.name),
+                join_dotted_path(self.path_for_error_messages, use.name),
                 f"?{use.name} can't be forced: the text assigns it by AS or VALUES",
             )
-        if use.role is VariableRole.COUNT:
-            return self._replace_tokens(
+        if use.role is VariableRole.LIMIT_OR_OFFSET:
+            return self._build_token_replacement_edit(
                 use.token_index, use.token_index, self._format_limit_or_offset(use, term_text)
             )
         if term_text.startswith("_:"):
-            self._check_blank_node(use, term_text)
-        if use.role is VariableRole.BOUND:
+            self._check_blank_node_is_allowed(use, term_text)
+        if use.role is VariableRole.BOUND_ARGUMENT:
             # FILTER requires the parentheses.
-            return self._replace_tokens(use.token_index - 2, use.token_index + 1, "(true)")
-        if use.role is VariableRole.CONDITION:
-            return self._replace_tokens(use.token_index, use.token_index, f"({term_text})")
+            return self._build_token_replacement_edit(use.token_index - 2, use.token_index + 1, "(true)")
+        if use.role is VariableRole.GROUP_OR_ORDER_KEY:
+            return self._build_token_replacement_edit(use.token_index, use.token_index, f"({term_text})")
         if use.role is VariableRole.PROJECTED:
-            return self._replace_tokens(use.token_index, use.token_index, self._format_column(use, term_text))
-        return self._replace_tokens(use.token_index, use.token_index, term_text)
+            return self._build_token_replacement_edit(
+                use.token_index, use.token_index, self._format_select_column(use, term_text)
+            )
+        return self._build_token_replacement_edit(use.token_index, use.token_index, term_text)
 
     def _format_limit_or_offset(self, use: VariableUse, term_text: str) -> str:
         """Return the bare digits that LIMIT and OFFSET require; a string of digits is accepted too."""
         match = _INTEGER_LITERAL.fullmatch(term_text)
         if match is None or (match[2] is not None and match[2] not in INTEGER_DATATYPES):
             raise ProfileError(
-                join_path(self.path, use.name),
+                join_dotted_path(self.path_for_error_messages, use.name),
                 f"LIMIT and OFFSET take a non-negative xsd:integer, not {term_text:.100}",
             )
         return match[1]
 
-    def _check_blank_node(self, use: VariableUse, term_text: str) -> None:
+    def _check_blank_node_is_allowed(self, use: VariableUse, term_text: str) -> None:
         """Reject a blank node outside of templates and data, because in a pattern it would match any term."""
-        binding_path = join_path(self.path, use.name)
-        if use.role in {VariableRole.PROJECTED, VariableRole.CONDITION}:
+        binding_path = join_dotted_path(self.path_for_error_messages, use.name)
+        if use.role in {VariableRole.PROJECTED, VariableRole.GROUP_OR_ORDER_KEY}:
             raise ProfileError(
                 binding_path, f"a blank node is not allowed {use.role.value} ({term_text} for ?{use.name})"
             )
-        if not self.scan.is_in_template_or_data(use.token_index):
+        if not self.variable_scan.is_in_insert_or_construct_block(use.token_index):
             raise ProfileError(
                 binding_path,
                 f"SPARQL can't name a blank node: {term_text} would match any term; give the node an IRI, or find it by "
                 "its properties",
             )
 
-    def _format_column(self, use: VariableUse, term_text: str) -> str:
+    def _format_select_column(self, use: VariableUse, term_text: str) -> str:
         if use.scope_index == 0:
             return f"({term_text} AS ?{use.name})"
         # The variable is replaced outside the subselect too, and an outer column may already have its name.
-        scope = self.scan.scopes[use.scope_index]
-        if self._has_remaining_column(scope) or use.name != scope.projected[0]:
+        scope = self.variable_scan.scopes[use.scope_index]
+        if self._projects_any_unreplaced_column(scope) or use.name != scope.projected_variables[0]:
             return ""
         return f"({term_text} AS ?{self._unused_variable_name(use.name)})"
 
-    def _has_remaining_column(self, scope: VariableScope) -> bool:
+    def _projects_any_unreplaced_column(self, scope: VariableScope) -> bool:
         return scope.projects_expressions or any(
-            self.terms.get(name, "UNDEF") == "UNDEF" for name in scope.projected
+            self.term_by_variable.get(name, "UNDEF") == "UNDEF" for name in scope.projected_variables
         )
 
     def _unused_variable_name(self, name: str) -> str:
-        while name in self.scan.variable_names():
+        while name in self.variable_scan.variable_names():
             name += "_"
         return name
 
-    def _replace_tokens(self, first: int, last: int, replacement: str) -> TextEdit:
+    def _build_token_replacement_edit(self, first: int, last: int, replacement: str) -> TextEdit:
         """Build the edit that replaces the tokens from `first` to `last`, adding spaces to separate adjacent tokens."""
-        tokens = self.scan.tokens
-        start, end = tokens[first].start, tokens[last].end
-        touches_before = first > 0 and tokens[first - 1].end == start and tokens[first - 1].text not in "({,"
+        tokens = self.variable_scan.tokens
+        start, end = tokens[first].start_offset, tokens[last].end_offset
+        touches_before = (
+            first > 0 and tokens[first - 1].end_offset == start and tokens[first - 1].text not in "({,"
+        )
         touches_after = (
-            last + 1 < len(tokens) and tokens[last + 1].start == end and tokens[last + 1].text not in ")},"
+            last + 1 < len(tokens)
+            and tokens[last + 1].start_offset == end
+            and tokens[last + 1].text not in ")},"
         )
         return start, end, " " * touches_before + replacement + " " * touches_after
 
 
 @dataclass
-class _MultiValueBinder:
+class _MultiValueVariableBinder:
     """Generator of the text edits for variables that have several values, which go into a VALUES block.
 
     The block is inserted at the start of the WHERE group of the query or subselect that uses the variable. A
@@ -259,105 +270,123 @@ class _MultiValueBinder:
     no block could keep both uses equal, and the binding is rejected.
     """
 
-    scan: VariableScan
-    terms: Mapping[str, list[str]]
-    path: str
+    variable_scan: VariableScanResult
+    terms_by_variable: Mapping[str, list[str]]
+    path_for_error_messages: str
 
-    def edits(self) -> Iterator[TextEdit]:
-        """Yield the edits for all multi-valued variables, in no particular order.
+    def iter_sparql_text_edits(self) -> Iterator[TextEdit]:
+        """Yield the edits to the SPARQL text that bind each variable to its several values, in no particular order.
 
         Raises:
             ProfileError: The text uses a variable in a position that does not allow several values.
         """
         blocks: dict[int, str] = {}
-        for name, terms in self.terms.items():
+        for name, terms in self.terms_by_variable.items():
             if any(term.startswith("_:") for term in terms):
-                raise ProfileError(join_path(self.path, name), "a blank node can't be one of several values")
-            yield from self._inline_values(name, " ".join(terms))
-            yield from self._expand_lists(name, terms)
-            for scope in self._scopes_needing_values(name):
+                raise ProfileError(
+                    join_dotted_path(self.path_for_error_messages, name),
+                    "a blank node can't be one of several values",
+                )
+            yield from self._replace_variable_with_all_values(name, " ".join(terms))
+            yield from self._expand_in_operator_lists(name, terms)
+            for scope in self._scopes_needing_values_block(name):
                 blocks[scope] = blocks.get(scope, "") + f" VALUES ?{name} {{ {' '.join(terms)} }}"
         for scope, block in blocks.items():
-            yield from self._insert_values_block(self.scan.scopes[scope], block)
+            yield from self._insert_values_block(self.variable_scan.scopes[scope], block)
 
-    def _inline_values(self, name: str, terms: str) -> Iterator[TextEdit]:
+    def _replace_variable_with_all_values(self, name: str, terms: str) -> Iterator[TextEdit]:
         """Replace a variable by all its values where SPARQL allows a sequence of terms: in VALUES data and after DESCRIBE."""
-        for use in self.scan.uses:
+        for use in self.variable_scan.variable_uses:
             if use.name == name and (
-                use.role is VariableRole.DATA or self._is_describe_without_where(use.scope_index)
+                use.role is VariableRole.IN_VALUES_DATA or self._is_describe_without_where(use.scope_index)
             ):
-                token = self.scan.tokens[use.token_index]
-                yield token.start, token.end, terms
+                token = self.variable_scan.tokens[use.token_index]
+                yield token.start_offset, token.end_offset, terms
 
-    def _is_expanded(self, use: VariableUse) -> bool:
+    def _is_expanded_into_in_list(self, use: VariableUse) -> bool:
         """Return whether all values of the variable replace this use, as members of the list of IN or NOT IN.
 
         A query that returns, groups or sorts by the variable asks which of the values matched.  There IN keeps the
         variable, and compares with one value in each row.
         """
-        if use.name not in self.terms or use.role not in {VariableRole.IN_LIST, VariableRole.NOT_IN_LIST}:
+        if use.name not in self.terms_by_variable or use.role not in {
+            VariableRole.IN_LIST,
+            VariableRole.NOT_IN_LIST,
+        }:
             return False
         return use.role is VariableRole.NOT_IN_LIST or not any(
-            other.name == use.name and other.role in {VariableRole.PROJECTED, VariableRole.CONDITION}
-            for other in self.scan.uses
+            other.name == use.name and other.role in {VariableRole.PROJECTED, VariableRole.GROUP_OR_ORDER_KEY}
+            for other in self.variable_scan.variable_uses
         )
 
-    def _expand_lists(self, name: str, terms: list[str]) -> Iterator[TextEdit]:
-        """Put the values into the lists of IN and NOT IN."""
-        tokens = self.scan.tokens
-        for use in self.scan.uses:
-            if use.name == name and self._is_expanded(use):
+    def _expand_in_operator_lists(self, name: str, terms: list[str]) -> Iterator[TextEdit]:
+        """Yield the text edits that replace a variable in `IN (...)` or `NOT IN (...)` by all of its values."""
+        tokens = self.variable_scan.tokens
+        for use in self.variable_scan.variable_uses:
+            if use.name == name and self._is_expanded_into_in_list(use):
                 if "UNDEF" in terms:
-                    raise ProfileError(join_path(self.path, name), f"UNDEF is not allowed {use.role.value}")
+                    raise ProfileError(
+                        join_dotted_path(self.path_for_error_messages, name),
+                        f"UNDEF is not allowed {use.role.value}",
+                    )
                 yield (
-                    tokens[use.token_index].start,
-                    tokens[use.token_index].end,
-                    ", ".join(terms) or _EMPTY_LIST_MEMBER,
+                    tokens[use.token_index].start_offset,
+                    tokens[use.token_index].end_offset,
+                    ", ".join(terms) or _EMPTY_IN_LIST_PLACEHOLDER,
                 )
 
-    def _scopes_needing_values(self, name: str) -> list[int]:
+    def _scopes_needing_values_block(self, name: str) -> list[int]:
         """Return the indexes of the scopes whose WHERE group needs the VALUES block."""
         uses = [
             use
-            for use in self.scan.uses
-            if use.name == name and use.role is not VariableRole.DATA and not self._is_expanded(use)
+            for use in self.variable_scan.variable_uses
+            if use.name == name
+            and use.role is not VariableRole.IN_VALUES_DATA
+            and not self._is_expanded_into_in_list(use)
         ]
-        if any(use.role is VariableRole.COUNT for use in uses):
-            raise ProfileError(join_path(self.path, name), "LIMIT and OFFSET take one value")
-        if any(use.role is VariableRole.ASSIGNED for use in uses):
+        if any(use.role is VariableRole.LIMIT_OR_OFFSET for use in uses):
             raise ProfileError(
-                join_path(self.path, name), f"?{name} can't be forced: the text assigns it by AS or VALUES"
+                join_dotted_path(self.path_for_error_messages, name), "LIMIT and OFFSET take one value"
+            )
+        if any(use.role is VariableRole.AS_OR_VALUES_TARGET for use in uses):
+            raise ProfileError(
+                join_dotted_path(self.path_for_error_messages, name),
+                f"?{name} can't be forced: the text assigns it by AS or VALUES",
             )
         scope_indexes = sorted(
             {use.scope_index for use in uses if not self._is_describe_without_where(use.scope_index)}
         )
-        scopes = [self.scan.scopes[index] for index in scope_indexes]
+        scopes = [self.variable_scan.scopes[index] for index in scope_indexes]
         if not all(scope.query_form for scope in scopes):
-            raise ProfileError(join_path(self.path, name), "an update takes one value at a time")
+            raise ProfileError(
+                join_dotted_path(self.path_for_error_messages, name), "an update takes one value at a time"
+            )
         non_projecting_scopes = [
-            scope for scope in scopes if scope.depth and not (scope.projects_all or name in scope.projected)
+            scope
+            for scope in scopes
+            if scope.brace_depth and not (scope.projects_all or name in scope.projected_variables)
         ]
         if non_projecting_scopes and len(scopes) > 1:
             raise ProfileError(
-                join_path(self.path, name),
+                join_dotted_path(self.path_for_error_messages, name),
                 f"?{name} is used in a subselect that does not return it: one value at a time",
             )
         return scope_indexes
 
     def _is_describe_without_where(self, index: int) -> bool:
-        scope = self.scan.scopes[index]
-        return scope.query_form == "DESCRIBE" and scope.opening_brace is None
+        scope = self.variable_scan.scopes[index]
+        return scope.query_form == "DESCRIBE" and scope.where_opening_token_index is None
 
     def _insert_values_block(self, scope: VariableScope, block: str) -> Iterator[TextEdit]:
-        tokens = self.scan.tokens
-        opening, closing = scope.opening_brace, scope.closing_brace
+        tokens = self.variable_scan.tokens
+        opening, closing = scope.where_opening_token_index, scope.where_closing_token_index
         if opening is None or closing is None:
             return  # unbalanced braces, which the parser reports later
-        start, end = tokens[opening].end, tokens[closing].start
-        if scope.query_form == "CONSTRUCT" and scope.template_brace is None:
+        start, end = tokens[opening].end_offset, tokens[closing].start_offset
+        if scope.query_form == "CONSTRUCT" and scope.construct_template_token_index is None:
             # CONSTRUCT WHERE { } takes triples only; VALUES may end every query.
-            yield tokens[-1].end, tokens[-1].end, block
-        elif self.scan.has_keyword_at(opening + 1, "SELECT"):
+            yield tokens[-1].end_offset, tokens[-1].end_offset, block
+        elif self.variable_scan.has_keyword_at(opening + 1, "SELECT"):
             yield start, start, f"{block} {{"
             yield end, end, "}"
         else:

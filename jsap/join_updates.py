@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from itertools import count
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.sparql.lexer import splice, tokens
+from triplewire.broker.sparql.lexer import replace_text_spans, tokens
 from triplewire.broker.sparql.prologue import read_declarations
 
 from .terms import expand_iri
@@ -22,33 +22,33 @@ def join_update_texts(texts: Iterable[str]) -> str:
     Raises:
         ProfileError: An update declares a BASE, which would also affect the following updates.
     """
-    return " ;\n".join(text for text in map(_make_self_contained, texts, count(1)) if text)
+    return " ;\n".join(text for text in map(_make_update_self_contained, texts, count(1)) if text)
 
 
-def _make_self_contained(text: str, number: int) -> str:
+def _make_update_self_contained(text: str, number: int) -> str:
     """Rewrite an update without declarations and trailing semicolon, with full IRIs and numbered blank node labels."""
     prefixes: dict[str, str] = {}
     edits: list[tuple[int, int, str]] = []
     declaration_end = end = 0
     for token in tokens(text):
-        if token.start < declaration_end:
+        if token.start_offset < declaration_end:
             continue
-        if token.is_word("BASE", "PREFIX", "VERSION") and (
-            declaration := next(read_declarations(text, token.start), None)
+        if token.is_keyword("BASE", "PREFIX", "VERSION") and (
+            declaration := next(read_declarations(text, token.start_offset), None)
         ):
-            if token.is_word("BASE"):
+            if token.is_keyword("BASE"):
                 raise ProfileError(
                     "", "an update with a BASE can't be combined with others: write its IRIs in full"
                 )
             if declaration.prefix is not None and declaration.iri is not None:
                 prefixes[declaration.prefix] = declaration.iri[1:-1]
-            declaration_end = end = declaration.end
-            edits.append((token.start, end, ""))
+            declaration_end = end = declaration.end_offset
+            edits.append((token.start_offset, end, ""))
             continue
         if token.kind == "pname" and token.text.partition(":")[0] in prefixes:
-            edits.append((token.start, token.end, f"<{expand_iri(token.text, prefixes)}>"))
+            edits.append((token.start_offset, token.end_offset, f"<{expand_iri(token.text, prefixes)}>"))
         elif token.kind == "bnode":
-            edits.append((token.start, token.end, f"_:u{number}_{token.text[2:]}"))
-        end = token.end
+            edits.append((token.start_offset, token.end_offset, f"_:u{number}_{token.text[2:]}"))
+        end = token.end_offset
     # A comment at the end would swallow what follows.
-    return splice(text[:end], edits).strip().removesuffix(";").rstrip()
+    return replace_text_spans(text[:end], edits).strip().removesuffix(";").rstrip()

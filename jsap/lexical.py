@@ -18,61 +18,67 @@ from typing import Any, Final
 from triplewire.broker.namespaces import XSD
 
 # XSD 1.1, 3: the datatypes that literals may have
-_INTEGER_NAMES = """
+_XSD_INTEGER_TYPE_NAMES = """
     integer long int short byte nonNegativeInteger positiveInteger nonPositiveInteger negativeInteger unsignedLong
     unsignedInt unsignedShort unsignedByte
 """
-_NON_INTEGER_NAMES = """
+_XSD_NON_INTEGER_TYPE_NAMES = """
     string boolean decimal float double duration dateTime time date gYearMonth gYear gMonthDay gDay gMonth hexBinary
     base64Binary anyURI QName NOTATION normalizedString token language NMTOKEN Name NCName yearMonthDuration
     dayTimeDuration dateTimeStamp
 """
-XSD_NAMES = frozenset(_INTEGER_NAMES.split() + _NON_INTEGER_NAMES.split())
-INTEGER_DATATYPES = frozenset(XSD + name for name in _INTEGER_NAMES.split())
+XSD_DATATYPE_NAMES = frozenset(_XSD_INTEGER_TYPE_NAMES.split() + _XSD_NON_INTEGER_TYPE_NAMES.split())
+INTEGER_DATATYPES = frozenset(XSD + name for name in _XSD_INTEGER_TYPE_NAMES.split())
 _FLOAT_DATATYPES = frozenset({XSD + "double", XSD + "float"})
 _NUMERIC_DATATYPES = INTEGER_DATATYPES | _FLOAT_DATATYPES | {XSD + "decimal"}
-_DECIMAL_PLACES: Final = 18
-_DECIMAL_STEP: Final = Decimal(f"1e-{_DECIMAL_PLACES}")
-_MAX_DECIMAL: Final = Decimal(f"{2**127 - 1}e-{_DECIMAL_PLACES}")
+_MAX_DECIMAL_PLACES: Final = 18
+_DECIMAL_ROUNDING_QUANTUM: Final = Decimal(f"1e-{_MAX_DECIMAL_PLACES}")
+_MAX_DECIMAL: Final = Decimal(f"{2**127 - 1}e-{_MAX_DECIMAL_PLACES}")
 # Independent of the application's context.
 _ROUNDING_CONTEXT: Final = Context(prec=40, rounding=ROUND_HALF_EVEN)
-_TIME_ZONE = r"(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d|[+-]14:00)"
-_YEAR = r"-?(?:[1-9]\d{3,}|0\d{3})"
-_MONTH, _DAY = "(?:0[1-9]|1[0-2])", r"(?:0[1-9]|[12]\d|3[01])"
-_TIME = r"(?:(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?|24:00:00(?:\.0+)?)"
-_DATE = f"{_YEAR}-{_MONTH}-{_DAY}"
-_NUMBER = r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)"
-_DURATION_DAYS, _DURATION_YEARS_MONTHS = r"\d+D", r"(?:\d+Y(?:\d+M)?|\d+M)"
-_DURATION_TIME_PART = r"T(?:\d+H(?:\d+M)?(?:\d+(?:\.\d+)?S)?|\d+M(?:\d+(?:\.\d+)?S)?|\d+(?:\.\d+)?S)"
+_TIME_ZONE_PATTERN = r"(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d|[+-]14:00)"
+_YEAR_PATTERN = r"-?(?:[1-9]\d{3,}|0\d{3})"
+_MONTH_PATTERN, _DAY_PATTERN = "(?:0[1-9]|1[0-2])", r"(?:0[1-9]|[12]\d|3[01])"
+_TIME_PATTERN = r"(?:(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?|24:00:00(?:\.0+)?)"
+_DATE_PATTERN = f"{_YEAR_PATTERN}-{_MONTH_PATTERN}-{_DAY_PATTERN}"
+_DECIMAL_NUMBER_PATTERN = r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)"
+_DURATION_DAYS_PATTERN, _DURATION_YEARS_MONTHS_PATTERN = r"\d+D", r"(?:\d+Y(?:\d+M)?|\d+M)"
+_DURATION_TIME_PATTERN = r"T(?:\d+H(?:\d+M)?(?:\d+(?:\.\d+)?S)?|\d+M(?:\d+(?:\.\d+)?S)?|\d+(?:\.\d+)?S)"
 
 _PATTERN_BY_DATATYPE: Final = {
     XSD + name: re.compile(pattern, re.ASCII)
     for name, pattern in {
         "boolean": "true|false|1|0",
-        "decimal": _NUMBER,
-        "double": rf"{_NUMBER}(?:[eE][+-]?\d+)?|[+-]?INF|NaN",
-        "float": rf"{_NUMBER}(?:[eE][+-]?\d+)?|[+-]?INF|NaN",
-        "dateTime": f"{_DATE}T{_TIME}{_TIME_ZONE}?",
-        "dateTimeStamp": f"{_DATE}T{_TIME}{_TIME_ZONE}",
-        "date": f"{_DATE}{_TIME_ZONE}?",
-        "time": f"{_TIME}{_TIME_ZONE}?",
-        "gYear": f"{_YEAR}{_TIME_ZONE}?",
-        "gYearMonth": f"{_YEAR}-{_MONTH}{_TIME_ZONE}?",
-        "gMonth": f"--{_MONTH}{_TIME_ZONE}?",
-        "gMonthDay": f"--{_MONTH}-{_DAY}{_TIME_ZONE}?",
-        "gDay": f"---{_DAY}{_TIME_ZONE}?",
-        "duration": f"-?P(?:{_DURATION_YEARS_MONTHS}(?:{_DURATION_DAYS})?(?:{_DURATION_TIME_PART})?|{_DURATION_DAYS}(?:{_DURATION_TIME_PART})?|{_DURATION_TIME_PART})",
-        "dayTimeDuration": f"-?P(?:{_DURATION_DAYS}(?:{_DURATION_TIME_PART})?|{_DURATION_TIME_PART})",
-        "yearMonthDuration": f"-?P{_DURATION_YEARS_MONTHS}",
+        "decimal": _DECIMAL_NUMBER_PATTERN,
+        "double": rf"{_DECIMAL_NUMBER_PATTERN}(?:[eE][+-]?\d+)?|[+-]?INF|NaN",
+        "float": rf"{_DECIMAL_NUMBER_PATTERN}(?:[eE][+-]?\d+)?|[+-]?INF|NaN",
+        "dateTime": f"{_DATE_PATTERN}T{_TIME_PATTERN}{_TIME_ZONE_PATTERN}?",
+        "dateTimeStamp": f"{_DATE_PATTERN}T{_TIME_PATTERN}{_TIME_ZONE_PATTERN}",
+        "date": f"{_DATE_PATTERN}{_TIME_ZONE_PATTERN}?",
+        "time": f"{_TIME_PATTERN}{_TIME_ZONE_PATTERN}?",
+        "gYear": f"{_YEAR_PATTERN}{_TIME_ZONE_PATTERN}?",
+        "gYearMonth": f"{_YEAR_PATTERN}-{_MONTH_PATTERN}{_TIME_ZONE_PATTERN}?",
+        "gMonth": f"--{_MONTH_PATTERN}{_TIME_ZONE_PATTERN}?",
+        "gMonthDay": f"--{_MONTH_PATTERN}-{_DAY_PATTERN}{_TIME_ZONE_PATTERN}?",
+        "gDay": f"---{_DAY_PATTERN}{_TIME_ZONE_PATTERN}?",
+        "duration": f"-?P(?:{_DURATION_YEARS_MONTHS_PATTERN}(?:{_DURATION_DAYS_PATTERN})?(?:{_DURATION_TIME_PATTERN})?|{_DURATION_DAYS_PATTERN}(?:{_DURATION_TIME_PATTERN})?|{_DURATION_TIME_PATTERN})",
+        "dayTimeDuration": f"-?P(?:{_DURATION_DAYS_PATTERN}(?:{_DURATION_TIME_PATTERN})?|{_DURATION_TIME_PATTERN})",
+        "yearMonthDuration": f"-?P{_DURATION_YEARS_MONTHS_PATTERN}",
         "hexBinary": "(?:[0-9a-fA-F]{2})*",
     }.items()
 }
 _PATTERN_BY_DATATYPE.update(dict.fromkeys(INTEGER_DATATYPES, re.compile(r"[+-]?\d+", re.ASCII)))
-_DAY_OF_MONTH: Final = re.compile(r"-?(\d+)-(\d\d)-(\d\d)")
-_BITS_BY_INTEGER_NAME: Final = {"long": 64, "int": 32, "short": 16, "byte": 8}
-_INTEGER_RANGES: Final[dict[str, tuple[int | None, int | None]]] = {
-    **{XSD + name: (-(2 ** (bits - 1)), 2 ** (bits - 1) - 1) for name, bits in _BITS_BY_INTEGER_NAME.items()},
-    **{f"{XSD}unsigned{name.title()}": (0, 2**bits - 1) for name, bits in _BITS_BY_INTEGER_NAME.items()},
+_YEAR_MONTH_DAY_PATTERN: Final = re.compile(r"-?(\d+)-(\d\d)-(\d\d)")
+_BIT_WIDTH_BY_XSD_INTEGER_TYPE: Final = {"long": 64, "int": 32, "short": 16, "byte": 8}
+_VALUE_RANGE_BY_INTEGER_DATATYPE: Final[dict[str, tuple[int | None, int | None]]] = {
+    **{
+        XSD + name: (-(2 ** (bits - 1)), 2 ** (bits - 1) - 1)
+        for name, bits in _BIT_WIDTH_BY_XSD_INTEGER_TYPE.items()
+    },
+    **{
+        f"{XSD}unsigned{name.title()}": (0, 2**bits - 1)
+        for name, bits in _BIT_WIDTH_BY_XSD_INTEGER_TYPE.items()
+    },
     XSD + "nonNegativeInteger": (0, None),
     XSD + "positiveInteger": (1, None),
     XSD + "nonPositiveInteger": (None, 0),
@@ -92,9 +98,9 @@ def to_lexical_form(value: object, datatype: str | None) -> tuple[str, str]:
     """
     if datatype is None and isinstance(value, Decimal) and value.is_finite():
         # Not rounded: small numbers would lose their digits, and Oxigraph fails on products that need over 18 places.
-        return _format_number(value, XSD + ("decimal" if is_computable_decimal(value) else "double"))
+        return _format_number(value, XSD + ("decimal" if fits_oxigraph_decimal(value) else "double"))
     # bool is an int and datetime is a date: the order matters
-    for python_type, name, format_value in _DEFAULT_DATATYPES:
+    for python_type, name, format_value in _PYTHON_TO_XSD_CONVERSIONS:
         if isinstance(value, python_type):
             if datatype in _NUMERIC_DATATYPES:
                 return _format_number(value, datatype)
@@ -104,9 +110,12 @@ def to_lexical_form(value: object, datatype: str | None) -> tuple[str, str]:
     raise ValueError(f"a {type(value).__name__} cannot be bound to a variable")
 
 
-def is_computable_decimal(value: Decimal) -> bool:
+def fits_oxigraph_decimal(value: Decimal) -> bool:
     """Return whether Oxigraph can compute with a finite decimal as an xsd:decimal."""
-    return value.copy_abs() <= _MAX_DECIMAL and _ROUNDING_CONTEXT.quantize(value, _DECIMAL_STEP) == value
+    return (
+        value.copy_abs() <= _MAX_DECIMAL
+        and _ROUNDING_CONTEXT.quantize(value, _DECIMAL_ROUNDING_QUANTUM) == value
+    )
 
 
 def _format_number(value: Any, datatype: str) -> tuple[str, str]:
@@ -125,8 +134,8 @@ def _format_number(value: Any, datatype: str) -> tuple[str, str]:
     number = Decimal(repr(float(value))) if isinstance(value, float) else Decimal(value)
     if number.copy_abs() > _MAX_DECIMAL:
         return _format_number(number, XSD + "double")
-    if int(number.as_tuple().exponent) < -_DECIMAL_PLACES:
-        number = _ROUNDING_CONTEXT.quantize(number, _DECIMAL_STEP)
+    if int(number.as_tuple().exponent) < -_MAX_DECIMAL_PLACES:
+        number = _ROUNDING_CONTEXT.quantize(number, _DECIMAL_ROUNDING_QUANTUM)
     return _format_decimal(number), datatype
 
 
@@ -161,7 +170,7 @@ def format_day_time_duration(nanoseconds: int) -> str:
     return f"{'-' if nanoseconds < 0 else ''}P{days}DT{seconds}{decimals}S"
 
 
-_DEFAULT_DATATYPES: tuple[tuple[type, str, Callable[[Any], str]], ...] = (
+_PYTHON_TO_XSD_CONVERSIONS: tuple[tuple[type, str, Callable[[Any], str]], ...] = (
     (bool, "boolean", lambda value: str(value).lower()),
     (int, "integer", lambda value: str(int(value))),
     (float, "double", _format_float),
@@ -185,7 +194,7 @@ def validate_lexical_form(text: str, datatype: str | None) -> str:
     stripped = text.strip(" \t\r\n")
     if (
         pattern.fullmatch(stripped) is None
-        or not _is_in_range(stripped, datatype)
+        or not _is_in_integer_datatype_range(stripped, datatype)
         or not _is_valid_calendar_day(stripped, datatype)
     ):
         zone_hint = " (it needs a time zone)" if datatype == XSD + "dateTimeStamp" else ""
@@ -193,8 +202,8 @@ def validate_lexical_form(text: str, datatype: str | None) -> str:
     return stripped
 
 
-def _is_in_range(text: str, datatype: str) -> bool:
-    minimum, maximum = _INTEGER_RANGES.get(datatype, (None, None))
+def _is_in_integer_datatype_range(text: str, datatype: str) -> bool:
+    minimum, maximum = _VALUE_RANGE_BY_INTEGER_DATATYPE.get(datatype, (None, None))
     if minimum is None and maximum is None:
         return True
     if len(text) > 1000:  # Python refuses to parse integers with thousands of digits
@@ -205,7 +214,7 @@ def _is_in_range(text: str, datatype: str) -> bool:
 def _is_valid_calendar_day(text: str, datatype: str) -> bool:
     if datatype not in {XSD + "dateTime", XSD + "dateTimeStamp", XSD + "date"}:
         return True
-    match = _DAY_OF_MONTH.match(text)
+    match = _YEAR_MONTH_DAY_PATTERN.match(text)
     assert match is not None  # the datatype's pattern has already matched
     # The calendar repeats itself every 400 years
     return int(match[3]) <= monthrange(int(match[1][-4:]) % 400 + 400, int(match[2]))[1]

@@ -21,11 +21,30 @@ from triplewire.broker.model import Query, Update
 
 from . import entries as parts
 from . import prologue
-from .documents import copy_as_json, deep_merge, load_document, resolve_includes
-from .endpoints import HTTP_PROTOCOL, SE_PROTOCOL, Endpoint, build_http_endpoint, build_subscribe_endpoint
+from .documents import (
+    copy_to_plain_dicts_and_lists,
+    deep_merge,
+    load_document_with_includes,
+    resolve_includes,
+)
+from .endpoints import (
+    HTTP_PROTOCOL_KEY,
+    SUBSCRIBE_PROTOCOL_KEY,
+    Endpoint,
+    build_http_endpoint,
+    build_subscribe_endpoint,
+)
 from .entries import Entry, OAuth, ProfileGraphs
-from .forced_bindings import bind, suggest_names
-from .json_members import Members, freeze_json, get_boolean, get_object, get_string, join_path, thaw_json
+from .forced_bindings import bind, format_similar_or_all_names_hint
+from .json_members import (
+    JsonMembers,
+    copy_json_as_immutable,
+    copy_json_as_mutable,
+    get_boolean,
+    get_object,
+    get_string,
+    join_dotted_path,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +68,8 @@ class Profile:
     graphs: ProfileGraphs
     oauth: OAuth
     reconnect: bool
-    _protocol: Members = field(repr=False)
-    _se_protocol: Members = field(repr=False)
+    _protocol: JsonMembers = field(repr=False)
+    _se_protocol: JsonMembers = field(repr=False)
     _extended: Any = field(repr=False)
 
     @classmethod
@@ -65,7 +84,7 @@ class Profile:
         Raises:
             ProfileError: A file is missing or malformed, or a member has the wrong type.
         """
-        return cls._from_document(load_document(_to_local_path(path)), overrides)
+        return cls._from_document(load_document_with_includes(_to_local_path(path)), overrides)
 
     @classmethod
     def of(
@@ -86,12 +105,14 @@ class Profile:
             ProfileError: An included file is missing or malformed, or a member has the wrong type.
         """
         folder = None if base_dir is None else Path(base_dir)
-        return cls._from_document(resolve_includes(copy_as_json(document), folder), overrides)
+        return cls._from_document(
+            resolve_includes(copy_to_plain_dicts_and_lists(document), folder), overrides
+        )
 
     @property
     def extended(self) -> Any:
         """A mutable copy of the profile's `extended` member, which holds application-specific data."""
-        return thaw_json(self._extended)
+        return copy_json_as_mutable(self._extended)
 
     def update(
         self, update_id: str, values: Mapping[str, object] | None = None, /, **bindings: object
@@ -109,8 +130,8 @@ class Profile:
         Raises:
             ProfileError: The update does not exist, or a value is missing, invalid, or for an unknown variable.
         """
-        entry = self._get_entry("updates", update_id)
-        sparql = self._bind_entry(entry, {**(values or {}), **bindings})
+        entry = self._get_query_or_update("updates", update_id)
+        sparql = self._substitute_forced_bindings(entry, {**(values or {}), **bindings})
         return Update(sparql, *entry.graphs.update_dataset(self.graphs))
 
     def query(
@@ -129,17 +150,17 @@ class Profile:
         Raises:
             ProfileError: The query does not exist, or a value is missing, invalid, or for an unknown variable.
         """
-        entry = self._get_entry("queries", query_id)
-        sparql = self._bind_entry(entry, {**(values or {}), **bindings})
+        entry = self._get_query_or_update("queries", query_id)
+        sparql = self._substitute_forced_bindings(entry, {**(values or {}), **bindings})
         return Query(sparql, *entry.graphs.query_dataset(self.graphs))
 
     def query_endpoint(self, query_id: str) -> Endpoint:
         """Return the URL, HTTP method and result format for the query with this ID."""
-        return self._build_http_endpoint("query", self._get_entry("queries", query_id))
+        return self._build_http_endpoint("query", self._get_query_or_update("queries", query_id))
 
     def update_endpoint(self, update_id: str) -> Endpoint:
         """Return the URL, HTTP method and response format for the update with this ID."""
-        return self._build_http_endpoint("update", self._get_entry("updates", update_id))
+        return self._build_http_endpoint("update", self._get_query_or_update("updates", update_id))
 
     def query_url(self, query_id: str) -> str:
         """Return the HTTP URL for the query with this ID."""
@@ -151,63 +172,67 @@ class Profile:
 
     def subscribe_url(self, query_id: str) -> str:
         """Return the WebSocket URL for subscribing to the query with this ID."""
-        entry = self._get_entry("queries", query_id)
+        entry = self._get_query_or_update("queries", query_id)
         return build_subscribe_endpoint(
-            *self._merge_protocol_settings(entry, SE_PROTOCOL, entry.se_protocol, self._se_protocol)
+            *self._merge_protocol_settings(
+                entry, SUBSCRIBE_PROTOCOL_KEY, entry.se_protocol, self._se_protocol
+            )
         ).url
 
     @classmethod
-    def _from_document(cls, document: Members, overrides: Mapping[str, object] | None) -> Profile:
+    def _from_document(cls, document: JsonMembers, overrides: Mapping[str, object] | None) -> Profile:
         for path, value in (overrides or {}).items():
-            document = deep_merge(document, _nest_at_path(path, value))
-        se_protocol = get_object(document, SE_PROTOCOL)
+            document = deep_merge(document, _nest_value_at_dotted_path(path, value))
+        se_protocol = get_object(document, SUBSCRIBE_PROTOCOL_KEY)
         return cls(
             host=get_string(document, "host"),
-            updates=parts.read_entries(document, "updates"),
-            queries=parts.read_entries(document, "queries"),
+            updates=parts.read_queries_or_updates(document, "updates"),
+            queries=parts.read_queries_or_updates(document, "queries"),
             namespaces=parts.read_namespaces(document),
             graphs=parts.ProfileGraphs.of(document),
             oauth=parts.read_oauth(document),
-            reconnect=get_boolean(se_protocol, "reconnect", SE_PROTOCOL, default=True),
-            _protocol=freeze_json(get_object(document, HTTP_PROTOCOL)),
-            _se_protocol=freeze_json(se_protocol),
-            _extended=freeze_json(document.get("extended", {})),
+            reconnect=get_boolean(se_protocol, "reconnect", SUBSCRIBE_PROTOCOL_KEY, default=True),
+            _protocol=copy_json_as_immutable(get_object(document, HTTP_PROTOCOL_KEY)),
+            _se_protocol=copy_json_as_immutable(se_protocol),
+            _extended=copy_json_as_immutable(document.get("extended", {})),
         )
 
-    def _bind_entry(self, entry: Entry, values: Mapping[str, object]) -> str:
+    def _substitute_forced_bindings(self, entry: Entry, values: Mapping[str, object]) -> str:
         bound_sparql = bind(
             entry.sparql,
             entry.forced_bindings,
             values,
             self.namespaces,
-            path=join_path(entry.path, "forcedBindings"),
+            path=join_dotted_path(entry.path, "forcedBindings"),
         )
-        return prologue.missing_declarations(entry.sparql, self.namespaces) + bound_sparql
+        return prologue.build_missing_prefix_declarations(entry.sparql, self.namespaces) + bound_sparql
 
-    def _get_entry(self, kind: str, name: str) -> Entry:
+    def _get_query_or_update(self, kind: str, name: str) -> Entry:
         entries = self.updates if kind == "updates" else self.queries
         if name not in entries:
             raise ProfileError(
-                join_path(kind, name), f"there is no {name!r} among the {kind}{suggest_names(name, entries)}"
+                join_dotted_path(kind, name),
+                f"there is no {name!r} among the {kind}{format_similar_or_all_names_hint(name, entries)}",
             )
         return entries[name]
 
     def _build_http_endpoint(self, operation: str, entry: Entry) -> Endpoint:
         return build_http_endpoint(
-            operation, *self._merge_protocol_settings(entry, HTTP_PROTOCOL, entry.protocol, self._protocol)
+            operation,
+            *self._merge_protocol_settings(entry, HTTP_PROTOCOL_KEY, entry.protocol, self._protocol),
         )
 
     def _merge_protocol_settings(
-        self, entry: Entry, name: str, entry_settings: Members, profile_settings: Members
-    ) -> tuple[Members, str | None]:
+        self, entry: Entry, name: str, entry_settings: JsonMembers, profile_settings: JsonMembers
+    ) -> tuple[JsonMembers, str | None]:
         """Merge an entry's protocol settings over the profile's. Return the result and the most specific host."""
         host = (
-            get_string(entry_settings, "host", join_path(entry.path, name))
+            get_string(entry_settings, "host", join_dotted_path(entry.path, name))
             or entry.host
             or get_string(profile_settings, "host", name)
             or self.host
         )
-        return deep_merge(thaw_json(profile_settings), thaw_json(entry_settings)), host
+        return deep_merge(copy_json_as_mutable(profile_settings), copy_json_as_mutable(entry_settings)), host
 
 
 def _to_local_path(path: str | Path) -> Path:
@@ -219,7 +244,7 @@ def _to_local_path(path: str | Path) -> Path:
     return Path(unquote(url_parts.path))
 
 
-def _nest_at_path(path: str, value: object) -> dict[str, Any]:
+def _nest_value_at_dotted_path(path: str, value: object) -> dict[str, Any]:
     """Wrap a value in nested dictionaries, one for each segment of a dotted path."""
     first, dot, remaining_path = path.partition(".")
-    return {first: _nest_at_path(remaining_path, value) if dot else value}
+    return {first: _nest_value_at_dotted_path(remaining_path, value) if dot else value}

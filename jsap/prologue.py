@@ -17,7 +17,7 @@ from triplewire.broker.sparql.prologue import read_declarations
 from .terms import validate_iri
 
 
-def leading_prefixes(text: str) -> frozenset[str]:
+def prefixes_declared_at_start(text: str) -> frozenset[str]:
     """Return the prefixes that are declared at the start of a text."""
     return frozenset(
         declaration.prefix for declaration in read_declarations(text) if declaration.prefix is not None
@@ -29,7 +29,7 @@ def all_declared_prefixes(text: str) -> frozenset[str]:
     return frozenset(
         token.text.removesuffix(":")
         for word, token in pairwise(tokens(text))
-        if word.is_word("PREFIX") and token.kind == "pname"
+        if word.is_keyword("PREFIX") and token.kind == "pname"
     )
 
 
@@ -42,7 +42,7 @@ def used_prefixes(text: str) -> dict[str, Token]:
     return first_tokens
 
 
-def missing_declarations(text: str, namespaces: Mapping[str, str]) -> str:
+def build_missing_prefix_declarations(text: str, namespaces: Mapping[str, str]) -> str:
     """Build PREFIX declarations, on one line, for the namespaces that a text uses but does not declare.
 
     Raises:
@@ -58,7 +58,7 @@ def missing_declarations(text: str, namespaces: Mapping[str, str]) -> str:
 
 @lru_cache(maxsize=256)  # a profile has up to a few hundred texts, which are bound repeatedly
 def _undeclared_prefixes(text: str) -> frozenset[str]:
-    return frozenset(used_prefixes(text).keys() - leading_prefixes(text))
+    return frozenset(used_prefixes(text).keys() - prefixes_declared_at_start(text))
 
 
 def _validate_namespace(prefix: str, namespace: str) -> str:

@@ -20,11 +20,11 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.namespaces import RDF, XSD
 from triplewire.broker.sparql.lexer import tokens
 
-from .exact_values import ExactValue
-from .lexical import is_computable_decimal, to_lexical_form, validate_lexical_form
-from .values import Iri, Text, convert_foreign_value
+from .exact_values import ValueWithOriginalLiteral
+from .lexical import fits_oxigraph_decimal, to_lexical_form, validate_lexical_form
+from .values import Iri, Text, convert_rdflib_or_numpy_value
 
-BINDING_TYPES = ("literal", "typed-literal", "uri", "bnode")
+FORCED_BINDING_TYPE_NAMES = ("literal", "typed-literal", "uri", "bnode")
 
 
 class _Undef(Enum):
@@ -70,7 +70,7 @@ def format_term(value: object, binding: ForcedBinding, namespaces: Mapping[str, 
             given `path`.
     """
     try:
-        return _format_by_type(convert_foreign_value(value), binding, namespaces)
+        return _format_term_by_python_type(convert_rdflib_or_numpy_value(value), binding, namespaces)
     except (ValueError, OverflowError) as error:
         raise ProfileError(path, str(error)) from error
 
@@ -87,11 +87,11 @@ def expand_iri(iri_text: str, namespaces: Mapping[str, str]) -> str:
     # Real prefixed names do not continue with two slashes, so http://... stays an IRI even if a prefix is called
     # http.
     if colon and prefix in namespaces and not local_name.startswith("//"):
-        return validate_iri(namespaces[prefix] + _PN_LOCAL_ESC.sub(r"\1", local_name))
+        return validate_iri(namespaces[prefix] + _LOCAL_NAME_ESCAPE_PATTERN.sub(r"\1", local_name))
     return validate_iri(iri_text)
 
 
-def _format_by_type(value: object, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
+def _format_term_by_python_type(value: object, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
     match value:
         case _Undef():
             return "UNDEF"
@@ -108,18 +108,18 @@ def _format_by_type(value: object, binding: ForcedBinding, namespaces: Mapping[s
         case Mapping():
             return _format_json_term(value, binding, namespaces)
         case str():
-            return _format_string(value, binding, namespaces)
+            return _format_string_as_term(value, binding, namespaces)
         case None | Triple() | list() | tuple():
             raise ValueError(f"a {type(value).__name__} cannot be bound to a variable")
     return _format_python_value(value, binding, namespaces)
 
 
-def _format_string(value: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
+def _format_string_as_term(value: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
     match binding.type:
         case "literal" | "typed-literal" if _is_oversized_decimal(value, binding, namespaces):
             return _format_python_value(Decimal(value), binding, namespaces)
         case "literal" | "typed-literal":
-            return _format_declared_literal(value, value, binding, namespaces)
+            return _format_literal_of_declared_type(value, value, binding, namespaces)
         case "uri" if value == "UNDEF":  # the convention of SEPA's Python client
             return "UNDEF"
         case "uri" if value:
@@ -128,19 +128,21 @@ def _format_string(value: str, binding: ForcedBinding, namespaces: Mapping[str, 
             raise ValueError("expected an IRI, not an empty string")
         case "bnode":
             return _format_blank_node(value)
-    raise ValueError(f"{binding.type!r} is not a type; expected one of {', '.join(BINDING_TYPES)}")
+    raise ValueError(
+        f"{binding.type!r} is not a type; expected one of {', '.join(FORCED_BINDING_TYPE_NAMES)}"
+    )
 
 
 def _is_oversized_decimal(text: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> bool:
     """Return whether the caller gave, as a string, an xsd:decimal that Oxigraph cannot compute with."""
     return (
-        _expand_datatype(binding, namespaces) == XSD + "decimal"
-        and not _is_default(text, binding)
-        and not is_computable_decimal(Decimal(validate_lexical_form(text, XSD + "decimal")))
+        _expand_datatype_iri(binding, namespaces) == XSD + "decimal"
+        and not _is_binding_default_value(text, binding)
+        and not fits_oxigraph_decimal(Decimal(validate_lexical_form(text, XSD + "decimal")))
     )
 
 
-def _is_default(value: object, binding: ForcedBinding) -> bool:
+def _is_binding_default_value(value: object, binding: ForcedBinding) -> bool:
     return value in (binding.value if isinstance(binding.value, list | tuple) else (binding.value,))
 
 
@@ -148,11 +150,13 @@ def _format_python_value(value: object, binding: ForcedBinding, namespaces: Mapp
     """Write a number, boolean, time or duration with the declared datatype, or else with its natural one."""
     if binding.type not in {"literal", "typed-literal"}:
         raise ValueError(f"expected a string for the type {binding.type}, not {value!r}")
-    datatype = _expand_datatype(binding, namespaces)
+    datatype = _expand_datatype_iri(binding, namespaces)
     text, datatype = (
-        value.lexical(datatype) if isinstance(value, ExactValue) else to_lexical_form(value, datatype)
+        value.lexical(datatype)
+        if isinstance(value, ValueWithOriginalLiteral)
+        else to_lexical_form(value, datatype)
     )
-    return _format_declared_literal(value, text, replace(binding, datatype=datatype), {})
+    return _format_literal_of_declared_type(value, text, replace(binding, datatype=datatype), {})
 
 
 def _format_oxigraph_literal(value: Literal) -> str:
@@ -168,10 +172,12 @@ def _format_json_term(
     value = json_term.get("value")
     if value is None or isinstance(value, Mapping):
         raise ValueError('expected a member "value" with a string, number or boolean')
-    return _format_by_type(convert_foreign_value(value), _override_binding(binding, json_term), namespaces)
+    return _format_term_by_python_type(
+        convert_rdflib_or_numpy_value(value), _override_binding_from_json_term(binding, json_term), namespaces
+    )
 
 
-def _override_binding(binding: ForcedBinding, json_term: Mapping[Any, Any]) -> ForcedBinding:
+def _override_binding_from_json_term(binding: ForcedBinding, json_term: Mapping[Any, Any]) -> ForcedBinding:
     """Override a binding with the type of a JSON term. A datatype or language in the term replaces both of the binding's."""
     term_type = json_term.get("type") or binding.type
     datatype, language = json_term.get("datatype"), json_term.get("language") or json_term.get("xml:lang")
@@ -185,14 +191,14 @@ def _override_binding(binding: ForcedBinding, json_term: Mapping[Any, Any]) -> F
     return replace(binding, type=term_type)
 
 
-def _expand_datatype(binding: ForcedBinding, namespaces: Mapping[str, str]) -> str | None:
+def _expand_datatype_iri(binding: ForcedBinding, namespaces: Mapping[str, str]) -> str | None:
     return expand_iri(binding.datatype, namespaces) if binding.datatype else None
 
 
-def _format_declared_literal(
+def _format_literal_of_declared_type(
     value: object, text: str, binding: ForcedBinding, namespaces: Mapping[str, str]
 ) -> str:
-    datatype, language = _expand_datatype(binding, namespaces), binding.language
+    datatype, language = _expand_datatype_iri(binding, namespaces), binding.language
     if language:
         if datatype not in {None, RDF + "langString"}:
             raise ValueError("a literal has a datatype or a language, not both")
@@ -201,7 +207,9 @@ def _format_declared_literal(
         raise ValueError("rdf:langString needs a language")
     # Only callers' values are validated. A default is used as written, and `check` warns if it is invalid.
     return _quote_literal(
-        text if _is_default(value, binding) else validate_lexical_form(text, datatype), datatype, None
+        text if _is_binding_default_value(value, binding) else validate_lexical_form(text, datatype),
+        datatype,
+        None,
     )
 
 
@@ -245,12 +253,20 @@ def validate_iri(reference: str) -> str:
 
 def _escape_character(match: re.Match[str]) -> str:
     character = match.group()
-    return _SHORT_ESCAPES.get(character) or f"\\u{ord(character):04X}"
+    return _ESCAPE_SEQUENCE_BY_CHARACTER.get(character) or f"\\u{ord(character):04X}"
 
 
 _EMPTY_STORE = Store()
 _DUMMY_BASE_IRI = "http://localhost/"
 _FORBIDDEN_IRI_CHARACTER = re.compile(r'[<>"{}|^`\\\x00-\x20]')
-_PN_LOCAL_ESC = re.compile(r"\\([_~.\-!$&'()*+,;=/?#@%])")
+_LOCAL_NAME_ESCAPE_PATTERN = re.compile(r"\\([_~.\-!$&'()*+,;=/?#@%])")
 _CHARACTER_TO_ESCAPE = re.compile(r'["\\\x00-\x1f\x7f-\x9f]')
-_SHORT_ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\b": "\\b", "\f": "\\f"}
+_ESCAPE_SEQUENCE_BY_CHARACTER = {
+    '"': '\\"',
+    "\\": "\\\\",
+    "\n": "\\n",
+    "\r": "\\r",
+    "\t": "\\t",
+    "\b": "\\b",
+    "\f": "\\f",
+}

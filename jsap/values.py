@@ -17,7 +17,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 from triplewire.broker.namespaces import XSD
 
 from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactTime
-from .lexical import INTEGER_DATATYPES, format_day_time_duration, is_computable_decimal, validate_lexical_form
+from .lexical import INTEGER_DATATYPES, fits_oxigraph_decimal, format_day_time_duration, validate_lexical_form
 
 
 class Iri(str):
@@ -83,7 +83,7 @@ def to_python_value(term: NamedNode | BlankNode | Literal | Triple) -> Value:
     datatype = term.datatype.value
     if datatype == _XSD_STRING:
         return term.value
-    reader = _READER_BY_DATATYPE.get(datatype)
+    reader = _LITERAL_PARSER_BY_DATATYPE.get(datatype)
     if reader is None:
         return term
     try:
@@ -92,7 +92,7 @@ def to_python_value(term: NamedNode | BlankNode | Literal | Triple) -> Value:
         return term
 
 
-def convert_foreign_value(value: object) -> object:
+def convert_rdflib_or_numpy_value(value: object) -> object:
     """Convert an rdflib term to a pyoxigraph term, and a NumPy scalar to a Python value. Return other values unchanged.
 
     Neither library is imported for this.
@@ -148,11 +148,11 @@ def _convert_numpy_nanoseconds(value: Any, numpy: Any) -> Value:
 
 def _read_decimal(text: str, term: Literal) -> Decimal:
     number = Decimal(text)
-    return number if is_computable_decimal(number) else ExactDecimal(text).with_term(term)
+    return number if fits_oxigraph_decimal(number) else ExactDecimal(text).with_term(term)
 
 
 def _read_datetime(text: str, term: Literal) -> datetime:
-    if _BELOW_MICROSECOND.search(text):
+    if _SUB_MICROSECOND_DIGITS_PATTERN.search(text):
         return ExactDateTime.fromisoformat(text).with_term(term)
     if "T24" in text:  # Python 3.14 reads it, earlier versions do not
         raise ValueError("the end of a day")
@@ -160,7 +160,7 @@ def _read_datetime(text: str, term: Literal) -> datetime:
 
 
 def _read_time(text: str, term: Literal) -> time:
-    if _BELOW_MICROSECOND.search(text):
+    if _SUB_MICROSECOND_DIGITS_PATTERN.search(text):
         return ExactTime.fromisoformat(text).with_term(term)
     if text.startswith("24"):
         raise ValueError("the end of a day")
@@ -174,24 +174,26 @@ def _read_date(text: str, term: Literal) -> date:
 
 def _read_duration(text: str, term: Literal) -> timedelta:
     """Read a duration; raises ValueError if it has years or months, whose length varies."""
-    match = _DAY_TIME_DURATION.fullmatch(text)
+    match = _DAY_TIME_DURATION_PATTERN.fullmatch(text)
     if match is None:
         raise ValueError("years and months")
     sign, *numbers, fraction = match.groups("")
     days, hours, minutes, seconds = (int(number or 0) for number in numbers)
     seconds += ((days * 24 + hours) * 60 + minutes) * 60
     microseconds = (seconds * 10**6 + int(fraction[:6].ljust(6, "0"))) * (-1 if sign else 1)
-    if _BELOW_MICROSECOND.search(text) or term.datatype.value == XSD + "duration":
+    if _SUB_MICROSECOND_DIGITS_PATTERN.search(text) or term.datatype.value == XSD + "duration":
         return ExactDuration(microseconds=microseconds).with_term(term)
     return timedelta(microseconds=microseconds)
 
 
-_BELOW_MICROSECOND: Final = re.compile(r"\.\d{6}0*[1-9]")
+_SUB_MICROSECOND_DIGITS_PATTERN: Final = re.compile(r"\.\d{6}0*[1-9]")
 _TIME_ZONE_SUFFIX: Final = re.compile(r"(?:Z|[+-]\d\d:\d\d)$")
-_DAY_TIME_DURATION: Final = re.compile(r"(-?)P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d+))?S)?)?")
+_DAY_TIME_DURATION_PATTERN: Final = re.compile(
+    r"(-?)P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d+))?S)?)?"
+)
 _XSD_STRING: Final = XSD + "string"
 # Each reader takes a valid lexical form, and the literal that it belongs to.
-_READER_BY_DATATYPE: Final[dict[str, Callable[[str, Literal], Value]]] = {
+_LITERAL_PARSER_BY_DATATYPE: Final[dict[str, Callable[[str, Literal], Value]]] = {
     **dict.fromkeys(INTEGER_DATATYPES, lambda text, _: int(text)),
     XSD + "decimal": _read_decimal,
     XSD + "double": lambda text, _: float(text),

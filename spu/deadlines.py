@@ -28,21 +28,21 @@ _EXACT_TIMESTAMP_PATTERN = re.compile(
     r"\d{4}-\d\d-\d\dT(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d{1,9})?(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d)",
     re.ASCII,
 )
-_DATE_TIME = NamedNode(f"{XSD}dateTime")
+_XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
 _EPOCH_ORDINAL = date(1970, 1, 1).toordinal()
 # A timestamp without a zone can be in any zone. Oxigraph compares it only if the zone makes no difference.
 _EXTREME_ZONE_OFFSETS_NS = (-14 * 3600 * NS_PER_SECOND, 14 * 3600 * NS_PER_SECOND)
 _MAX_STALE_HEAP_ENTRIES = 1000
 
 
-def comparison_deadlines(term: Term, offsets_ns: Collection[int]) -> Iterator[int]:
+def now_comparison_deadlines(term: Term, offsets_ns: Collection[int]) -> Iterator[int]:
     """Yield the times at which a comparison of NOW() with a timestamp plus one of `offsets_ns` can flip.
 
     These are the instant at which both sides are equal, and the next nanosecond. A term that is not a
     timestamp has none.
     """
     match = _TIMESTAMP_PATTERN.fullmatch(term.value) if isinstance(term, Literal) else None
-    timestamp_ns = None if match is None else _match_to_ns(match)
+    timestamp_ns = None if match is None else _timestamp_match_to_ns(match)
     if match is None or timestamp_ns is None:
         return
     for offset_ns in offsets_ns:
@@ -56,15 +56,15 @@ def parse_exact_timestamp(term: Term | None) -> int | None:
     """Return a timestamp in nanoseconds since 1970, or None if it is none or only Oxigraph can compare it."""
     if (
         not isinstance(term, Literal)
-        or term.datatype != _DATE_TIME
+        or term.datatype != _XSD_DATE_TIME
         or _EXACT_TIMESTAMP_PATTERN.fullmatch(term.value) is None
     ):
         return None
     match = _TIMESTAMP_PATTERN.fullmatch(term.value)
-    return None if match is None else _match_to_ns(match)
+    return None if match is None else _timestamp_match_to_ns(match)
 
 
-def _match_to_ns(match: re.Match[str]) -> int | None:
+def _timestamp_match_to_ns(match: re.Match[str]) -> int | None:
     try:
         days = date.fromisoformat(match["date"]).toordinal() - _EPOCH_ORDINAL
     except ValueError:  # there is no such day
@@ -76,16 +76,16 @@ def _match_to_ns(match: re.Match[str]) -> int | None:
     return (minutes * 60 + int(match["seconds"] or 0)) * NS_PER_SECOND + int(f"{match['part'] or 0:0<9}")
 
 
-class DeadlineQueue:
+class TimestampDeadlineQueue:
     """Priority queue of distinct timestamps, ordered by the next deadline of each."""
 
     def __init__(self, offsets_ns: Collection[int]) -> None:
         """Create an empty queue for comparisons of NOW() with a timestamp plus each of `offsets_ns`."""
-        self._offsets_ns = tuple(offsets_ns)
-        self._buckets: dict[int, dict[Term, int]] = {}
-        self._bucket_heap: list[int] = []  # the keys of the buckets, some of them stale
-        self._earliest_ns: int | None = None
-        self._is_earliest_valid = True
+        self._timestamp_to_deadline_offsets_ns = tuple(offsets_ns)
+        self._deadlines_by_second: dict[int, dict[Term, int]] = {}
+        self._deadline_seconds_heap: list[int] = []  # the keys of the buckets, some of them stale
+        self._cached_earliest_deadline_ns: int | None = None
+        self._is_cached_deadline_valid = True
 
     def add(self, timestamp: Term, now_ns: int) -> None:
         """Add a timestamp with its first deadline after `now_ns`, if it has one."""
@@ -93,62 +93,74 @@ class DeadlineQueue:
         if deadline_ns is None:
             return
         second = deadline_ns // NS_PER_SECOND
-        if second not in self._buckets:
-            self._buckets[second] = {}
-            heappush(self._bucket_heap, second)
-        self._buckets[second][timestamp] = deadline_ns
-        if self._is_earliest_valid and (self._earliest_ns is None or deadline_ns < self._earliest_ns):
-            self._earliest_ns = deadline_ns
+        if second not in self._deadlines_by_second:
+            self._deadlines_by_second[second] = {}
+            heappush(self._deadline_seconds_heap, second)
+        self._deadlines_by_second[second][timestamp] = deadline_ns
+        if self._is_cached_deadline_valid and (
+            self._cached_earliest_deadline_ns is None or deadline_ns < self._cached_earliest_deadline_ns
+        ):
+            self._cached_earliest_deadline_ns = deadline_ns
 
     def remove(self, timestamp: Term, now_ns: int) -> None:
         """Remove a timestamp that is no longer in the dataset."""
         deadline_ns = self._next_deadline_after(timestamp, now_ns)
-        bucket = None if deadline_ns is None else self._buckets.get(deadline_ns // NS_PER_SECOND)
+        bucket = None if deadline_ns is None else self._deadlines_by_second.get(deadline_ns // NS_PER_SECOND)
         if deadline_ns is None or bucket is None or bucket.pop(timestamp, None) is None:
             return
-        self._is_earliest_valid = self._is_earliest_valid and deadline_ns != self._earliest_ns
+        self._is_cached_deadline_valid = (
+            self._is_cached_deadline_valid and deadline_ns != self._cached_earliest_deadline_ns
+        )
         if not bucket:
-            del self._buckets[deadline_ns // NS_PER_SECOND]
-            if len(self._bucket_heap) > 2 * len(self._buckets) + _MAX_STALE_HEAP_ENTRIES:
-                self._bucket_heap = list(self._buckets)
-                heapify(self._bucket_heap)
+            del self._deadlines_by_second[deadline_ns // NS_PER_SECOND]
+            if (
+                len(self._deadline_seconds_heap)
+                > 2 * len(self._deadlines_by_second) + _MAX_STALE_HEAP_ENTRIES
+            ):
+                self._deadline_seconds_heap = list(self._deadlines_by_second)
+                heapify(self._deadline_seconds_heap)
 
     def _next_deadline_after(self, timestamp: Term, now_ns: int) -> int | None:
         return min(
             (
                 deadline_ns
-                for deadline_ns in comparison_deadlines(timestamp, self._offsets_ns)
+                for deadline_ns in now_comparison_deadlines(timestamp, self._timestamp_to_deadline_offsets_ns)
                 if deadline_ns > now_ns
             ),
             default=None,
         )
 
     @property
-    def earliest_ns(self) -> int | None:
+    def earliest_deadline_ns(self) -> int | None:
         """The earliest deadline in the queue, or None if the queue is empty."""
-        if not self._is_earliest_valid:
-            while self._bucket_heap and self._bucket_heap[0] not in self._buckets:
-                heappop(self._bucket_heap)
-            self._earliest_ns = (
-                min(self._buckets[self._bucket_heap[0]].values()) if self._bucket_heap else None
+        if not self._is_cached_deadline_valid:
+            while (
+                self._deadline_seconds_heap
+                and self._deadline_seconds_heap[0] not in self._deadlines_by_second
+            ):
+                heappop(self._deadline_seconds_heap)
+            self._cached_earliest_deadline_ns = (
+                min(self._deadlines_by_second[self._deadline_seconds_heap[0]].values())
+                if self._deadline_seconds_heap
+                else None
             )
-            self._is_earliest_valid = True
-        return self._earliest_ns
+            self._is_cached_deadline_valid = True
+        return self._cached_earliest_deadline_ns
 
     def pop_due(self, now_ns: int) -> list[Term]:
         """Remove and return the timestamps that are due. The caller adds them again, as they may have later deadlines."""
         due_timestamps: list[Term] = []
-        while (earliest_ns := self.earliest_ns) is not None and earliest_ns <= now_ns:
-            second = self._bucket_heap[0]
-            while second not in self._buckets:
-                heappop(self._bucket_heap)
-                second = self._bucket_heap[0]
-            bucket = self._buckets[second]
+        while (earliest_ns := self.earliest_deadline_ns) is not None and earliest_ns <= now_ns:
+            second = self._deadline_seconds_heap[0]
+            while second not in self._deadlines_by_second:
+                heappop(self._deadline_seconds_heap)
+                second = self._deadline_seconds_heap[0]
+            bucket = self._deadlines_by_second[second]
             due_in_bucket = [timestamp for timestamp, deadline_ns in bucket.items() if deadline_ns <= now_ns]
             for timestamp in due_in_bucket:
                 del bucket[timestamp]
             due_timestamps += due_in_bucket
             if not bucket:
-                del self._buckets[second]
-            self._is_earliest_valid = False
+                del self._deadlines_by_second[second]
+            self._is_cached_deadline_valid = False
         return due_timestamps

@@ -8,42 +8,42 @@ from dataclasses import dataclass
 
 from triplewire.broker.model import Query
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.analysis.occurrence import PatternOccurrence
-from triplewire.spu.analysis.timing import TimeDependence
+from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern
+from triplewire.spu.analysis.timing import QueryTimeDependence
 from triplewire.spu.units.choice import choose_spu
 from triplewire.spu.units.unit import Spu
 
-EVERY_CHANGE = "every change"
+EVERY_CHANGE_DESCRIPTION = "every change"
 # The default interval between evaluations of a query whose next change with time cannot be predicted.
-DEFAULT_POLL_INTERVAL_S = 10.0
+DEFAULT_REEVALUATION_INTERVAL_S = 10.0
 _DURATION_UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
 
 
-def describe_spu(analysis: QueryAnalysis | None, unit: Spu | None) -> str:
+def describe_evaluation_strategy(analysis: QueryAnalysis | None, unit: Spu | None) -> str:
     """Describe in one line how an SPU evaluates its query. Without an SPU, describe full evaluation.
 
     `analysis` is the one from which the SPU was built, or None if queries are not analyzed.
     """
     if analysis is None:
         return "full: the store does not report its changes"
-    return analysis.describe_full_evaluation() if unit is None else unit.describe(analysis)
+    return analysis.describe_full_evaluation() if unit is None else unit.describe_evaluation(analysis)
 
 
-def describe_time_dependence(timing: TimeDependence | None, poll_interval_s: float) -> str:
+def describe_time_dependence(timing: QueryTimeDependence | None, poll_interval_s: float) -> str:
     """Describe when time alone changes a query's results, as a suffix for its description. Return "" if it never does."""
     if timing is None:
         return ""
     events = [
-        f"NOW() is ?{name}{_format_offset(offset_ns)}"
-        for name, offset_ns in sorted(timing.thresholds)
-        if timing.sources
+        f"NOW() is ?{name}{_format_time_offset(offset_ns)}"
+        for name, offset_ns in sorted(timing.time_thresholds)
+        if timing.timestamp_sources
     ]
-    events += [f"a new {part} begins" for part in sorted({period.unit for period in timing.periods})]
+    events += [f"a new {part} begins" for part in sorted({period.unit for period in timing.calendar_periods})]
     text = f"; changes with time when {' or '.join(events)}" if events else ""
-    return text if timing.is_predictable else f"{text}; evaluated every {poll_interval_s:g} s"
+    return text if timing.has_predictable_change_times else f"{text}; evaluated every {poll_interval_s:g} s"
 
 
-def _format_offset(offset_ns: int) -> str:
+def _format_time_offset(offset_ns: int) -> str:
     if not offset_ns:
         return ""
     seconds = abs(offset_ns) / 10**9
@@ -54,20 +54,20 @@ def _format_offset(offset_ns: int) -> str:
 def describe_evaluation(
     analysis: QueryAnalysis,
     analyze_query: Callable[[Query], QueryAnalysis],
-    poll_interval_s: float = DEFAULT_POLL_INTERVAL_S,
+    poll_interval_s: float = DEFAULT_REEVALUATION_INTERVAL_S,
 ) -> str:
     """Describe in one line how the broker would evaluate a subscription to an analyzed query."""
     choice = choose_spu(analysis, analyze_query, sys.maxsize)
     time_suffix = describe_time_dependence(analysis.time_dependence, poll_interval_s)
     if choice is None:
-        return f"{describe_spu(analysis, None)}{time_suffix}"
-    text = f"{describe_spu(choice.analysis, choice.spu)}{time_suffix}"
-    parameterized = analysis.parameterized if choice.key != analysis.query else None
+        return f"{describe_evaluation_strategy(analysis, None)}{time_suffix}"
+    text = f"{describe_evaluation_strategy(choice.query_analysis, choice.spu)}{time_suffix}"
+    parameterized = analysis.parameterized_query if choice.sharing_key != analysis.query else None
     if parameterized is None:
         return text
     differences = [str(constant) for constant in parameterized.parameter_values]
     differences += [
-        f"{variable} {operator} {number}" for variable, operator, number in parameterized.conditions
+        f"{variable} {operator} {number}" for variable, operator, number in parameterized.numeric_conditions
     ]
     return f"{text}; shared by queries that differ only in {', '.join(differences)}"
 
@@ -88,27 +88,29 @@ class QueryExplanation:
 def explain_query(
     query: Query,
     analyze_query: Callable[[Query], QueryAnalysis] | None,
-    poll_interval_s: float = DEFAULT_POLL_INTERVAL_S,
+    poll_interval_s: float = DEFAULT_REEVALUATION_INTERVAL_S,
 ) -> QueryExplanation:
     """Explain a query without subscribing to it. `analyze_query` is None if the broker does not analyze queries."""
     if analyze_query is None:
-        return QueryExplanation(describe_spu(None, None), (EVERY_CHANGE,))
+        return QueryExplanation(describe_evaluation_strategy(None, None), (EVERY_CHANGE_DESCRIPTION,))
     analysis = analyze_query(query)
     patterns = (
-        [EVERY_CHANGE] if analysis.depends_on_everything else map(_format_pattern, analysis.occurrences)
+        [EVERY_CHANGE_DESCRIPTION]
+        if analysis.is_affected_by_every_write
+        else map(_format_triple_pattern, analysis.triple_patterns)
     )
     return QueryExplanation(
         describe_evaluation(analysis, analyze_query, poll_interval_s), tuple(dict.fromkeys(patterns))
     )
 
 
-def _format_pattern(occurrence: PatternOccurrence) -> str:
-    if occurrence.graphs.named is None:
-        graphs_text = "in any graph" if occurrence.graphs.includes_default else "in any named graph"
+def _format_triple_pattern(occurrence: AnalyzedTriplePattern) -> str:
+    if occurrence.graphs.named_graphs is None:
+        graphs_text = "in any graph" if occurrence.graphs.includes_default_graph else "in any named graph"
     else:
-        names = [f"<{graph.value}>" for graph in sorted(occurrence.graphs.named, key=str)]
+        names = [f"<{graph.value}>" for graph in sorted(occurrence.graphs.named_graphs, key=str)]
         graphs_text = "in " + " or ".join(
-            [*(["the default graph"] if occurrence.graphs.includes_default else []), *names]
+            [*(["the default graph"] if occurrence.graphs.includes_default_graph else []), *names]
         )
     terms = (occurrence.subject, occurrence.predicate, occurrence.object)
     return " ".join([*("_" if term is None else str(term) for term in terms), graphs_text])

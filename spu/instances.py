@@ -21,7 +21,7 @@ from .numbers import ROUNDING_TOLERANCE, NumericValue, compare_in_oxigraph, comp
 
 
 @dataclass(slots=True)
-class TemplateInstance:
+class QueryTemplateInstance:
     """One query of a query template: its parameter values, its columns, and the conditions that its rows satisfy.
 
     Instances are dictionary keys on the hot path, so the hash is cached.
@@ -29,207 +29,234 @@ class TemplateInstance:
 
     _hash: int = field(init=False, repr=False)  # first, so that equality compares it first
     parameter_values: tuple[Term, ...]
-    columns: tuple[Variable | Term, ...]
+    column_sources: tuple[Variable | Term, ...]
     column_names: tuple[str, ...]
-    conditions: tuple[NumericCondition, ...] = ()
+    numeric_conditions: tuple[NumericCondition, ...] = ()
 
     def __post_init__(self) -> None:
-        self._hash = hash((self.parameter_values, self.columns, self.column_names, self.conditions))
+        self._hash = hash(
+            (self.parameter_values, self.column_sources, self.column_names, self.numeric_conditions)
+        )
 
     def __hash__(self) -> int:
         return self._hash
 
 
 # The instance of an SPU that serves a single query and needs no parameters.
-ONLY_INSTANCE = TemplateInstance((), (), ())
+UNPARAMETERIZED_QUERY_INSTANCE = QueryTemplateInstance((), (), ())
 
 
-class InstanceIndex:
+class TemplateInstanceIndex:
     """Index of a query template's subscribed instances, by parameter values and numeric conditions."""
 
     def __init__(self, parameters: Sequence[str]) -> None:
         """Create an empty index. `parameters` names the columns that hold a row's parameter values."""
-        self._parameters = tuple(parameters)
+        self._parameter_names = tuple(parameters)
         # Usually one instance has given parameter values, and is then stored without a bucket.
-        self._by_parameter_values: dict[tuple[Term | None, ...], TemplateInstance | _InstanceBucket] = {}
+        self._instances_by_parameter_values: dict[
+            tuple[Term | None, ...], QueryTemplateInstance | _SameParametersBucket
+        ] = {}
 
-    def add(self, instance: TemplateInstance) -> None:
+    def add(self, instance: QueryTemplateInstance) -> None:
         """Add an instance that is not in the index yet."""
-        entry = self._by_parameter_values.get(instance.parameter_values)
-        if entry is None and not instance.conditions:
-            self._by_parameter_values[instance.parameter_values] = instance
+        entry = self._instances_by_parameter_values.get(instance.parameter_values)
+        if entry is None and not instance.numeric_conditions:
+            self._instances_by_parameter_values[instance.parameter_values] = instance
             return
-        if not isinstance(entry, _InstanceBucket):
-            bucket = _InstanceBucket()
+        if not isinstance(entry, _SameParametersBucket):
+            bucket = _SameParametersBucket()
             if entry is not None:
                 bucket.add(entry)
-            entry = self._by_parameter_values[instance.parameter_values] = bucket
+            entry = self._instances_by_parameter_values[instance.parameter_values] = bucket
         entry.add(instance)
 
-    def remove(self, instance: TemplateInstance) -> None:
+    def remove(self, instance: QueryTemplateInstance) -> None:
         """Remove an instance from the index."""
-        entry = self._by_parameter_values[instance.parameter_values]
-        if isinstance(entry, _InstanceBucket):
+        entry = self._instances_by_parameter_values[instance.parameter_values]
+        if isinstance(entry, _SameParametersBucket):
             entry.remove(instance)
             if entry:
                 return
-        del self._by_parameter_values[instance.parameter_values]
+        del self._instances_by_parameter_values[instance.parameter_values]
 
-    def match_row(self, row: Row, column_indexes: Mapping[str, int]) -> Iterable[TemplateInstance]:
+    def find_instances_for_row(
+        self, row: Row, column_indexes: Mapping[str, int]
+    ) -> Iterable[QueryTemplateInstance]:
         """Return the instances to which a row of the template belongs."""
-        values = tuple([row[column_indexes[name]] for name in self._parameters]) if self._parameters else ()
-        entry = self._by_parameter_values.get(values)
+        values = (
+            tuple([row[column_indexes[name]] for name in self._parameter_names])
+            if self._parameter_names
+            else ()
+        )
+        entry = self._instances_by_parameter_values.get(values)
         if entry is None:
             return ()
-        return entry.match_row(row, column_indexes) if isinstance(entry, _InstanceBucket) else (entry,)
+        return (
+            entry.find_instances_for_row(row, column_indexes)
+            if isinstance(entry, _SameParametersBucket)
+            else (entry,)
+        )
 
 
-class _InstanceBucket:
-    """The instances that have the same parameter values."""
+class _SameParametersBucket:
+    """The instances of a query template that have the same parameter values."""
 
     def __init__(self) -> None:
-        self._unconditional: dict[TemplateInstance, None] = {}
-        self._by_comparison: dict[tuple[str, str], _ThresholdIndex] = {}
+        self._instances_without_conditions: dict[QueryTemplateInstance, None] = {}
+        self._threshold_indexes_by_comparison: dict[tuple[str, str], _FilterThresholdIndex] = {}
 
     def __bool__(self) -> bool:
-        return bool(self._unconditional or self._by_comparison)
+        return bool(self._instances_without_conditions or self._threshold_indexes_by_comparison)
 
-    def add(self, instance: TemplateInstance) -> None:
-        if not instance.conditions:
-            self._unconditional[instance] = None
+    def add(self, instance: QueryTemplateInstance) -> None:
+        if not instance.numeric_conditions:
+            self._instances_without_conditions[instance] = None
             return
-        self._by_comparison.setdefault(_comparison_key(instance), _ThresholdIndex()).add(instance)
+        self._threshold_indexes_by_comparison.setdefault(
+            _first_condition_index_key(instance), _FilterThresholdIndex()
+        ).add(instance)
 
-    def remove(self, instance: TemplateInstance) -> None:
-        if not instance.conditions:
-            del self._unconditional[instance]
+    def remove(self, instance: QueryTemplateInstance) -> None:
+        if not instance.numeric_conditions:
+            del self._instances_without_conditions[instance]
             return
-        thresholds = self._by_comparison[_comparison_key(instance)]
+        thresholds = self._threshold_indexes_by_comparison[_first_condition_index_key(instance)]
         thresholds.remove(instance)
         if not thresholds:
-            del self._by_comparison[_comparison_key(instance)]
+            del self._threshold_indexes_by_comparison[_first_condition_index_key(instance)]
 
-    def match_row(self, row: Row, column_indexes: Mapping[str, int]) -> Iterator[TemplateInstance]:
-        yield from self._unconditional
-        for (name, operator), thresholds in self._by_comparison.items():
-            for instance in thresholds.match_term(row[column_indexes[name]], operator):
-                if len(instance.conditions) == 1 or all(
+    def find_instances_for_row(
+        self, row: Row, column_indexes: Mapping[str, int]
+    ) -> Iterator[QueryTemplateInstance]:
+        yield from self._instances_without_conditions
+        for (name, operator), thresholds in self._threshold_indexes_by_comparison.items():
+            for instance in thresholds.find_satisfied_instances(row[column_indexes[name]], operator):
+                if len(instance.numeric_conditions) == 1 or all(
                     compare_number(row[column_indexes[variable.value]], operator, threshold)
-                    for variable, operator, threshold in instance.conditions[1:]
+                    for variable, operator, threshold in instance.numeric_conditions[1:]
                 ):
                     yield instance
 
 
-def _comparison_key(instance: TemplateInstance) -> tuple[str, str]:
+def _first_condition_index_key(instance: QueryTemplateInstance) -> tuple[str, str]:
     """Return the variable and operator of an instance's first condition, by which the instance is indexed."""
-    variable, operator, _ = instance.conditions[0]
+    variable, operator, _ = instance.numeric_conditions[0]
     return variable.value, operator
 
 
-class _ThresholdIndex:
+class _FilterThresholdIndex:
     """Instances whose first condition compares the same column with the same operator, indexed by the threshold."""
 
     def __init__(self) -> None:
-        self._exact_thresholds = _SortedThresholds()  # integers and decimals
-        self._double_thresholds = _SortedThresholds()
-        self._unsortable_instances: dict[TemplateInstance, None] = {}
+        self._integer_and_decimal_thresholds = _SortedFilterThresholds()  # integers and decimals
+        self._floating_point_thresholds = _SortedFilterThresholds()
+        self._unsortable_instances: dict[QueryTemplateInstance, None] = {}
 
     def __bool__(self) -> bool:
         return bool(
-            self._exact_thresholds.instances
-            or self._double_thresholds.instances
+            self._integer_and_decimal_thresholds.template_instances
+            or self._floating_point_thresholds.template_instances
             or self._unsortable_instances
         )
 
-    def add(self, instance: TemplateInstance) -> None:
-        threshold = _parse_threshold(instance)
+    def add(self, instance: QueryTemplateInstance) -> None:
+        threshold = _parse_condition_threshold(instance)
         if threshold is None:
             self._unsortable_instances[instance] = None
-        elif threshold.exact is not None:
-            self._exact_thresholds.add(threshold.exact, instance)
+        elif threshold.exact_value is not None:
+            self._integer_and_decimal_thresholds.add(threshold.exact_value, instance)
         else:
-            self._double_thresholds.add(threshold.approximate, instance)
+            self._floating_point_thresholds.add(threshold.float_value, instance)
 
-    def remove(self, instance: TemplateInstance) -> None:
-        threshold = _parse_threshold(instance)
+    def remove(self, instance: QueryTemplateInstance) -> None:
+        threshold = _parse_condition_threshold(instance)
         if threshold is None:
             del self._unsortable_instances[instance]
-        elif threshold.exact is not None:
-            self._exact_thresholds.remove(threshold.exact, instance)
+        elif threshold.exact_value is not None:
+            self._integer_and_decimal_thresholds.remove(threshold.exact_value, instance)
         else:
-            self._double_thresholds.remove(threshold.approximate, instance)
+            self._floating_point_thresholds.remove(threshold.float_value, instance)
 
-    def match_term(self, term: Term | None, operator: str) -> Iterator[TemplateInstance]:
+    def find_satisfied_instances(self, term: Term | None, operator: str) -> Iterator[QueryTemplateInstance]:
         """Yield the instances whose first condition `term` satisfies."""
         for instance in self._unsortable_instances:
-            if compare_number(term, operator, instance.conditions[0].number):
+            if compare_number(term, operator, instance.numeric_conditions[0].threshold):
                 yield instance
         try:
             value = parse_number(term)
         except ValueError:
-            for instance in (*self._exact_thresholds.instances, *self._double_thresholds.instances):
-                if compare_in_oxigraph(term, operator, instance.conditions[0].number):
+            for instance in (
+                *self._integer_and_decimal_thresholds.template_instances,
+                *self._floating_point_thresholds.template_instances,
+            ):
+                if compare_in_oxigraph(term, operator, instance.numeric_conditions[0].threshold):
                     yield instance
             return
         if value is None:
             return
-        if value.exact is not None:
-            yield from self._exact_thresholds.match_exact(value.exact, operator)
+        if value.exact_value is not None:
+            yield from self._integer_and_decimal_thresholds.find_satisfied_by_exact_number(
+                value.exact_value, operator
+            )
         else:
-            yield from self._exact_thresholds.match_double(value.approximate, operator, term)
-        yield from self._double_thresholds.match_double(value.approximate, operator, term)
+            yield from self._integer_and_decimal_thresholds.find_satisfied_by_double(
+                value.float_value, operator, term
+            )
+        yield from self._floating_point_thresholds.find_satisfied_by_double(value.float_value, operator, term)
 
 
-class _SortedThresholds:
-    """Instances sorted by the number that their first condition compares with."""
+class _SortedFilterThresholds:
+    """Instances of a query template, sorted by the number in their first FILTER comparison."""
 
     def __init__(self) -> None:
         self.thresholds: list[Any] = []
-        self.instances: list[TemplateInstance] = []
+        self.template_instances: list[QueryTemplateInstance] = []
 
-    def add(self, value: Any, instance: TemplateInstance) -> None:
+    def add(self, value: Any, instance: QueryTemplateInstance) -> None:
         index = bisect_right(self.thresholds, value)
         self.thresholds.insert(index, value)
-        self.instances.insert(index, instance)
+        self.template_instances.insert(index, instance)
 
-    def remove(self, value: Any, instance: TemplateInstance) -> None:
-        index = self.instances.index(instance, bisect_left(self.thresholds, value))
-        del self.thresholds[index], self.instances[index]
+    def remove(self, value: Any, instance: QueryTemplateInstance) -> None:
+        index = self.template_instances.index(instance, bisect_left(self.thresholds, value))
+        del self.thresholds[index], self.template_instances[index]
 
-    def match_exact(self, value: Any, operator: str) -> Sequence[TemplateInstance]:
+    def find_satisfied_by_exact_number(self, value: Any, operator: str) -> Sequence[QueryTemplateInstance]:
         """Return the instances for which `value operator threshold` is true."""
-        if not self.instances:
+        if not self.template_instances:
             return ()
         first, last = bisect_left(self.thresholds, value), bisect_right(self.thresholds, value)
         match operator:
             case ">":
-                return self.instances[:first]
+                return self.template_instances[:first]
             case ">=":
-                return self.instances[:last]
+                return self.template_instances[:last]
             case "<":
-                return self.instances[last:]
+                return self.template_instances[last:]
             case "<=":
-                return self.instances[first:]
-        return self.instances[first:last]
+                return self.template_instances[first:]
+        return self.template_instances[first:last]
 
-    def match_double(self, value: float, operator: str, term: Term | None) -> Iterator[TemplateInstance]:
+    def find_satisfied_by_double(
+        self, value: float, operator: str, term: Term | None
+    ) -> Iterator[QueryTemplateInstance]:
         """Yield the instances for which `value operator threshold` is true, checking close thresholds individually."""
-        if not self.instances:
+        if not self.template_instances:
             return
         margin = abs(value) * ROUNDING_TOLERANCE if math.isfinite(value) else 0.0
         first = bisect_left(self.thresholds, value - margin)
         last = bisect_right(self.thresholds, value + margin)
         if operator in {">", ">="}:
-            yield from self.instances[:first]
+            yield from self.template_instances[:first]
         elif operator in {"<", "<="}:
-            yield from self.instances[last:]
-        for instance in self.instances[first:last]:
-            if compare_number(term, operator, instance.conditions[0].number):
+            yield from self.template_instances[last:]
+        for instance in self.template_instances[first:last]:
+            if compare_number(term, operator, instance.numeric_conditions[0].threshold):
                 yield instance
 
 
-def _parse_threshold(instance: TemplateInstance) -> NumericValue | None:
+def _parse_condition_threshold(instance: QueryTemplateInstance) -> NumericValue | None:
     try:
-        return parse_number(instance.conditions[0].number)
+        return parse_number(instance.numeric_conditions[0].threshold)
     except ValueError:
         return None

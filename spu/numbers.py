@@ -34,14 +34,14 @@ _MAX_INTEGER_DIGITS, _MAX_FRACTION_DIGITS = 18, 18
 _INT64_LIMIT = 1 << 63
 # If two numbers are relatively closer than this, rounding to a double or a float could decide their order.
 ROUNDING_TOLERANCE = 1e-6
-_EMPTY_STORE = Store()
+_COMPARISON_STORE = Store()
 
 
 class NumericValue(NamedTuple):
     """The value of a numeric literal, exactly (None for doubles and floats) and approximated as a double."""
 
-    exact: int | Decimal | None
-    approximate: float
+    exact_value: int | Decimal | None
+    float_value: float
 
 
 def parse_number(term: Term | None) -> NumericValue | None:
@@ -86,11 +86,11 @@ def compare_number(term: Term | None, comparison: str, threshold: Term) -> bool:
         return compare_in_oxigraph(term, comparison, threshold)
     if left is None:
         return False
-    if left.exact is not None and right.exact is not None:
-        return bool(COMPARISON_OPERATORS[comparison](left.exact, right.exact))
-    if math.isclose(left.approximate, right.approximate, rel_tol=ROUNDING_TOLERANCE):  # rounding could decide
+    if left.exact_value is not None and right.exact_value is not None:
+        return bool(COMPARISON_OPERATORS[comparison](left.exact_value, right.exact_value))
+    if math.isclose(left.float_value, right.float_value, rel_tol=ROUNDING_TOLERANCE):  # rounding could decide
         return compare_in_oxigraph(term, comparison, threshold)
-    return bool(COMPARISON_OPERATORS[comparison](left.approximate, right.approximate))
+    return bool(COMPARISON_OPERATORS[comparison](left.float_value, right.float_value))
 
 
 @lru_cache(maxsize=4096)
@@ -98,7 +98,7 @@ def compare_in_oxigraph(term: Term | None, comparison: str, threshold: Term) -> 
     """Let Oxigraph evaluate `term comparison threshold`."""
     if not isinstance(term, Literal):
         return False
-    solutions = _EMPTY_STORE.query(
+    solutions = _COMPARISON_STORE.query(
         f"SELECT ?v {{ VALUES ?v {{ {term} }} FILTER(?v {comparison} {threshold}) }}"
     )
     assert isinstance(solutions, QuerySolutions), "the query is a SELECT"

@@ -30,85 +30,94 @@ class GraphKind:
     ANY: Final = "any graph"
 
 
-MaskGraph: TypeAlias = "NamedNode | BlankNode | str"
+GraphNameOrKind: TypeAlias = "NamedNode | BlankNode | str"
 # Which of subject, predicate and object are constants, and the kind of graphs, or None for a graph name.
-_MaskLayout: TypeAlias = tuple[bool, bool, bool, str | None]
+_ConstantPositionLayout: TypeAlias = tuple[bool, bool, bool, str | None]
 # Which of a layout's constants (subject, predicate, object, graph name) a partial lookup can use.
-_KnownPositions: TypeAlias = tuple[bool, bool, bool, bool]
-_LookupKey: TypeAlias = "tuple[Term | None, Term | None, Term | None, MaskGraph | DefaultGraph | None]"
+_KnownQuadPositions: TypeAlias = tuple[bool, bool, bool, bool]
+_QuadLookupKey: TypeAlias = (
+    "tuple[Term | None, Term | None, Term | None, GraphNameOrKind | DefaultGraph | None]"
+)
 
 
-class PatternMask(NamedTuple):
+class WildcardQuadPattern(NamedTuple):
     """The constants of a triple pattern, with None as a wildcard. It equals a plain tuple, which lookups use for speed."""
 
     subject: Term | None
     predicate: Term | None
     object: Term | None
-    graph: MaskGraph
+    graph: GraphNameOrKind
 
 
-class PatternIndex(Generic[KeyT]):
-    """Index from pattern masks to keys. Adding and removing a key take time proportional to the number of its masks."""
+class QuadPatternIndex(Generic[KeyT]):
+    """Index from quad patterns with wildcards (masks) to the keys that callers register for them.
+
+    Adding and removing a key take time proportional to the number of its masks.
+    """
 
     def __init__(self) -> None:
-        self._keys_by_mask: dict[PatternMask, dict[KeyT, None]] = {}
+        self._keys_by_pattern: dict[WildcardQuadPattern, dict[KeyT, None]] = {}
         # The number of masks with each layout, so that unused layouts are not looked up.
-        self._layout_counts: Counter[_MaskLayout] = Counter()
+        self._pattern_counts_by_layout: Counter[_ConstantPositionLayout] = Counter()
         # The layouts to try for a quad in the default graph, and for a quad in a named graph.
-        self._default_graph_layouts: list[_MaskLayout] = []
-        self._named_graph_layouts: list[_MaskLayout] = []
-        self._partial_indexes: dict[_MaskLayout, dict[_KnownPositions, _PartialIndex[KeyT]]] = {}
+        self._default_graph_lookup_layouts: list[_ConstantPositionLayout] = []
+        self._named_graph_lookup_layouts: list[_ConstantPositionLayout] = []
+        self._partial_indexes: dict[
+            _ConstantPositionLayout, dict[_KnownQuadPositions, _PartialPatternIndex[KeyT]]
+        ] = {}
 
-    def add(self, key: KeyT, masks: Iterable[PatternMask]) -> None:
+    def add(self, key: KeyT, masks: Iterable[WildcardQuadPattern]) -> None:
         """Register `key` for the quads that match any of `masks`."""
         for mask in masks:
-            keys = self._keys_by_mask.get(mask)
+            keys = self._keys_by_pattern.get(mask)
             if keys is None:
-                keys = self._keys_by_mask[mask] = {}
-                layout = _mask_layout(mask)
-                self._layout_counts[layout] += 1
-                if self._layout_counts[layout] == 1:
-                    self._update_layout_lists()
+                keys = self._keys_by_pattern[mask] = {}
+                layout = _constant_position_layout(mask)
+                self._pattern_counts_by_layout[layout] += 1
+                if self._pattern_counts_by_layout[layout] == 1:
+                    self._rebuild_lookup_layouts()
                 for index in self._partial_indexes.get(layout, {}).values():
                     index.add(mask, keys)
             keys[key] = None
 
-    def remove(self, key: KeyT, masks: Iterable[PatternMask]) -> None:
+    def remove(self, key: KeyT, masks: Iterable[WildcardQuadPattern]) -> None:
         """Unregister `key`. `masks` must be the masks with which it was added."""
         for mask in masks:
-            keys = self._keys_by_mask.get(mask)
+            keys = self._keys_by_pattern.get(mask)
             if keys is None or key not in keys:
                 continue
             del keys[key]
             if not keys:
-                del self._keys_by_mask[mask]
-                layout = _mask_layout(mask)
+                del self._keys_by_pattern[mask]
+                layout = _constant_position_layout(mask)
                 for index in self._partial_indexes.get(layout, {}).values():
                     index.remove(mask)
-                self._layout_counts[layout] -= 1
-                if not self._layout_counts[layout]:
-                    del self._layout_counts[layout]
+                self._pattern_counts_by_layout[layout] -= 1
+                if not self._pattern_counts_by_layout[layout]:
+                    del self._pattern_counts_by_layout[layout]
                     self._partial_indexes.pop(layout, None)
-                    self._update_layout_lists()
+                    self._rebuild_lookup_layouts()
 
-    def _update_layout_lists(self) -> None:
-        self._default_graph_layouts = [
+    def _rebuild_lookup_layouts(self) -> None:
+        self._default_graph_lookup_layouts = [
             layout_in_use
-            for layout_in_use in self._layout_counts
+            for layout_in_use in self._pattern_counts_by_layout
             if layout_in_use[3] in {GraphKind.DEFAULT, GraphKind.ANY}
         ]
-        self._named_graph_layouts = [
-            layout_in_use for layout_in_use in self._layout_counts if layout_in_use[3] != GraphKind.DEFAULT
+        self._named_graph_lookup_layouts = [
+            layout_in_use
+            for layout_in_use in self._pattern_counts_by_layout
+            if layout_in_use[3] != GraphKind.DEFAULT
         ]
 
-    def match_quads(self, quads: Iterable[Quad]) -> Iterator[dict[KeyT, None]]:
-        """Yield the keys of each mask that one of the quads matches."""
+    def iter_key_sets_for_quads(self, quads: Iterable[Quad]) -> Iterator[dict[KeyT, None]]:
+        """Yield the registered keys of each indexed pattern that one of the quads matches."""
         default, named, get_keys = (
-            self._default_graph_layouts,
-            self._named_graph_layouts,
-            self._keys_by_mask.get,
+            self._default_graph_lookup_layouts,
+            self._named_graph_lookup_layouts,
+            self._keys_by_pattern.get,
         )
-        for quad in quads if self._layout_counts else ():
+        for quad in quads if self._pattern_counts_by_layout else ():
             subject, predicate, object_, graph = quad.subject, quad.predicate, quad.object, quad.graph_name
             for with_subject, with_predicate, with_object, kind in (
                 default if isinstance(graph, DefaultGraph) else named
@@ -124,12 +133,12 @@ class PatternIndex(Generic[KeyT]):
                 if keys is not None:
                     yield keys
 
-    def match_patterns(self, patterns: Iterable[QuadPattern]) -> Iterator[dict[KeyT, None]]:
-        """Yield the keys of each mask that could match a quad of one of the partly known patterns."""
-        layouts = list(self._layout_counts)
+    def iter_key_sets_for_patterns(self, patterns: Iterable[QuadPattern]) -> Iterator[dict[KeyT, None]]:
+        """Yield the registered keys of each indexed pattern that can overlap one of the given quad patterns."""
+        layouts = list(self._pattern_counts_by_layout)
         for pattern in patterns:
             for layout in layouts:
-                known_positions = _find_known_positions(pattern, layout)
+                known_positions = _find_known_quad_positions(pattern, layout)
                 if known_positions is None:
                     continue
                 lookup_key = _build_lookup_key(pattern, layout, known_positions)
@@ -137,55 +146,60 @@ class PatternIndex(Generic[KeyT]):
                     *layout[:3],
                     layout[3] is None,
                 ):  # all constants of the masks are known
-                    keys = self._keys_by_mask.get(lookup_key)  # type: ignore[call-overload]  # a plain tuple equals a mask
+                    keys = self._keys_by_pattern.get(lookup_key)  # type: ignore[call-overload]  # a plain tuple equals a mask
                     if keys is not None:
                         yield keys
                 else:
                     yield from self._get_partial_index(layout, known_positions).find_key_sets(lookup_key)
 
     def _get_partial_index(
-        self, layout: _MaskLayout, known_positions: _KnownPositions
-    ) -> _PartialIndex[KeyT]:
+        self, layout: _ConstantPositionLayout, known_positions: _KnownQuadPositions
+    ) -> _PartialPatternIndex[KeyT]:
         indexes = self._partial_indexes.setdefault(layout, {})
         index = indexes.get(known_positions)
         if index is None:
-            index = indexes[known_positions] = _PartialIndex(layout, known_positions)
-            for mask, keys in self._keys_by_mask.items():
-                if _mask_layout(mask) == layout:
+            index = indexes[known_positions] = _PartialPatternIndex(layout, known_positions)
+            for mask, keys in self._keys_by_pattern.items():
+                if _constant_position_layout(mask) == layout:
                     index.add(mask, keys)
         return index
 
-    def find_keys(self, quads: Iterable[Quad], total_keys: int = -1) -> dict[KeyT, None]:
+    def find_keys_matching_quads(self, quads: Iterable[Quad], total_keys: int = -1) -> dict[KeyT, None]:
         """Return the keys of all masks that the quads match, in order, stopping early once `total_keys` are found."""
-        return _merge_key_sets(self.match_quads(quads), total_keys)
+        return _merge_key_sets(self.iter_key_sets_for_quads(quads), total_keys)
 
     def find_keys_for_patterns(self, patterns: Iterable[QuadPattern]) -> dict[KeyT, None]:
         """Return the keys of all masks that could match a quad of the partly known patterns."""
-        return _merge_key_sets(self.match_patterns(patterns))
+        return _merge_key_sets(self.iter_key_sets_for_patterns(patterns))
 
 
-class _PartialIndex(Generic[KeyT]):
-    """Secondary index of the masks with one layout, by a subset of their constants."""
+class _PartialPatternIndex(Generic[KeyT]):
+    """Secondary index of quad patterns, for lookups that know only some of a quad's terms.
 
-    def __init__(self, layout: _MaskLayout, known_positions: _KnownPositions) -> None:
-        self._layout = layout
-        self._known_positions = known_positions
-        self._masks: dict[_LookupKey, dict[PatternMask, dict[KeyT, None]]] = {}
+    All its patterns have their constants in the same positions.
+    """
 
-    def add(self, mask: PatternMask, keys: dict[KeyT, None]) -> None:
+    def __init__(self, layout: _ConstantPositionLayout, known_positions: _KnownQuadPositions) -> None:
+        self._constant_position_layout = layout
+        self._indexed_quad_positions = known_positions
+        self._patterns_by_lookup_key: dict[_QuadLookupKey, dict[WildcardQuadPattern, dict[KeyT, None]]] = {}
+
+    def add(self, mask: WildcardQuadPattern, keys: dict[KeyT, None]) -> None:
         """Add a mask with its dictionary of keys, which the main index keeps up to date."""
-        self._masks.setdefault(_build_lookup_key(mask, self._layout, self._known_positions), {})[mask] = keys
+        self._patterns_by_lookup_key.setdefault(
+            _build_lookup_key(mask, self._constant_position_layout, self._indexed_quad_positions), {}
+        )[mask] = keys
 
-    def remove(self, mask: PatternMask) -> None:
+    def remove(self, mask: WildcardQuadPattern) -> None:
         """Remove a mask from the index."""
-        lookup_key = _build_lookup_key(mask, self._layout, self._known_positions)
-        del self._masks[lookup_key][mask]
-        if not self._masks[lookup_key]:
-            del self._masks[lookup_key]
+        lookup_key = _build_lookup_key(mask, self._constant_position_layout, self._indexed_quad_positions)
+        del self._patterns_by_lookup_key[lookup_key][mask]
+        if not self._patterns_by_lookup_key[lookup_key]:
+            del self._patterns_by_lookup_key[lookup_key]
 
-    def find_key_sets(self, lookup_key: _LookupKey) -> Iterable[dict[KeyT, None]]:
+    def find_key_sets(self, lookup_key: _QuadLookupKey) -> Iterable[dict[KeyT, None]]:
         """Return the keys of each mask that has these constants."""
-        return self._masks.get(lookup_key, {}).values()
+        return self._patterns_by_lookup_key.get(lookup_key, {}).values()
 
 
 def _merge_key_sets(key_sets: Iterator[dict[KeyT, None]], total_keys: int = -1) -> dict[KeyT, None]:
@@ -200,7 +214,9 @@ def _merge_key_sets(key_sets: Iterator[dict[KeyT, None]], total_keys: int = -1) 
     return merged
 
 
-def _find_known_positions(pattern: QuadPattern, layout: _MaskLayout) -> _KnownPositions | None:
+def _find_known_quad_positions(
+    pattern: QuadPattern, layout: _ConstantPositionLayout
+) -> _KnownQuadPositions | None:
     """Return which of a layout's constants a pattern provides, or None if the two cannot be in the same graph."""
     subject, predicate, object_, graph = pattern
     kind = layout[3]
@@ -219,8 +235,10 @@ def _find_known_positions(pattern: QuadPattern, layout: _MaskLayout) -> _KnownPo
 
 
 def _build_lookup_key(
-    terms: QuadPattern | PatternMask, layout: _MaskLayout, known_positions: _KnownPositions
-) -> _LookupKey:
+    terms: QuadPattern | WildcardQuadPattern,
+    layout: _ConstantPositionLayout,
+    known_positions: _KnownQuadPositions,
+) -> _QuadLookupKey:
     subject, predicate, object_, graph = terms
     return (
         subject if known_positions[0] else None,
@@ -230,6 +248,6 @@ def _build_lookup_key(
     )
 
 
-def _mask_layout(mask: PatternMask) -> _MaskLayout:
+def _constant_position_layout(mask: WildcardQuadPattern) -> _ConstantPositionLayout:
     kind = mask.graph if isinstance(mask.graph, str) else None
     return mask.subject is not None, mask.predicate is not None, mask.object is not None, kind

@@ -22,21 +22,21 @@ from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.clock import CalendarPeriod
-from triplewire.spu.analysis.timing import TimeDependence, TimestampSource, find_timestamp_sources
+from triplewire.spu.analysis.timing import QueryTimeDependence, TimestampSource, find_timestamp_sources
 
-from .deadlines import NS_PER_SECOND, DeadlineQueue
+from .deadlines import NS_PER_SECOND, TimestampDeadlineQueue
 
-_MAX_DUE_QUADS = 20_000  # with more quads due at once, the query is fully evaluated
-_MAX_TIMESTAMPS_PER_SUBJECT = 100  # with more, the timestamps are read by a query and not by a lookup
+_MAX_QUADS_DUE_AT_ONCE = 20_000  # with more quads due at once, the query is fully evaluated
+_MAX_TIMESTAMPS_READ_BY_LOOKUP = 100  # with more, the timestamps are read by a query and not by a lookup
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class QueryClock:
-    """The value of NOW() for one query group, and its next deadline. Only `read_timestamps` runs off the core."""
+    """The value of NOW() for one query group, and its next deadline. Only `read_dataset_timestamps` runs off the core."""
 
     def __init__(
         self,
-        timing: TimeDependence,
+        timing: QueryTimeDependence,
         analyze: Callable[[Query], QueryAnalysis],
         poll_interval_s: float,
         schedule: Callable[[int], None],
@@ -51,14 +51,14 @@ class QueryClock:
         """
         self.now_ns = 0
         self.time_dependence = timing
-        self._analyze = analyze
-        self._poll_interval_ns = int(poll_interval_s * NS_PER_SECOND)
-        self._schedule = schedule
-        self.scheduled_for_ns: int | None = None  # any thread may read it
-        self._deadlines = DeadlineQueue(timing.offsets_ns)
+        self._analyze_query = analyze
+        self._reevaluation_interval_ns = int(poll_interval_s * NS_PER_SECOND)
+        self._schedule_deadline = schedule
+        self.scheduled_deadline_ns: int | None = None  # any thread may read it
+        self._deadline_queue = TimestampDeadlineQueue(timing.offsets_from_timestamp_ns)
         self._full_evaluation_at_ns: int | None = None
         self._pause_count = 0
-        self.has_timestamps = False  # whether the stored timestamps have been read
+        self.has_loaded_dataset_timestamps = False  # whether the stored timestamps have been read
 
     @property
     def next_deadline_ns(self) -> int | None:
@@ -68,13 +68,13 @@ class QueryClock:
         return min(
             (
                 deadline
-                for deadline in (self._deadlines.earliest_ns, self._full_evaluation_at_ns)
+                for deadline in (self._deadline_queue.earliest_deadline_ns, self._full_evaluation_at_ns)
                 if deadline is not None
             ),
             default=None,
         )
 
-    def advance_unless_due(self, now_ns: int) -> None:
+    def advance_unless_deadline_passed(self, now_ns: int) -> None:
         """Advance the clock to `now_ns`, unless it is paused or a deadline before that has not been processed."""
         if self._pause_count or now_ns <= self.now_ns:
             return
@@ -92,95 +92,109 @@ class QueryClock:
         """Stop the clock while initial results for its current time are evaluated in the background."""
         self._pause_count += 1
 
-    def reset_after_setback(self, now_ns: int) -> None:
+    def reset_after_clock_setback(self, now_ns: int) -> None:
         """Drop all deadlines and schedule a full evaluation, because the system clock was set back."""
-        self._deadlines = DeadlineQueue(self.time_dependence.offsets_ns)
+        self._deadline_queue = TimestampDeadlineQueue(self.time_dependence.offsets_from_timestamp_ns)
         self._full_evaluation_at_ns = now_ns
-        self.has_timestamps = False
-        self.reschedule(force=True)
+        self.has_loaded_dataset_timestamps = False
+        self.schedule_next_deadline(force=True)
 
     def resume(self) -> None:
         """Undo one call of `pause`."""
         self._pause_count -= 1
-        self.reschedule()
+        self.schedule_next_deadline()
 
-    def reschedule(self, *, force: bool = False) -> None:
+    def schedule_next_deadline(self, *, force: bool = False) -> None:
         """Schedule the next deadline if it is earlier than the scheduled one, or in any case if `force` is true."""
         if force:
-            self.scheduled_for_ns = None
+            self.scheduled_deadline_ns = None
         deadline_ns = self.next_deadline_ns
-        if deadline_ns is not None and (self.scheduled_for_ns is None or deadline_ns < self.scheduled_for_ns):
-            self.scheduled_for_ns = deadline_ns
-            self._schedule(deadline_ns)
+        if deadline_ns is not None and (
+            self.scheduled_deadline_ns is None or deadline_ns < self.scheduled_deadline_ns
+        ):
+            self.scheduled_deadline_ns = deadline_ns
+            self._schedule_deadline(deadline_ns)
 
     # --- stored timestamps ---------------------------------------------------------------------------------------
 
-    def read_timestamps(self, query: Query, dataset: DatasetView) -> Collection[Term]:
-        """Query the stored timestamps that can still change the results of one of the group's queries, on any thread.
+    def read_dataset_timestamps(self, query: Query, dataset: DatasetView) -> Collection[Term]:
+        """Return the dataset's timestamps whose comparison with NOW() can still change a query's results.
+
+        Any thread may call this method.
 
         Raises:
             BrokerError: The timestamps cannot be read.
         """
-        if not self.time_dependence.sources:
+        if not self.time_dependence.timestamp_sources:
             return ()
-        since = format_now_literal(max(dataset.now_ns - max(self.time_dependence.offsets_ns), 0))
+        since = format_now_literal(
+            max(dataset.now_ns - max(self.time_dependence.offsets_from_timestamp_ns), 0)
+        )
         timestamps_found: dict[Term, None] = {}
         for source in find_timestamp_sources(
-            self.time_dependence.timestamp_variables, self._analyze(query).occurrences
+            self.time_dependence.timestamp_variables, self._analyze_query(query).triple_patterns
         ):
             for row in dataset.evaluate(Query(_build_timestamps_query(source, since))).rows:
                 timestamps_found.update(dict.fromkeys(term for term in row if term is not None))
         return timestamps_found
 
-    def load_timestamps(self, query: Query, dataset: DatasetView) -> None:
-        """Read and add a query's stored timestamps, by a cheap lookup if their subject is fixed. Raises BrokerError."""
+    def load_deadlines_from_dataset(self, query: Query, dataset: DatasetView) -> None:
+        """Read the dataset's timestamps that a query compares with NOW(), and schedule a deadline for each.
+
+        If their triple pattern has a constant subject, a cheap lookup replaces the query. Raises BrokerError.
+        """
         all_timestamps: dict[Term, None] = {}
         for source in find_timestamp_sources(
-            self.time_dependence.timestamp_variables, self._analyze(query).occurrences
+            self.time_dependence.timestamp_variables, self._analyze_query(query).triple_patterns
         ):
-            quads = () if source.subject is None else dataset.match(*source, None, None)  # type: ignore[arg-type]  # the terms come from a valid pattern
-            timestamps = dict.fromkeys(quad.object for quad in islice(quads, _MAX_TIMESTAMPS_PER_SUBJECT))
-            if source.subject is None or len(timestamps) == _MAX_TIMESTAMPS_PER_SUBJECT:
-                self.add_timestamps(self.read_timestamps(query, dataset), dataset.now_ns)
+            quads = () if source.subject is None else dataset.match_quads(*source, None, None)  # type: ignore[arg-type]  # the terms come from a valid pattern
+            timestamps = dict.fromkeys(quad.object for quad in islice(quads, _MAX_TIMESTAMPS_READ_BY_LOOKUP))
+            if source.subject is None or len(timestamps) == _MAX_TIMESTAMPS_READ_BY_LOOKUP:
+                self.add_deadlines_for_timestamps(
+                    self.read_dataset_timestamps(query, dataset), dataset.now_ns
+                )
                 return
             all_timestamps.update(timestamps)
-        self.add_timestamps(all_timestamps, dataset.now_ns)
+        self.add_deadlines_for_timestamps(all_timestamps, dataset.now_ns)
 
-    def add_timestamps(self, timestamps: Iterable[Term], read_at_ns: int) -> None:
-        """Add the timestamps that were stored at `read_at_ns`. Deadlines up to that time count as processed."""
-        self.has_timestamps = True
+    def add_deadlines_for_timestamps(self, timestamps: Iterable[Term], read_at_ns: int) -> None:
+        """Schedule a deadline for each timestamp that was read from the dataset at the time `read_at_ns`.
+
+        Deadlines up to that time count as processed.
+        """
+        self.has_loaded_dataset_timestamps = True
         for timestamp in timestamps:
-            self._deadlines.add(timestamp, read_at_ns)
-        self.reschedule()
+            self._deadline_queue.add(timestamp, read_at_ns)
+        self.schedule_next_deadline()
 
-    def apply_delta(self, delta: QuadDelta, dataset: DatasetView) -> None:
+    def update_deadlines_after_write(self, delta: QuadDelta, dataset: DatasetView) -> None:
         """Add the timestamps that a write has inserted, and remove those that are no longer in the dataset."""
         for quad in delta.inserted:
             if self._is_timestamp_quad(quad):
-                self._deadlines.add(quad.object, self.now_ns)
+                self._deadline_queue.add(quad.object, self.now_ns)
         for quad in delta.deleted:
             if (
                 self._is_timestamp_quad(quad)
                 and next(self._find_quads_with_timestamp(quad.object, dataset), None) is None
             ):
-                self._deadlines.remove(quad.object, self.now_ns)
-        self.reschedule()
+                self._deadline_queue.remove(quad.object, self.now_ns)
+        self.schedule_next_deadline()
 
     def _is_timestamp_quad(self, quad: Quad) -> bool:
         return any(
             source.predicate in {None, quad.predicate} and source.subject in {None, quad.subject}
-            for source in self.time_dependence.sources
+            for source in self.time_dependence.timestamp_sources
         )
 
     def _find_quads_with_timestamp(self, timestamp: Term, dataset: DatasetView) -> Iterator[Quad]:
-        for source in self.time_dependence.sources:
-            yield from dataset.match(source.subject, source.predicate, timestamp, None)  # type: ignore[arg-type]  # the terms come from a valid pattern
+        for source in self.time_dependence.timestamp_sources:
+            yield from dataset.match_quads(source.subject, source.predicate, timestamp, None)  # type: ignore[arg-type]  # the terms come from a valid pattern
 
-    def pop_due_quads(self, now_ns: int, dataset: DatasetView) -> QuadDelta | None:
+    def pop_quads_with_due_timestamps(self, now_ns: int, dataset: DatasetView) -> QuadDelta | None:
         """Return the quads whose timestamps are due, as a delta that inserts them, or None if any row can have changed."""
-        timestamps = self._deadlines.pop_due(now_ns)
+        timestamps = self._deadline_queue.pop_due(now_ns)
         for timestamp in timestamps:
-            self._deadlines.add(timestamp, now_ns)
+            self._deadline_queue.add(timestamp, now_ns)
         if self._full_evaluation_at_ns is not None and self._full_evaluation_at_ns <= now_ns:
             self._full_evaluation_at_ns = None
             return None
@@ -191,21 +205,24 @@ class QueryClock:
                     for timestamp in timestamps
                     for quad in self._find_quads_with_timestamp(timestamp, dataset)
                 ),
-                _MAX_DUE_QUADS,
+                _MAX_QUADS_DUE_AT_ONCE,
             )
         )
-        return QuadDelta(quads, frozenset()) if len(quads) < _MAX_DUE_QUADS else None
+        return QuadDelta(quads, frozenset()) if len(quads) < _MAX_QUADS_DUE_AT_ONCE else None
 
     def _next_full_evaluation_ns(self) -> int | None:
-        deadlines = [next_period_start(self.now_ns, period) for period in self.time_dependence.periods]
-        if not self.time_dependence.is_predictable:
-            deadlines.append(self.now_ns + self._poll_interval_ns)
+        deadlines = [
+            next_calendar_period_start_ns(self.now_ns, period)
+            for period in self.time_dependence.calendar_periods
+        ]
+        if not self.time_dependence.has_predictable_change_times:
+            deadlines.append(self.now_ns + self._reevaluation_interval_ns)
         return min(deadlines, default=None)
 
 
-def next_period_start(now_ns: int, period: CalendarPeriod) -> int:
+def next_calendar_period_start_ns(now_ns: int, period: CalendarPeriod) -> int:
     """Return the time in nanoseconds at which the next minute, hour, day, month or year begins."""
-    current = _EPOCH + timedelta(seconds=(now_ns + period.offset_ns) // NS_PER_SECOND)
+    current = _EPOCH + timedelta(seconds=(now_ns + period.offset_from_now_ns) // NS_PER_SECOND)
     match period.unit:
         case "minute":
             start = current.replace(second=0) + timedelta(minutes=1)
@@ -218,18 +235,18 @@ def next_period_start(now_ns: int, period: CalendarPeriod) -> int:
             start = start.replace(day=1)
         case _:
             start = current.replace(year=current.year + 1, month=1, day=1, hour=0, minute=0, second=0)
-    return int((start - _EPOCH).total_seconds()) * NS_PER_SECOND - period.offset_ns
+    return int((start - _EPOCH).total_seconds()) * NS_PER_SECOND - period.offset_from_now_ns
 
 
-def next_timestamp_queries(timing: TimeDependence, now_ns: int) -> Iterator[tuple[int, str]]:
+def build_next_due_timestamp_queries(timing: QueryTimeDependence, now_ns: int) -> Iterator[tuple[int, str]]:
     """Yield each offset of a query's comparisons with NOW(), with a query for the next timestamp that becomes due."""
-    for offset_ns in timing.offsets_ns:
-        for source in timing.sources:
-            pattern = f"{_any_graph_pattern(source)} FILTER(?time >= {format_now_literal(max(now_ns - offset_ns, 0))})"
+    for offset_ns in timing.offsets_from_timestamp_ns:
+        for source in timing.timestamp_sources:
+            pattern = f"{_timestamp_pattern_in_any_graph(source)} FILTER(?time >= {format_now_literal(max(now_ns - offset_ns, 0))})"
             yield offset_ns, f"SELECT (MIN(?time) AS ?first) {{ {pattern} }}"
 
 
-def _any_graph_pattern(source: TimestampSource) -> str:
+def _timestamp_pattern_in_any_graph(source: TimestampSource) -> str:
     pattern = f"{source.subject or '?s'} {source.predicate or '?p'} ?time"
     return f"{{ {pattern} }} UNION {{ GRAPH ?g {{ {pattern} }} }}"
 
@@ -238,6 +255,6 @@ def _build_timestamps_query(source: TimestampSource, since: str) -> str:
     # The comparison fails for a timestamp without a zone, and for a term that is not a timestamp.
     datatypes = f"<{XSD}dateTime>, <{XSD}date>, <{XSD}string>"
     return (
-        f"SELECT DISTINCT ?time {{ {_any_graph_pattern(source)}"
+        f"SELECT DISTINCT ?time {{ {_timestamp_pattern_in_any_graph(source)}"
         f" FILTER(COALESCE(?time >= {since}, DATATYPE(?time) IN ({datatypes}))) }}"
     )

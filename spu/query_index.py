@@ -8,69 +8,78 @@ from typing import Generic, TypeVar
 
 from pyoxigraph import NamedNode, Variable
 
-from triplewire.broker.model import PossibleChanges, QuadDelta, Term
+from triplewire.broker.model import PossibleDatasetChanges, QuadDelta, Term
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.analysis.occurrence import OccurrenceTerm, PatternOccurrence
+from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, TriplePatternTerm
 
-from .pattern_index import GraphKind, MaskGraph, PatternIndex, PatternMask
+from .pattern_index import GraphKind, GraphNameOrKind, QuadPatternIndex, WildcardQuadPattern
 
 KeyT = TypeVar("KeyT", bound="Hashable")
 
 
-class QueryIndex(Generic[KeyT]):
-    """Index of keys by what their queries depend on. A lookup finds every affected query, and few others."""
+class AffectedQueryIndex(Generic[KeyT]):
+    """Index that finds the queries which a write can affect. Each query is registered under a key.
+
+    A lookup finds every affected query, and few others.
+    """
 
     def __init__(self) -> None:
-        self._pattern_index: PatternIndex[KeyT] = PatternIndex()
-        self._pattern_keys: set[KeyT] = set()
-        self._always_affected_keys: dict[KeyT, None] = {}
-        self._graph_dependent_patterns: dict[KeyT, tuple[PatternOccurrence, ...]] = {}
+        self._pattern_index: QuadPatternIndex[KeyT] = QuadPatternIndex()
+        self._keys_in_pattern_index: set[KeyT] = set()
+        self._keys_affected_by_every_write: dict[KeyT, None] = {}
+        self._graph_existence_patterns_by_key: dict[KeyT, tuple[AnalyzedTriplePattern, ...]] = {}
 
     def add(self, key: KeyT, analysis: QueryAnalysis) -> None:
         """Register `key` for every write that can affect an analyzed query."""
-        if analysis.depends_on_everything:
-            self._always_affected_keys[key] = None
+        if analysis.is_affected_by_every_write:
+            self._keys_affected_by_every_write[key] = None
             return
-        self._pattern_keys.add(key)
-        self._pattern_index.add(key, _build_masks(analysis))
+        self._keys_in_pattern_index.add(key)
+        self._pattern_index.add(key, _build_wildcard_patterns(analysis))
         if graph_patterns := tuple(
-            occurrence for occurrence in analysis.occurrences if occurrence.depends_on_graph_existence
+            occurrence for occurrence in analysis.triple_patterns if occurrence.depends_on_graph_existence
         ):
-            self._graph_dependent_patterns[key] = graph_patterns
+            self._graph_existence_patterns_by_key[key] = graph_patterns
 
     def remove(self, key: KeyT, analysis: QueryAnalysis) -> None:
         """Unregister `key`. `analysis` must be the analysis with which it was added."""
-        self._always_affected_keys.pop(key, None)
-        self._graph_dependent_patterns.pop(key, None)
-        self._pattern_keys.discard(key)
-        self._pattern_index.remove(key, _build_masks(analysis))
+        self._keys_affected_by_every_write.pop(key, None)
+        self._graph_existence_patterns_by_key.pop(key, None)
+        self._keys_in_pattern_index.discard(key)
+        self._pattern_index.remove(key, _build_wildcard_patterns(analysis))
 
-    def find_affected(self, change: QuadDelta | PossibleChanges) -> dict[KeyT, None]:
+    def find_affected_queries(self, change: QuadDelta | PossibleDatasetChanges) -> dict[KeyT, None]:
         """Return the keys of the queries that a delta, or any delta within a remote store's candidates, can affect."""
-        affected_keys = dict(self._always_affected_keys)
-        if isinstance(change, PossibleChanges):
-            affected_keys.update(self._pattern_index.find_keys_for_patterns(change.patterns))
-            affected_keys.update(self._find_graph_dependent(change.graphs))
+        affected_keys = dict(self._keys_affected_by_every_write)
+        if isinstance(change, PossibleDatasetChanges):
+            affected_keys.update(self._pattern_index.find_keys_for_patterns(change.quad_patterns))
+            affected_keys.update(self._find_dependent_on_graph_existence(change.created_or_dropped_graphs))
             return affected_keys
         affected_keys.update(
-            self._pattern_index.find_keys(chain(change.inserted, change.deleted), len(self._pattern_keys))
+            self._pattern_index.find_keys_matching_quads(
+                chain(change.inserted, change.deleted), len(self._keys_in_pattern_index)
+            )
         )
         if change.created_graphs or change.dropped_graphs:
-            affected_keys.update(self._find_graph_dependent((*change.created_graphs, *change.dropped_graphs)))
+            affected_keys.update(
+                self._find_dependent_on_graph_existence((*change.created_graphs, *change.dropped_graphs))
+            )
         return affected_keys
 
-    def _find_graph_dependent(self, graphs: Iterable[NamedNode]) -> dict[KeyT, None]:
+    def _find_dependent_on_graph_existence(self, graphs: Iterable[NamedNode]) -> dict[KeyT, None]:
         affected_keys: dict[KeyT, None] = {}
-        for key, occurrences in self._graph_dependent_patterns.items():
-            if any(occurrence.depends_on_graph(graph) for graph in graphs for occurrence in occurrences):
+        for key, occurrences in self._graph_existence_patterns_by_key.items():
+            if any(
+                occurrence.depends_on_existence_of(graph) for graph in graphs for occurrence in occurrences
+            ):
                 affected_keys[key] = None
         return affected_keys
 
 
-def _build_masks(analysis: QueryAnalysis) -> Iterator[PatternMask]:
-    for occurrence in analysis.occurrences:
-        for graph in _mask_graphs(occurrence):
-            yield PatternMask(
+def _build_wildcard_patterns(analysis: QueryAnalysis) -> Iterator[WildcardQuadPattern]:
+    for occurrence in analysis.triple_patterns:
+        for graph in _graphs_of_pattern(occurrence):
+            yield WildcardQuadPattern(
                 _constant_or_none(occurrence.subject),
                 _constant_or_none(occurrence.predicate),
                 _constant_or_none(occurrence.object),
@@ -78,15 +87,15 @@ def _build_masks(analysis: QueryAnalysis) -> Iterator[PatternMask]:
             )
 
 
-def _mask_graphs(occurrence: PatternOccurrence) -> Iterator[MaskGraph]:
+def _graphs_of_pattern(occurrence: AnalyzedTriplePattern) -> Iterator[GraphNameOrKind]:
     graphs = occurrence.graphs
-    if graphs.named is None:
-        yield GraphKind.ANY if graphs.includes_default else GraphKind.NAMED
+    if graphs.named_graphs is None:
+        yield GraphKind.ANY if graphs.includes_default_graph else GraphKind.NAMED
         return
-    yield from graphs.named
-    if graphs.includes_default:
+    yield from graphs.named_graphs
+    if graphs.includes_default_graph:
         yield GraphKind.DEFAULT
 
 
-def _constant_or_none(term: OccurrenceTerm) -> Term | None:
+def _constant_or_none(term: TriplePatternTerm) -> Term | None:
     return None if isinstance(term, Variable) else term

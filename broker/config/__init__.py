@@ -37,7 +37,12 @@ from .sections import (
     TracingConfig,
     WebSocketConfig,
 )
-from .sources import from_environment, from_file, from_override, merge_layers
+from .sources import (
+    merge_settings_sources,
+    parse_setting_override,
+    read_settings_from_environment,
+    read_settings_from_file,
+)
 
 __all__ = [
     "Config",
@@ -85,9 +90,9 @@ def load(
     if endpoint_jpar is not None:
         layers.append(read_endpoint_jpar(endpoint_jpar))
     if path is not None:
-        layers.append(from_file(path))
-    layers.append(from_environment(os.environ if environment is None else environment))
-    layers.extend(from_override(override) for override in overrides)
-    config = build_section(Config, merge_layers(layers, Config()))
+        layers.append(read_settings_from_file(path))
+    layers.append(read_settings_from_environment(os.environ if environment is None else environment))
+    layers.extend(parse_setting_override(override) for override in overrides)
+    config = build_section(Config, merge_settings_sources(layers, Config()))
     check_config(config)
     return config

@@ -8,16 +8,16 @@ from ipaddress import ip_network
 
 from triplewire.broker.errors import ConfigError
 
-from .connector_checks import check_connectors, check_login
+from .connector_checks import check_connectors, check_server_login_settings
 from .overlay import RelayConfig, TrackerConfig
-from .schema import check_bounds
+from .schema import check_setting_constraints
 from .sections import Config, StoreConfig
 from .stream_checks import check_streams
 from .topic_address import TopicAddress
 
 _LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 _WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - nothing is bound here
-_KAFKA_TOPIC = re.compile(r"[A-Za-z0-9_.-]{1,200}")
+_KAFKA_TOPIC_NAME_PATTERN = re.compile(r"[A-Za-z0-9_.-]{1,200}")
 
 
 def check_config(config: Config) -> None:
@@ -26,17 +26,17 @@ def check_config(config: Config) -> None:
         section = getattr(config, name)
         if isinstance(section, dict):
             for key, subsection in section.items():
-                check_bounds(f"{name}.{key}", subsection)
+                check_setting_constraints(f"{name}.{key}", subsection)
         else:
-            check_bounds(name, section)
+            check_setting_constraints(name, section)
     _check_store(config.store)
-    _check_network(config)
+    _check_network_exposure(config)
     _check_security(config)
     _check_proxies(config)
     _check_tracker(config.tracker)
     _check_relay(config.relay)
     _check_advertised_addresses(config)
-    _check_shared_journal(config)
+    _check_kafka_journal_settings(config)
     check_streams(config)
     check_connectors(config)
     if config.follow.url and (config.store.data or config.store.query_endpoint):
@@ -45,7 +45,7 @@ def check_config(config: Config) -> None:
         )
 
 
-def _check_shared_journal(config: Config) -> None:
+def _check_kafka_journal_settings(config: Config) -> None:
     journal = config.journal
     if not journal.kafka:
         return
@@ -53,11 +53,13 @@ def _check_shared_journal(config: Config) -> None:
         raise ConfigError(
             "journal.kafka excludes store.data, store.query_endpoint and follow.url: Kafka stores the dataset"
         )
-    if not _KAFKA_TOPIC.fullmatch(journal.topic):
+    if not _KAFKA_TOPIC_NAME_PATTERN.fullmatch(journal.topic):
         raise ConfigError(
             f"journal.topic must be up to 200 letters, digits, '_', '-' and '.', not {journal.topic!r:.80}"
         )
-    check_login("journal", TopicAddress.for_journal(journal.kafka, journal.topic), journal)
+    check_server_login_settings(
+        "journal", TopicAddress.from_kafka_journal_settings(journal.kafka, journal.topic), journal
+    )
     host = config.tls.host if config.tls.certificate else config.http.host
     if host in _WILDCARD_HOSTS and not journal.url:
         raise ConfigError("journal.url must say where the other brokers reach this one")
@@ -65,7 +67,7 @@ def _check_shared_journal(config: Config) -> None:
         raise ConfigError(f"journal.url must be an http or https URL, not {journal.url!r:.200}")
 
 
-def _check_network(config: Config) -> None:
+def _check_network_exposure(config: Config) -> None:
     """Refuse a network listener without authentication, or with tokens in plain text, unless a setting allows it."""
     security = config.security
     hosts = {

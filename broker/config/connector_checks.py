@@ -8,7 +8,7 @@ from triplewire.broker.errors import ConfigError
 
 from .connectors import (
     INPUT_FORMATS,
-    MAX_IN_FLIGHT,
+    MAX_UNACKNOWLEDGED_MESSAGES,
     MQTT_VERSIONS,
     SASL_MECHANISMS,
     ConnectorConfig,
@@ -17,16 +17,16 @@ from .connectors import (
     ServerLogin,
 )
 from .sections import Config
-from .stream_checks import check_subscription
-from .topic_address import SCHEMES, TopicAddress
+from .stream_checks import check_subscription_query_settings
+from .topic_address import TOPIC_URL_SCHEMES, TopicAddress
 
-_CONNECTOR_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,99}")  # It is used as a file name.
-_WEBHOOK_URL = re.compile(r"https?://[^/\s]+(/\S*)?")
-_KEY_PLACEHOLDER = "{key}"
-_HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")  # RFC 9110, 5.1
-_HEADER_VALUE = re.compile(r"[!-~]([ -~]*[!-~])?")
-_RESERVED_HEADER = re.compile(r"(?i)content-(type|length)|transfer-encoding|(ce|webhook)-.*")
-_MQTT_TOPIC_FILTER = re.compile(r"(([^/+#]*|\+)/)*([^/+#]*|\+|#)")  # MQTT 5, 4.7.1
+_CONNECTOR_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,99}")  # It is used as a file name.
+_WEBHOOK_URL_PATTERN = re.compile(r"https?://[^/\s]+(/\S*)?")
+_MQTT_TOPIC_KEY_PLACEHOLDER = "{key}"
+_HTTP_HEADER_NAME_PATTERN = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")  # RFC 9110, 5.1
+_HTTP_HEADER_VALUE_PATTERN = re.compile(r"[!-~]([ -~]*[!-~])?")
+_RESERVED_HTTP_HEADER_PATTERN = re.compile(r"(?i)content-(type|length)|transfer-encoding|(ce|webhook)-.*")
+_MQTT_TOPIC_FILTER_PATTERN = re.compile(r"(([^/+#]*|\+)/)*([^/+#]*|\+|#)")  # MQTT 5, 4.7.1
 
 
 def check_connectors(config: Config) -> None:
@@ -48,14 +48,14 @@ def check_connectors(config: Config) -> None:
 
 
 def _check_name(section: str, name: str) -> None:
-    if not _CONNECTOR_NAME.fullmatch(name):
+    if not _CONNECTOR_NAME_PATTERN.fullmatch(name):
         raise ConfigError(f"{section}.{name}: the name may contain only letters, digits, '_', '-' and '.'")
 
 
 def _check_output(path: str, output: OutputConfig) -> None:
     if not output.query and not output.jsap:
         raise ConfigError(f"{path} needs query or jsap: the query whose changes it sends")
-    check_subscription(path, output)
+    check_subscription_query_settings(path, output)
     if output.message_bytes < 1 or output.waiting_bytes < 1 or not output.timeout_s:
         raise ConfigError(f"{path}: message_bytes, waiting_bytes and timeout_s must be more than 0")
     if output.rejections < 0:
@@ -68,25 +68,29 @@ def _check_output(path: str, output: OutputConfig) -> None:
         return
     if output.body or output.body_removed or output.headers:
         raise ConfigError(f"{path}: body, body_removed and headers apply only to webhooks")
-    address = _parse_topic_url(path, output.url, ("http", "https", *SCHEMES))
-    if _KEY_PLACEHOLDER in address.topic and not (address.is_mqtt and output.key):
-        raise ConfigError(f"{path}.url has {_KEY_PLACEHOLDER}, which needs an MQTT topic and {path}.key")
+    address = _parse_topic_url(path, output.url, ("http", "https", *TOPIC_URL_SCHEMES))
+    if _MQTT_TOPIC_KEY_PLACEHOLDER in address.topic and not (address.is_mqtt and output.key):
+        raise ConfigError(
+            f"{path}.url has {_MQTT_TOPIC_KEY_PLACEHOLDER}, which needs an MQTT topic and {path}.key"
+        )
     if address.is_mqtt and re.search(r"[+#]", address.topic):
         raise ConfigError(f"{path}.url: cannot publish to a topic with the wildcards + or #")
-    check_login(path, address, output)
+    check_server_login_settings(path, address, output)
 
 
 def _check_webhook(path: str, output: OutputConfig) -> None:
-    if not _WEBHOOK_URL.fullmatch(output.url):
+    if not _WEBHOOK_URL_PATTERN.fullmatch(output.url):
         raise ConfigError(f"{path}.url is not a valid webhook URL")
     if output.content_type != OutputConfig().content_type and not (output.body or output.body_removed):
         raise ConfigError(f"{path}.content_type needs body or body_removed")
-    if not _HEADER_VALUE.fullmatch(output.content_type):
+    if not _HTTP_HEADER_VALUE_PATTERN.fullmatch(output.content_type):
         raise ConfigError(f"{path}.content_type must be printable ASCII")
     for name, value in output.headers.items():
-        if not _HEADER_NAME.fullmatch(name) or _RESERVED_HEADER.fullmatch(name):
+        if not _HTTP_HEADER_NAME_PATTERN.fullmatch(name) or _RESERVED_HTTP_HEADER_PATTERN.fullmatch(name):
             raise ConfigError(f"{path}.headers: {name!r} is not a header that can be set")
-        if not _HEADER_VALUE.fullmatch(value):  # the value is often a secret, so the error omits it
+        if not _HTTP_HEADER_VALUE_PATTERN.fullmatch(
+            value
+        ):  # the value is often a secret, so the error omits it
             raise ConfigError(f"{path}.headers.{name} must be printable ASCII, without spaces around it")
 
 
@@ -106,15 +110,15 @@ def _check_input(path: str, input_: InputConfig) -> None:
         raise ConfigError(f"{path}.timeout_s must be more than 0")
     if input_.format not in INPUT_FORMATS:
         raise ConfigError(f"{path}.format must be one of {', '.join(INPUT_FORMATS)}")
-    if not 1 <= input_.in_flight <= MAX_IN_FLIGHT:
-        raise ConfigError(f"{path}.in_flight must be 1 to {MAX_IN_FLIGHT}")
+    if not 1 <= input_.in_flight <= MAX_UNACKNOWLEDGED_MESSAGES:
+        raise ConfigError(f"{path}.in_flight must be 1 to {MAX_UNACKNOWLEDGED_MESSAGES}")
     if input_.elements < 1 or input_.batch < 1:
         raise ConfigError(f"{path}: elements and batch must be at least 1")
     _check_connection(path, input_)
-    address = _parse_topic_url(path, input_.url, SCHEMES)
-    if address.is_mqtt and not _MQTT_TOPIC_FILTER.fullmatch(address.topic):
+    address = _parse_topic_url(path, input_.url, TOPIC_URL_SCHEMES)
+    if address.is_mqtt and not _MQTT_TOPIC_FILTER_PATTERN.fullmatch(address.topic):
         raise ConfigError(f"{path}.url: + must be a whole level of the topic, and # the whole last level")
-    check_login(path, address, input_)
+    check_server_login_settings(path, address, input_)
 
 
 def _parse_topic_url(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddress:
@@ -128,7 +132,7 @@ def _parse_topic_url(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddr
         raise ConfigError(f"{path}.url {error}") from error
 
 
-def check_login(path: str, address: TopicAddress, config: ServerLogin) -> None:
+def check_server_login_settings(path: str, address: TopicAddress, config: ServerLogin) -> None:
     """Raise `ConfigError` if the SASL mechanism is unknown, or only one of user and password is set."""
     if config.sasl not in SASL_MECHANISMS:
         raise ConfigError(f"{path}.sasl must be one of {', '.join(SASL_MECHANISMS)}, not {config.sasl!r:.80}")

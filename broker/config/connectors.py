@@ -6,7 +6,7 @@ SASL_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 MQTT_VERSIONS = ("auto", "5", "3.1.1")
 INPUT_FORMATS = ("json", "senml")
 # The messages in flight and the remembered ones together must stay below MQTT's 65,535 packet identifiers.
-MAX_IN_FLIGHT = 30_000
+MAX_UNACKNOWLEDGED_MESSAGES = 30_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,9 +19,9 @@ from triplewire.broker.text_files import decode_text
 
 log = logging.getLogger("triplewire.broker.jpar")
 
-_ENDPOINT_METHODS = ("GET", "POST", "URL_ENCODED_POST")
+_SPARQL_ENDPOINT_HTTP_METHODS = ("GET", "POST", "URL_ENCODED_POST")
 # Maps SEPA's path to our section and key. SEPA's times are in milliseconds, ours in seconds.
-_ENGINE_SETTINGS = {
+_CONFIG_KEYS_BY_SEPA_SETTING = {
     "scheduler.queueSize": ("scheduler", "queue_size"),
     "scheduler.timeout": ("scheduler", "timeout_s"),
     "processor.queryTimeout": ("limits", "query_s"),
@@ -53,19 +53,19 @@ _IGNORED_SETTINGS = frozenset(
     }
 )
 # Settings that are not translated, with SEPA's usual value and our setting.
-_WARN_IF_CHANGED = {
+_SETTINGS_TO_WARN_IF_NOT_DEFAULT = {
     "gates.paths.register": ("/oauth/register", "paths.register"),
     "gates.paths.tokenRequest": ("/oauth/token", "paths.token"),
     "gates.ports.https": (8443, "tls.https_port"),
     "gates.ports.wss": (9443, "tls.wss_port"),
 }
 # Security settings, with the settings to use instead.
-_MUST_BE_OFF = {
+_UNSUPPORTED_SECURITY_SETTINGS = {
     "gates.security.enabled": "security.enabled (--secure)",
     "gates.security.tls": "tls.certificate and tls.key",
     "acl.enabled": "security.permissions, a file with the rights of each client",
 }
-_PERSISTENCE_HINT = "SEPA keeps its dataset in files, and this broker with --data DIR; `triplewire load` brings a dump into it"
+_DATA_PERSISTENCE_HINT_MESSAGE = "SEPA keeps its dataset in files, and this broker with --data DIR; `triplewire load` brings a dump into it"
 
 
 def read_engine_jpar(path: Path) -> dict[str, dict[str, Any]]:
@@ -75,22 +75,24 @@ def read_engine_jpar(path: Path) -> dict[str, dict[str, Any]]:
         ConfigError: The file cannot be read, or enables SEPA's security.
     """
     table: dict[str, dict[str, Any]] = {}
-    for name, value in _flatten(_read_jpar(path)).items():
-        if name in _MUST_BE_OFF:
+    for name, value in _flatten_to_dotted_keys(_read_jpar(path)).items():
+        if name in _UNSUPPORTED_SECURITY_SETTINGS:
             if _is_true(value):
-                raise ConfigError(f"{path}: {name} cannot be imported: set {_MUST_BE_OFF[name]}")
-        elif name in _ENGINE_SETTINGS:
-            section, key = _ENGINE_SETTINGS[name]
+                raise ConfigError(
+                    f"{path}: {name} cannot be imported: set {_UNSUPPORTED_SECURITY_SETTINGS[name]}"
+                )
+        elif name in _CONFIG_KEYS_BY_SEPA_SETTING:
+            section, key = _CONFIG_KEYS_BY_SEPA_SETTING[name]
             table.setdefault(section, {})[key] = (
                 _to_seconds(value, f"{path}: {name}") if key.endswith("_s") else value
             )
-        elif name in _WARN_IF_CHANGED:
-            usual_value, our_setting = _WARN_IF_CHANGED[name]
+        elif name in _SETTINGS_TO_WARN_IF_NOT_DEFAULT:
+            usual_value, our_setting = _SETTINGS_TO_WARN_IF_NOT_DEFAULT[name]
             if value != usual_value:
                 log.warning("%s: %s is ignored: set %s", path, name, our_setting)
         elif name == "dsConfig.firstDS.mode":
             if value != "mem":
-                log.warning("%s: %s is ignored: %s", path, name, _PERSISTENCE_HINT)
+                log.warning("%s: %s is ignored: %s", path, name, _DATA_PERSISTENCE_HINT_MESSAGE)
         elif name not in _IGNORED_SETTINGS and name != "dsConfig.firstDS.path":
             log.warning("%s: %s is ignored: there is no such setting here", path, name)
     return table
@@ -109,7 +111,7 @@ def read_endpoint_jpar(path: Path) -> dict[str, dict[str, Any]]:
     host = protocol.get("host") or document.get("host") or "in-memory"
     scheme = str(protocol.get("protocol", "jena-api")).lower()
     if host == "in-memory" or scheme.replace("_", "-") == "jena-api":
-        log.warning("%s: %s", path, _PERSISTENCE_HINT)
+        log.warning("%s: %s", path, _DATA_PERSISTENCE_HINT_MESSAGE)
         return {}
     if scheme not in {"http", "https"}:
         raise ConfigError(f"{path}: sparql11protocol.protocol must be http or https, not {scheme}")
@@ -119,9 +121,9 @@ def read_endpoint_jpar(path: Path) -> dict[str, dict[str, Any]]:
         if not isinstance(operation_settings, dict) or not isinstance(operation_settings.get("path"), str):
             raise ConfigError(f"{path}: sparql11protocol.{operation}.path must be a string")
         method = str(operation_settings.get("method", "POST")).upper()
-        if method not in _ENDPOINT_METHODS:
+        if method not in _SPARQL_ENDPOINT_HTTP_METHODS:
             raise ConfigError(
-                f"{path}: sparql11protocol.{operation}.method must be one of {', '.join(_ENDPOINT_METHODS)}"
+                f"{path}: sparql11protocol.{operation}.method must be one of {', '.join(_SPARQL_ENDPOINT_HTTP_METHODS)}"
             )
         url_path = operation_settings["path"].strip()
         port = f":{protocol['port']}" if protocol.get("port") not in {None, -1} else ""
@@ -144,11 +146,11 @@ def _read_jpar(path: Path) -> dict[str, Any]:
     return document
 
 
-def _flatten(table: Mapping[str, Any], path: str = "") -> dict[str, Any]:
+def _flatten_to_dotted_keys(table: Mapping[str, Any], path: str = "") -> dict[str, Any]:
     flat: dict[str, Any] = {}
     for key, value in table.items():
         name = f"{path}.{key}" if path else key
-        flat |= _flatten(value, name) if isinstance(value, dict) else {name: value}
+        flat |= _flatten_to_dotted_keys(value, name) if isinstance(value, dict) else {name: value}
     return flat
 
 

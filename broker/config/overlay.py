@@ -4,9 +4,9 @@ import re
 from dataclasses import dataclass
 from typing import Annotated
 
-from .schema import AT_LEAST_ONE, Bound, PositiveInt, between, one_of, url_with_scheme
+from .schema import AT_LEAST_ONE, PositiveInt, SettingConstraint, between, one_of, url_with_scheme
 
-_NODE_NAME = Bound(
+_NODE_NAME_CONSTRAINT = SettingConstraint(
     "be up to 64 letters, digits, '_', '-' and '.'",
     lambda name: bool(re.fullmatch(r"[A-Za-z0-9_.-]{0,64}", name)),
 )
@@ -21,7 +21,7 @@ class RelayConfig:
     """
 
     trackers: tuple[str, ...] = ()
-    node: Annotated[str, _NODE_NAME] = ""
+    node: Annotated[str, _NODE_NAME_CONSTRAINT] = ""
     host: str = "127.0.0.1"
     port: int = 8002
     links_at: Annotated[str, url_with_scheme("ws", "wss")] = ""
@@ -40,7 +40,7 @@ class RelayConfig:
     sign_of_life_s: float = 10.0
     ping_s: float = 2.0
     silent_s: float = 6.0
-    dial_s: Annotated[float, Bound("be more than 0", lambda seconds: seconds > 0)] = 5.0
+    dial_s: Annotated[float, SettingConstraint("be more than 0", lambda seconds: seconds > 0)] = 5.0
     gap_tries: int = 5
     chains: PositiveInt = 10_000
     gaps: PositiveInt = 10_000

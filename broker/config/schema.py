@@ -1,6 +1,6 @@
 """Build a settings dataclass from a table, and validate its values, using the types of its fields.
 
-A field's type holds every rule for that setting alone: `Annotated` adds a `Bound`, and no number may be negative.
+A field's type holds every rule for that setting alone: `Annotated` adds a `SettingConstraint`, and no number may be negative.
 Rules that involve several settings are in `checks.py`.
 """
 
@@ -17,39 +17,43 @@ from triplewire.broker.errors import ConfigError
 T = TypeVar("T")
 
 _TYPE_DESCRIPTIONS = {int: "a whole number", float: "a number", bool: "true or false", str: "a string"}
-_BOOLEANS = {"true": True, "false": False}
+_BOOLEANS_BY_TEXT = {"true": True, "false": False}
 
 
-class Bound(NamedTuple):
-    """A condition on a setting's value. `requirement` completes the error message "the setting must ..."."""
+class SettingConstraint(NamedTuple):
+    """A condition on a setting's value. `requirement_text` completes the error message "the setting must ..."."""
 
-    requirement: str
+    requirement_text: str
     is_satisfied: Callable[[Any], bool]
 
 
-def one_of(*choices: str) -> Bound:
+def one_of(*choices: str) -> SettingConstraint:
     """Return a bound that allows only the given strings."""
-    return Bound(f"be one of {', '.join(choices)}", lambda word: word in choices)
+    return SettingConstraint(f"be one of {', '.join(choices)}", lambda word: word in choices)
 
 
-def between(minimum: int, maximum: int) -> Bound:
+def between(minimum: int, maximum: int) -> SettingConstraint:
     """Return a bound that allows the numbers from `minimum` to `maximum`, inclusive."""
-    return Bound(f"be {minimum} to {maximum}", lambda number: minimum <= number <= maximum)
+    return SettingConstraint(f"be {minimum} to {maximum}", lambda number: minimum <= number <= maximum)
 
 
-def url_with_scheme(*schemes: str) -> Bound:
+def url_with_scheme(*schemes: str) -> SettingConstraint:
     """Return a bound that allows an empty string, or a URL with one of `schemes`."""
     prefixes = tuple(f"{scheme}://" for scheme in schemes)
-    return Bound(f"start with {' or '.join(prefixes)}", lambda url: not url or url.startswith(prefixes))
+    return SettingConstraint(
+        f"start with {' or '.join(prefixes)}", lambda url: not url or url.startswith(prefixes)
+    )
 
 
-AT_LEAST_ONE = Bound("be at least 1", lambda number: number >= 1)
+AT_LEAST_ONE = SettingConstraint("be at least 1", lambda number: number >= 1)
 PositiveInt = Annotated[int, AT_LEAST_ONE]
-UrlPath = Annotated[str, Bound("start with /", lambda path: path.startswith("/"))]
-HttpUrl = Annotated[str, url_with_scheme("http", "https")._replace(requirement="be an http or https URL")]
+UrlPath = Annotated[str, SettingConstraint("start with /", lambda path: path.startswith("/"))]
+HttpUrl = Annotated[
+    str, url_with_scheme("http", "https")._replace(requirement_text="be an http or https URL")
+]
 
 
-def check_bounds(path: str, section: Any) -> None:
+def check_setting_constraints(path: str, section: Any) -> None:
     """Raise `ConfigError` if a setting in the section named `path` violates the bounds of its type."""
     for setting in fields(section):
         name, value = f"{path}.{setting.name}", getattr(section, setting.name)
@@ -57,7 +61,7 @@ def check_bounds(path: str, section: Any) -> None:
             raise ConfigError(f"{name} must not be negative: {value}")
         for bound in getattr(setting.type, "__metadata__", ()):
             if not bound.is_satisfied(value):
-                raise ConfigError(f"{name} must {bound.requirement}, not {value!r:.200}")
+                raise ConfigError(f"{name} must {bound.requirement_text}, not {value!r:.200}")
 
 
 def build_section(cls: type[T], table: Any, path: str = "") -> T:
@@ -73,12 +77,15 @@ def build_section(cls: type[T], table: Any, path: str = "") -> T:
         if key not in field_types:
             similar = difflib.get_close_matches(str(key), field_types, 1)
             hint = (
-                f"did you mean {_join_path(path, similar[0])}?"
+                f"did you mean {_join_setting_path(path, similar[0])}?"
                 if similar
                 else f"there are {', '.join(sorted(field_types))}"
             )
-            raise ConfigError(f"{_join_path(path, key)} is not a setting; {hint}")
-    values = {key: _convert(field_types[key], value, _join_path(path, key)) for key, value in table.items()}
+            raise ConfigError(f"{_join_setting_path(path, key)} is not a setting; {hint}")
+    values = {
+        key: _convert_setting_value(field_types[key], value, _join_setting_path(path, key))
+        for key, value in table.items()
+    }
     for key, value in values.items():
         if isinstance(
             value, dict
@@ -87,16 +94,16 @@ def build_section(cls: type[T], table: Any, path: str = "") -> T:
     return cls(**values)
 
 
-def _join_path(path: str, key: str) -> str:
+def _join_setting_path(path: str, key: str) -> str:
     return f"{path}.{key}" if path else str(key)
 
 
-def _convert(field_type: Any, value: Any, path: str) -> Any:
+def _convert_setting_value(field_type: Any, value: Any, path: str) -> Any:
     origin, arguments = get_origin(field_type), get_args(field_type)
     if origin is Annotated:
-        return _convert(arguments[0], value, path)
+        return _convert_setting_value(arguments[0], value, path)
     if origin is tuple:
-        return _convert_strings(value, path)
+        return _convert_string_list(value, path)
     if origin is dict:
         return (
             _convert_string_table(value, path)
@@ -113,11 +120,13 @@ def _convert_scalar(field_type: Any, value: Any, path: str) -> Any:
         return field_type(value)
     if isinstance(value, str):
         with contextlib.suppress(KeyError, ValueError):
-            return _BOOLEANS[value.strip().lower()] if field_type is bool else field_type(value.strip())
+            return (
+                _BOOLEANS_BY_TEXT[value.strip().lower()] if field_type is bool else field_type(value.strip())
+            )
     raise ConfigError(f"{path} must be {_TYPE_DESCRIPTIONS[field_type]}, not {value!r:.200}")
 
 
-def _convert_strings(value: Any, path: str) -> tuple[str, ...]:
+def _convert_string_list(value: Any, path: str) -> tuple[str, ...]:
     if isinstance(value, str):
         return tuple(part.strip() for part in value.split(",") if part.strip())
     if isinstance(value, list | tuple) and all(isinstance(part, str) for part in value):
@@ -137,4 +146,7 @@ def _convert_string_table(value: Any, path: str) -> dict[str, str]:
 def _convert_subsections(section_type: Any, value: Any, path: str) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise ConfigError(f"{path} must be a table of tables: [{path}.NAME]")
-    return {name: build_section(section_type, table, _join_path(path, name)) for name, table in value.items()}
+    return {
+        name: build_section(section_type, table, _join_setting_path(path, name))
+        for name, table in value.items()
+    }

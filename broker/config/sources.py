@@ -18,7 +18,7 @@ RENAMED_SETTINGS: Final = {
 }
 
 
-def from_file(path: Path) -> dict[str, Any]:
+def read_settings_from_file(path: Path) -> dict[str, Any]:
     """Return the settings in a TOML file, or raise `ConfigError`."""
     try:
         return parse_toml(path.read_bytes())
@@ -28,7 +28,7 @@ def from_file(path: Path) -> dict[str, Any]:
         raise ConfigError(f"{path}: {error}") from error
 
 
-def from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
+def read_settings_from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
     """Return the settings in variables of the form `TRIPLEWIRE_SECTION__KEY`, or raise `ConfigError`."""
     table: dict[str, Any] = {}
     for name, value in sorted(environment.items()):
@@ -38,7 +38,7 @@ def from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
     return table
 
 
-def from_override(override: str) -> dict[str, Any]:
+def parse_setting_override(override: str) -> dict[str, Any]:
     """Return the setting in a `section.key=value` argument, or raise `ConfigError`."""
     path, separator, value = override.partition("=")
     section, dot, key = path.strip().partition(".")
@@ -59,7 +59,7 @@ def _set_nested(table: dict[str, Any], path: list[str], value: str) -> None:
     table[key] = value
 
 
-def merge_layers(layers: Iterable[Mapping[str, Any]], defaults: Any) -> dict[str, Any]:
+def merge_settings_sources(layers: Iterable[Mapping[str, Any]], defaults: Any) -> dict[str, Any]:
     """Merge tables of settings, with later ones overriding earlier ones, and translate old setting names."""
     settings: dict[str, Any] = {}
     for layer in layers:

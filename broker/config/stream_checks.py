@@ -8,21 +8,21 @@ from collections.abc import Collection, Mapping
 from triplewire.broker.errors import ConfigError
 
 from .connectors import OutputConfig
-from .schema import check_bounds
+from .schema import check_setting_constraints
 from .sections import Config, StreamConfig
 
-_STREAM_NAME = re.compile(r"[A-Za-z0-9_.-]+")
+_STREAM_NAME_PATTERN = re.compile(r"[A-Za-z0-9_.-]+")
 _ABSOLUTE_IRI = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:[^<>\"{}|^`\\\x00-\x20]*\Z")
-_RESERVED_NAMES = frozenset({".", "..", "streams", "secure"})
+_RESERVED_STREAM_NAMES = frozenset({".", "..", "streams", "secure"})
 # A stream of each kind needs at least one of these settings.
-_REQUIRED_SETTINGS_BY_KIND = {
+_REQUIRED_SETTINGS_BY_STREAM_KIND = {
     "subscription": ("query", "jsap"),
     "join": ("of",),
     "filter": ("only", "python"),
     "relay": ("url",),
 }
 # The settings that apply only to certain kinds of stream.
-_SETTINGS_BY_KIND = {
+_ALLOWED_SETTINGS_BY_STREAM_KIND = {
     "publish": ("overlay",),
     "subscription": ("query", "jsap", "id", "bindings", "default_graphs", "named_graphs"),
     "join": ("of",),
@@ -33,7 +33,7 @@ _SETTINGS_BY_KIND = {
 
 def is_stream_name(name: str) -> bool:
     """Return whether `name` is a valid stream name: safe in a URL, and none of the broker's own paths."""
-    return _STREAM_NAME.fullmatch(name) is not None and name not in _RESERVED_NAMES
+    return _STREAM_NAME_PATTERN.fullmatch(name) is not None and name not in _RESERVED_STREAM_NAMES
 
 
 def check_streams(config: Config) -> None:
@@ -50,7 +50,7 @@ def check_streams(config: Config) -> None:
             # The store outlives the process, but the stream would forget which events of other relays it has
             # stored.
             raise ConfigError(f"streams.{name}.overlay and store_graph need keep where there is store.data")
-    _check_cycles(config.streams)
+    _check_stream_dependency_cycles(config.streams)
 
 
 def check_stream_dependencies(
@@ -75,9 +75,9 @@ def check_stream(name: str, stream: StreamConfig) -> None:
         raise ConfigError(
             f"{path}: the name may contain only letters, digits, '_', '-' and '.', and must not be one of the broker's own paths"
         )
-    check_bounds(path, stream)
-    _check_kind(path, stream)
-    check_subscription(path, stream)
+    check_setting_constraints(path, stream)
+    _check_settings_match_stream_kind(path, stream)
+    check_subscription_query_settings(path, stream)
     if bool(stream.login) != bool(stream.identity):
         raise ConfigError(f"{path}.login and {path}.identity must be set together")
     if stream.window_s > stream.window_most_s:
@@ -86,7 +86,7 @@ def check_stream(name: str, stream: StreamConfig) -> None:
         raise ConfigError(f"{path}.store_graph must be an absolute IRI, not {stream.store_graph!r}")
 
 
-def check_subscription(path: str, config: StreamConfig | OutputConfig) -> None:
+def check_subscription_query_settings(path: str, config: StreamConfig | OutputConfig) -> None:
     """Raise `ConfigError` if both `query` and `jsap` are set, or only one of `jsap` and `id`."""
     if config.query and (config.jsap or config.id):
         raise ConfigError(f"{path}.query and {path}.jsap exclude each other")
@@ -94,21 +94,21 @@ def check_subscription(path: str, config: StreamConfig | OutputConfig) -> None:
         raise ConfigError(f"{path}.jsap and {path}.id must be set together")
 
 
-def _check_kind(path: str, stream: StreamConfig) -> None:
-    needed = _REQUIRED_SETTINGS_BY_KIND.get(stream.kind, ())
+def _check_settings_match_stream_kind(path: str, stream: StreamConfig) -> None:
+    needed = _REQUIRED_SETTINGS_BY_STREAM_KIND.get(stream.kind, ())
     if needed and not any(getattr(stream, setting) for setting in needed):
         raise ConfigError(f"{path}: a {stream.kind} needs {' or '.join(needed)}")
     if stream.kind == "filter" and not stream.of:
         raise ConfigError(f"{path}: a filter needs `of`, the streams to filter")
-    inapplicable = {setting for settings in _SETTINGS_BY_KIND.values() for setting in settings} - {
-        *_SETTINGS_BY_KIND.get(stream.kind, ())
-    }
+    inapplicable = {
+        setting for settings in _ALLOWED_SETTINGS_BY_STREAM_KIND.values() for setting in settings
+    } - {*_ALLOWED_SETTINGS_BY_STREAM_KIND.get(stream.kind, ())}
     for setting in sorted(inapplicable):
         if getattr(stream, setting):
             raise ConfigError(f"{path}.{setting} does not apply to a stream of the kind {stream.kind}")
 
 
-def _check_cycles(streams: Mapping[str, StreamConfig]) -> None:
+def _check_stream_dependency_cycles(streams: Mapping[str, StreamConfig]) -> None:
     """Refuse a stream that is derived from itself, directly or indirectly, because its events would loop forever."""
     for name in streams:
         seen: set[str] = set()

@@ -10,7 +10,7 @@ from typing import Any
 
 from .sections import Config
 
-_URL_CREDENTIALS = re.compile(r"//[^/?#\s<>\"]*@")
+_URL_CREDENTIALS_PATTERN = re.compile(r"//[^/?#\s<>\"]*@")
 _REDACTED_CREDENTIALS = "//***@"
 
 
@@ -22,7 +22,7 @@ def as_toml(config: Config, defaults: Config) -> str:
 def _format_table(settings: Any, defaults: Any, path: str) -> Iterator[str]:
     subtables: list[tuple[str, Any, Any]] = []
     lines = []
-    for name, value in _named_values(settings):
+    for name, value in _list_setting_names_and_values(settings):
         default = _default_value(defaults, name)
         if is_dataclass(value) or (isinstance(value, dict) and any(map(is_dataclass, value.values()))):
             subtables.append((name, value, default))
@@ -44,7 +44,7 @@ def _format_table(settings: Any, defaults: Any, path: str) -> Iterator[str]:
         yield from _format_table(value, default, f"{path}.{_format_key(name)}" if path else name)
 
 
-def _named_values(settings: Any) -> list[tuple[str, Any]]:
+def _list_setting_names_and_values(settings: Any) -> list[tuple[str, Any]]:
     if isinstance(settings, dict):
         return list(settings.items())
     return [(setting.name, getattr(settings, setting.name)) for setting in fields(settings)]
@@ -69,9 +69,9 @@ def _format_value(value: Any) -> str:
         )
     if isinstance(value, tuple):
         return "[" + ", ".join(map(_format_value, value)) + "]"
-    return json.dumps(without_password(value) if isinstance(value, str) else value, ensure_ascii=False)
+    return json.dumps(redact_url_credentials(value) if isinstance(value, str) else value, ensure_ascii=False)
 
 
-def without_password(text: str) -> str:
+def redact_url_credentials(text: str) -> str:
     """Replace the user name and password in every URL in `text` with asterisks."""
-    return _URL_CREDENTIALS.sub(_REDACTED_CREDENTIALS, text)
+    return _URL_CREDENTIALS_PATTERN.sub(_REDACTED_CREDENTIALS, text)

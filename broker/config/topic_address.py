@@ -14,10 +14,10 @@ from typing import NamedTuple
 from triplewire.broker.errors import ConfigError
 
 # For each scheme: whether it uses TLS, and its default port.
-_SCHEME_DEFAULTS: Mapping[str, tuple[bool, int]] = types.MappingProxyType(
+_TLS_AND_DEFAULT_PORT_BY_SCHEME: Mapping[str, tuple[bool, int]] = types.MappingProxyType(
     {"mqtt": (False, 1883), "mqtts": (True, 8883), "kafka": (False, 9092), "kafka+ssl": (True, 9092)}
 )
-SCHEMES = tuple(_SCHEME_DEFAULTS)
+TOPIC_URL_SCHEMES = tuple(_TLS_AND_DEFAULT_PORT_BY_SCHEME)
 _HOST_AND_PORT = re.compile(r"(\[[0-9A-Fa-f:.%]+\]|[^\[\]:/@\s]+)(?::(\d{1,5}))?")
 
 
@@ -38,8 +38,10 @@ class TopicAddress(NamedTuple):
         """
         scheme, _, rest = url.partition("://")
         authority, _, topic = rest.partition("/")
-        if scheme not in _SCHEME_DEFAULTS or not authority or not topic:
-            raise ConfigError(f"must be like {SCHEMES[0]}://host/topic or {SCHEMES[2]}://host/topic")
+        if scheme not in _TLS_AND_DEFAULT_PORT_BY_SCHEME or not authority or not topic:
+            raise ConfigError(
+                f"must be like {TOPIC_URL_SCHEMES[0]}://host/topic or {TOPIC_URL_SCHEMES[2]}://host/topic"
+            )
         user, at, hosts = authority.rpartition("@")
         if ":" in user:
             raise ConfigError("must not contain a password: put it into a file, and name that in `secret`")
@@ -50,13 +52,15 @@ class TopicAddress(NamedTuple):
             match = _HOST_AND_PORT.fullmatch(host_and_port)
             if match is None or int(match[2] or 1) not in range(1, 65_536):
                 raise ConfigError(f"has {host_and_port!r:.100} where a host and its port were expected")
-            addresses.append((match[1].strip("[]"), int(match[2] or _SCHEME_DEFAULTS[scheme][1])))
+            addresses.append(
+                (match[1].strip("[]"), int(match[2] or _TLS_AND_DEFAULT_PORT_BY_SCHEME[scheme][1]))
+            )
         if scheme.startswith("mqtt") and len(addresses) > 1:
             raise ConfigError("has several hosts, but MQTT allows only one")
         return cls(scheme, user, tuple(addresses), topic)
 
     @classmethod
-    def for_journal(cls, servers: str, topic: str) -> TopicAddress:
+    def from_kafka_journal_settings(cls, servers: str, topic: str) -> TopicAddress:
         """Parse the settings `journal.kafka` and `journal.topic`. The scheme defaults to `kafka://`.
 
         Raises:
@@ -73,7 +77,7 @@ class TopicAddress(NamedTuple):
     @property
     def is_tls(self) -> bool:
         """Whether the connection uses TLS."""
-        return _SCHEME_DEFAULTS[self.scheme][0]
+        return _TLS_AND_DEFAULT_PORT_BY_SCHEME[self.scheme][0]
 
     @property
     def is_mqtt(self) -> bool:

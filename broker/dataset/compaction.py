@@ -20,30 +20,30 @@ import pyoxigraph
 
 from triplewire.broker.model import QuadDelta
 
-from .current_store import CurrentStore
+from .current_store import OxigraphStoreHolder
 from .delta_writer import write_delta
 
-_MAX_DELTAS_DURING_SWAP = 16
+_MAX_DELTAS_DURING_STORE_SWAP = 16
 # The old store is freed after a pause in the updates of this length, or after the maximum wait.
-_MIN_WRITE_PAUSE_S = 0.5
-_MAX_RELEASE_WAIT_S = 60.0
+_IDLE_BEFORE_FREEING_OLD_STORE_S = 0.5
+_MAX_WAIT_TO_FREE_OLD_STORE_S = 60.0
 
 
-class Compactor:
-    """Replaces the in-memory store with a copy that has no dead quads.
+class MemoryStoreCompactor:
+    """A compactor that frees deleted quads by replacing the in-memory store with a fresh copy.
 
     Attributes:
-        missed_deltas: During a compaction, the queue to which writers append each delta while they hold `write_lock`.
+        deltas_written_during_copy: During a compaction, the queue to which writers append each delta while they hold `write_lock`.
             None at other times.
         old_store: The replaced store, until it is freed.
     """
 
-    def __init__(self, current: CurrentStore, scratch_directory: Path | None) -> None:
-        self._current = current
+    def __init__(self, current: OxigraphStoreHolder, scratch_directory: Path | None) -> None:
+        self._store_holder = current
         self._scratch_directory = scratch_directory
-        self.missed_deltas: deque[QuadDelta] | None = None
+        self.deltas_written_during_copy: deque[QuadDelta] | None = None
         self.old_store: pyoxigraph.Store | None = None
-        self._swapped_at = 0.0
+        self._store_swapped_at = 0.0
 
     def compact(self) -> float:
         """Replace the store with a compact copy, and return for how many seconds the swap blocked the core thread.
@@ -51,29 +51,32 @@ class Compactor:
         Raises:
             StoreError: The copy failed. The store is unchanged.
         """
-        current = self._current
+        current = self._store_holder
         self.old_store = None
         with current.write_lock:
-            missed_deltas = self.missed_deltas = deque()
+            missed_deltas = self.deltas_written_during_copy = deque()
         try:
-            copy = current.copy_live_quads(self._scratch_directory)
-            while len(missed_deltas) > _MAX_DELTAS_DURING_SWAP:
+            copy = current.make_compacted_copy(self._scratch_directory)
+            while len(missed_deltas) > _MAX_DELTAS_DURING_STORE_SWAP:
                 current.raise_if_closing()
                 write_delta(copy, missed_deltas.popleft())
             started_at = time.monotonic()
             with current.store_lock, current.write_lock:
                 for delta in missed_deltas:
                     write_delta(copy, delta)
-                self.missed_deltas = None
-                self.old_store, self._swapped_at = current.store, time.monotonic()
+                self.deltas_written_during_copy = None
+                self.old_store, self._store_swapped_at = current.store, time.monotonic()
                 current.replace_store(copy)
             return time.monotonic() - started_at
         finally:
             with current.write_lock:
-                self.missed_deltas = None
+                self.deltas_written_during_copy = None
 
     def free_old_store_if_idle(self, last_write_at: float) -> None:
         """Free the replaced store if the updates have paused, or if it has waited too long for a pause."""
         now = time.monotonic()
-        if now - last_write_at > _MIN_WRITE_PAUSE_S or now - self._swapped_at > _MAX_RELEASE_WAIT_S:
+        if (
+            now - last_write_at > _IDLE_BEFORE_FREEING_OLD_STORE_S
+            or now - self._store_swapped_at > _MAX_WAIT_TO_FREE_OLD_STORE_S
+        ):
             self.old_store = None

@@ -18,7 +18,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.quad_lines import (
     load_with_blank_nodes,
     load_without_blank_nodes,
-    split_by_blank_nodes,
+    partition_lines_by_blank_nodes,
 )
 from triplewire.broker.model import QuadDelta
 
@@ -34,13 +34,13 @@ def copy_store(store: pyoxigraph.Store, check_canceled: Callable[[], None]) -> p
     Raises:
         StoreError: Oxigraph failed.
     """
-    with _open_loader(check_canceled) as loader:
+    with _open_nquads_loader(check_canceled) as loader:
         graphs = list(store.named_graphs())
         store.dump(loader, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # write() and flush() are enough
         return loader.finish(graphs)
 
 
-def load_dump(
+def load_nquads_dump(
     file: IO[bytes], graphs: Iterable[NamedNode | BlankNode], check_canceled: Callable[[], None]
 ) -> pyoxigraph.Store:
     """Load an N-Quads file into a new in-memory store, preserving blank node labels, and create the named `graphs`.
@@ -48,13 +48,13 @@ def load_dump(
     Raises:
         StoreError: Oxigraph failed.
     """
-    with _open_loader(check_canceled) as loader:
+    with _open_nquads_loader(check_canceled) as loader:
         shutil.copyfileobj(file, loader, _LOAD_CHUNK_BYTES)
         return loader.finish(graphs)
 
 
 @contextmanager
-def _open_loader(check_canceled: Callable[[], None]) -> Iterator[_NQuadsLoader]:
+def _open_nquads_loader(check_canceled: Callable[[], None]) -> Iterator[_NQuadsLoader]:
     try:
         yield _NQuadsLoader(check_canceled)
     except (OSError, RuntimeError, SyntaxError, ValueError) as error:
@@ -116,6 +116,6 @@ class _NQuadsLoader:
         end = text.rfind(b"\n") + 1
         complete_lines, partial_line = text[:end], text[end:]
         self._chunks, self._buffered_bytes = [partial_line], len(partial_line)
-        plain, labeled = split_by_blank_nodes(complete_lines)
+        plain, labeled = partition_lines_by_blank_nodes(complete_lines)
         load_without_blank_nodes(self._store, plain)
         load_with_blank_nodes(self._store, labeled)

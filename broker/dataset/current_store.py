@@ -18,37 +18,37 @@ import pyoxigraph
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.snapshot_writer import SnapshotDraft, write_draft
+from triplewire.broker.journal.snapshot_writer import SnapshotDraft, write_snapshot_draft
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.readers.forking import INHERITED_FILE_FD, run_forked
+from triplewire.broker.readers.forking import INHERITED_FILE_FD, run_job_in_forked_process
 from triplewire.broker.runtime.threads import FairLock
 
-from .copying import copy_store, load_dump
-from .delta_writer import write_delta, write_delta_exclusively
+from .copying import copy_store, load_nquads_dump
+from .delta_writer import write_delta, write_delta_without_isolation
 
 _DUMP_BUFFER_BYTES = 1024 * 1024
 
 
-class CurrentStore:
+class OxigraphStoreHolder:
     """A replaceable reference to the Oxigraph store, shared by the parts of a `Dataset`.
 
     Attributes:
         store: The Oxigraph store, or None after a failure or after closing.
         store_lock: Held by the core thread for a whole request. Forks and store replacements wait for it.
         write_lock: Held while a delta is written. A thread that needs both locks takes `store_lock` first.
-        has_forked_readers: Whether forks of this process read the store. A fork copies locks as they are, so no
+        has_forked_reader_processes: Whether forks of this process read the store. A fork copies locks as they are, so no
             background thread may then enter the store: whatever reads the whole store does so in a fork.
         is_closing: Whether the broker is shutting down, which aborts long copies.
-        replacement_listeners: Callbacks for the moment at which `store` is replaced.
+        store_replaced_callbacks: Callbacks for the moment at which `store` is replaced.
     """
 
     def __init__(self, store: pyoxigraph.Store) -> None:
         self.store: pyoxigraph.Store | None = store
         self.store_lock = FairLock()
         self.write_lock = threading.Lock()
-        self.has_forked_readers = False
+        self.has_forked_reader_processes = False
         self.is_closing = False
-        self.replacement_listeners: list[Callable[[], None]] = []
+        self.store_replaced_callbacks: list[Callable[[], None]] = []
 
     def require_store(self) -> pyoxigraph.Store:
         """Return the Oxigraph store.
@@ -62,12 +62,14 @@ class CurrentStore:
 
     def apply_delta(self, delta: QuadDelta) -> None:
         """Write a delta to the store atomically. The caller holds `write_lock`."""
-        (write_delta_exclusively if self.has_forked_readers else write_delta)(self.require_store(), delta)
+        (write_delta_without_isolation if self.has_forked_reader_processes else write_delta)(
+            self.require_store(), delta
+        )
 
     def replace_store(self, store: pyoxigraph.Store | None) -> None:
         """Replace the store and notify the listeners. The caller holds both locks."""
         self.store = store
-        for listener in self.replacement_listeners:
+        for listener in self.store_replaced_callbacks:
             listener()
 
     def raise_if_closing(self) -> None:
@@ -77,14 +79,14 @@ class CurrentStore:
 
     def write_snapshot_draft(self, directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
         """Write the data files of a snapshot of `store`, without the manifest. Do not call this on the core thread."""
-        if not self.has_forked_readers:
-            return write_draft(directory, store, sequence)
-        job = partial(_write_and_pickle_draft, directory, store, sequence)
-        draft = pickle.loads(run_forked(self.store_lock, job, self.raise_if_closing))  # noqa: S301 - from our own fork
+        if not self.has_forked_reader_processes:
+            return write_snapshot_draft(directory, store, sequence)
+        job = partial(_write_and_pickle_snapshot_draft, directory, store, sequence)
+        draft = pickle.loads(run_job_in_forked_process(self.store_lock, job, self.raise_if_closing))  # noqa: S301 - from our own fork
         assert isinstance(draft, SnapshotDraft)
         return draft
 
-    def copy_live_quads(self, scratch_directory: Path | None) -> pyoxigraph.Store:
+    def make_compacted_copy(self, scratch_directory: Path | None) -> pyoxigraph.Store:
         """Copy the store into a new in-memory store that has no dead quads. Do not call this on the core thread.
 
         Args:
@@ -93,25 +95,27 @@ class CurrentStore:
         Raises:
             StoreError: The copy failed.
         """
-        if not self.has_forked_readers:
+        if not self.has_forked_reader_processes:
             return copy_store(self.require_store(), self.raise_if_closing)
         try:
             # The file has no name, so nothing is left behind if this process is killed.
             with tempfile.TemporaryFile(dir=scratch_directory) as file:
-                job = partial(_dump_to_inherited_file, self.require_store())
-                pickled_graphs = run_forked(self.store_lock, job, self.raise_if_closing, file.fileno())
+                job = partial(_dump_store_to_inherited_file, self.require_store())
+                pickled_graphs = run_job_in_forked_process(
+                    self.store_lock, job, self.raise_if_closing, file.fileno()
+                )
                 file.seek(0)
-                return load_dump(file, pickle.loads(pickled_graphs), self.raise_if_closing)  # noqa: S301 - from our own fork
+                return load_nquads_dump(file, pickle.loads(pickled_graphs), self.raise_if_closing)  # noqa: S301 - from our own fork
         except (OSError, StoreError) as error:
             location = scratch_directory or os.environ.get("TMPDIR", "the directory for temporary files")
             raise StoreError(f"a copy of the store can't be written into {location}: {error}") from error
 
 
-def _write_and_pickle_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> bytes:
-    return pickle.dumps(write_draft(directory, store, sequence))
+def _write_and_pickle_snapshot_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> bytes:
+    return pickle.dumps(write_snapshot_draft(directory, store, sequence))
 
 
-def _dump_to_inherited_file(store: pyoxigraph.Store) -> bytes:
+def _dump_store_to_inherited_file(store: pyoxigraph.Store) -> bytes:
     """Dump the store as N-Quads in a fork. Return the pickled graph names, because the dump omits empty graphs."""
     with os.fdopen(INHERITED_FILE_FD, "wb", _DUMP_BUFFER_BYTES) as file:
         store.dump(file, format=RdfFormat.N_QUADS)

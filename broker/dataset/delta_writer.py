@@ -19,18 +19,20 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.quad_lines import named_graphs_of
 from triplewire.broker.model import QuadDelta
 
-CustomFunctions: TypeAlias = dict[NamedNode, Callable[..., Any]]
+CustomSparqlFunctions: TypeAlias = dict[NamedNode, Callable[..., Any]]
 
-_TERM_FUNCTION = NamedNode("urn:x-triplewire:term")
+_GET_TERM_FUNCTION_IRI = NamedNode("urn:x-triplewire:term")
 _QUAD_POSITIONS = ("subject", "predicate", "object", "graph_name")
-_POSITION_FUNCTIONS = tuple(NamedNode(f"urn:x-triplewire:{position}") for position in _QUAD_POSITIONS)
+_GET_QUAD_TERM_FUNCTION_IRIS = tuple(
+    NamedNode(f"urn:x-triplewire:{position}") for position in _QUAD_POSITIONS
+)
 # Each variable adds a level to Oxigraph's plan: 16 are fast, and 5000 overflow its stack.
-_MAX_TERM_VARIABLES = 16
-_INSERT_BATCH_QUADS = 1000
-_MAX_QUADS_CLEARED_SINGLY = 100
+_MAX_VARIABLES_PER_OPERATION = 16
+_QUADS_PER_INSERT_BATCH = 1000
+_MAX_QUADS_DELETED_ONE_BY_ONE = 100
 
 
-def with_implied_graphs(store: pyoxigraph.Store, delta: QuadDelta) -> QuadDelta:
+def add_implicitly_created_graphs(store: pyoxigraph.Store, delta: QuadDelta) -> QuadDelta:
     """Return the delta with the list of graphs that its inserted quads create, so that it can be undone completely."""
     has_graph = store.contains_named_graph
     new_graphs = [
@@ -38,7 +40,7 @@ def with_implied_graphs(store: pyoxigraph.Store, delta: QuadDelta) -> QuadDelta:
         for graph in named_graphs_of(delta.inserted)
         if isinstance(graph, NamedNode) and not has_graph(graph)
     ]
-    return replace(delta, implied_graphs=frozenset(new_graphs)) if new_graphs else delta
+    return replace(delta, implicitly_created_graphs=frozenset(new_graphs)) if new_graphs else delta
 
 
 def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
@@ -57,7 +59,7 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         raise StoreError(f"the store could not be written: {error!s:.300}") from error
 
 
-def write_delta_exclusively(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta) -> None:
     """Apply a delta to a store that has no concurrent readers. This avoids SPARQL text and one large transaction.
 
     Raises:
@@ -66,23 +68,23 @@ def write_delta_exclusively(store: pyoxigraph.Store, delta: QuadDelta) -> None:
     if (
         delta.created_graphs
         or delta.dropped_graphs
-        or (delta.emptied_graphs and len(delta.deleted) > _MAX_QUADS_CLEARED_SINGLY)
+        or (delta.emptied_graphs and len(delta.deleted) > _MAX_QUADS_DELETED_ONE_BY_ONE)
     ):
         write_delta(store, delta)
         return
     try:
         for quad in delta.deleted:
             store.remove(quad)
-        if len(delta.inserted) > _INSERT_BATCH_QUADS:
+        if len(delta.inserted) > _QUADS_PER_INSERT_BATCH:
             remaining = iter(delta.inserted)
-            while batch := list(islice(remaining, _INSERT_BATCH_QUADS)):
+            while batch := list(islice(remaining, _QUADS_PER_INSERT_BATCH)):
                 store.extend(batch)
         elif delta.inserted:
             store.extend(delta.inserted)
     except (OSError, RuntimeError, ValueError, MemoryError) as error:
         for quad in delta.inserted:
             store.remove(quad)
-        for graph in delta.implied_graphs:
+        for graph in delta.implicitly_created_graphs:
             store.remove_graph(graph)
         for quad in delta.deleted:
             store.add(quad)
@@ -104,20 +106,22 @@ def _write_as_sparql_update(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         remaining = replace(delta, deleted=deleted)
     graph_operations = [f"DROP SILENT GRAPH {graph}" for graph in delta.dropped_graphs]
     graph_operations += [f"CREATE SILENT GRAPH {graph}" for graph in delta.created_graphs]
-    quad_operations, functions = _build_quad_operations(remaining)
+    quad_operations, functions = _build_delete_insert_operations(remaining)
     try:
         store.update(
             " ; ".join(clear_operations + graph_operations + quad_operations), custom_functions=functions
         )
     except SyntaxError:  # a lenient parser admitted an IRI that SPARQL text can't express
-        quad_operations, functions = _build_operations_with_rows(list(delta.deleted), list(delta.inserted))
+        quad_operations, functions = _build_updates_with_values_rows(
+            list(delta.deleted), list(delta.inserted)
+        )
         store.update(" ; ".join(graph_operations + quad_operations), custom_functions=functions)
 
 
-def _build_quad_operations(delta: QuadDelta) -> tuple[list[str], CustomFunctions]:
+def _build_delete_insert_operations(delta: QuadDelta) -> tuple[list[str], CustomSparqlFunctions]:
     deleted, inserted = _serialize_quads(delta.deleted), _serialize_quads(delta.inserted)
     operations: list[str] = []
-    functions: CustomFunctions = {}
+    functions: CustomSparqlFunctions = {}
     # Literals and IRIs may contain these characters too. The slower check is then unnecessary, but harmless.
     if "_:" in deleted or "_:" in inserted or "<<(" in deleted or "<<(" in inserted:
         special_deleted = [quad for quad in delta.deleted if not _is_expressible_in_sparql(quad)]
@@ -125,7 +129,7 @@ def _build_quad_operations(delta: QuadDelta) -> tuple[list[str], CustomFunctions
         deleted = _serialize_quads(quad for quad in delta.deleted if _is_expressible_in_sparql(quad))
         inserted = _serialize_quads(quad for quad in delta.inserted if _is_expressible_in_sparql(quad))
         if special_deleted or special_inserted:
-            operations, functions = _build_operation_with_variables(special_deleted, special_inserted)
+            operations, functions = _build_update_with_term_variables(special_deleted, special_inserted)
     if deleted:
         operations.append(f"DELETE DATA {{ {deleted} }}")
     if inserted:
@@ -152,9 +156,9 @@ def _format_quad_pattern(triple: str, graph: object, graph_text: str) -> str:
     return f"{triple} ." if isinstance(graph, DefaultGraph) else f"GRAPH {graph_text} {{ {triple} }}"
 
 
-def _build_operation_with_variables(
+def _build_update_with_term_variables(
     deleted: Sequence[Quad], inserted: Sequence[Quad]
-) -> tuple[list[str], CustomFunctions]:
+) -> tuple[list[str], CustomSparqlFunctions]:
     """Build one operation with a variable for each term that text can't name. With many such terms, use a row per quad."""
     terms = list(
         dict.fromkeys(
@@ -164,8 +168,8 @@ def _build_operation_with_variables(
             if not isinstance(term, NamedNode | Literal | DefaultGraph)
         )
     )
-    if len(terms) > _MAX_TERM_VARIABLES:
-        return _build_operations_with_rows(deleted, inserted)
+    if len(terms) > _MAX_VARIABLES_PER_OPERATION:
+        return _build_updates_with_values_rows(deleted, inserted)
     variables: dict[object, str] = {term: f"?t{number}" for number, term in enumerate(terms)}
 
     def format_term(term: object) -> str:
@@ -181,14 +185,16 @@ def _build_operation_with_variables(
             for quad in quads
         )
 
-    bind_clauses = " ".join(f"BIND({_TERM_FUNCTION}({number}) AS ?t{number})" for number in range(len(terms)))
+    bind_clauses = " ".join(
+        f"BIND({_GET_TERM_FUNCTION_IRI}({number}) AS ?t{number})" for number in range(len(terms))
+    )
     operation = f"DELETE {{ {format_template(deleted)} }} INSERT {{ {format_template(inserted)} }} WHERE {{ {bind_clauses} }}"
-    return [operation], {_TERM_FUNCTION: lambda number: terms[int(number.value)]}
+    return [operation], {_GET_TERM_FUNCTION_IRI: lambda number: terms[int(number.value)]}
 
 
-def _build_operations_with_rows(
+def _build_updates_with_values_rows(
     deleted: Sequence[Quad], inserted: Sequence[Quad]
-) -> tuple[list[str], CustomFunctions]:
+) -> tuple[list[str], CustomSparqlFunctions]:
     """Build operations that fetch each quad from Python by its index, one operation per verb and kind of graph."""
     quads: list[Quad] = []
     operations: list[str] = []
@@ -201,20 +207,21 @@ def _build_operations_with_rows(
             ]
             if rows:
                 numbers = " ".join(map(str, range(len(quads), len(quads) + len(rows))))
-                operations.append(_format_rows_operation(verb, numbers, in_default=in_default_graph))
+                operations.append(_format_update_with_values_rows(verb, numbers, in_default=in_default_graph))
                 quads += rows
 
     def make_term_getter(position: str) -> Callable[..., Any]:
         return lambda number: getattr(quads[int(number.value)], position)
 
-    functions = zip(_POSITION_FUNCTIONS, _QUAD_POSITIONS, strict=True)
+    functions = zip(_GET_QUAD_TERM_FUNCTION_IRIS, _QUAD_POSITIONS, strict=True)
     return operations, {function: make_term_getter(position) for function, position in functions}
 
 
-def _format_rows_operation(verb: str, numbers: str, *, in_default: bool) -> str:
+def _format_update_with_values_rows(verb: str, numbers: str, *, in_default: bool) -> str:
     names = ("?s", "?p", "?o") if in_default else ("?s", "?p", "?o", "?g")
     bind_clauses = " ".join(
-        f"BIND({function}(?i) AS {name})" for function, name in zip(_POSITION_FUNCTIONS, names, strict=False)
+        f"BIND({function}(?i) AS {name})"
+        for function, name in zip(_GET_QUAD_TERM_FUNCTION_IRIS, names, strict=False)
     )
     template = "?s ?p ?o" if in_default else "GRAPH ?g { ?s ?p ?o }"
     return f"{verb} {{ {template} }} WHERE {{ VALUES ?i {{ {numbers} }} {bind_clauses} }}"

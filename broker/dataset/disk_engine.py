@@ -23,32 +23,32 @@ from triplewire.broker.journal.journal import Journal
 from triplewire.broker.model import QuadDelta
 
 from . import store_files
-from .current_store import CurrentStore
+from .current_store import OxigraphStoreHolder
 from .delta_writer import write_delta
 
 log = logging.getLogger("triplewire.broker.dataset")
 
 # After a failed reopening, wait this many times as long as it took. It then uses at most a fifth of the core's time.
-_COOLDOWN_FACTOR = 4
+_REOPEN_DELAY_TO_DURATION_RATIO = 4
 
 
-class DiskEngine:
+class DiskStoreManager:
     """The state of the RocksDB files in `DIRECTORY/store`.
 
     Attributes:
         needs_reopening: Whether the store has failed, and accepts no write until `reopen` succeeds.
     """
 
-    def __init__(self, current: CurrentStore, directory: Path, journal: Journal) -> None:
-        self._current = current
+    def __init__(self, current: OxigraphStoreHolder, directory: Path, journal: Journal) -> None:
+        self._store_holder = current
         self._directory = directory
         self._journal = journal
         self.needs_reopening = False
         self._next_reopen_at = 0.0
-        self._reopen_failure = ""
-        self._flushed_sequence = -1
-        self._rejected_delta: QuadDelta | None = None  # may be in the files all the same
-        self._sequence_before_failure = 0  # the files certainly have the records up to this one
+        self._reopen_error_message = ""
+        self._last_flushed_sequence_number = -1
+        self._failed_write_delta: QuadDelta | None = None  # may be in the files all the same
+        self._sequence_number_before_failure = 0  # the files certainly have the records up to this one
 
     def write(self, delta: QuadDelta) -> None:
         """Write a delta to the store. If that fails, reopen the store and try once more.
@@ -59,34 +59,34 @@ class DiskEngine:
         if self.needs_reopening:
             self.reopen()
         try:
-            self._current.apply_delta(delta)
+            self._store_holder.apply_delta(delta)
         except StoreError:
-            self._record_rejection(delta)
+            self._record_failed_write(delta)
         else:
             return
         # This is outside `except` because the exception refers to the store, which keeps its files open.
         self.reopen()
         try:
-            write_delta(self._current.require_store(), delta)
+            write_delta(self._store_holder.require_store(), delta)
         except StoreError:
-            self._record_rejection(delta)
+            self._record_failed_write(delta)
             raise
 
-    def _record_rejection(self, delta: QuadDelta) -> None:
+    def _record_failed_write(self, delta: QuadDelta) -> None:
         """Mark the files as untrustworthy, also for a restart, until the rejected delta is undone."""
         self.needs_reopening = True
-        if self._rejected_delta is not None:
+        if self._failed_write_delta is not None:
             return
-        self._rejected_delta = delta
-        position = store_files.read_position(self._directory)
+        self._failed_write_delta = delta
+        position = store_files.read_journal_position(self._directory)
         if position is not None:
-            self._sequence_before_failure = position.sequence
-        store_files.remove_position(self._directory)
-        self._current.replace_store(self._discard_if_tainted(self._current.store))
+            self._sequence_number_before_failure = position.sequence
+        store_files.remove_journal_position_file(self._directory)
+        self._store_holder.replace_store(self._discard_store_with_failed_write(self._store_holder.store))
 
-    def _discard_if_tainted(self, store: pyoxigraph.Store | None) -> pyoxigraph.Store | None:
+    def _discard_store_with_failed_write(self, store: pyoxigraph.Store | None) -> pyoxigraph.Store | None:
         """Return the store, or None if it shows any part of the rejected delta."""
-        rejected = self._rejected_delta
+        rejected = self._failed_write_delta
         if store is None or rejected is None:
             return store
         try:
@@ -104,35 +104,41 @@ class DiskEngine:
             StoreError: The files are not writable yet.
         """
         if time.monotonic() < self._next_reopen_at:
-            raise StoreError(self._reopen_failure)
+            raise StoreError(self._reopen_error_message)
         path = self._directory / "store"
         try:
             store_files.check_free_space(path)
         except OSError as error:
             raise StoreError(f"the store can't be reopened: {error}") from error
-        position = store_files.read_position(self._directory)
-        replay_after = self._sequence_before_failure if position is None else position.sequence
+        position = store_files.read_journal_position(self._directory)
+        replay_after = self._sequence_number_before_failure if position is None else position.sequence
         started_at = time.monotonic()
-        store = self._current.store = None
+        store = self._store_holder.store = None
         gc.collect()  # the files close when the last reference goes
         try:
             store = store_files.open_store(path)
             with self._journal.read(replay_after) as reader:
-                store_files.replay_records(store, reader)
-            if self._rejected_delta is not None:
-                write_delta(store, self._rejected_delta.inverse())
+                store_files.replay_journal_records(store, reader)
+            if self._failed_write_delta is not None:
+                write_delta(store, self._failed_write_delta.inverse())
         except StoreError as error:
-            self._reopen_failure = error.description
+            self._reopen_error_message = error.description
         else:
-            self._current.store = store
-            self.needs_reopening, self._rejected_delta, self._flushed_sequence = False, None, -1
+            self._store_holder.store = store
+            self.needs_reopening, self._failed_write_delta, self._last_flushed_sequence_number = (
+                False,
+                None,
+                -1,
+            )
             log.warning("reopened the store after a failure")
             return
         if store is None:  # otherwise the replay stopped midway, and the files hold an outdated state
-            self._current.store = self._discard_if_tainted(store_files.open_read_only(path))
+            self._store_holder.store = self._discard_store_with_failed_write(store_files.open_read_only(path))
         store = None  # closes the files
-        self._next_reopen_at = time.monotonic() + _COOLDOWN_FACTOR * (time.monotonic() - started_at)
-        raise StoreError(self._reopen_failure)
+        self._next_reopen_at = time.monotonic() + _REOPEN_DELAY_TO_DURATION_RATIO * (
+            time.monotonic() - started_at
+        )
+        raise StoreError(self._reopen_error_message)
 
     def flush(self) -> None:
         """Make the store's files durable, so that a restart replays only the records after this point.
@@ -140,17 +146,17 @@ class DiskEngine:
         Raises:
             StoreError: The disk failed.
         """
-        sequence = self._journal.committed_sequence
-        if sequence == self._flushed_sequence:
+        sequence = self._journal.committed_sequence_number
+        if sequence == self._last_flushed_sequence_number:
             return
         self._journal.sync()  # the store must not be ahead of the journal
         try:
-            self._current.require_store().flush()
-            store_files.write_position(self._directory, sequence)
+            self._store_holder.require_store().flush()
+            store_files.write_journal_position(self._directory, sequence)
         except OSError as error:
             self.needs_reopening = True
             raise store_files.make_store_error("flushing the store failed", error) from error
-        self._flushed_sequence = sequence
+        self._last_flushed_sequence_number = sequence
 
     def compact(self) -> None:
         """Make RocksDB drop the tombstones of deleted quads.
@@ -159,12 +165,14 @@ class DiskEngine:
             StoreError: The disk failed.
         """
         try:
-            self._current.require_store().optimize()
+            self._store_holder.require_store().optimize()
         except OSError as error:
             self.needs_reopening = True
             raise store_files.make_store_error("compacting the store failed", error) from error
 
     def record_clean_shutdown(self) -> None:
         """Mark the files as trustworthy for the next start, unless they may hold a rejected delta."""
-        if self._rejected_delta is None:
-            store_files.write_position(self._directory, self._flushed_sequence, is_clean_shutdown=True)
+        if self._failed_write_delta is None:
+            store_files.write_journal_position(
+                self._directory, self._last_flushed_sequence_number, is_clean_shutdown=True
+            )

@@ -15,40 +15,43 @@ from pathlib import Path
 from triplewire.broker.runtime.files import write_atomically
 
 _EPOCHS_FILE = "epochs.json"
-_MAX_EPOCHS = 1000
+_MAX_STORED_EPOCHS = 1000
 
 
-class Epochs:
-    """The epochs of one journal, oldest first. Each entry has an ID and the journal's last record when the epoch started."""
+class JournalEpochHistory:
+    """The history of a journal's openings, or epochs, oldest first.
+
+    Each entry has a random ID and the sequence number of the journal's last record when the epoch started.
+    """
 
     def __init__(self, entries: list[tuple[str, int]]) -> None:
         assert entries
-        self._entries = entries
+        self._epoch_ids_and_start_sequences = entries
 
     @classmethod
-    def start_new(cls, directory: Path, last_sequence: int) -> Epochs:
+    def start_new_epoch(cls, directory: Path, last_sequence: int) -> JournalEpochHistory:
         """Start a new epoch after record `last_sequence`, and store it durably.
 
         Raises:
             OSError: The file can't be written.
         """
         entries = [*_read_epochs(directory / _EPOCHS_FILE), (secrets.token_hex(8), last_sequence)][
-            -_MAX_EPOCHS:
+            -_MAX_STORED_EPOCHS:
         ]
         write_atomically(directory / _EPOCHS_FILE, json.dumps(entries).encode())
         return cls(entries)
 
     @property
-    def current_id(self) -> str:
+    def current_epoch_id(self) -> str:
         """The ID of the current epoch."""
-        return self._entries[-1][0]
+        return self._epoch_ids_and_start_sequences[-1][0]
 
     def contains_record(self, epoch: str, sequence: int) -> bool:
         """Return whether this journal still has record `sequence` of `epoch`, and all records before it."""
-        epoch_ids = [name for name, _ in self._entries]
+        epoch_ids = [name for name, _ in self._epoch_ids_and_start_sequences]
         if epoch not in epoch_ids:
             return False
-        later_epochs = self._entries[epoch_ids.index(epoch) + 1 :]
+        later_epochs = self._epoch_ids_and_start_sequences[epoch_ids.index(epoch) + 1 :]
         return all(sequence <= last_sequence for _, last_sequence in later_epochs)
 
 

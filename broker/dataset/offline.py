@@ -22,11 +22,11 @@ from triplewire.broker.model import QuadDelta
 
 from .opening import open_dataset
 
-JOURNAL_ORIGIN = "load"
-_QUADS_PER_RECORD = 10_000
+JOURNAL_CLIENT_NAME = "load"
+_QUADS_PER_JOURNAL_RECORD = 10_000
 
 
-class OfflineLoad:
+class OfflineRdfLoader:
     """A context manager that locks a data directory and loads RDF files into it."""
 
     def __init__(self, directory: Path, engine: str | None = None) -> None:
@@ -39,10 +39,12 @@ class OfflineLoad:
         self._directory = directory
         engine = engine or ("disk" if (directory / "store").is_dir() else "memory")
         self._dataset = open_dataset(StoreConfig(data=str(directory), engine=engine), JournalConfig())
-        assert self._dataset.storage is not None
-        journal = self._dataset.storage.journal
+        assert self._dataset.persistent_storage is not None
+        journal = self._dataset.persistent_storage.journal
         # A dataset without a history needs no records, only a snapshot.
-        self._is_initial_load = journal.last_sequence == 0 and not self._dataset.churn.live_quads
+        self._is_initial_load = (
+            journal.last_sequence_number == 0 and not self._dataset.deleted_quad_tracker.current_quad_count
+        )
         self._needs_snapshot = False
 
     def load(self, source: IO[bytes], format_: RdfFormat, base_iri: str, graph: str | None) -> None:
@@ -59,27 +61,27 @@ class OfflineLoad:
             )
             self._needs_snapshot = True
             return
-        with self._open_staging_store() as staging:
+        with self._open_temporary_store() as staging:
             staging.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
             self._write_new_quads(staging)
 
     def _write_new_quads(self, staging: pyoxigraph.Store) -> None:
         store = self._dataset.store
         quads = staging.quads_for_pattern(None, None, None)
-        while chunk := list(islice(quads, _QUADS_PER_RECORD)):
+        while chunk := list(islice(quads, _QUADS_PER_JOURNAL_RECORD)):
             new_quads = frozenset(quad for quad in chunk if quad not in store)
             if new_quads:
-                self._dataset.write(QuadDelta(new_quads, frozenset()), JOURNAL_ORIGIN)
+                self._dataset.write_delta(QuadDelta(new_quads, frozenset()), JOURNAL_CLIENT_NAME)
         graphs = frozenset(
             graph
             for graph in staging.named_graphs()
             if not isinstance(graph, BlankNode) and not store.contains_named_graph(graph)
         )
         if graphs:
-            self._dataset.write(QuadDelta(frozenset(), frozenset(), graphs), JOURNAL_ORIGIN)
+            self._dataset.write_delta(QuadDelta(frozenset(), frozenset(), graphs), JOURNAL_CLIENT_NAME)
 
     @contextmanager
-    def _open_staging_store(self) -> Iterator[pyoxigraph.Store]:
+    def _open_temporary_store(self) -> Iterator[pyoxigraph.Store]:
         if not self._dataset.is_on_disk:
             yield pyoxigraph.Store()
             return

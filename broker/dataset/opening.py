@@ -18,16 +18,22 @@ from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.recovery import recover
-from triplewire.broker.journal.snapshot import remove_snapshot, snapshot_sequences
-from triplewire.broker.journal.snapshot_writer import take_snapshot, write_draft
+from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers, remove_snapshot
+from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
 
-from .churn import ChurnTracker
+from .churn import DeletedQuadTracker
 from .copying import copy_store
 from .dataset import Dataset
-from .epochs import Epochs
+from .epochs import JournalEpochHistory
 from .persistence import PersistentStorage
 from .shared_journal_queue import SharedJournalQueue
-from .store_files import open_store, read_position, remove_position, replay_records, write_position
+from .store_files import (
+    open_store,
+    read_journal_position,
+    remove_journal_position_file,
+    replay_journal_records,
+    write_journal_position,
+)
 
 log = logging.getLogger("triplewire.broker.dataset")
 
@@ -40,20 +46,20 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig) -> Dataset:
         JournalDamaged: The stored data can't be trusted.
     """
     if journal_config.kafka:
-        return Dataset(pyoxigraph.Store(), ChurnTracker(0), shared_queue=SharedJournalQueue())
+        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), shared_queue=SharedJournalQueue())
     if not config.data:
-        return Dataset(pyoxigraph.Store(), ChurnTracker(0))
+        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0))
     directory = Path(config.data)
     started_at = time.perf_counter()
     journal = Journal.open(directory, journal_config)
     try:
-        _remove_leftovers(directory)
+        _remove_leftover_temp_files(directory)
         is_on_disk = config.engine == "disk"
         store = (_restore_disk_store if is_on_disk else _restore_memory_store)(
             directory, journal, journal_config
         )
         quad_count = len(store)
-        epochs = Epochs.start_new(directory, journal.last_sequence)
+        epochs = JournalEpochHistory.start_new_epoch(directory, journal.last_sequence_number)
     except BaseException:
         journal.close()
         raise
@@ -61,21 +67,21 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig) -> Dataset:
         "opened %s: %d quads, record %d of the journal, in %.1f s%s",
         directory,
         quad_count,
-        journal.last_sequence,
+        journal.last_sequence_number,
         time.perf_counter() - started_at,
-        f"; {journal.torn_bytes} bytes of a record that was never acknowledged were cut off"
-        if journal.torn_bytes
+        f"; {journal.incomplete_tail_bytes} bytes of a record that was never acknowledged were cut off"
+        if journal.incomplete_tail_bytes
         else "",
     )
     flush_s = config.flush_s if is_on_disk else None
     return Dataset(
         store,
-        ChurnTracker(quad_count),
+        DeletedQuadTracker(quad_count),
         PersistentStorage(directory, journal, epochs, journal_config, flush_s),
     )
 
 
-def _remove_leftovers(directory: Path) -> None:
+def _remove_leftover_temp_files(directory: Path) -> None:
     """Delete the temporary files of a process that was killed. The caller has locked the directory."""
     for leftover in (
         *directory.glob("*.draft"),
@@ -89,13 +95,13 @@ def _remove_leftovers(directory: Path) -> None:
             leftover.unlink(missing_ok=True)
 
 
-def _has_history(directory: Path, journal: Journal) -> bool:
-    return journal.last_sequence > 0 or bool(snapshot_sequences(directory))
+def _has_journal_records_or_snapshots(directory: Path, journal: Journal) -> bool:
+    return journal.last_sequence_number > 0 or bool(list_snapshot_sequence_numbers(directory))
 
 
 def _restore_memory_store(directory: Path, journal: Journal, config: JournalConfig) -> pyoxigraph.Store:
     path = directory / "store"
-    if not _has_history(directory, journal) and path.is_dir():
+    if not _has_journal_records_or_snapshots(directory, journal) and path.is_dir():
         log.info("store at %s has no journal; reading it into memory", path)
         store = copy_store(open_store(path), lambda: None)
         if len(store):
@@ -108,22 +114,24 @@ def _restore_memory_store(directory: Path, journal: Journal, config: JournalConf
 
 def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig) -> pyoxigraph.Store:
     path = directory / "store"
-    position = read_position(directory)
-    if not _has_history(directory, journal) and (position is None or position.sequence == 0):
-        remove_position(directory)
+    position = read_journal_position(directory)
+    if not _has_journal_records_or_snapshots(directory, journal) and (
+        position is None or position.sequence == 0
+    ):
+        remove_journal_position_file(directory)
         store = open_store(path)
         if next(store.quads_for_pattern(None, None, None), None) or next(store.named_graphs(), None):
             take_snapshot(journal, store, config, time.time())
-        write_position(directory, journal.last_sequence)
+        write_journal_position(directory, journal.last_sequence_number)
         return store
-    if position is None or not path.is_dir() or position.sequence < journal.first_sequence - 1:
+    if position is None or not path.is_dir() or position.sequence < journal.first_sequence_number - 1:
         return _rebuild_disk_store(directory, path, journal)
-    if position.sequence > journal.last_sequence:
+    if position.sequence > journal.last_sequence_number:
         return _restart_journal_from_store(directory, position.sequence, journal)
     store = open_store(path)
     with JournalReader(directory, position.sequence) as reader:
-        replay_records(store, reader)
-    if not position.is_trusted:
+        replay_journal_records(store, reader)
+    if not position.is_consistent_with_journal:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
         take_snapshot(journal, store, config, time.time())
     return store
@@ -134,25 +142,25 @@ def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal
     log.warning(
         "the store is at record %d but its journal ends at %d; continuing from the store",
         sequence,
-        journal.last_sequence,
+        journal.last_sequence_number,
     )
     store = open_store(directory / "store")
-    draft = write_draft(directory, store, sequence)
-    draft.publish(sequence, max(int(time.time() * 1000), journal.last_time_ms))
-    for snapshot_sequence in snapshot_sequences(directory):
+    draft = write_snapshot_draft(directory, store, sequence)
+    draft.publish(sequence, max(int(time.time() * 1000), journal.last_record_time_ms))
+    for snapshot_sequence in list_snapshot_sequence_numbers(directory):
         if snapshot_sequence != sequence:
             remove_snapshot(directory, snapshot_sequence)
-    journal.restart_after(sequence)
+    journal.restart_empty_after_snapshot(sequence)
     return store
 
 
 def _rebuild_disk_store(directory: Path, path: Path, journal: Journal) -> pyoxigraph.Store:
     log.info("store at %s does not match the journal; rebuilding it", path)
-    remove_position(directory)
+    remove_journal_position_file(directory)
     shutil.rmtree(path, ignore_errors=True)
     store = open_store(path)
     recovery = recover(directory, store)
     store.optimize()
     store.flush()
-    write_position(directory, min(recovery.sequence, journal.last_sequence))
+    write_journal_position(directory, min(recovery.last_sequence_number, journal.last_sequence_number))
     return store

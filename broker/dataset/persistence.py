@@ -18,32 +18,32 @@ from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.model import QuadDelta
 
-from .current_store import CurrentStore
-from .disk_engine import DiskEngine
-from .epochs import Epochs
+from .current_store import OxigraphStoreHolder
+from .disk_engine import DiskStoreManager
+from .epochs import JournalEpochHistory
 
 log = logging.getLogger("triplewire.broker.dataset")
 
 # After a failure, a trial write of this size shows whether the disk has space again.
-_TRIAL_WRITE_BYTES = 1024 * 1024
+_DISK_SPACE_PROBE_BYTES = 1024 * 1024
 # A sync that is this much overdue is stuck, not merely queued.
-_MAX_SYNC_DELAY_S = 5.0
+_MAX_FSYNC_OVERDUE_S = 5.0
 # A clock that is this far behind the last record is wrong, not merely being adjusted.
-_MAX_CLOCK_LAG_S = 5.0
+_MAX_CLOCK_BEHIND_JOURNAL_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
 class PersistentStorage:
     """The data directory of a persistent dataset, with its journal.
 
-    `flush_s` is the interval between flushes of an on-disk store, or None if the store is in memory.
+    `flush_interval_s` is the interval between flushes of an on-disk store, or None if the store is in memory.
     """
 
     directory: Path
     journal: Journal
-    epochs: Epochs
+    journal_epochs: JournalEpochHistory
     config: JournalConfig
-    flush_s: float | None = None
+    flush_interval_s: float | None = None
 
     def free_bytes(self) -> int | None:
         """Return the free space on the directory's disk, or None if the system does not report it."""
@@ -56,14 +56,16 @@ class PersistentStorage:
 class DurableWriter:
     """Writer of a dataset's journal and snapshots, which also recovers them after a disk failure."""
 
-    def __init__(self, current: CurrentStore, storage: PersistentStorage) -> None:
-        self._current = current
+    def __init__(self, current: OxigraphStoreHolder, storage: PersistentStorage) -> None:
+        self._store_holder = current
         self.storage = storage
         self._journal = storage.journal
-        self.disk_engine = (
-            None if storage.flush_s is None else DiskEngine(current, storage.directory, storage.journal)
+        self.disk_store_manager = (
+            None
+            if storage.flush_interval_s is None
+            else DiskStoreManager(current, storage.directory, storage.journal)
         )
-        self._write_failure = ""  # why the last update could not be written
+        self._last_write_error_message = ""  # why the last update could not be written
 
     def write(self, delta: QuadDelta, client: str) -> int:
         """Write a delta to the journal and the store, and return its sequence number. The caller holds `write_lock`.
@@ -75,48 +77,48 @@ class DurableWriter:
         try:
             journal.append(delta, client, time.time())
             try:
-                if self.disk_engine is None:
-                    self._current.apply_delta(delta)
+                if self.disk_store_manager is None:
+                    self._store_holder.apply_delta(delta)
                 else:
-                    self.disk_engine.write(delta)
+                    self.disk_store_manager.write(delta)
             except BaseException:  # includes a panic inside Oxigraph, which has rolled back
-                journal.undo_last()
+                journal.undo_last_record()
                 raise
-            journal.commit_last()
+            journal.commit_last_record()
         except StoreError as error:
-            self._write_failure = error.description
+            self._last_write_error_message = error.description
             raise
-        self._write_failure = ""
-        return journal.last_sequence
+        self._last_write_error_message = ""
+        return journal.last_sequence_number
 
     @property
     def has_write_failure(self) -> bool:
         """Whether the last update could not be written, or the next update is bound to fail."""
-        needs_reopening = self.disk_engine is not None and self.disk_engine.needs_reopening
-        return bool(self._write_failure or needs_reopening or self._journal.failure)
+        needs_reopening = self.disk_store_manager is not None and self.disk_store_manager.needs_reopening
+        return bool(self._last_write_error_message or needs_reopening or self._journal.write_error_message)
 
-    def restore_writes(self) -> None:
+    def recover_from_write_failure(self) -> None:
         """Try to make the journal and the store writable again. `has_write_failure` shows the outcome."""
         try:
-            if self._journal.failure:
+            if self._journal.write_error_message:
                 self._restart_journal()
-            with self._current.store_lock, self._current.write_lock:
-                self._journal.check_free_space(_TRIAL_WRITE_BYTES)
-                if self.disk_engine is not None and self.disk_engine.needs_reopening:
-                    self.disk_engine.reopen()
+            with self._store_holder.store_lock, self._store_holder.write_lock:
+                self._journal.check_free_space(_DISK_SPACE_PROBE_BYTES)
+                if self.disk_store_manager is not None and self.disk_store_manager.needs_reopening:
+                    self.disk_store_manager.reopen()
         except StoreError as error:
-            self._write_failure = error.description
+            self._last_write_error_message = error.description
         else:
-            self._write_failure = ""
+            self._last_write_error_message = ""
 
     def _restart_journal(self) -> None:
         """Write a snapshot and start a new segment, because a failed journal's content on disk is unknown."""
-        current, journal = self._current, self._journal
+        current, journal = self._store_holder, self._journal
         with current.store_lock:  # waits for the write in progress; the failed journal accepts no others
-            sequence = journal.committed_sequence
+            sequence = journal.committed_sequence_number
         draft = current.write_snapshot_draft(self.storage.directory, current.require_store(), sequence)
         try:
-            draft.publish(sequence, max(int(time.time() * 1000), journal.last_time_ms))
+            draft.publish(sequence, max(int(time.time() * 1000), journal.last_record_time_ms))
         except StoreError:
             draft.discard()
             raise
@@ -126,29 +128,33 @@ class DurableWriter:
 
     def flush_store(self) -> None:
         """Make the files of an on-disk store durable. Do nothing for an in-memory store."""
-        if self.disk_engine is not None:
-            self.disk_engine.flush()
+        if self.disk_store_manager is not None:
+            self.disk_store_manager.flush()
 
     def write_snapshot(self) -> int:
         """Write a snapshot, delete the journal segments that it makes obsolete, and return its sequence number."""
         self.flush_store()  # the store's files must have every record that the journal is about to delete
-        current, config = self._current, self.storage.config
+        current, config = self._store_holder, self.storage.config
         snapshot = take_snapshot(
             self._journal, current.require_store(), config, time.time(), current.write_snapshot_draft
         )
         return snapshot.manifest.sequence
 
-    def list_problems(self) -> dict[str, str]:
+    def list_health_problems(self) -> dict[str, str]:
         """Return a description of each current durability problem, by its name in the health report."""
         journal, config = self._journal, self.storage.config
         problems = {}
         if self.has_write_failure:
-            problems["updates"] = self._write_failure or journal.failure or "the store has to be reopened"
-        unsynced_s = journal.unsynced_s
-        if config.fsync != "never" and unsynced_s > config.fsync_s + _MAX_SYNC_DELAY_S:
+            problems["updates"] = (
+                self._last_write_error_message
+                or journal.write_error_message
+                or "the store has to be reopened"
+            )
+        unsynced_s = journal.unsynced_duration_s
+        if config.fsync != "never" and unsynced_s > config.fsync_s + _MAX_FSYNC_OVERDUE_S:
             problems["syncing"] = f"a power loss would lose updates that were written {unsynced_s:.0f} s ago"
-        clock_lag_s = journal.last_time_ms / 1000 - time.time()
-        if clock_lag_s > _MAX_CLOCK_LAG_S:
+        clock_lag_s = journal.last_record_time_ms / 1000 - time.time()
+        if clock_lag_s > _MAX_CLOCK_BEHIND_JOURNAL_S:
             problems["clock"] = (
                 f"the clock is {clock_lag_s:.0f} s behind the journal's last record; "
                 "new records get that record's time until the clock catches up"
@@ -158,10 +164,12 @@ class DurableWriter:
     def close(self) -> None:
         """Make all writes durable, and close the store's files and the journal."""
         try:
-            if self._current.store is not None:
+            if self._store_holder.store is not None:
                 self.flush_store()
         finally:
-            self._current.store = None  # Oxigraph has no `close`: the files close with the last reference
+            self._store_holder.store = (
+                None  # Oxigraph has no `close`: the files close with the last reference
+            )
             self._journal.close()
-            if self.disk_engine is not None:
-                self.disk_engine.record_clean_shutdown()
+            if self.disk_store_manager is not None:
+                self.disk_store_manager.record_clean_shutdown()

@@ -18,7 +18,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import NamedTuple
 
-from triplewire.broker.errors import NotTheWriter, OutcomeUnknown, RequestTooLarge
+from triplewire.broker.errors import NotTheJournalWriter, RequestTooLarge, UpdateOutcomeUnknown
 from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.model import QuadDelta
 
@@ -28,16 +28,16 @@ MAX_RECORD_BYTES = 64 * 1024 * 1024
 class UncommittedWrite(NamedTuple):
     """A delta that this broker has applied, and that the shared journal may not have committed yet."""
 
-    sequence: int
+    sequence_number: int
     delta: QuadDelta
     client: str
     encoded_record: bytes
 
 
 class _WriterState(Enum):
-    CLOSED = 0
-    OPEN = 1
-    LOST = 2
+    NOT_WRITER = 0
+    IS_WRITER = 1
+    ROLLING_BACK = 2
 
 
 class SharedJournalQueue:
@@ -48,7 +48,7 @@ class SharedJournalQueue:
 
     def __init__(self) -> None:
         self.wait_for_commit: Callable[[], None] = lambda: None
-        self._state = _WriterState.CLOSED
+        self._writer_state = _WriterState.NOT_WRITER
         self._queued_writes: deque[UncommittedWrite] = deque()
         self._writes_in_flight: list[UncommittedWrite] = []
         self._last_record_time_ms = 0
@@ -56,19 +56,19 @@ class SharedJournalQueue:
     @property
     def is_writer(self) -> bool:
         """Whether this broker is the writer, and so applies updates."""
-        return self._state is _WriterState.OPEN
+        return self._writer_state is _WriterState.IS_WRITER
 
     @property
     def needs_rollback(self) -> bool:
         """Whether this broker has lost the writer role, and may have writes to undo."""
-        return self._state is _WriterState.LOST
+        return self._writer_state is _WriterState.ROLLING_BACK
 
     def check_is_writer(self) -> None:
-        """Raise `NotTheWriter` unless this broker is the writer."""
-        if self._state is not _WriterState.OPEN:
-            raise NotTheWriter("this broker is not the writer at the moment; nothing has changed")
+        """Raise `NotTheJournalWriter` unless this broker is the writer."""
+        if self._writer_state is not _WriterState.IS_WRITER:
+            raise NotTheJournalWriter("this broker is not the writer at the moment; nothing has changed")
 
-    def prepare_write(self, delta: QuadDelta, sequence: int, client: str) -> UncommittedWrite:
+    def encode_write_as_record(self, delta: QuadDelta, sequence: int, client: str) -> UncommittedWrite:
         """Encode the journal record of a delta that is about to be applied.
 
         Raises:
@@ -96,21 +96,21 @@ class SharedJournalQueue:
         Raises:
             OutcomeUnknown: This broker lost the writer role, so the writes may never be committed.
         """
-        if self._state is _WriterState.OPEN and (self._queued_writes or self._writes_in_flight):
+        if self._writer_state is _WriterState.IS_WRITER and (self._queued_writes or self._writes_in_flight):
             self.wait_for_commit()
-        if self._state is _WriterState.LOST:
-            raise OutcomeUnknown(
+        if self._writer_state is _WriterState.ROLLING_BACK:
+            raise UpdateOutcomeUnknown(
                 "the writer changed before the commit; this update may or may not have been applied"
             )
 
-    def start_writing(self, last_record_time_ms: int) -> None:
+    def take_writer_role(self, last_record_time_ms: int) -> None:
         """Accept updates from now on. New records get a timestamp no earlier than that of the journal's last record."""
-        assert self._state is _WriterState.CLOSED
+        assert self._writer_state is _WriterState.NOT_WRITER
         assert not self._queued_writes
         self._last_record_time_ms = last_record_time_ms
-        self._state = _WriterState.OPEN
+        self._writer_state = _WriterState.IS_WRITER
 
-    def take_uncommitted(self) -> list[UncommittedWrite]:
+    def take_uncommitted_writes(self) -> list[UncommittedWrite]:
         """Mark the queued writes as in flight, and return all uncommitted writes, oldest first."""
         while self._queued_writes:
             # Append first, so that `sync` always finds the write in one of the two.
@@ -124,16 +124,16 @@ class SharedJournalQueue:
 
     def lose_writer_role(self) -> None:
         """Stop accepting updates, because another broker may be the writer now."""
-        if self._state is _WriterState.OPEN:
-            self._state = _WriterState.LOST
+        if self._writer_state is _WriterState.IS_WRITER:
+            self._writer_state = _WriterState.ROLLING_BACK
 
-    def pop_undone_write(self) -> None:
+    def discard_rolled_back_write(self) -> None:
         """Forget the newest write in flight, because it has been undone in the store."""
         self._writes_in_flight.pop()
 
     def finish_rollback(self) -> None:
-        """Return to the closed state, after all writes were undone and all waiting clients got their error."""
-        assert self._state is _WriterState.LOST
+        """End the rollback, after all writes were undone and all waiting clients got their error."""
+        assert self._writer_state is _WriterState.ROLLING_BACK
         assert not self._queued_writes
         assert not self._writes_in_flight
-        self._state = _WriterState.CLOSED
+        self._writer_state = _WriterState.NOT_WRITER

@@ -23,7 +23,7 @@ from triplewire.broker.runtime.files import write_atomically
 
 from .delta_writer import write_delta
 
-_POSITION_FILE = "store.json"
+_JOURNAL_POSITION_FILE_NAME = "store.json"
 _BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
 
 
@@ -59,14 +59,14 @@ def open_read_only(path: Path) -> pyoxigraph.Store | None:
         return None
 
 
-def replay_records(store: pyoxigraph.Store, records: Iterable[JournalRecord]) -> None:
+def replay_journal_records(store: pyoxigraph.Store, records: Iterable[JournalRecord]) -> None:
     """Apply journal records, some of which the store may already have. Midway, the store may show an outdated state.
 
     Raises:
         StoreError: The store can't be written.
     """
     for record in records:
-        write_delta(store, record.delta())
+        write_delta(store, record.to_quad_delta())
 
 
 def make_store_error(summary: str, error: OSError) -> StoreError:
@@ -75,7 +75,7 @@ def make_store_error(summary: str, error: OSError) -> StoreError:
 
 
 @dataclass(frozen=True, slots=True)
-class StorePosition:
+class StoreJournalPosition:
     """The content of `store.json`: the store has every record up to `sequence`. The field names are the file's keys."""
 
     sequence: int
@@ -83,7 +83,7 @@ class StorePosition:
     ended_well: bool
 
     @property
-    def is_trusted(self) -> bool:
+    def is_consistent_with_journal(self) -> bool:
         """Whether the store certainly has no delta that the journal has lost."""
         return self.ended_well or (self.boot != "" and self.boot == read_boot_id())
 
@@ -96,24 +96,24 @@ def read_boot_id() -> str:
         return ""
 
 
-def read_position(directory: Path) -> StorePosition | None:
+def read_journal_position(directory: Path) -> StoreJournalPosition | None:
     """Read the position file. Return None if it is missing or unreadable."""
     try:
-        return StorePosition(**json.loads((directory / _POSITION_FILE).read_bytes()))
+        return StoreJournalPosition(**json.loads((directory / _JOURNAL_POSITION_FILE_NAME).read_bytes()))
     except (OSError, ValueError, TypeError):
         return None
 
 
-def write_position(directory: Path, sequence: int, *, is_clean_shutdown: bool = False) -> None:
+def write_journal_position(directory: Path, sequence: int, *, is_clean_shutdown: bool = False) -> None:
     """Write the position file atomically and durably.
 
     Raises:
         OSError: The file can't be written.
     """
-    position = StorePosition(sequence, read_boot_id(), is_clean_shutdown)
-    write_atomically(directory / _POSITION_FILE, json.dumps(asdict(position)).encode())
+    position = StoreJournalPosition(sequence, read_boot_id(), is_clean_shutdown)
+    write_atomically(directory / _JOURNAL_POSITION_FILE_NAME, json.dumps(asdict(position)).encode())
 
 
-def remove_position(directory: Path) -> None:
+def remove_journal_position_file(directory: Path) -> None:
     """Delete the position file, so that the next start does not trust the store's files."""
-    (directory / _POSITION_FILE).unlink(missing_ok=True)
+    (directory / _JOURNAL_POSITION_FILE_NAME).unlink(missing_ok=True)

@@ -5,11 +5,11 @@ Either of two things can be slow:
 - Only the initial results, as for a simple query with a million rows. The subscription joins an ordinary query group
   immediately, and an `InitialResultsTask` evaluates a snapshot of that instant. Changes that the core computes in the
   meantime are deferred and merged in, so the subscriber receives results that are current when they arrive.
-- The changes as well. The subscriptions move to a `BackgroundGroup`, and a `FullEvaluationTask` evaluates the whole query
+- The changes as well. The subscriptions move to a `BackgroundQueryGroup`, and a `FullEvaluationTask` evaluates the whole query
   whenever a write has affected it. No publisher waits for that, and the changes of several updates can arrive as one
   notification. After a delay, which doubles each time, the subscriptions return to the core for another try.
 
-This module runs on the core thread and starts no threads. After each request the core calls `collect_results`, and the
+This module runs on the core thread and starts no threads. After each request the core calls `collect_messages_and_tasks`, and the
 write queue then delivers the messages and runs the new tasks.
 """
 
@@ -21,11 +21,11 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from triplewire.broker.errors import BrokerError, OverBudget, ShuttingDown, TooManyRequests
+from triplewire.broker.errors import BrokerError, ShuttingDown, TimeBudgetExceeded, TooManyRequests
 from triplewire.broker.model import (
-    BackgroundResults,
+    BackgroundQueryOutput,
     BindingsDelta,
-    CoreMessage,
+    CoreOutputMessage,
     Failure,
     Notification,
     OffloadedWork,
@@ -36,17 +36,17 @@ from triplewire.broker.model import (
     Subscription,
 )
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.spu.instances import ONLY_INSTANCE, TemplateInstance
+from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE, QueryTemplateInstance
 from triplewire.spu.units.naive import NaiveSpu
 
 from .background_tasks import (
     DatasetSnapshot,
     FullEvaluationTask,
     InitialResultsTask,
+    SnapshotFactory,
     SnapshotStore,
-    TakeSnapshot,
 )
-from .query_group import BackgroundGroup, QueryGroup
+from .query_group import BackgroundQueryGroup, QueryGroup
 from .subscriptions import SubscriptionRegistry
 
 log = logging.getLogger("triplewire.broker.core")
@@ -54,13 +54,13 @@ log = logging.getLogger("triplewire.broker.core")
 # Time that a query stays in the background before the core tries it again.
 _FIRST_CORE_RETRY_DELAY_S = 10.0
 _MAX_CORE_RETRY_DELAY_S = 3600.0
-_MAX_REMEMBERED_BACKOFFS = 1000
+_MAX_REMEMBERED_QUERY_BACKOFFS = 1000
 # Limits on snapshots that wait for an evaluator thread. Above the first, groups share a snapshot where they can.
-_MAX_UNSHARED_SNAPSHOTS = 8
+_SNAPSHOT_SHARING_THRESHOLD = 8
 _MAX_WAITING_SNAPSHOTS = 32
 
 
-class BackgroundEvaluation:
+class BackgroundQueryCoordinator:
     """Coordinator of the evaluations that are too slow for the core.
 
     Args:
@@ -75,73 +75,88 @@ class BackgroundEvaluation:
     ) -> None:
         self._store = store
         self._subscriptions = subscriptions
-        self._timeout_s = timeout_s
-        self._max_concurrent = max_concurrent
-        self._backlog: deque[SubscribeRequest | BackgroundGroup] = deque()
+        self._query_timeout_s = timeout_s
+        self._max_concurrent_tasks = max_concurrent
+        self._evaluation_backlog: deque[SubscribeRequest | BackgroundQueryGroup] = deque()
         # The running tasks, each with the function that handles its results; and the same tasks by kind.
-        self._result_handlers: dict[OffloadedWork, Callable[[], None]] = {}
-        self._initial_tasks: set[InitialResultsTask] = set()
-        self._full_tasks: set[FullEvaluationTask] = set()
+        self._result_handlers_by_task: dict[OffloadedWork, Callable[[], None]] = {}
+        self._initial_results_tasks: set[InitialResultsTask] = set()
+        self._full_evaluation_tasks: set[FullEvaluationTask] = set()
         # These three are keyed by spuid.
-        self._pending_subscribes: dict[str, SubscribeRequest] = {}  # requests that have no response yet
-        self._loading_tasks: dict[
+        self._pending_subscribe_requests: dict[
+            str, SubscribeRequest
+        ] = {}  # requests that have no response yet
+        self._loading_task_by_subscription: dict[
             str, InitialResultsTask
         ] = {}  # for subscriptions whose changes are deferred
-        self._delivered_results: dict[str, NaiveSpu] = {}  # for subscriptions that are returning to the core
-        self._core_retry_backoffs: dict[Query, Backoff] = {}
-        # Output since the last call of `collect_results`.
-        self._new_tasks: list[OffloadedWork] = []
+        self._sent_results_by_subscription: dict[
+            str, NaiveSpu
+        ] = {}  # for subscriptions that are returning to the core
+        self._retry_backoffs_by_query: dict[Query, Backoff] = {}
+        # Output since the last call of `collect_messages_and_tasks`.
+        self._tasks_to_start: list[OffloadedWork] = []
         self._new_tasks_by_snapshot: dict[tuple[bool, int], FullEvaluationTask] = {}
-        self._responses: list[tuple[SubscribeRequest, Notification | BrokerError]] = []
-        self._messages: list[tuple[SubscriberId, CoreMessage]] = []
+        self._subscribe_responses: list[tuple[SubscribeRequest, Notification | BrokerError]] = []
+        self._outgoing_subscriber_messages: list[tuple[SubscriberId, CoreOutputMessage]] = []
 
-    def collect_results(self) -> BackgroundResults | None:
-        """Start as much of the backlog as possible, and return the new messages, responses and tasks, if any."""
-        while self._backlog and len(self._result_handlers) < self._max_concurrent:
-            entry = self._backlog.popleft()
+    def collect_messages_and_tasks(self) -> BackgroundQueryOutput | None:
+        """Start waiting evaluations, and return the messages, responses and tasks created since the last call."""
+        while self._evaluation_backlog and len(self._result_handlers_by_task) < self._max_concurrent_tasks:
+            entry = self._evaluation_backlog.popleft()
             if isinstance(entry, SubscribeRequest):
-                self._start_subscribe(entry)
-            elif entry.instances:
+                self._start_queued_subscription(entry)
+            elif entry.subscriptions_by_instance:
                 self._start_full_evaluation([entry], self._take_current_snapshot)
-        if not (self._messages or self._responses or self._new_tasks):
+        if not (self._outgoing_subscriber_messages or self._subscribe_responses or self._tasks_to_start):
             return None
-        results = BackgroundResults(tuple(self._messages), tuple(self._responses), tuple(self._new_tasks))
-        self._messages, self._responses, self._new_tasks, self._new_tasks_by_snapshot = [], [], [], {}
+        results = BackgroundQueryOutput(
+            tuple(self._outgoing_subscriber_messages),
+            tuple(self._subscribe_responses),
+            tuple(self._tasks_to_start),
+        )
+        (
+            self._outgoing_subscriber_messages,
+            self._subscribe_responses,
+            self._tasks_to_start,
+            self._new_tasks_by_snapshot,
+        ) = [], [], [], {}
         return results
 
     def finish_task(self, task: OffloadedWork) -> None:
         """Turn the results or the error of a finished task into messages."""
-        self._result_handlers.pop(task)()
+        self._result_handlers_by_task.pop(task)()
 
     def _take_current_snapshot(self, check: Callable[[], None]) -> DatasetSnapshot:
-        self._store.now_ns = self._subscriptions.timetable.clock()
-        return self._store.copy(check)
+        self._store.now_ns = self._subscriptions.query_deadline_schedule.clock()
+        return self._store.take_snapshot(check)
 
     # --- subscribing and unsubscribing --------------------------------------------------------------------------
 
     def subscribe(self, request: SubscribeRequest) -> None:
-        """Accept a subscribe whose initial results are slow, or are already being loaded for another subscriber."""
-        self._backlog.append(request)
+        """Queue a subscribe request, so that its initial results are evaluated in the background."""
+        self._evaluation_backlog.append(request)
 
-    def _start_subscribe(self, request: SubscribeRequest) -> None:
-        resume, query = request.resume, request.query
+    def _start_queued_subscription(self, request: SubscribeRequest) -> None:
+        resume, query = request.resume_point, request.query
         try:
             self._subscriptions.check_capacity(
                 request.subscriber, resume.spuid if resume is not None else None
             )
-            group, instance = self._subscriptions.find_or_create_group(query)
-            task = self._find_or_start_initial_task(group, instance, query)
+            group, instance = self._subscriptions.find_or_create_query_group(query)
+            task = self._ensure_initial_results_task(group, instance, query)
         except BrokerError as error:
-            self._responses.append((request, error))
+            self._subscribe_responses.append((request, error))
             return
         if task is not None:
             subscription = self._subscriptions.add(group, instance, request)
-            self._wait_for_task(subscription, task)
+            self._attach_subscription_to_task(subscription, task)
         else:
-            background_group = self._subscriptions.background_group(query) or self._create_group(query, None)
-            subscription = self._subscriptions.add(background_group, ONLY_INSTANCE, request)
+            background_group = self._subscriptions.find_background_query_group(
+                query
+            ) or self._create_background_group(query, None)
+            subscription = self._subscriptions.add(background_group, UNPARAMETERIZED_QUERY_INSTANCE, request)
             background_group.request_evaluation()
-        self._pending_subscribes[subscription.spuid] = request
+        self._pending_subscribe_requests[subscription.spuid] = request
         # The replaced subscription ends last, because it may be the only other user of the instance being loaded.
         if resume is not None:
             self._subscriptions.end_if_exists(resume.spuid)
@@ -149,112 +164,129 @@ class BackgroundEvaluation:
 
     def remove_subscriber(self, subscriber: SubscriberId) -> None:
         """Fail the waiting subscribes of a closed connection, and cancel the tasks that only it needed."""
-        for entry in list(self._backlog):
+        for entry in list(self._evaluation_backlog):
             if isinstance(entry, SubscribeRequest) and entry.subscriber == subscriber:
-                self._backlog.remove(entry)
-                self._responses.append((entry, _connection_closed_error()))
+                self._evaluation_backlog.remove(entry)
+                self._subscribe_responses.append((entry, _connection_closed_error()))
         self.cancel_unneeded_tasks()
 
     def cancel_unneeded_tasks(self) -> None:
         """Forget the subscriptions that have ended, and cancel the tasks that no subscription needs any longer."""
         for spuid in [
-            spuid for spuid in self._pending_subscribes if not self._subscriptions.has_subscription(spuid)
+            spuid
+            for spuid in self._pending_subscribe_requests
+            if not self._subscriptions.has_subscription(spuid)
         ]:
-            self._respond(spuid, _connection_closed_error())
+            self._respond_to_subscribe(spuid, _connection_closed_error())
         for spuid in [
-            spuid for spuid in self._loading_tasks if not self._subscriptions.has_subscription(spuid)
+            spuid
+            for spuid in self._loading_task_by_subscription
+            if not self._subscriptions.has_subscription(spuid)
         ]:
-            del self._loading_tasks[spuid]
-            self._delivered_results.pop(spuid, None)
-        for initial_task in self._initial_tasks:
-            if not self._is_awaited(initial_task):
+            del self._loading_task_by_subscription[spuid]
+            self._sent_results_by_subscription.pop(spuid, None)
+        for initial_task in self._initial_results_tasks:
+            if not self._has_waiting_subscription(initial_task):
                 initial_task.abandon()
-        for full_task in self._full_tasks:
-            if not any(group.instances for group in full_task.groups):
+        for full_task in self._full_evaluation_tasks:
+            if not any(group.subscriptions_by_instance for group in full_task.query_groups):
                 full_task.abandon()
 
     def fail_pending_subscribe(self, subscription: Subscription, error: BrokerError) -> bool:
         """Fail the subscription's subscribe request with `error` if it has no response yet. Return whether it had none."""
         spuid = subscription.spuid
-        self._loading_tasks.pop(spuid, None)
-        self._delivered_results.pop(spuid, None)
-        if spuid not in self._pending_subscribes:
+        self._loading_task_by_subscription.pop(spuid, None)
+        self._sent_results_by_subscription.pop(spuid, None)
+        if spuid not in self._pending_subscribe_requests:
             return False
-        self._respond(spuid, error)
+        self._respond_to_subscribe(spuid, error)
         return True
 
     # --- slow initial results -----------------------------------------------------------------------------------
 
     @property
-    def is_loading(self) -> bool:
-        """Whether any subscription is waiting for an `InitialResultsTask`, so that `defer_change` can apply."""
-        return bool(self._loading_tasks)
+    def is_loading_initial_results(self) -> bool:
+        """Whether any subscription is still waiting for a background task to evaluate its initial results."""
+        return bool(self._loading_task_by_subscription)
 
-    def is_loading_instance(self, group: QueryGroup, instance: TemplateInstance) -> bool:
-        """Check whether a task is loading a template instance. Until it ends, the SPU cannot provide those results."""
-        return self._find_initial_task(group, instance) is not None
+    def is_loading_results_for(self, group: QueryGroup, instance: QueryTemplateInstance) -> bool:
+        """Check whether a background task is still evaluating the initial results of one query of a group.
 
-    def defer_change(self, subscription: Subscription, change: BindingsDelta) -> bool:
+        Until the task ends, the SPU cannot provide those results.
+        """
+        return self._find_initial_results_task(group, instance) is not None
+
+    def defer_change_while_loading(self, subscription: Subscription, change: BindingsDelta) -> bool:
         """Merge a change into the subscription's initial results if they are still loading. Return whether they are."""
-        task = self._loading_tasks.get(subscription.spuid)
+        task = self._loading_task_by_subscription.get(subscription.spuid)
         if task is None:
             return False
-        task.defer_change(change)
+        task.defer_result_change(change)
         return True
 
-    def _find_initial_task(self, group: QueryGroup, instance: TemplateInstance) -> InitialResultsTask | None:
-        for task in self._initial_tasks:
-            if task.is_for(group.spu, instance) and self._is_awaited(task):
+    def _find_initial_results_task(
+        self, group: QueryGroup, instance: QueryTemplateInstance
+    ) -> InitialResultsTask | None:
+        for task in self._initial_results_tasks:
+            if task.evaluates_template_instance(group.spu, instance) and self._has_waiting_subscription(task):
                 return task
         return None
 
-    def _find_or_start_initial_task(
-        self, group: QueryGroup, instance: TemplateInstance, query: Query
+    def _ensure_initial_results_task(
+        self, group: QueryGroup, instance: QueryTemplateInstance, query: Query
     ) -> InitialResultsTask | None:
-        """Return a task that loads an instance, or None if the SPU cannot compute changes before it has the results."""
-        if not group.spu.can_load_in_background:
+        """Return the task that evaluates a query's initial results, and start one if there is none.
+
+        Return None if the SPU cannot compute changes before it has the results.
+        """
+        if not group.spu.can_load_results_in_background:
             return None
-        task = self._find_initial_task(group, instance)
+        task = self._find_initial_results_task(group, instance)
         if task is None:
-            clock = group.clock
+            clock = group.query_clock
             if clock is not None:
                 self._store.now_ns = clock.now_ns
-                if clock.has_timestamps and instance in group.instances:
+                if clock.has_loaded_dataset_timestamps and instance in group.subscriptions_by_instance:
                     clock = (
                         None  # the timestamps are known, so time keeps passing for the existing subscribers
                     )
-            task = InitialResultsTask(query, group.spu, instance, clock, self._store.copy, self._timeout_s)
-            self._initial_tasks.add(task)
-            self._result_handlers[task] = partial(self._finish_initial_task, task)
-            self._new_tasks.append(task)
+            task = InitialResultsTask(
+                query, group.spu, instance, clock, self._store.take_snapshot, self._query_timeout_s
+            )
+            self._initial_results_tasks.add(task)
+            self._result_handlers_by_task[task] = partial(self._finish_initial_results_task, task)
+            self._tasks_to_start.append(task)
         return task
 
-    def _wait_for_task(self, subscription: Subscription, task: InitialResultsTask) -> None:
-        self._loading_tasks[subscription.spuid] = task
-        task.subscriptions.append(subscription)
+    def _attach_subscription_to_task(self, subscription: Subscription, task: InitialResultsTask) -> None:
+        self._loading_task_by_subscription[subscription.spuid] = task
+        task.waiting_subscriptions.append(subscription)
 
-    def _is_awaited(self, task: InitialResultsTask) -> bool:
-        return any(self._loading_tasks.get(subscription.spuid) is task for subscription in task.subscriptions)
+    def _has_waiting_subscription(self, task: InitialResultsTask) -> bool:
+        return any(
+            self._loading_task_by_subscription.get(subscription.spuid) is task
+            for subscription in task.waiting_subscriptions
+        )
 
-    def _finish_initial_task(self, task: InitialResultsTask) -> None:
-        self._initial_tasks.remove(task)
+    def _finish_initial_results_task(self, task: InitialResultsTask) -> None:
+        self._initial_results_tasks.remove(task)
         # The task's other subscriptions have ended, or have moved to a background group.
         subscriptions = [
             subscription
-            for subscription in task.subscriptions
-            if self._loading_tasks.get(subscription.spuid) is task
+            for subscription in task.waiting_subscriptions
+            if self._loading_task_by_subscription.get(subscription.spuid) is task
         ]
         if subscriptions:
             self._deliver_initial_results(task, subscriptions)
-        task.resume_clock()
+        task.resume_query_clock()
 
     def _deliver_initial_results(self, task: InitialResultsTask, subscriptions: list[Subscription]) -> None:
         try:
             if task.error is not None:
                 raise task.error
-            results = task.current_results(self._store)
-        except OverBudget:  # catching up with the deferred changes is too slow for the core
-            for group in self._move_to_background(subscriptions, None):
+            results = task.bring_results_up_to_date(self._store)
+        except TimeBudgetExceeded:  # catching up with the deferred changes is too slow for the core
+            for group in self._move_subscriptions_to_background(subscriptions, None):
                 group.request_evaluation()
             return
         except BrokerError as error:
@@ -263,18 +295,22 @@ class BackgroundEvaluation:
                 self._subscriptions.end_if_exists(subscription.spuid)
             return
         for subscription in subscriptions:
-            if subscription.spuid in self._pending_subscribes:
+            if subscription.spuid in self._pending_subscribe_requests:
                 self._send_initial_results(subscription, results)
             else:  # the subscription is returning to the core, and only needs the difference
-                del self._loading_tasks[subscription.spuid]
-                delivered = self._delivered_results.pop(subscription.spuid).current_results(self._store)
-                self._notify(
+                del self._loading_task_by_subscription[subscription.spuid]
+                delivered = self._sent_results_by_subscription.pop(subscription.spuid).current_results(
+                    self._store
+                )
+                self._notify_subscribers(
                     [subscription], BindingsDelta.between(delivered.vars, delivered.bag(), results.added)
                 )
 
     # --- slow changes -------------------------------------------------------------------------------------------
 
-    def take_over(self, group: QueryGroup, undo: QuadDelta | None = None) -> list[BackgroundGroup]:
+    def move_group_to_background(
+        self, group: QueryGroup, undo: QuadDelta | None = None
+    ) -> list[BackgroundQueryGroup]:
         """Move the subscriptions of a group that is too slow for the core to background groups, and return those.
 
         The subscribers have the results of the current dataset, or of the dataset before the delta `undo`. If those
@@ -283,10 +319,10 @@ class BackgroundEvaluation:
         """
         subscriptions, stored_results = group.subscriptions, group.spu.stored_results
         spu = None if stored_results is None else NaiveSpu(subscriptions[0].query, stored_results)
-        new_groups = self._move_to_background(subscriptions, spu)
+        new_groups = self._move_subscriptions_to_background(subscriptions, spu)
         groups_without_results = [new for new in new_groups if new.spu.stored_results is None]
         if groups_without_results:
-            self._reconstruct_results(groups_without_results, undo)
+            self._reconstruct_delivered_results(groups_without_results, undo)
         # The other groups can be behind the dataset already, so they need an evaluation even if the write fails.
         for new_group in new_groups:
             if new_group not in groups_without_results:
@@ -294,150 +330,162 @@ class BackgroundEvaluation:
         self.cancel_unneeded_tasks()
         return new_groups
 
-    def _move_to_background(
+    def _move_subscriptions_to_background(
         self, subscriptions: Iterable[Subscription], default_spu: NaiveSpu | None
-    ) -> list[BackgroundGroup]:
+    ) -> list[BackgroundQueryGroup]:
         """Move subscriptions to new background groups, one for each query and set of delivered results.
 
-        `default_spu` holds the results of the subscriptions that have no entry in `_delivered_results`.
+        `default_spu` holds the results of the subscriptions that have no entry in `_sent_results_by_subscription`.
         """
-        groups: dict[tuple[Query, NaiveSpu | None], BackgroundGroup] = {}
+        groups: dict[tuple[Query, NaiveSpu | None], BackgroundQueryGroup] = {}
         for subscription in subscriptions:
-            self._loading_tasks.pop(subscription.spuid, None)
-            key = subscription.query, self._delivered_results.pop(subscription.spuid, default_spu)
+            self._loading_task_by_subscription.pop(subscription.spuid, None)
+            key = subscription.query, self._sent_results_by_subscription.pop(subscription.spuid, default_spu)
             if key not in groups:
                 log.info("evaluating in the background: %.200s", " ".join(subscription.query.sparql.split()))
-                groups[key] = self._create_group(*key)
-                self._postpone_core_retry(groups[key])
-            self._subscriptions.move(subscription, groups[key], ONLY_INSTANCE)
+                groups[key] = self._create_background_group(*key)
+                self._postpone_retry_on_core_thread(groups[key])
+            self._subscriptions.move_to_query_group(subscription, groups[key], UNPARAMETERIZED_QUERY_INSTANCE)
         return list(groups.values())
 
-    def _create_group(self, query: Query, spu: NaiveSpu | None) -> BackgroundGroup:
-        group = BackgroundGroup(query, spu or NaiveSpu(query), self._backlog.append)
-        self._subscriptions.register_background_group(group)
+    def _create_background_group(self, query: Query, spu: NaiveSpu | None) -> BackgroundQueryGroup:
+        group = BackgroundQueryGroup(query, spu or NaiveSpu(query), self._evaluation_backlog.append)
+        self._subscriptions.register_background_query_group(group)
         return group
 
-    def _reconstruct_results(self, groups: list[BackgroundGroup], undo: QuadDelta | None) -> None:
+    def _reconstruct_delivered_results(
+        self, groups: list[BackgroundQueryGroup], undo: QuadDelta | None
+    ) -> None:
         """Evaluate the results that the groups' subscribers already have, as the base for the next change.
 
         The snapshot must be taken now, even if all evaluator threads are busy, and each snapshot occupies a process.
         """
         snapshot_key = undo is None, self._store.now_ns
-        waiting_count = len(self._result_handlers) - self._max_concurrent
-        if waiting_count >= _MAX_UNSHARED_SNAPSHOTS and snapshot_key in self._new_tasks_by_snapshot:
-            self._new_tasks_by_snapshot[snapshot_key].add_groups(groups)
+        waiting_count = len(self._result_handlers_by_task) - self._max_concurrent_tasks
+        if waiting_count >= _SNAPSHOT_SHARING_THRESHOLD and snapshot_key in self._new_tasks_by_snapshot:
+            self._new_tasks_by_snapshot[snapshot_key].add_query_groups(groups)
         elif waiting_count >= _MAX_WAITING_SNAPSHOTS:
             for group in groups:
-                self._fail_group(group, _overloaded_error())
-        elif task := self._start_full_evaluation(groups, lambda check: self._store.copy(check, undo)):
+                self._fail_group_subscriptions(group, _overloaded_error())
+        elif task := self._start_full_evaluation(
+            groups, lambda check: self._store.take_snapshot(check, undo)
+        ):
             self._new_tasks_by_snapshot[snapshot_key] = task
 
     def _start_full_evaluation(
-        self, groups: list[BackgroundGroup], take_snapshot: TakeSnapshot
+        self, groups: list[BackgroundQueryGroup], take_snapshot: SnapshotFactory
     ) -> FullEvaluationTask | None:
         """Start a task for the groups. If no snapshot can be taken, end their subscriptions and return None."""
         try:
-            task = FullEvaluationTask(groups, take_snapshot, self._timeout_s)
+            task = FullEvaluationTask(groups, take_snapshot, self._query_timeout_s)
         except BrokerError as error:
             for group in groups:
-                self._fail_group(group, error)
+                self._fail_group_subscriptions(group, error)
             return None
-        self._full_tasks.add(task)
-        self._result_handlers[task] = partial(self._finish_full_task, task)
-        self._new_tasks.append(task)
+        self._full_evaluation_tasks.add(task)
+        self._result_handlers_by_task[task] = partial(self._finish_full_evaluation, task)
+        self._tasks_to_start.append(task)
         return task
 
-    def _finish_full_task(self, task: FullEvaluationTask) -> None:
-        self._full_tasks.remove(task)
-        for group in task.groups:
-            group.is_scheduled = False
-            if task.error is None or group in task.evaluated_groups:
-                self._deliver_full_results(group, task)
-            elif group is task.current_group or isinstance(task.error, ShuttingDown):
-                self._fail_group(group, task.error)
+    def _finish_full_evaluation(self, task: FullEvaluationTask) -> None:
+        self._full_evaluation_tasks.remove(task)
+        for group in task.query_groups:
+            group.is_evaluation_scheduled = False
+            if task.error is None or group in task.evaluated_query_groups:
+                self._deliver_reevaluated_results(group, task)
+            elif group is task.current_query_group or isinstance(task.error, ShuttingDown):
+                self._fail_group_subscriptions(group, task.error)
             else:  # another group's failure ended the process that held the snapshot
-                self._fail_group(group, _overloaded_error())
+                self._fail_group_subscriptions(group, _overloaded_error())
 
-    def _deliver_full_results(self, group: BackgroundGroup, task: FullEvaluationTask) -> None:
+    def _deliver_reevaluated_results(self, group: BackgroundQueryGroup, task: FullEvaluationTask) -> None:
         """Send a group's change or initial results, and then evaluate the group again or return it to the core."""
-        task.store_timestamps(group)
-        subscriptions, pending = group.subscriptions, self._pending_subscribes
-        if group in task.changes:
+        task.pass_timestamps_to_query_clock(group)
+        subscriptions, pending = group.subscriptions, self._pending_subscribe_requests
+        if group in task.result_changes_by_group:
             started = [subscription for subscription in subscriptions if subscription.spuid not in pending]
-            self._notify(started, task.changes[group])
+            self._notify_subscribers(started, task.result_changes_by_group[group])
         results: BindingsDelta | None = None
         for subscription in subscriptions:
             # A later subscriber must not receive results that are older than its request.
-            is_recent_enough = group.is_current or subscription.spuid in task.spuids_at_snapshot
+            is_recent_enough = (
+                group.has_current_results or subscription.spuid in task.subscription_ids_at_snapshot
+            )
             if subscription.spuid in pending and is_recent_enough:
                 results = results or BindingsDelta.first(group.spu.current_results(self._store))
                 self._send_initial_results(subscription, results)
-        if not group.is_current:
+        if not group.has_current_results:
             group.request_evaluation()
-        elif group.instances and time.monotonic() > group.retry_core_at:
-            self._return_to_core(group)
+        elif group.subscriptions_by_instance and time.monotonic() > group.retry_on_core_thread_at:
+            self._return_group_to_core_thread(group)
 
-    def _return_to_core(self, group: BackgroundGroup) -> None:
-        """Move the subscriptions of an up-to-date background group to an ordinary group, if the core can evaluate it."""
+    def _return_group_to_core_thread(self, group: BackgroundQueryGroup) -> None:
+        """Move a group's subscriptions from background evaluation back to the core thread, if it is fast enough."""
         try:
-            core_group, instance = self._subscriptions.find_or_create_group(
+            core_group, instance = self._subscriptions.find_or_create_query_group(
                 group.query, include_background=False
             )
-            task = self._find_or_start_initial_task(core_group, instance, group.query)
+            task = self._ensure_initial_results_task(core_group, instance, group.query)
             results = core_group.initial_results(group.query, instance, self._store) if task is None else None
         except BrokerError:
-            self._postpone_core_retry(group)
+            self._postpone_retry_on_core_thread(group)
             return
         subscriptions = group.subscriptions
         for subscription in subscriptions:
-            self._subscriptions.move(subscription, core_group, instance)
+            self._subscriptions.move_to_query_group(subscription, core_group, instance)
             if task is not None:
-                self._delivered_results[subscription.spuid] = group.spu
-                self._wait_for_task(subscription, task)
+                self._sent_results_by_subscription[subscription.spuid] = group.spu
+                self._attach_subscription_to_task(subscription, task)
         if results is not None:
             delivered = group.spu.current_results(self._store)
-            self._notify(subscriptions, BindingsDelta.between(delivered.vars, delivered.bag(), results.bag()))
+            self._notify_subscribers(
+                subscriptions, BindingsDelta.between(delivered.vars, delivered.bag(), results.bag())
+            )
 
-    def _postpone_core_retry(self, group: BackgroundGroup) -> None:
+    def _postpone_retry_on_core_thread(self, group: BackgroundQueryGroup) -> None:
         """Set the time at which the core tries a group's query again, doubling the delay for each attempt."""
-        backoffs = self._core_retry_backoffs
+        backoffs = self._retry_backoffs_by_query
         backoff = backoffs.pop(group.query, None) or Backoff(
             _FIRST_CORE_RETRY_DELAY_S, _MAX_CORE_RETRY_DELAY_S, jitter=False
         )
-        while len(backoffs) >= _MAX_REMEMBERED_BACKOFFS:
+        while len(backoffs) >= _MAX_REMEMBERED_QUERY_BACKOFFS:
             del backoffs[next(iter(backoffs))]
         backoffs[group.query] = backoff
-        group.retry_core_at = time.monotonic() + backoff.next_s()
+        group.retry_on_core_thread_at = time.monotonic() + backoff.next_delay_s()
 
     # --- messages -----------------------------------------------------------------------------------------------
 
-    def _respond(self, spuid: str, response: Notification | BrokerError) -> None:
+    def _respond_to_subscribe(self, spuid: str, response: Notification | BrokerError) -> None:
         """Complete a pending subscribe request with its initial results or an error."""
-        self._loading_tasks.pop(spuid, None)
-        self._responses.append((self._pending_subscribes.pop(spuid), response))
+        self._loading_task_by_subscription.pop(spuid, None)
+        self._subscribe_responses.append((self._pending_subscribe_requests.pop(spuid), response))
 
     def _send_initial_results(self, subscription: Subscription, results: BindingsDelta) -> None:
         spuid = subscription.spuid
-        self._respond(spuid, Notification(spuid, subscription.alias, subscription.sequence, results))
+        self._respond_to_subscribe(
+            spuid, Notification(spuid, subscription.alias, subscription.last_sequence_number, results)
+        )
 
-    def _notify(self, subscriptions: Iterable[Subscription], change: BindingsDelta) -> None:
+    def _notify_subscribers(self, subscriptions: Iterable[Subscription], change: BindingsDelta) -> None:
         if change:
             for subscription in subscriptions:
-                subscription.sequence += 1
+                subscription.last_sequence_number += 1
                 notification = Notification(
-                    subscription.spuid, subscription.alias, subscription.sequence, change
+                    subscription.spuid, subscription.alias, subscription.last_sequence_number, change
                 )
-                self._messages.append((subscription.subscriber, notification))
+                self._outgoing_subscriber_messages.append((subscription.subscriber, notification))
 
     def _send_failure(self, subscription: Subscription, error: BrokerError) -> None:
         # At shutdown an established subscription gets no error, so that its client reconnects and subscribes again.
         if not self.fail_pending_subscribe(subscription, error) and not isinstance(error, ShuttingDown):
-            self._messages.append((subscription.subscriber, Failure.for_subscription(subscription, error)))
+            self._outgoing_subscriber_messages.append(
+                (subscription.subscriber, Failure.for_subscription(subscription, error))
+            )
 
-    def _fail_group(self, group: BackgroundGroup, error: BrokerError) -> None:
+    def _fail_group_subscriptions(self, group: BackgroundQueryGroup, error: BrokerError) -> None:
         for subscription in group.subscriptions:
             self._send_failure(subscription, error)
-        self._subscriptions.end_group(group)
+        self._subscriptions.end_group_subscriptions(group)
 
 
 def _overloaded_error() -> BrokerError:

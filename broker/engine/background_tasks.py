@@ -1,7 +1,7 @@
 """Evaluations that run in the background, each on a snapshot of the dataset.
 
 The core thread creates a task, which takes the snapshot. An evaluator thread calls `run`. The task then returns to the core
-thread in a `TaskDone` request, and `background.py` turns its results into messages.
+thread in a `OffloadedTaskDone` request, and `background.py` turns its results into messages.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import BindingsDelta, DatasetView, QuadDelta, Query, Subscription, Term
 from triplewire.broker.sparql.lexer import tokens
-from triplewire.spu.instances import TemplateInstance
+from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.units.unit import Spu
 
-from .query_group import BackgroundGroup
+from .query_group import BackgroundQueryGroup
 
 
 class DatasetSnapshot(DatasetView, Protocol):
@@ -38,42 +38,42 @@ class DatasetSnapshot(DatasetView, Protocol):
 class SnapshotStore(DatasetView, Protocol):
     """A store that can provide snapshots for background evaluation."""
 
-    def copy(self, check: Callable[[], None], undo: QuadDelta | None = None) -> DatasetSnapshot:
+    def take_snapshot(self, check: Callable[[], None], undo: QuadDelta | None = None) -> DatasetSnapshot:
         """Return a snapshot of the dataset as it is now, or as it was before the delta `undo`.
 
         The snapshot calls `check` while it waits for results, and stops if `check` raises.
         """
 
 
-TakeSnapshot: TypeAlias = Callable[[Callable[[], None]], DatasetSnapshot]
+SnapshotFactory: TypeAlias = Callable[[Callable[[], None]], DatasetSnapshot]
 
 
-class BackgroundTask(ABC):
+class BackgroundQueryTask(ABC):
     """An evaluation on a snapshot that has a time limit and can be canceled.
 
     Attributes:
         error: The reason why the evaluation failed, or None.
     """
 
-    def __init__(self, query: Query, take_snapshot: TakeSnapshot, timeout_s: float) -> None:
+    def __init__(self, query: Query, take_snapshot: SnapshotFactory, timeout_s: float) -> None:
         self.error: BrokerError | None = None
         self._query = query
         self._timeout_s = timeout_s
         self._deadline: float | None = None
         self._is_canceled = False
-        self._snapshot = take_snapshot(self._check_running)
+        self._dataset_snapshot = take_snapshot(self._raise_if_canceled_or_timed_out)
 
     def run(self) -> None:
         """Evaluate the query and release the snapshot. Store any exception in `error`."""
         self._restart_timeout()
         try:
-            self._evaluate(self._snapshot)
+            self._evaluate(self._dataset_snapshot)
         except BrokerError as error:
             self.error = strip_tracebacks(error)
         except BaseException as error:  # noqa: BLE001 - a panic in Oxigraph must not end the thread
             self.error = EngineError(f"internal error: {type(error).__name__}")
         finally:
-            self._snapshot.close()
+            self._dataset_snapshot.close()
 
     def abandon(self) -> None:
         """Cancel the evaluation. Any thread may call this."""
@@ -86,131 +86,146 @@ class BackgroundTask(ABC):
     def _restart_timeout(self) -> None:
         self._deadline = time.monotonic() + self._timeout_s
 
-    def _check_running(self) -> None:
+    def _raise_if_canceled_or_timed_out(self) -> None:
         """Raise an error if the task was canceled or has timed out."""
         if self._is_canceled:
             raise ShuttingDown("the evaluation was canceled")
         if self._deadline is not None and time.monotonic() > self._deadline:
             raise DeadlineExceeded(
-                f"the query ran longer than {self._timeout_s:g} s (limits.query_s): {_suggest_speedup(self._query)}"
+                f"the query ran longer than {self._timeout_s:g} s (limits.query_s): {_suggest_faster_query(self._query)}"
             )
 
 
-class InitialResultsTask(BackgroundTask):
+class InitialResultsTask(BackgroundQueryTask):
     """The evaluation of a query's initial results, while the core already computes the query's changes.
 
     Attributes:
-        subscriptions: The subscriptions that have waited for these results. Some may have ended since.
+        waiting_subscriptions: The subscriptions that have waited for these results. Some may have ended since.
     """
 
     def __init__(  # noqa: PLR0913, PLR0917 - four identify the results, and two are for the base class
         self,
         query: Query,
         spu: Spu,
-        instance: TemplateInstance,
+        instance: QueryTemplateInstance,
         clock: QueryClock | None,
-        take_snapshot: TakeSnapshot,
+        take_snapshot: SnapshotFactory,
         timeout_s: float,
     ) -> None:
-        """Create the task. If `clock` is given, the task reads its timestamps too, and pauses it until `resume_clock`."""
+        """Create the task. If `clock` is given, the task reads its timestamps too, and pauses it until `resume_query_clock`."""
         super().__init__(query, take_snapshot, timeout_s)
-        self._clock = clock
-        self._timestamps: Collection[Term] = ()
+        self._query_clock = clock
+        self._timestamps_compared_with_now: Collection[Term] = ()
         if clock is not None:
             clock.pause()
-        self.subscriptions: list[Subscription] = []
+        self.waiting_subscriptions: list[Subscription] = []
         self._spu = spu
-        self._instance = instance
-        self._loaded_state: Any = None
-        self._deferred_changes: CoalescedDelta | None = None
-        self._last_change: BindingsDelta | None = None
+        self._template_instance = instance
+        self._loaded_result_state: Any = None
+        self._changes_since_snapshot: CoalescedDelta | None = None
+        self._last_deferred_change: BindingsDelta | None = None
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
-        self._loaded_state = self._spu.load(self._query, self._instance, snapshot)
-        if self._clock is not None:
-            self._timestamps = self._clock.read_timestamps(self._query, snapshot)
+        self._loaded_result_state = self._spu.load_initial_state(
+            self._query, self._template_instance, snapshot
+        )
+        if self._query_clock is not None:
+            self._timestamps_compared_with_now = self._query_clock.read_dataset_timestamps(
+                self._query, snapshot
+            )
 
-    def is_for(self, spu: Spu, instance: TemplateInstance) -> bool:
-        """Check whether the task evaluates this template instance of this SPU."""
-        return self._spu is spu and self._instance == instance
+    def evaluates_template_instance(self, spu: Spu, instance: QueryTemplateInstance) -> bool:
+        """Check whether the task evaluates the query that is identified by this SPU and this template instance."""
+        return self._spu is spu and self._template_instance == instance
 
-    def defer_change(self, change: BindingsDelta) -> None:
+    def defer_result_change(self, change: BindingsDelta) -> None:
         """Record a change that happened after the snapshot. The core reports it once per subscription; it counts once."""
-        if change is self._last_change:
+        if change is self._last_deferred_change:
             return
-        self._last_change = change
-        if self._deferred_changes is None:
-            self._deferred_changes = CoalescedDelta(change.vars)
-        self._deferred_changes.add(change)
+        self._last_deferred_change = change
+        if self._changes_since_snapshot is None:
+            self._changes_since_snapshot = CoalescedDelta(change.vars)
+        self._changes_since_snapshot.add(change)
 
-    def current_results(self, dataset: DatasetView) -> BindingsDelta:
+    def bring_results_up_to_date(self, dataset: DatasetView) -> BindingsDelta:
         """Bring the loaded results up to date on the core thread, and return them as added rows. Raises BrokerError."""
-        if self._clock is not None:
-            dataset.now_ns = self._clock.now_ns
-            self._clock.add_timestamps(self._timestamps, dataset.now_ns)
-        results = BindingsDelta.first(self._spu.install(self._instance, self._loaded_state, dataset))
-        if self._deferred_changes is None or self._spu.keeps_results:
+        if self._query_clock is not None:
+            dataset.now_ns = self._query_clock.now_ns
+            self._query_clock.add_deadlines_for_timestamps(self._timestamps_compared_with_now, dataset.now_ns)
+        results = BindingsDelta.first(
+            self._spu.install_initial_state(self._template_instance, self._loaded_result_state, dataset)
+        )
+        if self._changes_since_snapshot is None or self._spu.stores_current_results:
             return results
         return BindingsDelta(
-            results.vars, self._deferred_changes.delta().apply(results.added), results.removed
+            results.vars, self._changes_since_snapshot.net_delta().apply(results.added), results.removed
         )
 
-    def resume_clock(self) -> None:
-        """Let time pass again for the SPU, after the results were delivered or discarded."""
-        if self._clock is not None:
-            self._clock.resume()
+    def resume_query_clock(self) -> None:
+        """Resume the clock that provides the query's NOW(), which was paused while the task ran."""
+        if self._query_clock is not None:
+            self._query_clock.resume()
 
 
-class FullEvaluationTask(BackgroundTask):
+class FullEvaluationTask(BackgroundQueryTask):
     """The full evaluation of one or more background groups on the same snapshot.
 
     Attributes:
-        groups: The groups to evaluate, in order.
-        evaluated_groups: The groups whose evaluation succeeded. Without an `error`, these are all groups.
-        current_group: The group that was evaluated last, and that caused the `error` if there is one.
-        changes: The change of results for each group that had results before.
-        spuids_at_snapshot: The subscriptions that existed when the snapshot was taken.
+        query_groups: The groups to evaluate, in order.
+        evaluated_query_groups: The groups whose evaluation succeeded. Without an `error`, these are all groups.
+        current_query_group: The group that was evaluated last, and that caused the `error` if there is one.
+        result_changes_by_group: The change of results for each group that had results before.
+        subscription_ids_at_snapshot: The subscriptions that existed when the snapshot was taken.
     """
 
     def __init__(
-        self, groups: Sequence[BackgroundGroup], take_snapshot: TakeSnapshot, timeout_s: float
+        self, groups: Sequence[BackgroundQueryGroup], take_snapshot: SnapshotFactory, timeout_s: float
     ) -> None:
         super().__init__(groups[0].query, take_snapshot, timeout_s)
-        self.groups: list[BackgroundGroup] = []
-        self.evaluated_groups: set[BackgroundGroup] = set()
-        self.current_group: BackgroundGroup | None = None
-        self.changes: dict[BackgroundGroup, BindingsDelta] = {}
-        self.spuids_at_snapshot: set[str] = set()
-        self._timestamps: dict[BackgroundGroup, Collection[Term]] = {}
-        self.add_groups(groups)
+        self.query_groups: list[BackgroundQueryGroup] = []
+        self.evaluated_query_groups: set[BackgroundQueryGroup] = set()
+        self.current_query_group: BackgroundQueryGroup | None = None
+        self.result_changes_by_group: dict[BackgroundQueryGroup, BindingsDelta] = {}
+        self.subscription_ids_at_snapshot: set[str] = set()
+        self._timestamp_literals_by_group: dict[BackgroundQueryGroup, Collection[Term]] = {}
+        self.add_query_groups(groups)
 
-    def add_groups(self, groups: Sequence[BackgroundGroup]) -> None:
+    def add_query_groups(self, groups: Sequence[BackgroundQueryGroup]) -> None:
         """Add groups that need the same snapshot. The task must not have started."""
-        self.groups += groups
+        self.query_groups += groups
         for group in groups:
-            self.spuids_at_snapshot.update(subscription.spuid for subscription in group.subscriptions)
-            group.is_scheduled = group.is_current = True
+            self.subscription_ids_at_snapshot.update(
+                subscription.spuid for subscription in group.subscriptions
+            )
+            group.is_evaluation_scheduled = group.has_current_results = True
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
-        for group in self.groups:
+        for group in self.query_groups:
             self._restart_timeout()
-            self.current_group, self._query = group, group.query
+            self.current_query_group, self._query = group, group.query
             if group.spu.stored_results is None:
                 group.spu.current_results(snapshot)
             else:
-                self.changes[group] = group.spu.reevaluate(None, snapshot)
-            if group.clock is not None and not group.clock.has_timestamps:
-                self._timestamps[group] = group.clock.read_timestamps(group.query, snapshot)
-            self.evaluated_groups.add(group)
+                self.result_changes_by_group[group] = group.spu.reevaluate(None, snapshot)
+            if group.query_clock is not None and not group.query_clock.has_loaded_dataset_timestamps:
+                self._timestamp_literals_by_group[group] = group.query_clock.read_dataset_timestamps(
+                    group.query, snapshot
+                )
+            self.evaluated_query_groups.add(group)
 
-    def store_timestamps(self, group: BackgroundGroup) -> None:
-        """Give a group's clock the timestamps that the task has read for it, if any. Call this on the core thread."""
-        if group.clock is not None and group in self._timestamps:
-            group.clock.add_timestamps(self._timestamps[group], self._snapshot.now_ns)
+    def pass_timestamps_to_query_clock(self, group: BackgroundQueryGroup) -> None:
+        """Give a query group's clock the timestamps from the dataset that its query compares with NOW().
+
+        Do nothing if the task has read none for the group. Call this on the core thread.
+        """
+        if group.query_clock is not None and group in self._timestamp_literals_by_group:
+            group.query_clock.add_deadlines_for_timestamps(
+                self._timestamp_literals_by_group[group], self._dataset_snapshot.now_ns
+            )
 
 
-def _suggest_speedup(query: Query) -> str:
+def _suggest_faster_query(query: Query) -> str:
     """Return advice on how to make a query that has timed out faster."""
-    if any(token.is_word("EXISTS") for token in tokens(query.sparql)):
+    if any(token.is_keyword("EXISTS") for token in tokens(query.sparql)):
         return "EXISTS is evaluated again for each row; a sub-SELECT with MAX or MIN is often equivalent"
     return "let its patterns share variables, name more constants, or ask for less"

@@ -3,15 +3,15 @@
 An update has four steps:
 
 1. The store plans the update, and calls back with the delta before it writes.
-2. The core finds the query groups that the delta can affect, and their SPUs read the old state (`_prepare_groups`).
+2. The core finds the query groups that the delta can affect, and their SPUs read the old state (`_prepare_affected_query_groups`).
 3. The store writes the delta atomically.
-4. The SPUs read the new state, and each change of results becomes one notification per subscription (`_notify_group`).
+4. The SPUs read the new state, and each change of results becomes one notification per subscription (`_notify_query_group`).
 
 Only then does the next request start, unless a remote endpoint is slow to write; the SEPA paper calls this point the end of processing. If the write fails, nothing has
 changed and only the sender gets an error. If an SPU fails, its own subscriptions end with an error and the others continue.
 If an SPU exceeds the core's time budget, its subscriptions move to background evaluation (`background.py`).
 
-The core sends nothing itself. It returns a `CoreOutcome`, which the write queue delivers.
+The core sends nothing itself. It returns a `CoreRequestOutcome`, which the write queue delivers.
 """
 
 from __future__ import annotations
@@ -25,33 +25,33 @@ from functools import partial
 from typing import TypeAlias
 
 from triplewire.broker.errors import (
-    AlreadyApplied,
     BrokerError,
     EngineError,
-    EvaluationFailed,
-    OverBudget,
-    WritePending,
+    RemoteWritePending,
+    SubscriptionEvaluationFailed,
+    TimeBudgetExceeded,
+    UpdateAlreadyApplied,
 )
 from triplewire.broker.model import (
     Bindings,
     BindingsDelta,
     ClockTick,
-    CoreMessage,
-    CoreOutcome,
+    CoreOutputMessage,
     CoreRequest,
+    CoreRequestOutcome,
     Failure,
-    GraphWrite,
+    GraphStoreWrite,
+    JournalReplayRequest,
     Notification,
+    OffloadedTaskDone,
     OffloadedWork,
-    PossibleChanges,
+    PossibleDatasetChanges,
     QuadDelta,
     Query,
-    ReplayRequest,
-    Resumed,
     SubscribeRequest,
     SubscriberId,
     SubscriberLeft,
-    TaskDone,
+    SubscriptionResumed,
     Unsubscribed,
     UnsubscribeRequest,
     Update,
@@ -60,30 +60,30 @@ from triplewire.broker.model import (
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import SpanAttribute, Trace
-from triplewire.spu.instances import TemplateInstance
+from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.query_clock import QueryClock
 
-from .background import BackgroundEvaluation
-from .inline import InlinePolicy
+from .background import BackgroundQueryCoordinator
+from .inline import InlineUpdatePolicy
 from .query_group import QueryGroup
 from .subscriptions import SubscriptionRegistry
 
 log = logging.getLogger("triplewire.broker.core")
 
-_Messages: TypeAlias = list[tuple[SubscriberId, CoreMessage]]
+_AddressedMessages: TypeAlias = list[tuple[SubscriberId, CoreOutputMessage]]
 # A write of the store. It takes the callback for step 2, and returns whether it created a graph.
-_StoreWrite: TypeAlias = Callable[[Callable[[QuadDelta | PossibleChanges | None], None]], bool]
+_StoreWriteFunction: TypeAlias = Callable[[Callable[[QuadDelta | PossibleDatasetChanges | None], None]], bool]
 
 # Maximum duration of one tick. Groups that are still due afterwards wait behind other requests.
-_MAX_TICK_S = 0.02
+_MAX_CLOCK_TICK_DURATION_S = 0.02
 
 
 @dataclass(slots=True)
 class _PreparedWrite:
     """The delta of a write, if known, and the groups that it affects, each with the error that its SPU raised, if any."""
 
-    delta: QuadDelta | None
-    groups: dict[QueryGroup, Exception | None]
+    quad_delta: QuadDelta | None
+    errors_by_affected_group: dict[QueryGroup, Exception | None]
 
 
 class Core:
@@ -99,163 +99,196 @@ class Core:
         self,
         store: Store,
         subscriptions: SubscriptionRegistry,
-        background: BackgroundEvaluation | None = None,
+        background: BackgroundQueryCoordinator | None = None,
     ) -> None:
         self._store = store
         self._store_lock = store.store_lock
         self._subscriptions = subscriptions
-        self._timetable = subscriptions.timetable
-        self._background = background
-        self._inline_policy = InlinePolicy(store, self._apply_inline)
-        self._remote_writes: dict[object, _StoreWrite] = {}  # how to finish each slow write, by its future
+        self._query_deadline_schedule = subscriptions.query_deadline_schedule
+        self._background_query_coordinator = background
+        self._inline_update_policy = InlineUpdatePolicy(store, self._apply_update_on_event_loop)
+        self._pending_remote_writes: dict[
+            object, _StoreWriteFunction
+        ] = {}  # how to finish each slow write, by its future
         # The trace and the start time of the current request.
-        self._trace: Trace | None = None
-        self._now_ns = 0
+        self._request_trace: Trace | None = None
+        self._request_time_ns = 0
 
     @property
-    def next_tick_ns(self) -> int | None:
+    def next_clock_tick_at_ns(self) -> int | None:
         """The time at which the core needs its next `ClockTick`, in nanoseconds since 1970. Any thread may read it."""
-        return self._timetable.next_due_ns
+        return self._query_deadline_schedule.next_deadline_ns
 
-    def handle(self, request: CoreRequest, trace: Trace | None = None) -> CoreOutcome:
+    def execute_request(self, request: CoreRequest, trace: Trace | None = None) -> CoreRequestOutcome:
         """Execute one request and return its outcome. A write records its steps in `trace`.
 
         Raises:
             BrokerError: The request was rejected, and nothing has changed.
         """
         with self._store_lock:
-            self._trace, self._now_ns = trace, self._timetable.clock()
-            return self._add_background_results(self._dispatch(request))
+            self._request_trace, self._request_time_ns = trace, self._query_deadline_schedule.clock()
+            return self._attach_background_output(self._dispatch_request(request))
 
-    def try_update_inline(self, update: Update) -> CoreOutcome | None:
-        """Execute an update like `handle` if it is known to be short (`inline.py`). Otherwise return None."""
-        return self._inline_policy.try_update(update)
+    def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
+        """Execute an update on the calling thread if it is known to be fast (`inline.py`), or return None."""
+        return self._inline_update_policy.try_update_on_event_loop(update)
 
-    def _apply_inline(self, update: Update, policy: InlinePolicy) -> CoreOutcome:
-        self._trace, self._now_ns = None, self._timetable.clock()
-        return self._add_background_results(self._write(partial(self._apply_update, update), policy))
+    def _apply_update_on_event_loop(self, update: Update, policy: InlineUpdatePolicy) -> CoreRequestOutcome:
+        self._request_trace, self._request_time_ns = None, self._query_deadline_schedule.clock()
+        return self._attach_background_output(
+            self._write_and_notify(partial(self._apply_update, update), policy)
+        )
 
-    def _add_background_results(self, outcome: CoreOutcome) -> CoreOutcome:
-        results = None if self._background is None else self._background.collect_results()
-        return outcome if results is None else replace(outcome, background=results)
+    def _attach_background_output(self, outcome: CoreRequestOutcome) -> CoreRequestOutcome:
+        results = (
+            None
+            if self._background_query_coordinator is None
+            else self._background_query_coordinator.collect_messages_and_tasks()
+        )
+        return outcome if results is None else replace(outcome, background_query_output=results)
 
-    def _dispatch(self, request: CoreRequest) -> CoreOutcome:
+    def _dispatch_request(self, request: CoreRequest) -> CoreRequestOutcome:
         match request:
             case Update():
-                return self._write(partial(self._apply_update, request))
-            case GraphWrite():
-                return self._write(partial(self._store.write_graph, request))
-            case ReplayRequest():
-                return self._write(partial(self._apply_replay, request))
+                return self._write_and_notify(partial(self._apply_update, request))
+            case GraphStoreWrite():
+                return self._write_and_notify(partial(self._store.write_graph, request))
+            case JournalReplayRequest():
+                return self._write_and_notify(partial(self._apply_replicated_delta, request))
             case SubscribeRequest():
                 return self._subscribe(request)
             case UnsubscribeRequest():
                 return self._unsubscribe(request)
             case SubscriberLeft():
                 return self._remove_subscriber(request)
-            case TaskDone():
-                return self._finish_task(request.task)
+            case OffloadedTaskDone():
+                return self._finish_offloaded_task(request.task)
             case ClockTick():
-                return self._tick(request)
+                return self._update_time_dependent_queries(request)
 
-    def _finish_task(self, task: OffloadedWork | Future[bool]) -> CoreOutcome:
+    def _finish_offloaded_task(self, task: OffloadedWork | Future[bool]) -> CoreRequestOutcome:
         """Continue after a slow remote write or a background evaluation has ended."""
         if isinstance(task, Future):
-            return self._write(self._remote_writes.pop(task))
-        assert self._background is not None, "only background evaluation creates tasks"
-        self._background.finish_task(task)
-        return CoreOutcome()
+            return self._write_and_notify(self._pending_remote_writes.pop(task))
+        assert self._background_query_coordinator is not None, "only background evaluation creates tasks"
+        self._background_query_coordinator.finish_task(task)
+        return CoreRequestOutcome()
 
     # --- writes -------------------------------------------------------------------------------------------------
 
     def _apply_update(self, update: Update, before_write: Callable[..., None]) -> bool:
-        self._store.apply(update, before_write)
+        self._store.apply_update(update, before_write)
         return False  # Only a Graph Store write reports that it created a graph.
 
-    def _apply_replay(self, change: ReplayRequest, before_write: Callable[..., None]) -> bool:
-        self._store.replay(change, before_write)
+    def _apply_replicated_delta(
+        self, change: JournalReplayRequest, before_write: Callable[..., None]
+    ) -> bool:
+        self._store.apply_replicated_delta(change, before_write)
         return False
 
-    def _write(self, store_write: _StoreWrite, inline: InlinePolicy | None = None) -> CoreOutcome:
+    def _write_and_notify(
+        self, store_write: _StoreWriteFunction, inline: InlineUpdatePolicy | None = None
+    ) -> CoreRequestOutcome:
         """Run a write of the store, and compute the notifications that it causes."""
         prepared = _PreparedWrite(None, {})
         try:
-            created_graph = store_write(partial(self._prepare_groups, prepared, inline))
-        except WritePending as remote_write:
-            self._remote_writes[remote_write.future] = remote_write.finish
-            return CoreOutcome(pending_write=remote_write.future)
-        except AlreadyApplied as receipt:
-            sequence = None if self._store.sequence is None else receipt.sequence
+            created_graph = store_write(partial(self._prepare_affected_query_groups, prepared, inline))
+        except RemoteWritePending as remote_write:
+            self._pending_remote_writes[remote_write.future] = remote_write.finish_callback
+            return CoreRequestOutcome(remote_write_future=remote_write.future)
+        except UpdateAlreadyApplied as receipt:
+            sequence = None if self._store.last_sequence_number is None else receipt.journal_sequence_number
             no_delta = QuadDelta(frozenset(), frozenset())
-            return CoreOutcome(
-                UpdateResult(0, receipt.created, no_delta, sequence, replayed=True, graph=receipt.graph)
+            return CoreRequestOutcome(
+                UpdateResult(
+                    0,
+                    receipt.was_graph_created,
+                    no_delta,
+                    sequence,
+                    was_already_applied=True,
+                    created_graph_iri=receipt.created_graph_iri,
+                )
             )
-        delta, trace = prepared.delta, self._trace
+        delta, trace = prepared.quad_delta, self._request_trace
         if trace is not None:
-            trace.end_span("commit", **_delta_attributes(delta))
-        messages: _Messages = []
-        for group, error in prepared.groups.items():
+            trace.end_span("commit", **_delta_span_attributes(delta))
+        messages: _AddressedMessages = []
+        for group, error in prepared.errors_by_affected_group.items():
             group_messages = (
-                self._notify_group(group, delta) if error is None else self._fail_group(group, error)
+                self._notify_query_group(group, delta)
+                if error is None
+                else self._fail_group_subscriptions(group, error)
             )
             messages += group_messages
             if trace is not None:
-                strategy, form = group.kind
+                strategy, form = group.metric_labels
                 trace.end_span("unit", followed=strategy, form=form, messages=len(group_messages))
         sequence = None
         if delta:
             metrics.QUADS_INSERTED.inc(len(delta.inserted))
             metrics.QUADS_DELETED.inc(len(delta.deleted))
-            sequence = self._store.sequence
-        return CoreOutcome(UpdateResult(len(messages), created_graph, delta, sequence), tuple(messages))
+            sequence = self._store.last_sequence_number
+        return CoreRequestOutcome(
+            UpdateResult(len(messages), created_graph, delta, sequence), tuple(messages)
+        )
 
-    def _prepare_groups(
+    def _prepare_affected_query_groups(
         self,
         prepared: _PreparedWrite,
-        inline: InlinePolicy | None,
-        change: QuadDelta | PossibleChanges | None,
+        inline: InlineUpdatePolicy | None,
+        change: QuadDelta | PossibleDatasetChanges | None,
     ) -> None:
-        """Let the SPUs that a change can affect read the old state. The store calls this just before it writes."""
-        trace = self._trace
+        """Find the query groups that a change can affect, and let each read the dataset before the write.
+
+        The store calls this method just before it writes.
+        """
+        trace = self._request_trace
         if trace is not None:
             trace.end_span("plan")
-        delta = prepared.delta = None if isinstance(change, PossibleChanges) else change
-        affected_groups = self._subscriptions.find_affected_groups(change)
+        delta = prepared.quad_delta = None if isinstance(change, PossibleDatasetChanges) else change
+        affected_groups = self._subscriptions.find_affected_query_groups(change)
         if inline is not None:
-            inline.check_affected_groups(affected_groups)
+            inline.check_affected_group_count(affected_groups)
         for group in affected_groups:
-            if group.clock is not None:
-                group.clock.advance_unless_due(self._now_ns)
-            error = self._prepare_group(group, delta)
-            if isinstance(error, OverBudget) and self._background is not None:
-                prepared.groups.update(dict.fromkeys(self._background.take_over(group)))
+            if group.query_clock is not None:
+                group.query_clock.advance_unless_deadline_passed(self._request_time_ns)
+            error = self._prepare_query_group_for_write(group, delta)
+            if isinstance(error, TimeBudgetExceeded) and self._background_query_coordinator is not None:
+                prepared.errors_by_affected_group.update(
+                    dict.fromkeys(self._background_query_coordinator.move_group_to_background(group))
+                )
             else:
-                prepared.groups[group] = error
+                prepared.errors_by_affected_group[group] = error
         if inline is not None:
-            inline.check_prepared_groups(prepared.groups.values())
+            inline.abort_if_evaluation_refused(prepared.errors_by_affected_group.values())
         if trace is not None:
-            trace.end_span("look", units=len(prepared.groups))
+            trace.end_span("look", units=len(prepared.errors_by_affected_group))
 
-    def _prepare_group(self, group: QueryGroup, delta: QuadDelta | None) -> Exception | None:
-        """Let one group read the old state, and return its error. The error only counts if the write succeeds."""
+    def _prepare_query_group_for_write(self, group: QueryGroup, delta: QuadDelta | None) -> Exception | None:
+        """Let a query group read the dataset before a write, and return the exception that it raised, if any.
+
+        The error only counts if the write succeeds.
+        """
         try:
             group.before_write(delta, self._store)
         except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
             return error
         return None
 
-    def _notify_group(self, group: QueryGroup, delta: QuadDelta | None) -> _Messages:
+    def _notify_query_group(self, group: QueryGroup, delta: QuadDelta | None) -> _AddressedMessages:
         """Return the messages for a group after a write, or move the group to the background if it is too slow."""
         try:
             return self._build_notifications(group, delta)
-        except OverBudget as error:
-            if self._background is None:
-                return self._fail_group(group, error)
-            for background_group in self._background.take_over(group, undo=delta):
+        except TimeBudgetExceeded as error:
+            if self._background_query_coordinator is None:
+                return self._fail_group_subscriptions(group, error)
+            for background_group in self._background_query_coordinator.move_group_to_background(
+                group, undo=delta
+            ):
                 background_group.after_write(delta, self._store)
             return []
 
-    def _build_notifications(self, group: QueryGroup, delta: QuadDelta | None) -> _Messages:
+    def _build_notifications(self, group: QueryGroup, delta: QuadDelta | None) -> _AddressedMessages:
         """Return one notification for each subscription whose results changed, or failures if the SPU fails.
 
         Raises:
@@ -263,149 +296,165 @@ class Core:
         """
         try:
             changes = group.after_write(delta, self._store)
-        except OverBudget:
+        except TimeBudgetExceeded:
             raise
         except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
-            return self._fail_group(group, error)
-        messages: _Messages = []
+            return self._fail_group_subscriptions(group, error)
+        messages: _AddressedMessages = []
         added_count = removed_count = 0
-        background = self._background
-        defer_change = background.defer_change if background is not None and background.is_loading else None
+        background = self._background_query_coordinator
+        defer_change = (
+            background.defer_change_while_loading
+            if background is not None and background.is_loading_initial_results
+            else None
+        )
         for change, subscriptions in changes:
             added_count += change.added.total() * len(subscriptions)
             removed_count += change.removed.total() * len(subscriptions)
             for subscription in subscriptions:
                 if defer_change is not None and defer_change(subscription, change):
                     continue
-                subscription.sequence += 1
+                subscription.last_sequence_number += 1
                 notification = Notification(
-                    subscription.spuid, subscription.alias, subscription.sequence, change
+                    subscription.spuid, subscription.alias, subscription.last_sequence_number, change
                 )
                 messages.append((subscription.subscriber, notification))
-        metrics.ADDED_ROWS.inc(added_count)
-        metrics.REMOVED_ROWS.inc(removed_count)
+        metrics.ADDED_ROWS_NOTIFIED.inc(added_count)
+        metrics.REMOVED_ROWS_NOTIFIED.inc(removed_count)
         return messages
 
-    def _fail_group(self, group: QueryGroup, error: Exception) -> _Messages:
+    def _fail_group_subscriptions(self, group: QueryGroup, error: Exception) -> _AddressedMessages:
         """End all subscriptions of a group, and return the failure messages for their subscribers."""
         client_error = (
-            error if isinstance(error, BrokerError) else EvaluationFailed("the subscription's query failed")
+            error
+            if isinstance(error, BrokerError)
+            else SubscriptionEvaluationFailed("the subscription's query failed")
         )
         subscriptions = group.subscriptions
         if isinstance(client_error, EngineError):
             log.error(
                 "%d subscriptions ended: %s", len(subscriptions), client_error.description, exc_info=error
             )
-        messages: _Messages = [
+        messages: _AddressedMessages = [
             (subscription.subscriber, Failure.for_subscription(subscription, client_error))
             for subscription in subscriptions
-            if self._background is None
-            or not self._background.fail_pending_subscribe(subscription, client_error)
+            if self._background_query_coordinator is None
+            or not self._background_query_coordinator.fail_pending_subscribe(subscription, client_error)
         ]
-        self._subscriptions.end_group(group)
+        self._subscriptions.end_group_subscriptions(group)
         return messages
 
     # --- the passing of time ------------------------------------------------------------------------------------
 
-    def _tick(self, request: ClockTick) -> CoreOutcome:
-        """Compute the changes that time alone has caused, for as many due groups as fit into one tick."""
+    def _update_time_dependent_queries(self, request: ClockTick) -> CoreRequestOutcome:
+        """Build notifications for the queries whose results have changed because NOW() has advanced.
+
+        Groups that do not fit into the time limit of one tick wait for the next one.
+        """
         if request.clock_moved_back:
-            self._subscriptions.handle_clock_setback(self._now_ns)
-        messages: _Messages = []
-        deadline = time.perf_counter() + _MAX_TICK_S
+            self._subscriptions.handle_clock_setback(self._request_time_ns)
+        messages: _AddressedMessages = []
+        deadline = time.perf_counter() + _MAX_CLOCK_TICK_DURATION_S
         while (
             time.perf_counter() < deadline
-            and (group := self._timetable.pop_due_group(self._now_ns)) is not None
+            and (group := self._query_deadline_schedule.pop_due_query_group(self._request_time_ns))
+            is not None
         ):
-            assert group.clock is not None, "only groups that depend on the clock are scheduled"
-            due_at = group.clock.next_deadline_ns
-            if due_at is not None and due_at <= self._now_ns:
+            assert group.query_clock is not None, "only groups that depend on the clock are scheduled"
+            due_at = group.query_clock.next_deadline_ns
+            if due_at is not None and due_at <= self._request_time_ns:
                 try:
-                    messages += self._advance_group(group, group.clock)
+                    messages += self._advance_query_group_to_now(group, group.query_clock)
                 except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
-                    messages += self._fail_group(group, error)
-            group.clock.reschedule(force=True)
-        return CoreOutcome(messages=tuple(messages))
+                    messages += self._fail_group_subscriptions(group, error)
+            group.query_clock.schedule_next_deadline(force=True)
+        return CoreRequestOutcome(subscriber_messages=tuple(messages))
 
-    def _advance_group(self, group: QueryGroup, clock: QueryClock) -> _Messages:
-        """Move a group to the current time, as if the quads whose timestamps are due were written again."""
-        delta = clock.pop_due_quads(self._now_ns, self._store)
+    def _advance_query_group_to_now(self, group: QueryGroup, clock: QueryClock) -> _AddressedMessages:
+        """Advance a query group's NOW() to the current time, and return the resulting notifications.
+
+        The quads whose timestamps are due are treated as if they were written again.
+        """
+        delta = clock.pop_quads_with_due_timestamps(self._request_time_ns, self._store)
         if delta is not None and not delta:  # the due timestamps have been replaced in the meantime
-            clock.set_time(self._now_ns)
+            clock.set_time(self._request_time_ns)
             return []
         previous_ns = clock.now_ns
         try:
             group.before_write(delta, self._store)
-            clock.set_time(self._now_ns)
-            if not clock.has_timestamps or self._now_ns < previous_ns:
-                group.reload_timestamps(self._store)
+            clock.set_time(self._request_time_ns)
+            if not clock.has_loaded_dataset_timestamps or self._request_time_ns < previous_ns:
+                group.reload_query_clock_timestamps(self._store)
             return self._build_notifications(group, delta)
-        except OverBudget:
-            if self._background is None:
+        except TimeBudgetExceeded:
+            if self._background_query_coordinator is None:
                 raise
             self._store.now_ns = previous_ns  # the time of the results that the subscribers have
-            for background_group in self._background.take_over(group):
-                background_group.invalidate()
+            for background_group in self._background_query_coordinator.move_group_to_background(group):
+                background_group.invalidate_results()
             return []
 
     # --- subscriptions ------------------------------------------------------------------------------------------
 
-    def _subscribe(self, request: SubscribeRequest) -> CoreOutcome:
+    def _subscribe(self, request: SubscribeRequest) -> CoreRequestOutcome:
         """Start or resume a subscription. The outcome has no message if the initial results will come later."""
-        resume = request.resume
+        resume = request.resume_point
         self._subscriptions.check_capacity(request.subscriber, resume.spuid if resume is not None else None)
         if (
             resume is not None
-            and resume.sequence is not None
+            and resume.last_sequence_number is not None
             and self._subscriptions.transfer_to_new_connection(request)
         ):
-            resumed = Resumed(resume.spuid, request.alias, resume.sequence)
-            return CoreOutcome(messages=((request.subscriber, resumed),))
-        group, instance = self._subscriptions.find_or_create_group(request.query)
-        results = self._try_initial_results(group, request.query, instance)
+            resumed = SubscriptionResumed(resume.spuid, request.alias, resume.last_sequence_number)
+            return CoreRequestOutcome(subscriber_messages=((request.subscriber, resumed),))
+        group, instance = self._subscriptions.find_or_create_query_group(request.query)
+        results = self._try_evaluate_initial_results(group, request.query, instance)
         if results is None:
-            assert self._background is not None
-            self._background.subscribe(request)
-            return CoreOutcome()
+            assert self._background_query_coordinator is not None
+            self._background_query_coordinator.subscribe(request)
+            return CoreRequestOutcome()
         initial_delta = BindingsDelta.first(results)
         subscription = self._subscriptions.add(group, instance, request)
         # The replaced subscription ends last. If it ended first, the SPU could drop the state that it has just loaded.
         if resume is not None:
             self._subscriptions.end_if_exists(resume.spuid)
-            if self._background is not None:
-                self._background.cancel_unneeded_tasks()
-        metrics.INITIAL_ROWS.inc(initial_delta.added.total())
+            if self._background_query_coordinator is not None:
+                self._background_query_coordinator.cancel_unneeded_tasks()
+        metrics.INITIAL_RESULT_ROWS_NOTIFIED.inc(initial_delta.added.total())
         notification = Notification(
-            subscription.spuid, subscription.alias, subscription.sequence, initial_delta
+            subscription.spuid, subscription.alias, subscription.last_sequence_number, initial_delta
         )
-        return CoreOutcome(messages=((request.subscriber, notification),))
+        return CoreRequestOutcome(subscriber_messages=((request.subscriber, notification),))
 
-    def _try_initial_results(
-        self, group: QueryGroup, query: Query, instance: TemplateInstance
+    def _try_evaluate_initial_results(
+        self, group: QueryGroup, query: Query, instance: QueryTemplateInstance
     ) -> Bindings | None:
         """Return the current results of a query, or None if they must be evaluated in the background."""
-        if self._background is not None and self._background.is_loading_instance(group, instance):
+        if (
+            self._background_query_coordinator is not None
+            and self._background_query_coordinator.is_loading_results_for(group, instance)
+        ):
             return None
         try:
             return group.initial_results(query, instance, self._store)
-        except OverBudget:
-            if self._background is None:
+        except TimeBudgetExceeded:
+            if self._background_query_coordinator is None:
                 raise
             return None
 
-    def _unsubscribe(self, request: UnsubscribeRequest) -> CoreOutcome:
+    def _unsubscribe(self, request: UnsubscribeRequest) -> CoreRequestOutcome:
         self._subscriptions.unsubscribe(request.spuid, request.subscriber)
-        if self._background is not None:
-            self._background.cancel_unneeded_tasks()
-        return CoreOutcome(messages=((request.subscriber, Unsubscribed(request.spuid)),))
+        if self._background_query_coordinator is not None:
+            self._background_query_coordinator.cancel_unneeded_tasks()
+        return CoreRequestOutcome(subscriber_messages=((request.subscriber, Unsubscribed(request.spuid)),))
 
-    def _remove_subscriber(self, request: SubscriberLeft) -> CoreOutcome:
-        self._subscriptions.remove_subscriber(request.subscriber, request.resumable_spuids)
-        if self._background is not None:
-            self._background.remove_subscriber(request.subscriber)
-        return CoreOutcome()
+    def _remove_subscriber(self, request: SubscriberLeft) -> CoreRequestOutcome:
+        self._subscriptions.remove_subscriber(request.subscriber, request.resumable_subscription_ids)
+        if self._background_query_coordinator is not None:
+            self._background_query_coordinator.remove_subscriber(request.subscriber)
+        return CoreRequestOutcome()
 
 
-def _delta_attributes(delta: QuadDelta | None) -> dict[str, SpanAttribute]:
+def _delta_span_attributes(delta: QuadDelta | None) -> dict[str, SpanAttribute]:
     """Return the size of a delta as attributes of a trace span."""
     return {} if delta is None else {"inserted": len(delta.inserted), "deleted": len(delta.deleted)}

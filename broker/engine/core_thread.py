@@ -33,12 +33,12 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import (
     ClockTick,
-    CoreOutcome,
     CoreRequest,
-    ReplayRequest,
+    CoreRequestOutcome,
+    JournalReplayRequest,
+    OffloadedTaskDone,
     SubscriberId,
     SubscriberLeft,
-    TaskDone,
     UpdateResult,
 )
 from triplewire.broker.runtime.threads import WorkerThreads
@@ -55,7 +55,7 @@ _RequestT = TypeVar("_RequestT")
 _ResultT = TypeVar("_ResultT")
 
 # The broker makes these requests itself, and its state would be inconsistent if one were dropped.
-_REQUESTS_WITHOUT_TIMEOUT = (SubscriberLeft, ReplayRequest, TaskDone, ClockTick)
+_REQUESTS_WITHOUT_TIMEOUT = (SubscriberLeft, JournalReplayRequest, OffloadedTaskDone, ClockTick)
 _THREAD_EXIT_TIMEOUT_S = 1.0
 
 
@@ -64,11 +64,13 @@ class CoreJob:
     """A request for the core, with the future through which its sender receives the result."""
 
     request: CoreRequest
-    future: asyncio.Future[UpdateResult | None]
-    admitted_at: float
+    result_future: asyncio.Future[UpdateResult | None]
+    enqueued_at: float
     trace: Trace | None = None
-    resumes_from: SubscriberId | None = None  # the lost connection whose subscription the request resumes
-    sync_error: BrokerError | None = None  # fails the sender; subscribers are notified regardless
+    resumed_subscriber_id: SubscriberId | None = (
+        None  # the lost connection whose subscription the request resumes
+    )
+    disk_sync_error: BrokerError | None = None  # fails the sender; subscribers are notified regardless
 
 
 class CoreThread:
@@ -85,76 +87,76 @@ class CoreThread:
         self._core = core
         self._store = store
         self._config = config
-        self._on_finished = on_finished
+        self._on_jobs_finished = on_finished
         self._loop = asyncio.get_running_loop()
         self._thread = WorkerThreads(1, "core")
-        self._sync_thread = WorkerThreads(1, "sync") if store.requires_sync_before_response else None
+        self._disk_sync_thread = WorkerThreads(1, "sync") if store.requires_sync_before_response else None
         # Both count ordinary jobs. The event loop writes the first, and the core thread the second.
-        self._submitted_count = self._started_count = 0
-        self._bulk_jobs: deque[CoreJob] = deque()
-        self._unsynced_jobs: deque[tuple[CoreJob, CoreOutcome | BrokerError]] = deque()
-        self.finished_jobs: deque[tuple[CoreJob, CoreOutcome | BrokerError]] = deque()
-        self._is_wakeup_pending = False
+        self._submitted_job_count = self._started_job_count = 0
+        self._low_priority_jobs: deque[CoreJob] = deque()
+        self._jobs_awaiting_disk_sync: deque[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = deque()
+        self.finished_jobs: deque[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = deque()
+        self._is_loop_wakeup_pending = False
         self._busy_since: float | None = None
-        self.wait_seconds = metrics.duration_histogram(
+        self.queue_wait_histogram = metrics.duration_histogram(
             "core_wait_seconds", "Time that a request waits for the core"
         )
-        self.work_seconds = metrics.duration_histogram(
+        self.work_duration_histogram = metrics.duration_histogram(
             "core_work_seconds", "Time that the core spends on a request"
         )
 
     def submit(self, job: CoreJob, *, bulk: bool) -> None:
         """Hand a job from the event loop to the core thread."""
         if bulk:
-            self._bulk_jobs.append(job)
-            self._thread.submit(self._run_bulk_job)
+            self._low_priority_jobs.append(job)
+            self._thread.submit(self._run_low_priority_job)
         else:
-            self._submitted_count += 1
-            self._thread.submit(partial(self._run_ordinary_job, job))
+            self._submitted_job_count += 1
+            self._thread.submit(partial(self._run_normal_priority_job, job))
 
-    def busy_seconds(self) -> float:
+    def current_job_seconds(self) -> float:
         """Return the seconds that the core thread has spent on its current job, or 0 if it is idle."""
         busy_since = self._busy_since
         return 0.0 if busy_since is None else time.monotonic() - busy_since
 
     async def stop(self) -> None:
         """Let the threads finish their queued jobs and exit, waiting briefly for each."""
-        for thread in (self._thread, self._sync_thread):
+        for thread in (self._thread, self._disk_sync_thread):
             if thread is not None:
                 thread.stop()
                 await asyncio.to_thread(thread.join, _THREAD_EXIT_TIMEOUT_S)
 
     # --- on the core thread -------------------------------------------------------------------------------------
 
-    def _run_ordinary_job(self, job: CoreJob) -> None:
-        self._started_count += 1
+    def _run_normal_priority_job(self, job: CoreJob) -> None:
+        self._started_job_count += 1
         self._run_job(job)
 
-    def _run_bulk_job(self) -> None:
+    def _run_low_priority_job(self) -> None:
         """Run the oldest bulk job, or move it behind the ordinary jobs if it can still wait."""
         if (
-            self._submitted_count > self._started_count
-            and time.monotonic() < self._bulk_jobs[0].admitted_at + self._config.bulk_wait_s
+            self._submitted_job_count > self._started_job_count
+            and time.monotonic() < self._low_priority_jobs[0].enqueued_at + self._config.bulk_wait_s
         ):
-            self._thread.submit(self._run_bulk_job)
+            self._thread.submit(self._run_low_priority_job)
         else:
-            self._run_job(self._bulk_jobs.popleft())
+            self._run_job(self._low_priority_jobs.popleft())
 
     def _run_job(self, job: CoreJob) -> None:
         started_at = self._busy_since = time.monotonic()
-        waited_s = started_at - job.admitted_at
-        outcome = self._execute(job, waited_s)
+        waited_s = started_at - job.enqueued_at
+        outcome = self._execute_job_request(job, waited_s)
         self._busy_since = None
-        self.wait_seconds.observe(waited_s)
-        self.work_seconds.observe(time.monotonic() - started_at)
-        if self._sync_thread is None:
+        self.queue_wait_histogram.observe(waited_s)
+        self.work_duration_histogram.observe(time.monotonic() - started_at)
+        if self._disk_sync_thread is None:
             self.finished_jobs.append((job, outcome))
             self._wake_event_loop()
         else:
-            self._unsynced_jobs.append((job, outcome))
-            self._sync_thread.submit(self._sync_jobs)
+            self._jobs_awaiting_disk_sync.append((job, outcome))
+            self._disk_sync_thread.submit(self._sync_store_and_finish_jobs)
 
-    def _execute(self, job: CoreJob, waited_s: float) -> CoreOutcome | BrokerError:
+    def _execute_job_request(self, job: CoreJob, waited_s: float) -> CoreRequestOutcome | BrokerError:
         """Pass a job's request to the core, unless it has timed out in the queue."""
         if job.trace is not None:
             job.trace.end_span("wait")
@@ -162,28 +164,28 @@ class CoreThread:
         if waited_s > timeout_s and not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT):
             return DeadlineExceeded(f"the request waited more than {timeout_s} s (scheduler.timeout_s)")
         if job.trace is None:
-            return call_core(self._core.handle, job.request)
-        return call_core(partial(self._core.handle, trace=job.trace), job.request)
+            return call_core_catching_errors(self._core.execute_request, job.request)
+        return call_core_catching_errors(partial(self._core.execute_request, trace=job.trace), job.request)
 
     # --- on the sync thread -------------------------------------------------------------------------------------
 
-    def _sync_jobs(self) -> None:
+    def _sync_store_and_finish_jobs(self) -> None:
         """Sync the store once for all jobs that the core has completed so far, and mark them finished."""
-        job_count = len(self._unsynced_jobs)
+        job_count = len(self._jobs_awaiting_disk_sync)
         if not job_count:
             return
-        sync_error = self._sync_store()
+        sync_error = self._sync_store_to_disk()
         for _ in range(job_count):
-            job, outcome = self._unsynced_jobs.popleft()
+            job, outcome = self._jobs_awaiting_disk_sync.popleft()
             if job.trace is not None:
                 job.trace.end_span("sync")
-            is_write = isinstance(outcome, CoreOutcome) and outcome.reply is not None
-            if is_write and not isinstance(job.request, ReplayRequest):
-                job.sync_error = sync_error
+            is_write = isinstance(outcome, CoreRequestOutcome) and outcome.update_result is not None
+            if is_write and not isinstance(job.request, JournalReplayRequest):
+                job.disk_sync_error = sync_error
             self.finished_jobs.append((job, outcome))
         self._wake_event_loop()
 
-    def _sync_store(self) -> BrokerError | None:
+    def _sync_store_to_disk(self) -> BrokerError | None:
         """Make the store's writes durable. Return the error for their senders if that fails."""
         try:
             self._store.sync()
@@ -202,17 +204,19 @@ class CoreThread:
 
     def _wake_event_loop(self) -> None:
         """Schedule a call of `on_finished`, unless one is already pending."""
-        if not self._is_wakeup_pending:
-            self._is_wakeup_pending = True
-            call_on_loop(self._loop, self._on_wakeup)
+        if not self._is_loop_wakeup_pending:
+            self._is_loop_wakeup_pending = True
+            call_on_loop(self._loop, self._on_event_loop_wakeup)
 
-    def _on_wakeup(self) -> None:
+    def _on_event_loop_wakeup(self) -> None:
         # Reset the flag first. Otherwise a job that finishes during the delivery could be left in the deque.
-        self._is_wakeup_pending = False
-        self._on_finished()
+        self._is_loop_wakeup_pending = False
+        self._on_jobs_finished()
 
 
-def call_core(handle: Callable[[_RequestT], _ResultT], request: _RequestT) -> _ResultT | BrokerError:
+def call_core_catching_errors(
+    handle: Callable[[_RequestT], _ResultT], request: _RequestT
+) -> _ResultT | BrokerError:
     """Call a method of the core, and return any exception as the error to report to the request's sender."""
     try:
         return handle(request)

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 class SchedulerStatistics:
     """Numbers of requests and notifications since the broker started."""
 
-    updates: int = 0
-    queries: int = 0
-    subscribes: int = 0
-    refused: int = 0
-    failed: int = 0
-    notifications: int = 0
+    update_count: int = 0
+    query_count: int = 0
+    subscribe_count: int = 0
+    refused_request_count: int = 0
+    failed_request_count: int = 0
+    notification_count: int = 0

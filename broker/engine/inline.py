@@ -24,55 +24,62 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sized
 
 from triplewire.broker.errors import CannotRunInline
-from triplewire.broker.model import CoreOutcome, Update
-from triplewire.broker.sparql.budget import Cooldowns, query_fingerprint
+from triplewire.broker.model import CoreRequestOutcome, Update
+from triplewire.broker.sparql.budget import SlowQueryCooldowns, query_fingerprint
 from triplewire.broker.store.protocol import Store
 
 _MAX_INLINE_UPDATE_CHARS = 4096
-_MAX_INLINE_QUERY_GROUPS = 4
+_MAX_AFFECTED_QUERY_GROUPS = 4
 
 
-class InlinePolicy:
+class InlineUpdatePolicy:
     """The rules that decide whether an update may run on the event loop."""
 
-    def __init__(self, store: Store, apply_update: Callable[[Update, InlinePolicy], CoreOutcome]) -> None:
+    def __init__(
+        self, store: Store, apply_update: Callable[[Update, InlineUpdatePolicy], CoreRequestOutcome]
+    ) -> None:
         """Create the policy. `apply_update` runs with the store's lock held, and must call both checks before it writes."""
         self._store = store
         self._store_lock = store.store_lock
         self._apply_update = apply_update
-        self._store_supports_inline = store.set_inline_mode(enabled=False)
+        self._store_supports_inline = store.set_runs_on_event_loop(enabled=False)
         # An abandoned attempt wastes its planning, so shapes that were abandoned are skipped for a while.
-        self._cooldowns = Cooldowns()
+        self._slow_update_cooldowns = SlowQueryCooldowns()
 
-    def try_update(self, update: Update) -> CoreOutcome | None:
+    def try_update_on_event_loop(self, update: Update) -> CoreRequestOutcome | None:
         """Apply an update on the calling thread. Return None, with nothing changed, if the update could be slow."""
-        text, cooldowns = update.sparql, self._cooldowns
+        text, cooldowns = update.sparql, self._slow_update_cooldowns
         if not self._store_supports_inline or len(text) > _MAX_INLINE_UPDATE_CHARS:
             return None
         shape = query_fingerprint(text) if cooldowns else None
-        if (shape is not None and cooldowns.should_skip(shape)) or not self._store_lock.acquire(timeout=0):
+        if (shape is not None and cooldowns.should_skip_attempt(shape)) or not self._store_lock.acquire(
+            timeout=0
+        ):
             return None
         try:
-            self._store.set_inline_mode(enabled=True)
+            self._store.set_runs_on_event_loop(enabled=True)
             outcome = self._apply_update(update, self)
         except CannotRunInline:  # the update may well be short, if an evaluation has just not been timed yet
             cooldowns.start(query_fingerprint(text), certain=False)
             return None
         finally:
-            self._store.set_inline_mode(enabled=False)
+            self._store.set_runs_on_event_loop(enabled=False)
             self._store_lock.release()
         if shape is not None:
             cooldowns.clear(shape)
         return outcome
 
-    def check_affected_groups(self, groups: Sized) -> None:
-        """Abandon the attempt if the update affects too many query groups."""
-        if len(groups) > _MAX_INLINE_QUERY_GROUPS:
+    def check_affected_group_count(self, groups: Sized) -> None:
+        """Raise CannotRunInline if an update affects too many query groups to run on the event loop."""
+        if len(groups) > _MAX_AFFECTED_QUERY_GROUPS:
             raise CannotRunInline
 
-    def check_prepared_groups(self, errors: Iterable[Exception | None]) -> None:
-        """Abandon the attempt if the store refused an SPU's evaluation. Otherwise end inline mode for the write."""
+    def abort_if_evaluation_refused(self, errors: Iterable[Exception | None]) -> None:
+        """Raise CannotRunInline if the store refused to evaluate an affected query on the event loop.
+
+        Otherwise end the store's inline mode, so that the write runs to completion.
+        """
         for error in errors:
             if isinstance(error, CannotRunInline):
                 raise error
-        self._store.set_inline_mode(enabled=False)
+        self._store.set_runs_on_event_loop(enabled=False)

@@ -1,7 +1,7 @@
 """Query groups: an SPU together with the subscriptions that share it.
 
 The core treats all groups alike. It calls `initial_results` for a new subscription, and `before_write` and `after_write`
-around each write that can affect the group. A `QueryGroup` passes these calls to its SPU. A `BackgroundGroup` only notes
+around each write that can affect the group. A `QueryGroup` passes these calls to its SPU. A `BackgroundQueryGroup` only notes
 that its results are stale, and leaves the evaluation to `background.py`.
 """
 
@@ -11,138 +11,147 @@ from collections.abc import Callable, Collection, Hashable
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from triplewire.broker.errors import OverBudget
+from triplewire.broker.errors import TimeBudgetExceeded
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Subscription
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.explanation import describe_spu
-from triplewire.spu.instances import TemplateInstance
+from triplewire.spu.explanation import describe_evaluation_strategy
+from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.units.naive import NaiveSpu
 from triplewire.spu.units.unit import EvaluationStrategy, Spu
 
 # Each change of results, with the subscriptions that it applies to.
-GroupChanges: TypeAlias = list[tuple[BindingsDelta, Collection[Subscription]]]
+ResultChangesWithSubscriptions: TypeAlias = list[tuple[BindingsDelta, Collection[Subscription]]]
 
 
 @dataclass(slots=True, eq=False)
 class QueryGroup:
-    """An SPU and the subscriptions that it serves.
+    """A set of subscriptions with equivalent queries, and the SPU that computes their result changes.
 
     Attributes:
-        key: The value that all queries of the group have in common.
+        sharing_key: The value that all queries of the group have in common.
         spu: The SPU that computes the changes of the results.
-        analysis: The analysis from which the SPU was built, or None if queries are not analyzed.
+        query_analysis: The analysis from which the SPU was built, or None if queries are not analyzed.
         creation_order: A number that is higher for newer groups.
-        clock: The group's dependence on NOW(), or None if time cannot change its results.
-        instances: The subscriptions of each template instance, by spuid. Most instances have one subscription, which is
+        query_clock: The group's dependence on NOW(), or None if time cannot change its results.
+        subscriptions_by_instance: The subscriptions of each template instance, by spuid. Most instances have one subscription, which is
             stored directly: with a million instances, a dictionary for each would take half of the memory.
     """
 
-    key: Hashable
+    sharing_key: Hashable
     spu: Spu
-    analysis: QueryAnalysis | None = None
+    query_analysis: QueryAnalysis | None = None
     creation_order: int = 0
-    clock: QueryClock | None = None
-    instances: dict[TemplateInstance, Subscription | dict[str, Subscription]] = field(default_factory=dict)
+    query_clock: QueryClock | None = None
+    subscriptions_by_instance: dict[QueryTemplateInstance, Subscription | dict[str, Subscription]] = field(
+        default_factory=dict
+    )
 
     # --- evaluation ---------------------------------------------------------------------------------------------
 
-    def initial_results(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Bindings:
+    def initial_results(
+        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
+    ) -> Bindings:
         """Return the current results of one of the group's queries. Raises BrokerError."""
-        if self.clock is not None:
-            dataset.now_ns = self.clock.now_ns
-            if instance not in self.instances or not self.clock.has_timestamps:
-                self.clock.load_timestamps(query, dataset)
+        if self.query_clock is not None:
+            dataset.now_ns = self.query_clock.now_ns
+            if (
+                instance not in self.subscriptions_by_instance
+                or not self.query_clock.has_loaded_dataset_timestamps
+            ):
+                self.query_clock.load_deadlines_from_dataset(query, dataset)
         return self.spu.initial_results(query, instance, dataset)
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Let the SPU read the dataset before a delta is written. Raises BrokerError."""
-        if self.clock is not None:
-            dataset.now_ns = self.clock.now_ns
+        if self.query_clock is not None:
+            dataset.now_ns = self.query_clock.now_ns
         self.spu.before_write(delta, dataset)
 
-    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> GroupChanges:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> ResultChangesWithSubscriptions:
         """Return the changes of results that a write has caused, each with its subscriptions. Raises BrokerError."""
-        if self.clock is not None:
-            dataset.now_ns = self.clock.now_ns
-        changes: GroupChanges = []
+        if self.query_clock is not None:
+            dataset.now_ns = self.query_clock.now_ns
+        changes: ResultChangesWithSubscriptions = []
         for instance, change in self.spu.after_write(delta, dataset).items():
-            changes.append((change, self._subscriptions_of(instance)))
-        if self.clock is not None and delta is not None:
-            self.clock.apply_delta(delta, dataset)
+            changes.append((change, self._subscriptions_of_instance(instance)))
+        if self.query_clock is not None and delta is not None:
+            self.query_clock.update_deadlines_after_write(delta, dataset)
         return changes
 
-    def reload_timestamps(self, dataset: DatasetView) -> None:
+    def reload_query_clock_timestamps(self, dataset: DatasetView) -> None:
         """Read the stored timestamps that the group's query compares with NOW(). Raises BrokerError."""
-        if self.clock is not None and self.analysis is not None:
-            dataset.now_ns = self.clock.now_ns
-            self.clock.load_timestamps(self.analysis.query, dataset)
+        if self.query_clock is not None and self.query_analysis is not None:
+            dataset.now_ns = self.query_clock.now_ns
+            self.query_clock.load_deadlines_from_dataset(self.query_analysis.query, dataset)
 
     # --- subscriptions ------------------------------------------------------------------------------------------
 
-    def instance_for(self, analysis: QueryAnalysis) -> TemplateInstance:
+    def template_instance_for(self, analysis: QueryAnalysis) -> QueryTemplateInstance:
         """Return the template instance that represents an analyzed query in this group."""
-        return self.spu.instance_for(analysis, shared=self.key != analysis.query)
+        return self.spu.template_instance_for(analysis, shared=self.sharing_key != analysis.query)
 
-    def add_subscription(self, subscription: Subscription, instance: TemplateInstance) -> None:
+    def add_subscription(self, subscription: Subscription, instance: QueryTemplateInstance) -> None:
         """Add a subscription, and register its template instance with the SPU if the instance is new."""
-        entry = self.instances.get(instance)
+        entry = self.subscriptions_by_instance.get(instance)
         if entry is None:
-            self.instances[instance] = subscription
-            self.spu.add_instance(instance)
+            self.subscriptions_by_instance[instance] = subscription
+            self.spu.add_template_instance(instance)
         elif isinstance(entry, dict):
             entry[subscription.spuid] = subscription
         else:
-            self.instances[instance] = {entry.spuid: entry, subscription.spuid: subscription}
+            self.subscriptions_by_instance[instance] = {entry.spuid: entry, subscription.spuid: subscription}
 
-    def remove_subscription(self, spuid: str, instance: TemplateInstance) -> None:
+    def remove_subscription(self, spuid: str, instance: QueryTemplateInstance) -> None:
         """Remove a subscription, and remove its template instance from the SPU if no other subscription uses it."""
-        entry = self.instances[instance]
+        entry = self.subscriptions_by_instance[instance]
         if isinstance(entry, dict):
             del entry[spuid]
             if entry:
                 return
-        del self.instances[instance]
-        self.spu.remove_instance(instance)
+        del self.subscriptions_by_instance[instance]
+        self.spu.remove_template_instance(instance)
 
-    def get_subscription(self, spuid: str, instance: TemplateInstance) -> Subscription:
+    def get_subscription(self, spuid: str, instance: QueryTemplateInstance) -> Subscription:
         """Return the subscription with this ID, which must be in the group."""
-        entry = self.instances[instance]
+        entry = self.subscriptions_by_instance[instance]
         return entry[spuid] if isinstance(entry, dict) else entry
 
     @property
     def subscriptions(self) -> list[Subscription]:
         """A new list of all subscriptions of the group."""
         return [
-            subscription for instance in self.instances for subscription in self._subscriptions_of(instance)
+            subscription
+            for instance in self.subscriptions_by_instance
+            for subscription in self._subscriptions_of_instance(instance)
         ]
 
-    def _subscriptions_of(self, instance: TemplateInstance) -> Collection[Subscription]:
-        entry = self.instances[instance]
+    def _subscriptions_of_instance(self, instance: QueryTemplateInstance) -> Collection[Subscription]:
+        entry = self.subscriptions_by_instance[instance]
         return entry.values() if isinstance(entry, dict) else (entry,)
 
     # --- monitoring ---------------------------------------------------------------------------------------------
 
     @property
-    def strategy(self) -> EvaluationStrategy:
+    def evaluation_strategy(self) -> EvaluationStrategy:
         """The way in which the group's results are kept up to date."""
-        return self.spu.strategy
+        return self.spu.evaluation_strategy
 
     @property
-    def kind(self) -> tuple[str, str]:
+    def metric_labels(self) -> tuple[str, str]:
         """The group's labels in metrics and traces: its strategy, and its query form in lower case or "" if unknown."""
-        form = None if self.analysis is None else self.analysis.form
-        return self.strategy.value, "" if form is None else form.value.lower()
+        form = None if self.query_analysis is None else self.query_analysis.form
+        return self.evaluation_strategy.value, "" if form is None else form.value.lower()
 
-    def describe(self) -> str:
+    def describe_evaluation(self) -> str:
         """Describe in one line how the group's results are kept up to date."""
-        return describe_spu(self.analysis, self.spu)
+        return describe_evaluation_strategy(self.query_analysis, self.spu)
 
     @property
     def example_query(self) -> Query | None:
         """One of the group's queries, or None if the group is empty or changing. Any thread may read it."""
         try:
-            entry = next(iter(self.instances.values()))
+            entry = next(iter(self.subscriptions_by_instance.values()))
             if isinstance(entry, dict):
                 entry = next(iter(entry.values()))
         except (StopIteration, RuntimeError):  # the core thread has just changed the dictionary
@@ -150,60 +159,65 @@ class QueryGroup:
         return entry.query
 
 
-class BackgroundGroup(QueryGroup):
+class BackgroundQueryGroup(QueryGroup):
     """A group whose query is too slow for the core, and is fully evaluated in the background after each change.
 
     Attributes:
         spu: The SPU that holds the results which the subscribers have. Only background tasks evaluate it.
-        is_current: Whether no write has affected the group since its latest evaluation was started.
-        is_scheduled: Whether an evaluation is waiting or running.
-        retry_core_at: The monotonic time after which the core tries to evaluate the query again.
+        has_current_results: Whether no write has affected the group since its latest evaluation was started.
+        is_evaluation_scheduled: Whether an evaluation is waiting or running.
+        retry_on_core_thread_at: The monotonic time after which the core tries to evaluate the query again.
     """
 
     spu: NaiveSpu
 
-    def __init__(self, query: Query, spu: NaiveSpu, schedule: Callable[[BackgroundGroup], None]) -> None:
+    def __init__(self, query: Query, spu: NaiveSpu, schedule: Callable[[BackgroundQueryGroup], None]) -> None:
         """Create a group that calls `schedule` when it needs an evaluation."""
         super().__init__(object(), spu)  # a unique key, as one query can have several background groups
         self.query = query
-        self._schedule = schedule
-        self.is_current = False
-        self.is_scheduled = False
-        self.retry_core_at = 0.0
+        self._schedule_evaluation = schedule
+        self.has_current_results = False
+        self.is_evaluation_scheduled = False
+        self.retry_on_core_thread_at = 0.0
 
     def request_evaluation(self) -> None:
         """Schedule an evaluation, unless one is already waiting or running."""
-        if not self.is_scheduled:
-            self.is_scheduled = True
-            self._schedule(self)
+        if not self.is_evaluation_scheduled:
+            self.is_evaluation_scheduled = True
+            self._schedule_evaluation(self)
 
-    def invalidate(self) -> None:
+    def invalidate_results(self) -> None:
         """Mark the results as stale, and schedule an evaluation."""
-        self.is_current = False
+        self.has_current_results = False
         self.request_evaluation()
 
-    def initial_results(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Bindings:  # noqa: ARG002 - overrides
+    def initial_results(
+        self,
+        query: Query,
+        instance: QueryTemplateInstance,
+        dataset: DatasetView,  # noqa: ARG002 - overrides
+    ) -> Bindings:
         """Raise OverBudget, so that the new subscription waits for a background evaluation."""
-        raise OverBudget("the query is evaluated in the background")
+        raise TimeBudgetExceeded("the query is evaluated in the background")
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Do nothing, because the SPU already holds the old results."""
 
-    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> GroupChanges:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> ResultChangesWithSubscriptions:
         """Schedule an evaluation and return no changes. The subscribers are notified when the evaluation ends."""
-        self.invalidate()
-        if self.clock is not None and delta is not None:
-            self.clock.apply_delta(delta, dataset)
+        self.invalidate_results()
+        if self.query_clock is not None and delta is not None:
+            self.query_clock.update_deadlines_after_write(delta, dataset)
         return []
 
-    def reload_timestamps(self, dataset: DatasetView) -> None:
+    def reload_query_clock_timestamps(self, dataset: DatasetView) -> None:
         """Do nothing, because the next background evaluation reads the timestamps."""
 
     @property
-    def strategy(self) -> EvaluationStrategy:
+    def evaluation_strategy(self) -> EvaluationStrategy:
         """The strategy of all background groups."""
         return EvaluationStrategy.BACKGROUND
 
-    def describe(self) -> str:
+    def describe_evaluation(self) -> str:
         """Describe background evaluation in one line."""
         return "full: in the background, because it is slow; the changes of several updates may arrive as one"

@@ -3,7 +3,7 @@
 Queries do not change the dataset, so they need no place in the order of updates. Each query occupies one of
 `scheduler.readers` threads until its results are sent, and at most `scheduler.reader_queue_size` more queries wait for a
 thread. The thread asks the store, which usually forwards the query to a reader process. The serialized results return to
-the event loop through a `ResultStream`, which also enforces the limits on time and size.
+the event loop through a `QueryResultStream`, which also enforces the limits on time and size.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from collections.abc import Callable
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Bindings, Query
-from triplewire.broker.readers.query import FormatChooser
+from triplewire.broker.readers.query import ResultFormatChooser
 from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
 
 from .counters import SchedulerStatistics
-from .result_stream import ResultStream
+from .result_stream import QueryResultStream
 
 
-class QueryPool:
+class QueryThreadPool:
     """Bounded pool of reader threads for queries. All methods run on the event loop.
 
     Attributes:
-        drained: An event that is set while no query is pending.
+        drained_event: An event that is set while no query is pending.
     """
 
     def __init__(
@@ -39,66 +39,70 @@ class QueryPool:
         self._limits = limits
         self._statistics = statistics
         self._reader_threads = WorkerThreads(config.readers, "reader")
-        self._pending_streams: set[ResultStream] = set()
-        self.drained = asyncio.Event()
-        self.drained.set()
+        self._pending_result_streams: set[QueryResultStream] = set()
+        self.drained_event = asyncio.Event()
+        self.drained_event.set()
 
     @property
-    def pending_count(self) -> int:
+    def pending_query_count(self) -> int:
         """The number of queries that are running or waiting for a reader thread."""
-        return len(self._pending_streams)
+        return len(self._pending_result_streams)
 
-    async def query(self, query: Query, choose_format: FormatChooser, *, compress: bool) -> ResultStream:
+    async def run_query(
+        self, query: Query, choose_format: ResultFormatChooser, *, compress: bool
+    ) -> QueryResultStream:
         """Evaluate a query on a reader thread, and return its result stream once the first bytes are ready."""
-        stream = ResultStream(
+        stream = QueryResultStream(
             self._limits.query_s,
             queue_timeout_s=self._config.timeout_s,
             max_bytes=self._limits.answer_bytes,
             compress=compress,
         )
-        self._submit(stream, lambda: self._store.write_results(query, choose_format, stream.sink))
-        self._statistics.queries += 1
-        await stream.wait_started()
+        self._submit(stream, lambda: self._store.write_query_results(query, choose_format, stream.sink))
+        self._statistics.query_count += 1
+        await stream.wait_for_first_bytes()
         return stream
 
-    def query_inline(self, query: Query) -> Bindings | None:
+    def try_query_on_event_loop(self, query: Query) -> Bindings | None:
         """Evaluate a simple lookup query without a thread. Return None for other queries, or if the store is busy."""
         started_at = time.monotonic()
-        results = self._store.answer_by_lookup(query)
+        results = self._store.answer_query_by_index_lookup(query)
         if results is not None:
-            self._statistics.queries += 1
-            metrics.QUERY_SECONDS.observe(time.monotonic() - started_at)
+            self._statistics.query_count += 1
+            metrics.QUERY_DURATION_HISTOGRAM.observe(time.monotonic() - started_at)
         return results
 
-    async def has_graph(self, graph: str) -> bool:
+    async def check_graph_exists(self, graph: str) -> bool:
         """Check on a reader thread whether a named graph exists."""
         results: list[bool] = []
-        stream = ResultStream(self._limits.query_s, queue_timeout_s=self._config.timeout_s)
-        self._submit(stream, lambda: results.append(self._store.has_graph(graph, stream.sink.check)))
+        stream = QueryResultStream(self._limits.query_s, queue_timeout_s=self._config.timeout_s)
+        self._submit(
+            stream, lambda: results.append(self._store.has_graph(graph, stream.sink.raise_if_canceled))
+        )
         await stream.wait_finished()
         return results[0]
 
     def stop(self) -> None:
         """Cancel the pending queries and let the reader threads exit."""
-        for stream in list(self._pending_streams):
+        for stream in list(self._pending_result_streams):
             stream.close()
         self._reader_threads.stop()
 
-    def _submit(self, stream: ResultStream, evaluate: Callable[[], None]) -> None:
+    def _submit(self, stream: QueryResultStream, evaluate: Callable[[], None]) -> None:
         """Queue `evaluate` for a reader thread, or raise TooManyRequests if the pool is full."""
-        if self.pending_count >= self._config.readers + self._config.reader_queue_size:
-            self._statistics.refused += 1
+        if self.pending_query_count >= self._config.readers + self._config.reader_queue_size:
+            self._statistics.refused_request_count += 1
             raise TooManyRequests(
-                f"Too many pending queries: {self.pending_count} (scheduler.reader_queue_size)"
+                f"Too many pending queries: {self.pending_query_count} (scheduler.reader_queue_size)"
             )
-        self._pending_streams.add(stream)
-        self.drained.clear()
+        self._pending_result_streams.add(stream)
+        self.drained_event.clear()
         started_at = time.monotonic()
         stream.set_done_callback(lambda: self._on_query_done(stream, started_at))
-        self._reader_threads.submit(lambda: stream.run(evaluate))
+        self._reader_threads.submit(lambda: stream.run_evaluation(evaluate))
 
-    def _on_query_done(self, stream: ResultStream, started_at: float) -> None:
-        metrics.QUERY_SECONDS.observe(time.monotonic() - started_at)
-        self._pending_streams.discard(stream)
-        if not self._pending_streams:
-            self.drained.set()
+    def _on_query_done(self, stream: QueryResultStream, started_at: float) -> None:
+        metrics.QUERY_DURATION_HISTOGRAM.observe(time.monotonic() - started_at)
+        self._pending_result_streams.discard(stream)
+        if not self._pending_result_streams:
+            self.drained_event.set()

@@ -1,7 +1,7 @@
 """The serialized results of a query on their way from a reader thread to a connection.
 
-The reader thread writes to a `ResultSink`, and blocks if the connection is slow. The event loop reads chunks from the
-`ResultStream`. Closing the stream cancels the query. Results that fit into one chunk are marked as complete,
+The reader thread writes to a `QueryResultSink`, and blocks if the connection is slow. The event loop reads chunks from the
+`QueryResultStream`. Closing the stream cancels the query. Results that fit into one chunk are marked as complete,
 so that the gate can send them with a Content-Length.
 """
 
@@ -39,12 +39,12 @@ class QueryCanceled(Exception):
     """The result stream was closed, so the reader thread should stop the query."""
 
 
-class ResultStream:
+class QueryResultStream:
     """Bounded stream of one query's serialized results. A reader thread fills it, and the event loop reads it.
 
     Attributes:
-        form: The query's form, known after `wait_started`.
-        format: The format of the results, known after `wait_started`.
+        query_form: The query's form, known after `wait_for_first_bytes`.
+        response_format: The format of the results, known after `wait_for_first_bytes`.
         sink: The file-like object to which the reader thread writes.
     """
 
@@ -66,27 +66,27 @@ class ResultStream:
         """
         self._loop = asyncio.get_running_loop()
         self._chunks: asyncio.Queue[bytes | None] = asyncio.Queue()
-        self._first_bytes_ready: asyncio.Future[None] = self._loop.create_future()
+        self._first_bytes_future: asyncio.Future[None] = self._loop.create_future()
         self._error: BrokerError | None = None
         self._is_complete = False
         self._done_callback: Callable[[], None] = lambda: None
-        self.form: QueryForm | None = None
-        self.format: ResponseFormat | None = None
-        self.sink = ResultSink(self, run_timeout_s, queue_timeout_s, max_bytes, compress=compress)
+        self.query_form: QueryForm | None = None
+        self.response_format: ResponseFormat | None = None
+        self.sink = QueryResultSink(self, run_timeout_s, queue_timeout_s, max_bytes, compress=compress)
 
     @property
     def is_compressed(self) -> bool:
-        """Whether the chunks are gzip-compressed. This is decided at the first chunk, and is false for `complete_body`."""
+        """Whether the chunks are gzip-compressed. This is decided at the first chunk, and is false for `body_if_complete`."""
         return self.sink.compressor is not None
 
-    async def wait_started(self) -> None:
+    async def wait_for_first_bytes(self) -> None:
         """Wait until the form and format are known and the first bytes are ready.
 
         Raises:
             BrokerError: The query failed before it produced any bytes.
         """
         try:
-            await self._first_bytes_ready
+            await self._first_bytes_future
         except asyncio.CancelledError:
             self.close()
             raise
@@ -97,14 +97,14 @@ class ResultStream:
         Raises:
             BrokerError: The query failed.
         """
-        await self.wait_started()
+        await self.wait_for_first_bytes()
         while await self._chunks.get() is not None:
-            self.sink.release_chunk_slot()
+            self.sink.acknowledge_chunk_read()
         if self._error is not None:
             raise self._error
 
     @property
-    def complete_body(self) -> bytes | None:
+    def body_if_complete(self) -> bytes | None:
         """The entire results if they are small and complete, or None if they must be read with `chunks`."""
         if not self._is_complete or self._error is not None:
             return None
@@ -118,7 +118,7 @@ class ResultStream:
             BrokerError: The query failed after its first bytes.
         """
         while (chunk := await self._chunks.get()) is not None:
-            self.sink.release_chunk_slot()
+            self.sink.acknowledge_chunk_read()
             yield chunk
         if self._error is not None:
             raise self._error
@@ -131,7 +131,7 @@ class ResultStream:
         """Set the function to call on the event loop when the reader thread has finished with this query."""
         self._done_callback = callback
 
-    def run(self, evaluate: Callable[[], None]) -> None:
+    def run_evaluation(self, evaluate: Callable[[], None]) -> None:
         """Call `evaluate` on the reader thread, and report its success or error to the event loop."""
         error: BrokerError | None = None
         try:
@@ -153,8 +153,8 @@ class ResultStream:
 
     def _on_chunk(self, chunk: bytes) -> None:
         self._chunks.put_nowait(chunk)
-        if not self._first_bytes_ready.done():
-            self._first_bytes_ready.set_result(None)
+        if not self._first_bytes_future.done():
+            self._first_bytes_future.set_result(None)
 
     def _on_finished(self, error: BrokerError | None, last_chunk: bytes) -> None:
         self._error = error
@@ -162,22 +162,22 @@ class ResultStream:
             self._chunks.put_nowait(last_chunk)
         self._chunks.put_nowait(None)
         self._done_callback()
-        if self._first_bytes_ready.done():
+        if self._first_bytes_future.done():
             return
         if error is not None:
-            self._first_bytes_ready.set_exception(error)
-            self._first_bytes_ready.exception()  # prevents asyncio's warning if the client has disconnected
+            self._first_bytes_future.set_exception(error)
+            self._first_bytes_future.exception()  # prevents asyncio's warning if the client has disconnected
         else:
             self._is_complete = True
-            self._first_bytes_ready.set_result(None)
+            self._first_bytes_future.set_result(None)
 
 
-class ResultSink:
+class QueryResultSink:
     """File-like object to which Oxigraph's serializer writes on a reader thread. It enforces the query's limits."""
 
     def __init__(
         self,
-        stream: ResultStream,
+        stream: QueryResultStream,
         run_timeout_s: float,
         queue_timeout_s: float,
         max_bytes: int,
@@ -185,15 +185,15 @@ class ResultSink:
         compress: bool,
     ) -> None:
         self._stream = stream
-        self._compress = compress
+        self._should_compress = compress
         self.compressor: zlib._Compress | None = None
         self._run_timeout_s = run_timeout_s
         self._queue_timeout_s = queue_timeout_s
-        self._start_deadline = time.monotonic() + queue_timeout_s
+        self._queue_wait_deadline = time.monotonic() + queue_timeout_s
         self._max_bytes = max_bytes
         self._total_bytes = 0
         self._run_deadline = math.inf
-        self._free_chunk_slots = threading.Semaphore(MAX_BUFFERED_CHUNKS)
+        self._backpressure_semaphore = threading.Semaphore(MAX_BUFFERED_CHUNKS)
         self._is_canceled = False
         self._buffer: list[bytes] = []
         self._buffered_bytes = 0
@@ -201,21 +201,21 @@ class ResultSink:
     def start_timeout(self) -> None:
         """Start the query's time limit, or raise DeadlineExceeded if the query has waited too long for a thread."""
         now = time.monotonic()
-        if now > self._start_deadline:
+        if now > self._queue_wait_deadline:
             raise DeadlineExceeded(
                 f"the query waited more than {self._queue_timeout_s} s (scheduler.timeout_s)"
             )
         self._run_deadline = now + self._run_timeout_s
-        self.check()
+        self.raise_if_canceled()
 
     def start(self, form: QueryForm, format_: ResponseFormat) -> None:
         """Record the query's form and the format of its results, before the first write."""
-        self._stream.form = form
-        self._stream.format = format_
+        self._stream.query_form = form
+        self._stream.response_format = format_
 
     def write(self, data: bytes) -> int:
         """Buffer serialized results and pass on full chunks. Raises QueryCanceled, DeadlineExceeded or RequestTooLarge."""
-        self.check()
+        self.raise_if_canceled()
         self._buffer.append(bytes(data))
         self._buffered_bytes += len(data)
         self._total_bytes += len(data)
@@ -237,28 +237,28 @@ class ResultSink:
         return self.compressor.compress(chunk) + (self.compressor.flush() if is_last else b"")
 
     def _send_chunk(self) -> None:
-        while not self._free_chunk_slots.acquire(timeout=0.5):
-            self.check()
-        self.check()
-        if self._compress and self.compressor is None:
+        while not self._backpressure_semaphore.acquire(timeout=0.5):
+            self.raise_if_canceled()
+        self.raise_if_canceled()
+        if self._should_compress and self.compressor is None:
             self.compressor = zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP_WBITS)
         self._stream.push_chunk(self.drain_buffer())
 
-    def check(self) -> None:
+    def raise_if_canceled(self) -> None:
         """Raise QueryCanceled if the stream was closed, or DeadlineExceeded if the query has timed out."""
         if self._is_canceled:
             raise QueryCanceled
         if time.monotonic() > self._run_deadline:
             raise DeadlineExceeded(f"the query ran longer than {self._run_timeout_s} s (limits.query_s)")
 
-    def release_chunk_slot(self) -> None:
+    def acknowledge_chunk_read(self) -> None:
         """Let the reader thread write another chunk. The event loop calls this for each chunk that it reads."""
-        self._free_chunk_slots.release()
+        self._backpressure_semaphore.release()
 
     def cancel(self) -> None:
         """Cancel the query from the event loop, and wake the reader thread if it is blocked."""
         self._is_canceled = True
-        self._free_chunk_slots.release()
+        self._backpressure_semaphore.release()
 
 
 def call_on_loop(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *arguments: object) -> None:

@@ -35,7 +35,7 @@ class SendQueue(Protocol):
         """Signal that the broker will queue no more messages."""
 
     def mark_lost(self) -> frozenset[str]:
-        """Stop sending, retain only what a resuming client needs, and return the spuids that can be resumed."""
+        """Stop sending, retain what a resuming client needs, and return the IDs of the resumable subscriptions."""
 
     def can_replay_from(self, spuid: str, sequence: int) -> bool:
         """Check whether the queue has all changes of a subscription after this sequence number."""
@@ -47,10 +47,10 @@ class SendQueue(Protocol):
 @dataclass(slots=True)
 class _LostConnection:
     send_queue: SendQueue
-    expires_at: float
+    resumable_until: float
 
 
-class LostConnections:
+class LostConnectionRegistry:
     """Registry of the lost connections, oldest first, and of the connection that owns each resumable subscription."""
 
     def __init__(
@@ -64,9 +64,9 @@ class LostConnections:
         self._loop = loop
         self._on_expired = on_expired
         self._lost_connections: dict[SubscriberId, _LostConnection] = {}
-        self._owners_by_spuid: dict[str, tuple[SubscriberId, str]] = {}
-        self._spuids_by_subscriber: dict[SubscriberId, set[str]] = {}
-        self._pin_counts: Counter[SubscriberId] = Counter()
+        self._owners_by_subscription_id: dict[str, tuple[SubscriberId, str]] = {}
+        self._subscription_ids_by_subscriber: dict[SubscriberId, set[str]] = {}
+        self._expiry_suspension_counts: Counter[SubscriberId] = Counter()
         self._expiry_timer: asyncio.TimerHandle | None = None
         self.subscription_count = 0  # the subscriptions of all lost connections
 
@@ -74,37 +74,39 @@ class LostConnections:
         """Return the number of lost connections that can still be resumed."""
         return len(self._lost_connections)
 
-    def set_owner(self, spuid: str, subscriber: SubscriberId, client: str = "") -> None:
+    def set_subscription_owner(self, spuid: str, subscriber: SubscriberId, client: str = "") -> None:
         """Record that an open connection of `client` owns a resumable subscription."""
-        self._owners_by_spuid[spuid] = subscriber, client
-        self._spuids_by_subscriber.setdefault(subscriber, set()).add(spuid)
+        self._owners_by_subscription_id[spuid] = subscriber, client
+        self._subscription_ids_by_subscriber.setdefault(subscriber, set()).add(spuid)
 
-    def find_owner(self, spuid: str, client: str = "") -> SubscriberId | None:
+    def find_subscription_owner(self, spuid: str, client: str = "") -> SubscriberId | None:
         """Return the open or lost connection that owns a resumable subscription, or None unless it is this client's."""
-        subscriber, owning_client = self._owners_by_spuid.get(spuid, (None, client))
+        subscriber, owning_client = self._owners_by_subscription_id.get(spuid, (None, client))
         return subscriber if owning_client == client else None
 
     def remove_subscription(self, spuid: str) -> None:
         """Forget a subscription that has ended or is moving to another connection."""
-        if spuid not in self._owners_by_spuid:
+        if spuid not in self._owners_by_subscription_id:
             return
-        subscriber, _ = self._owners_by_spuid.pop(spuid)
-        spuids = self._spuids_by_subscriber[subscriber]
+        subscriber, _ = self._owners_by_subscription_id.pop(spuid)
+        spuids = self._subscription_ids_by_subscriber[subscriber]
         spuids.discard(spuid)
         if subscriber in self._lost_connections:
             self.subscription_count -= 1
         if not spuids:
-            del self._spuids_by_subscriber[subscriber]
+            del self._subscription_ids_by_subscriber[subscriber]
             self._lost_connections.pop(subscriber, None)
 
     def remove_subscriber(self, subscriber: SubscriberId) -> None:
         """Forget a connection and all of its subscriptions."""
-        for spuid in tuple(self._spuids_by_subscriber.get(subscriber, ())):
+        for spuid in tuple(self._subscription_ids_by_subscriber.get(subscriber, ())):
             self.remove_subscription(spuid)
 
-    def retain(self, subscriber: SubscriberId, send_queue: SendQueue, spuids: frozenset[str]) -> None:
+    def retain_for_resume(
+        self, subscriber: SubscriberId, send_queue: SendQueue, spuids: frozenset[str]
+    ) -> None:
         """Retain a lost connection's send queue, so that its client can resume `spuids`, which must not be empty."""
-        for spuid in self._spuids_by_subscriber[subscriber] - spuids:
+        for spuid in self._subscription_ids_by_subscriber[subscriber] - spuids:
             self.remove_subscription(spuid)
         self._lost_connections[subscriber] = _LostConnection(
             send_queue, self._loop.time() + self._limits.resume_s
@@ -113,7 +115,7 @@ class LostConnections:
         for oldest in tuple(self._lost_connections):
             if self.subscription_count <= self._limits.resumable:
                 break
-            if oldest not in self._pin_counts:
+            if oldest not in self._expiry_suspension_counts:
                 self._expire_connection(oldest)
         self._start_expiry_timer()
 
@@ -122,19 +124,19 @@ class LostConnections:
         connection = self._lost_connections.get(subscriber)
         return connection.send_queue if connection is not None else None
 
-    def pin(self, subscriber: SubscriberId) -> None:
+    def suspend_expiry(self, subscriber: SubscriberId) -> None:
         """Keep a lost connection from expiring while its client's resume request waits in the write queue."""
-        self._pin_counts[subscriber] += 1
+        self._expiry_suspension_counts[subscriber] += 1
 
-    def unpin(self, subscriber: SubscriberId) -> None:
-        """Undo one call of `pin`."""
-        self._pin_counts[subscriber] -= 1
-        if not self._pin_counts[subscriber]:
-            del self._pin_counts[subscriber]
+    def resume_expiry(self, subscriber: SubscriberId) -> None:
+        """Let a lost connection expire again, by undoing one call of `suspend_expiry`."""
+        self._expiry_suspension_counts[subscriber] -= 1
+        if not self._expiry_suspension_counts[subscriber]:
+            del self._expiry_suspension_counts[subscriber]
 
-    def pop_missed_changes(self, spuid: str, sequence: int) -> BindingsDelta | None:
+    def pop_missed_result_changes(self, spuid: str, sequence: int) -> BindingsDelta | None:
         """Forget a subscription, and return its changes after `sequence` as one delta, or None if they are unknown."""
-        send_queue = self.get_send_queue(self._owners_by_spuid.get(spuid, (0, ""))[0])
+        send_queue = self.get_send_queue(self._owners_by_subscription_id.get(spuid, (0, ""))[0])
         missed_delta = send_queue.pop_missed_changes(spuid, sequence) if send_queue is not None else None
         self.remove_subscription(spuid)
         return missed_delta
@@ -152,16 +154,16 @@ class LostConnections:
     def _start_expiry_timer(self) -> None:
         if self._expiry_timer is None and self._lost_connections:
             self._expiry_timer = self._loop.call_at(
-                next(iter(self._lost_connections.values())).expires_at, self._expire_due_connections
+                next(iter(self._lost_connections.values())).resumable_until, self._expire_due_connections
             )
 
     def _expire_due_connections(self) -> None:
         self._expiry_timer = None
         now = self._loop.time()
         for subscriber, connection in tuple(self._lost_connections.items()):
-            if connection.expires_at > now:
+            if connection.resumable_until > now:
                 break
-            if subscriber in self._pin_counts:
+            if subscriber in self._expiry_suspension_counts:
                 del self._lost_connections[subscriber]  # insert it again as the newest
                 self._lost_connections[subscriber] = _LostConnection(
                     connection.send_queue, now + self._limits.resume_s

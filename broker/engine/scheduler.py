@@ -29,26 +29,26 @@ from triplewire.broker.errors import ShuttingDown
 from triplewire.broker.model import (
     Bindings,
     CoreRequest,
+    JournalReplayRequest,
     Query,
-    ReplayRequest,
-    ResumePoint,
     SubscribeRequest,
     SubscriberId,
     SubscriberLeft,
+    SubscriptionResumePoint,
     Update,
     UpdateResult,
 )
-from triplewire.broker.readers.query import FormatChooser
+from triplewire.broker.readers.query import ResultFormatChooser
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
 from .core import Core
-from .core_thread import call_core
+from .core_thread import call_core_catching_errors
 from .counters import SchedulerStatistics
-from .query_pool import QueryPool
-from .result_stream import ResultStream
-from .resumable import LostConnections, SendQueue
-from .send_queues import SendQueues
+from .query_pool import QueryThreadPool
+from .result_stream import QueryResultStream
+from .resumable import LostConnectionRegistry, SendQueue
+from .send_queues import SendQueueRegistry
 from .write_queue import WriteQueue
 
 log = logging.getLogger("triplewire.broker.scheduler")
@@ -71,13 +71,15 @@ class Scheduler:
     def __init__(self, core: Core, store: Store, config: SchedulerConfig, limits: LimitsConfig) -> None:
         self._core = core
         self.statistics = SchedulerStatistics()
-        self.lost_connections = LostConnections(limits, asyncio.get_running_loop(), self._end_subscriber)
-        self._send_queues = SendQueues(limits.sockets, self.lost_connections)
-        self._writes = WriteQueue(core, store, config, self._send_queues, self.statistics)
-        self._queries = QueryPool(store, config, limits, self.statistics)
-        self.wait_seconds = self._writes.core_thread.wait_seconds
-        self.work_seconds = self._writes.core_thread.work_seconds
-        self.update_seconds = self._writes.update_seconds
+        self.lost_connections = LostConnectionRegistry(
+            limits, asyncio.get_running_loop(), self._end_expired_subscriber
+        )
+        self._send_queues = SendQueueRegistry(limits.sockets, self.lost_connections)
+        self._write_queue = WriteQueue(core, store, config, self._send_queues, self.statistics)
+        self._query_pool = QueryThreadPool(store, config, limits, self.statistics)
+        self.queue_wait_histogram = self._write_queue.core_thread.queue_wait_histogram
+        self.work_duration_histogram = self._write_queue.core_thread.work_duration_histogram
+        self.update_latency_histogram = self._write_queue.update_latency_histogram
         self._is_closing = False
 
     # --- updates and subscriptions ------------------------------------------------------------------------------
@@ -99,24 +101,24 @@ class Scheduler:
             DeadlineExceeded: The request was dropped after waiting for `scheduler.timeout_s`.
             BrokerError: The core rejected the request, or the broker is shutting down.
         """
-        self._check_open()
-        self._writes.check_capacity(request)
-        if isinstance(request, SubscribeRequest) and request.resume is not None:
-            return await self._resume(request, request.resume)
+        self._raise_if_closing()
+        self._write_queue.check_capacity(request)
+        if isinstance(request, SubscribeRequest) and request.resume_point is not None:
+            return await self._resume_subscription(request, request.resume_point)
         if isinstance(request, Update) and not bulk:
             result = self.try_update_inline(request)
             if result is not None:
                 return result
-        return await self._writes.enqueue(request, bulk=bulk)
+        return await self._write_queue.enqueue(request, bulk=bulk)
 
     def enqueue_update(self, update: Update) -> asyncio.Future[UpdateResult | None]:
         """Queue an update and return the future of its result, for callers that do not run in a task.
 
         The call and the future raise the same errors as `submit`.
         """
-        self._check_open()
-        self._writes.check_capacity(update)
-        return self._writes.enqueue(update)
+        self._raise_if_closing()
+        self._write_queue.check_capacity(update)
+        return self._write_queue.enqueue(update)
 
     def try_update_inline(self, update: Update) -> UpdateResult | None:
         """Apply an update on the event loop, if the core is idle and the update is known to be short (`inline.py`).
@@ -127,15 +129,17 @@ class Scheduler:
         Raises:
             BrokerError: The core rejected the update.
         """
-        if not self._writes.is_core_idle or self._is_closing or CURRENT_TRACE.get() is not None:
+        if not self._write_queue.is_core_thread_idle or self._is_closing or CURRENT_TRACE.get() is not None:
             return None
         started_at = time.monotonic()
-        outcome = call_core(self._core.try_update_inline, update)
-        return None if outcome is None else self._writes.deliver_inline(outcome, started_at)
+        outcome = call_core_catching_errors(self._core.try_update_inline, update)
+        return (
+            None if outcome is None else self._write_queue.deliver_inline_update_outcome(outcome, started_at)
+        )
 
-    def replay(self, change: ReplayRequest) -> asyncio.Future[UpdateResult | None]:
+    def enqueue_replicated_delta(self, change: JournalReplayRequest) -> asyncio.Future[UpdateResult | None]:
         """Queue a change replicated from another broker, without a timeout. The caller limits how many are pending."""
-        return self._writes.enqueue(change)
+        return self._write_queue.enqueue(change)
 
     # --- subscribers --------------------------------------------------------------------------------------------
 
@@ -146,7 +150,7 @@ class Scheduler:
             TooManyRequests: `limits.sockets` is reached.
             ShuttingDown: The broker is shutting down.
         """
-        self._check_open()
+        self._raise_if_closing()
         return self._send_queues.add(send_queue)
 
     def remove_subscriber(self, subscriber: SubscriberId, *, lost: bool = False) -> None:
@@ -155,36 +159,42 @@ class Scheduler:
         If the connection was `lost`, its resumable subscriptions continue for `limits.resume_s`.
         """
         send_queue = self._send_queues.remove(subscriber)
-        if send_queue is None or self._writes.is_stopped:
+        if send_queue is None or self._write_queue.is_stopped:
             return
         resumable_spuids = send_queue.mark_lost() if lost and not self._is_closing else frozenset()
         if resumable_spuids:
-            self.lost_connections.retain(subscriber, send_queue, resumable_spuids)
+            self.lost_connections.retain_for_resume(subscriber, send_queue, resumable_spuids)
         else:
             self.lost_connections.remove_subscriber(subscriber)
-        self._writes.enqueue(SubscriberLeft(subscriber, resumable_spuids))
+        self._write_queue.enqueue(SubscriberLeft(subscriber, resumable_spuids))
 
-    def _end_subscriber(self, subscriber: SubscriberId) -> None:
-        self._writes.enqueue(SubscriberLeft(subscriber))
+    def _end_expired_subscriber(self, subscriber: SubscriberId) -> None:
+        self._write_queue.enqueue(SubscriberLeft(subscriber))
 
-    def _resume(self, request: SubscribeRequest, resume: ResumePoint) -> asyncio.Future[UpdateResult | None]:
+    def _resume_subscription(
+        self, request: SubscribeRequest, resume: SubscriptionResumePoint
+    ) -> asyncio.Future[UpdateResult | None]:
         """Queue the subscribe of a client that has reconnected, possibly before its old connection was seen to fail."""
-        old_subscriber = self.lost_connections.find_owner(resume.spuid, request.client)
-        if old_subscriber is None or resume.sequence is None:
-            return self._writes.enqueue(replace(request, resume=None))
+        old_subscriber = self.lost_connections.find_subscription_owner(resume.spuid, request.client_id)
+        if old_subscriber is None or resume.last_sequence_number is None:
+            return self._write_queue.enqueue(replace(request, resume_point=None))
         if old_subscriber != request.subscriber:
             self.remove_subscriber(old_subscriber, lost=True)
             send_queue = self.lost_connections.get_send_queue(old_subscriber)
-            if send_queue is not None and send_queue.can_replay_from(resume.spuid, resume.sequence):
-                return self._writes.enqueue(request, resumes_from=old_subscriber)
+            if send_queue is not None and send_queue.can_replay_from(
+                resume.spuid, resume.last_sequence_number
+            ):
+                return self._write_queue.enqueue(request, resumes_from=old_subscriber)
         # The missed changes are unknown, so a new subscription replaces the old one.
-        return self._writes.enqueue(replace(request, resume=ResumePoint(resume.spuid, None)))
+        return self._write_queue.enqueue(
+            replace(request, resume_point=SubscriptionResumePoint(resume.spuid, None))
+        )
 
     # --- queries ------------------------------------------------------------------------------------------------
 
     async def query(
-        self, query: Query, choose_format: FormatChooser, *, compress: bool = False
-    ) -> ResultStream:
+        self, query: Query, choose_format: ResultFormatChooser, *, compress: bool = False
+    ) -> QueryResultStream:
         """Start a query and return its result stream once the first bytes are ready. The caller closes the stream.
 
         Args:
@@ -196,66 +206,66 @@ class Scheduler:
             TooManyRequests: `scheduler.reader_queue_size` queries are already waiting.
             BrokerError: The query cannot be evaluated, or no format is acceptable.
         """
-        self._check_open()
-        return await self._queries.query(query, choose_format, compress=compress)
+        self._raise_if_closing()
+        return await self._query_pool.run_query(query, choose_format, compress=compress)
 
     def try_query_inline(self, query: Query) -> Bindings | None:
         """Evaluate a simple lookup query on the event loop. Return None for other queries, or if the store is busy."""
-        return None if self._is_closing else self._queries.query_inline(query)
+        return None if self._is_closing else self._query_pool.try_query_on_event_loop(query)
 
-    async def has_graph(self, graph: str) -> bool:
+    async def check_graph_exists(self, graph: str) -> bool:
         """Check whether a named graph exists. Raises the same errors as `query`."""
-        self._check_open()
-        return await self._queries.has_graph(graph)
+        self._raise_if_closing()
+        return await self._query_pool.check_graph_exists(graph)
 
     # --- status and shutdown ------------------------------------------------------------------------------------
 
     @property
     def pending_request_count(self) -> int:
         """The number of admitted requests that have no response yet, not counting queries."""
-        return self._writes.pending_count
+        return self._write_queue.pending_job_count
 
     @property
-    def is_half_full(self) -> bool:
+    def is_write_queue_half_full(self) -> bool:
         """Whether the write queue is at least half full."""
-        return self._writes.is_half_full
+        return self._write_queue.is_half_full
 
     @property
     def pending_query_count(self) -> int:
         """The number of queries that are running or waiting for a reader thread."""
-        return self._queries.pending_count
+        return self._query_pool.pending_query_count
 
     @property
     def subscriber_count(self) -> int:
         """The number of open connections that can hold subscriptions."""
         return len(self._send_queues)
 
-    def core_busy_seconds(self) -> float:
+    def current_request_seconds(self) -> float:
         """Return the seconds that the core thread has spent on its current request, or 0 if it is idle."""
-        return self._writes.core_thread.busy_seconds()
+        return self._write_queue.core_thread.current_job_seconds()
 
-    def stalled_seconds(self) -> float:
+    def write_queue_stalled_seconds(self) -> float:
         """Return the seconds for which requests have waited for the core without any of them completing."""
-        return self._writes.stalled_seconds()
+        return self._write_queue.stalled_seconds()
 
-    def _check_open(self) -> None:
+    def _raise_if_closing(self) -> None:
         if self._is_closing:
             raise ShuttingDown("the broker is shutting down")
 
     async def close(self, drain_s: float = 10.0) -> None:
         """Refuse new requests, wait up to `drain_s` seconds for the pending ones, and stop all threads."""
         self._is_closing = True
-        self._writes.start_draining()
+        self._write_queue.start_draining()
         try:
             async with asyncio.timeout(drain_s):
-                await self._queries.drained.wait()
-                await self._writes.drained.wait()
+                await self._query_pool.drained_event.wait()
+                await self._write_queue.drained_event.wait()
         except TimeoutError:
             log.warning(
                 "shutting down with %d requests and %d queries unfinished",
                 self.pending_request_count,
                 self.pending_query_count,
             )
-        self._queries.stop()
+        self._query_pool.stop()
         self._send_queues.close()
-        await self._writes.stop()
+        await self._write_queue.stop()

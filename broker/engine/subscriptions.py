@@ -22,28 +22,28 @@ from uuid import uuid4
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TooManyRequests, UnknownSubscription
 from triplewire.broker.model import (
-    PossibleChanges,
+    PossibleDatasetChanges,
     QuadDelta,
     Query,
     SubscribeRequest,
     SubscriberId,
     Subscription,
 )
-from triplewire.broker.runtime.gc import HeapFreezer
-from triplewire.broker.sparql.guard import check_query
+from triplewire.broker.runtime.gc import GcFreezePolicy
+from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.analysis.timing import TimeDependence
+from triplewire.spu.analysis.timing import QueryTimeDependence
 from triplewire.spu.explanation import describe_time_dependence
-from triplewire.spu.instances import ONLY_INSTANCE, TemplateInstance
+from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE, QueryTemplateInstance
 from triplewire.spu.query_clock import QueryClock
-from triplewire.spu.query_index import QueryIndex
-from triplewire.spu.units.choice import choose_spu, sharing_key
+from triplewire.spu.query_index import AffectedQueryIndex
+from triplewire.spu.units.choice import choose_spu, query_sharing_key
 from triplewire.spu.units.naive import NaiveSpu
 from triplewire.spu.units.unit import Spu
 
-from .query_group import BackgroundGroup, QueryGroup
-from .timetable import Timetable
+from .query_group import BackgroundQueryGroup, QueryGroup
+from .timetable import QueryDeadlineSchedule
 
 _BY_CREATION_ORDER = attrgetter("creation_order")
 
@@ -66,44 +66,46 @@ class SubscriptionRegistry:
         analyze: Callable[[Query], QueryAnalysis] | None = None,
         *,
         has_exact_deltas: bool = True,
-        timetable: Timetable | None = None,
+        timetable: QueryDeadlineSchedule | None = None,
     ) -> None:
         self._limits = limits
-        self._create_full_spu = create_full_spu
-        self._analyze = analyze
-        self._has_exact_deltas = has_exact_deltas
-        self.timetable = timetable or Timetable()
-        self._query_index: QueryIndex[QueryGroup] = QueryIndex()
-        self._creation_counter = count(1)
-        self._groups: dict[Hashable, QueryGroup] = {}
-        self._groups_by_spuid: dict[str, tuple[QueryGroup, TemplateInstance]] = {}
-        self._spuids_by_subscriber: dict[SubscriberId, set[str]] = {}
+        self._full_evaluation_spu_factory = create_full_spu
+        self._analyze_query = analyze
+        self._store_reports_exact_deltas = has_exact_deltas
+        self.query_deadline_schedule = timetable or QueryDeadlineSchedule()
+        self._query_index: AffectedQueryIndex[QueryGroup] = AffectedQueryIndex()
+        self._group_creation_counter = count(1)
+        self._query_groups_by_key: dict[Hashable, QueryGroup] = {}
+        self._groups_by_subscription_id: dict[str, tuple[QueryGroup, QueryTemplateInstance]] = {}
+        self._subscription_ids_by_subscriber: dict[SubscriberId, set[str]] = {}
         # A query can have several background groups. New subscribers join the latest.
-        self._background_groups: dict[Query, BackgroundGroup] = {}
-        self._gc_tuner = HeapFreezer()
-        self._subscription_counts: Counter[tuple[str, str]] = Counter()  # by `QueryGroup.kind`
-        self._group_counts: Counter[tuple[str, str]] = Counter()
+        self._background_groups_by_query: dict[Query, BackgroundQueryGroup] = {}
+        self._gc_tuner = GcFreezePolicy()
+        self._subscription_counts_by_labels: Counter[tuple[str, str]] = Counter()  # by `QueryGroup.kind`
+        self._query_group_counts_by_labels: Counter[tuple[str, str]] = Counter()
 
     def __len__(self) -> int:
-        return len(self._groups_by_spuid)
+        return len(self._groups_by_subscription_id)
 
     def has_subscription(self, spuid: str) -> bool:
         """Check whether a subscription with this ID exists."""
-        return spuid in self._groups_by_spuid
+        return spuid in self._groups_by_subscription_id
 
     # --- query groups -------------------------------------------------------------------------------------------
 
-    def find_affected_groups(self, delta: QuadDelta | PossibleChanges | None) -> list[QueryGroup]:
+    def find_affected_query_groups(
+        self, delta: QuadDelta | PossibleDatasetChanges | None
+    ) -> list[QueryGroup]:
         """Return the groups whose results a write can affect, oldest first. An unknown delta (None) affects all."""
-        if not self._groups or (delta is not None and not delta):
+        if not self._query_groups_by_key or (delta is not None and not delta):
             return []
-        if delta is None or self._analyze is None:
-            return list(self._groups.values())
-        return sorted(self._query_index.find_affected(delta), key=_BY_CREATION_ORDER)
+        if delta is None or self._analyze_query is None:
+            return list(self._query_groups_by_key.values())
+        return sorted(self._query_index.find_affected_queries(delta), key=_BY_CREATION_ORDER)
 
-    def find_or_create_group(
+    def find_or_create_query_group(
         self, query: Query, *, include_background: bool = True
-    ) -> tuple[QueryGroup, TemplateInstance]:
+    ) -> tuple[QueryGroup, QueryTemplateInstance]:
         """Return the group that can serve a query, creating it if necessary, and the query's template instance in it.
 
         A background group of the query takes precedence, unless `include_background` is false.
@@ -111,71 +113,83 @@ class SubscriptionRegistry:
         Raises:
             RequestTooLarge: The query is longer or more complex than the limits allow.
         """
-        check_query(query.sparql, self._limits)
-        if include_background and query in self._background_groups:
-            group: QueryGroup = self._background_groups[query]
-            instance = ONLY_INSTANCE
-        elif self._analyze is None:
-            group = self._groups.get(query) or self._set_up_group(
-                QueryGroup(query, self._create_full_spu(query))
+        check_query_limits(query.sparql, self._limits)
+        if include_background and query in self._background_groups_by_query:
+            group: QueryGroup = self._background_groups_by_query[query]
+            instance = UNPARAMETERIZED_QUERY_INSTANCE
+        elif self._analyze_query is None:
+            group = self._query_groups_by_key.get(query) or self._initialize_query_group(
+                QueryGroup(query, self._full_evaluation_spu_factory(query))
             )
-            instance = ONLY_INSTANCE
+            instance = UNPARAMETERIZED_QUERY_INSTANCE
         else:
-            analysis = self._analyze(query)
-            shared_group = self._groups.get(sharing_key(analysis)) if self._has_exact_deltas else None
-            group = shared_group or self._groups.get(query) or self._create_group(analysis)
-            instance = group.instance_for(analysis)
-        if group.clock is not None:
-            group.clock.advance_unless_due(self.timetable.clock())
+            analysis = self._analyze_query(query)
+            shared_group = (
+                self._query_groups_by_key.get(query_sharing_key(analysis))
+                if self._store_reports_exact_deltas
+                else None
+            )
+            group = shared_group or self._query_groups_by_key.get(query) or self._create_query_group(analysis)
+            instance = group.template_instance_for(analysis)
+        if group.query_clock is not None:
+            group.query_clock.advance_unless_deadline_passed(self.query_deadline_schedule.clock())
         return group, instance
 
-    def background_group(self, query: Query) -> BackgroundGroup | None:
+    def find_background_query_group(self, query: Query) -> BackgroundQueryGroup | None:
         """Return the background group that new subscribers of a query should join, if there is one."""
-        return self._background_groups.get(query)
+        return self._background_groups_by_query.get(query)
 
-    def register_background_group(self, group: BackgroundGroup) -> None:
+    def register_background_query_group(self, group: BackgroundQueryGroup) -> None:
         """Set up a new background group. The caller must add a subscription to it next."""
-        group.analysis = None if self._analyze is None else self._analyze(group.query)
-        self._set_up_group(group)
-        self._background_groups[group.query] = group
-        if group.clock is not None:  # a period such as the hour can end before the next write
-            group.clock.advance_unless_due(self.timetable.clock())
+        group.query_analysis = None if self._analyze_query is None else self._analyze_query(group.query)
+        self._initialize_query_group(group)
+        self._background_groups_by_query[group.query] = group
+        if group.query_clock is not None:  # a period such as the hour can end before the next write
+            group.query_clock.advance_unless_deadline_passed(self.query_deadline_schedule.clock())
 
     def handle_clock_setback(self, now_ns: int) -> None:
         """Reschedule the groups whose results are from the future, after the system clock was set back."""
-        for group in list(self._groups.values()):
-            if group.clock is not None and group.clock.now_ns > now_ns:
-                group.clock.reset_after_setback(now_ns)
+        for group in list(self._query_groups_by_key.values()):
+            if group.query_clock is not None and group.query_clock.now_ns > now_ns:
+                group.query_clock.reset_after_clock_setback(now_ns)
 
-    def _create_group(self, analysis: QueryAnalysis) -> QueryGroup:
-        """Create a group with the cheapest SPU that is exact for an analyzed query."""
-        assert self._analyze is not None
+    def _create_query_group(self, analysis: QueryAnalysis) -> QueryGroup:
+        """Create a query group, choosing the cheapest evaluation strategy that is exact for its query."""
+        assert self._analyze_query is not None
         choice = (
-            choose_spu(analysis, self._analyze, self._limits.answer_rows) if self._has_exact_deltas else None
+            choose_spu(analysis, self._analyze_query, self._limits.answer_rows)
+            if self._store_reports_exact_deltas
+            else None
         )
         if choice is None:
-            return self._set_up_group(
-                QueryGroup(analysis.query, self._create_full_spu(analysis.query), analysis)
+            return self._initialize_query_group(
+                QueryGroup(analysis.query, self._full_evaluation_spu_factory(analysis.query), analysis)
             )
-        return self._set_up_group(QueryGroup(choice.key, choice.spu, choice.analysis))
+        return self._initialize_query_group(QueryGroup(choice.sharing_key, choice.spu, choice.query_analysis))
 
-    def _set_up_group(self, group: QueryGroup) -> QueryGroup:
+    def _initialize_query_group(self, group: QueryGroup) -> QueryGroup:
         """Number a new group, and give it a clock if its query uses NOW()."""
-        group.creation_order = next(self._creation_counter)
-        timing = None if group.analysis is None else group.analysis.time_dependence
+        group.creation_order = next(self._group_creation_counter)
+        timing = None if group.query_analysis is None else group.query_analysis.time_dependence
         if timing is not None:
-            assert self._analyze is not None
-            if not self._has_exact_deltas:  # without deltas, the stored timestamps cannot be tracked
-                timing = TimeDependence(
-                    periods=timing.periods, is_predictable=timing.is_predictable and not timing.sources
+            assert self._analyze_query is not None
+            if (
+                not self._store_reports_exact_deltas
+            ):  # without deltas, the stored timestamps cannot be tracked
+                timing = QueryTimeDependence(
+                    calendar_periods=timing.calendar_periods,
+                    has_predictable_change_times=timing.has_predictable_change_times
+                    and not timing.timestamp_sources,
                 )
-            schedule = partial(self._schedule_group, group)
-            group.clock = QueryClock(timing, self._analyze, self.timetable.poll_interval_s, schedule)
+            schedule = partial(self._schedule_group_deadline, group)
+            group.query_clock = QueryClock(
+                timing, self._analyze_query, self.query_deadline_schedule.reevaluation_interval_s, schedule
+            )
         return group
 
-    def _schedule_group(self, group: QueryGroup, due_at_ns: int) -> None:
-        if group.instances:  # an empty group is scheduled when it gets its first subscription
-            self.timetable.schedule(group, due_at_ns)
+    def _schedule_group_deadline(self, group: QueryGroup, due_at_ns: int) -> None:
+        if group.subscriptions_by_instance:  # an empty group is scheduled when it gets its first subscription
+            self.query_deadline_schedule.schedule(group, due_at_ns)
 
     # --- starting and moving subscriptions ----------------------------------------------------------------------
 
@@ -184,7 +198,7 @@ class SubscriptionRegistry:
 
         The subscription `replaced_spuid` is about to end, and does not count toward the broker's limit.
         """
-        if len(self) - (replaced_spuid in self._groups_by_spuid) >= self._limits.subscriptions:
+        if len(self) - (replaced_spuid in self._groups_by_subscription_id) >= self._limits.subscriptions:
             raise TooManyRequests(f"the broker holds {len(self)} subscriptions (limits.subscriptions)")
         if self.count_for_subscriber(subscriber) >= self._limits.subscriptions_per_socket:
             raise TooManyRequests(
@@ -192,54 +206,58 @@ class SubscriptionRegistry:
                 "(limits.subscriptions_per_socket)"
             )
 
-    def add(self, group: QueryGroup, instance: TemplateInstance, request: SubscribeRequest) -> Subscription:
+    def add(
+        self, group: QueryGroup, instance: QueryTemplateInstance, request: SubscribeRequest
+    ) -> Subscription:
         """Create a subscription with a new random ID, and add it to a group."""
         spuid = f"sepa://subscription/{uuid4()}"
         subscription = Subscription(
-            spuid, request.query, request.subscriber, request.alias, client=request.client
+            spuid, request.query, request.subscriber, request.alias, client_id=request.client_id
         )
-        self._add_to_group(subscription, group, instance)
-        self._spuids_by_subscriber.setdefault(request.subscriber, set()).add(spuid)
-        self._gc_tuner.adjust(len(self))
+        self._add_to_query_group(subscription, group, instance)
+        self._subscription_ids_by_subscriber.setdefault(request.subscriber, set()).add(spuid)
+        self._gc_tuner.adjust_to_subscription_count(len(self))
         return subscription
 
-    def move(self, subscription: Subscription, group: QueryGroup, instance: TemplateInstance) -> None:
+    def move_to_query_group(
+        self, subscription: Subscription, group: QueryGroup, instance: QueryTemplateInstance
+    ) -> None:
         """Move a subscription to another group."""
-        self._remove_from_group(subscription.spuid)
-        self._add_to_group(subscription, group, instance)
+        self._remove_from_query_group(subscription.spuid)
+        self._add_to_query_group(subscription, group, instance)
 
     def transfer_to_new_connection(self, request: SubscribeRequest) -> bool:
         """Transfer a resumed subscription to its client's new connection. Return False if no subscription matches."""
-        assert request.resume is not None
-        spuid = request.resume.spuid
-        if not self.has_subscription(spuid) or request.resume.sequence is None:
+        assert request.resume_point is not None
+        spuid = request.resume_point.spuid
+        if not self.has_subscription(spuid) or request.resume_point.last_sequence_number is None:
             return False
         subscription = self._get_subscription(spuid)
-        if subscription.query != request.query or subscription.client != request.client:
+        if subscription.query != request.query or subscription.client_id != request.client_id:
             return False
         self._remove_from_subscriber(spuid, subscription.subscriber)
-        self._spuids_by_subscriber.setdefault(request.subscriber, set()).add(spuid)
+        self._subscription_ids_by_subscriber.setdefault(request.subscriber, set()).add(spuid)
         subscription.subscriber, subscription.alias = request.subscriber, request.alias
         return True
 
     def _get_subscription(self, spuid: str) -> Subscription:
-        group, instance = self._groups_by_spuid[spuid]
+        group, instance = self._groups_by_subscription_id[spuid]
         return group.get_subscription(spuid, instance)
 
-    def _add_to_group(
-        self, subscription: Subscription, group: QueryGroup, instance: TemplateInstance
+    def _add_to_query_group(
+        self, subscription: Subscription, group: QueryGroup, instance: QueryTemplateInstance
     ) -> None:
-        is_new_group = group.key not in self._groups
+        is_new_group = group.sharing_key not in self._query_groups_by_key
         if is_new_group:
-            self._groups[group.key] = group
-            self._group_counts[group.kind] += 1
-            if group.analysis is not None:
-                self._query_index.add(group, group.analysis)
+            self._query_groups_by_key[group.sharing_key] = group
+            self._query_group_counts_by_labels[group.metric_labels] += 1
+            if group.query_analysis is not None:
+                self._query_index.add(group, group.query_analysis)
         group.add_subscription(subscription, instance)
-        if is_new_group and group.clock is not None:
-            group.clock.reschedule(force=True)
-        self._subscription_counts[group.kind] += 1
-        self._groups_by_spuid[subscription.spuid] = group, instance
+        if is_new_group and group.query_clock is not None:
+            group.query_clock.schedule_next_deadline(force=True)
+        self._subscription_counts_by_labels[group.metric_labels] += 1
+        self._groups_by_subscription_id[subscription.spuid] = group, instance
 
     # --- ending subscriptions -----------------------------------------------------------------------------------
 
@@ -249,7 +267,7 @@ class SubscriptionRegistry:
         Raises:
             UnknownSubscription: The subscriber has no subscription with this ID.
         """
-        if spuid not in self._spuids_by_subscriber.get(subscriber, ()):
+        if spuid not in self._subscription_ids_by_subscriber.get(subscriber, ()):
             raise UnknownSubscription(f"there is no subscription {spuid:.200} on this connection")
         self._end_subscription(spuid, subscriber)
 
@@ -262,57 +280,57 @@ class SubscriptionRegistry:
         self, subscriber: SubscriberId, retained_spuids: frozenset[str] = frozenset()
     ) -> int:
         """End all subscriptions of a subscriber except `retained_spuids`, and return how many ended."""
-        spuids = self._spuids_by_subscriber.get(subscriber, set()) - retained_spuids
+        spuids = self._subscription_ids_by_subscriber.get(subscriber, set()) - retained_spuids
         for spuid in spuids:
             self._end_subscription(spuid, subscriber)
-        self._gc_tuner.adjust(len(self))
+        self._gc_tuner.adjust_to_subscription_count(len(self))
         return len(spuids)
 
-    def end_group(self, group: QueryGroup) -> None:
+    def end_group_subscriptions(self, group: QueryGroup) -> None:
         """End all subscriptions of a group."""
         for subscription in group.subscriptions:
             self._end_subscription(subscription.spuid, subscription.subscriber)
 
     def _end_subscription(self, spuid: str, subscriber: SubscriberId) -> None:
-        self._remove_from_group(spuid)
+        self._remove_from_query_group(spuid)
         self._remove_from_subscriber(spuid, subscriber)
 
-    def _remove_from_group(self, spuid: str) -> None:
+    def _remove_from_query_group(self, spuid: str) -> None:
         """Remove a subscription from its group, and unregister the group if it is now empty."""
         query = self._get_subscription(spuid).query
-        group, instance = self._groups_by_spuid.pop(spuid)
+        group, instance = self._groups_by_subscription_id.pop(spuid)
         group.remove_subscription(spuid, instance)
-        self._subscription_counts[group.kind] -= 1
-        if group.instances:
+        self._subscription_counts_by_labels[group.metric_labels] -= 1
+        if group.subscriptions_by_instance:
             return
-        del self._groups[group.key]
-        self._group_counts[group.kind] -= 1
-        self.timetable.unschedule(group)
-        if self._background_groups.get(query) is group:
-            del self._background_groups[query]
-        if group.analysis is not None:
-            self._query_index.remove(group, group.analysis)
+        del self._query_groups_by_key[group.sharing_key]
+        self._query_group_counts_by_labels[group.metric_labels] -= 1
+        self.query_deadline_schedule.unschedule(group)
+        if self._background_groups_by_query.get(query) is group:
+            del self._background_groups_by_query[query]
+        if group.query_analysis is not None:
+            self._query_index.remove(group, group.query_analysis)
 
     def _remove_from_subscriber(self, spuid: str, subscriber: SubscriberId) -> None:
-        spuids = self._spuids_by_subscriber[subscriber]
+        spuids = self._subscription_ids_by_subscriber[subscriber]
         spuids.discard(spuid)
         if not spuids:
-            del self._spuids_by_subscriber[subscriber]
+            del self._subscription_ids_by_subscriber[subscriber]
 
     # --- monitoring, from any thread ----------------------------------------------------------------------------
 
     @property
-    def group_count(self) -> int:
+    def query_group_count(self) -> int:
         """The number of query groups."""
-        return len(self._groups)
+        return len(self._query_groups_by_key)
 
     def count_for_subscriber(self, subscriber: SubscriberId) -> int:
         """Return the number of subscriptions that a subscriber has."""
-        return len(self._spuids_by_subscriber.get(subscriber, ()))
+        return len(self._subscription_ids_by_subscriber.get(subscriber, ()))
 
-    def count_by_kind(self) -> list[dict[str, Any]]:
+    def count_by_strategy_and_query_form(self) -> list[dict[str, Any]]:
         """Return the numbers of subscriptions and groups for each combination of strategy and query form."""
-        group_counts = self._group_counts.copy()
+        group_counts = self._query_group_counts_by_labels.copy()
         return [
             {
                 "followed": strategy,
@@ -320,25 +338,29 @@ class SubscriptionRegistry:
                 "subscriptions": total,
                 "units": group_counts[strategy, form],
             }
-            for (strategy, form), total in self._subscription_counts.copy().items()
+            for (strategy, form), total in self._subscription_counts_by_labels.copy().items()
         ]
 
-    def describe_largest_groups(self, limit: int) -> list[dict[str, Any]]:
+    def describe_largest_query_groups(self, limit: int) -> list[dict[str, Any]]:
         """Describe the `limit` groups with the most template instances: an example query, its evaluation, and that count."""
-        largest_groups = nlargest(limit, tuple(self._groups.values()), key=lambda group: len(group.instances))
+        largest_groups = nlargest(
+            limit,
+            tuple(self._query_groups_by_key.values()),
+            key=lambda group: len(group.subscriptions_by_instance),
+        )
         return [
             {
                 "query": query.sparql,
-                "followed": self._describe_evaluation(group),
-                "cases": len(group.instances),
+                "followed": self._describe_evaluation_strategy(group),
+                "cases": len(group.subscriptions_by_instance),
             }
             for group in largest_groups
             if (query := group.example_query) is not None
         ]
 
-    def _describe_evaluation(self, group: QueryGroup) -> str:
-        if group.clock is None:
-            return group.describe()
-        due_at_ns = group.clock.scheduled_for_ns
+    def _describe_evaluation_strategy(self, group: QueryGroup) -> str:
+        if group.query_clock is None:
+            return group.describe_evaluation()
+        due_at_ns = group.query_clock.scheduled_deadline_ns
         next_change = "" if due_at_ns is None else f", next at {format_now_literal(due_at_ns)[1:20]}Z"
-        return f"{group.describe()}{describe_time_dependence(group.clock.time_dependence, self.timetable.poll_interval_s)}{next_change}"
+        return f"{group.describe_evaluation()}{describe_time_dependence(group.query_clock.time_dependence, self.query_deadline_schedule.reevaluation_interval_s)}{next_change}"

@@ -14,7 +14,7 @@ _MAX_SLEEP_S = 1.0
 _MIN_CLOCK_SETBACK_NS = 5 * 10**9
 
 
-class TickTimer:
+class ClockTickTimer:
     """Timer on the event loop that queues a `ClockTick` at the core's next deadline, or if the clock is set back."""
 
     def __init__(
@@ -26,18 +26,18 @@ class TickTimer:
     ) -> None:
         """Create the timer. `next_tick` returns the core's next deadline in nanoseconds since 1970, or None."""
         self._loop = loop
-        self._next_tick = next_tick
-        self._enqueue = enqueue
+        self._get_next_deadline_ns = next_tick
+        self._enqueue_tick_callback = enqueue
         self._clock = clock
         self._scheduled_for_ns: int | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._is_paused = self._is_stopped = False
-        self._latest_clock_ns = 0  # the highest time that the clock has returned
+        self._highest_clock_reading_ns = 0  # the highest time that the clock has returned
 
     def reschedule(self) -> None:
         """Reschedule the timer if the core's next deadline has changed."""
-        if not self._is_paused and self._next_tick() != self._scheduled_for_ns:
-            self._check_deadline()
+        if not self._is_paused and self._get_next_deadline_ns() != self._scheduled_for_ns:
+            self._tick_or_sleep_until_deadline()
 
     def stop(self) -> None:
         """Stop the timer permanently."""
@@ -45,33 +45,35 @@ class TickTimer:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _check_deadline(self) -> None:
+    def _tick_or_sleep_until_deadline(self) -> None:
         """Queue a tick if one is due. Otherwise sleep until the deadline."""
         if self._timer is not None:
             self._timer.cancel()
-        deadline_ns = self._scheduled_for_ns = self._next_tick()
+        deadline_ns = self._scheduled_for_ns = self._get_next_deadline_ns()
         now_ns = self._clock()
-        was_set_back = now_ns < self._latest_clock_ns - _MIN_CLOCK_SETBACK_NS
-        self._latest_clock_ns = now_ns if was_set_back else max(now_ns, self._latest_clock_ns)
+        was_set_back = now_ns < self._highest_clock_reading_ns - _MIN_CLOCK_SETBACK_NS
+        self._highest_clock_reading_ns = (
+            now_ns if was_set_back else max(now_ns, self._highest_clock_reading_ns)
+        )
         if was_set_back or (deadline_ns is not None and deadline_ns <= now_ns):
             self._queue_tick(ClockTick(was_set_back))
             return
         # Poll even without a deadline: if the clock is set back, past deadlines become future ones again.
         wait_s = _MAX_SLEEP_S if deadline_ns is None else min((deadline_ns - now_ns) / 1e9, _MAX_SLEEP_S)
-        self._timer = self._loop.call_later(wait_s, self._check_deadline)
+        self._timer = self._loop.call_later(wait_s, self._tick_or_sleep_until_deadline)
 
     def _queue_tick(self, tick: ClockTick) -> None:
         self._is_paused = True
         started_at = self._loop.time()
-        self._enqueue(tick).add_done_callback(
+        self._enqueue_tick_callback(tick).add_done_callback(
             lambda _: self._pause_after_tick(self._loop.time() - started_at)
         )
 
     def _pause_after_tick(self, tick_duration_s: float) -> None:
         """Wait as long as the last tick took, so that at least half of the core's time is left for requests."""
         if not self._is_stopped:
-            self._timer = self._loop.call_later(min(tick_duration_s, _MAX_SLEEP_S), self._resume)
+            self._timer = self._loop.call_later(min(tick_duration_s, _MAX_SLEEP_S), self._resume_after_pause)
 
-    def _resume(self) -> None:
+    def _resume_after_pause(self) -> None:
         self._is_paused = False
-        self._check_deadline()
+        self._tick_or_sleep_until_deadline()

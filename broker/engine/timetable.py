@@ -6,18 +6,20 @@ import time
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 
-from triplewire.spu.explanation import DEFAULT_POLL_INTERVAL_S
+from triplewire.spu.explanation import DEFAULT_REEVALUATION_INTERVAL_S
 
 from .query_group import QueryGroup
 
 _MAX_STALE_HEAP_ENTRIES = 1000
 
 
-class Timetable:
-    """Query groups ordered by their next deadline. The core owns it, but any thread may read `next_due_ns`."""
+class QueryDeadlineSchedule:
+    """Query groups ordered by their next deadline. The core owns it, but any thread may read `next_deadline_ns`."""
 
     def __init__(
-        self, clock: Callable[[], int] = time.time_ns, poll_interval_s: float = DEFAULT_POLL_INTERVAL_S
+        self,
+        clock: Callable[[], int] = time.time_ns,
+        poll_interval_s: float = DEFAULT_REEVALUATION_INTERVAL_S,
     ) -> None:
         """Create an empty timetable.
 
@@ -26,35 +28,36 @@ class Timetable:
             poll_interval_s: The interval between evaluations of a query whose next change cannot be predicted.
         """
         self.clock = clock
-        self.poll_interval_s = poll_interval_s
-        self.next_due_ns: int | None = None
-        self._scheduled_groups: dict[int, tuple[int, QueryGroup]] = {}  # by the group's creation order
+        self.reevaluation_interval_s = poll_interval_s
+        self.next_deadline_ns: int | None = None
+        self._scheduled_query_groups: dict[int, tuple[int, QueryGroup]] = {}  # by the group's creation order
         # Deadlines with creation orders. Entries can be stale, so they must not keep a removed group alive.
-        self._heap: list[tuple[int, int]] = []
+        self._deadline_heap: list[tuple[int, int]] = []
 
     def schedule(self, group: QueryGroup, due_ns: int) -> None:
         """Set a group's deadline, replacing any earlier setting."""
-        self._scheduled_groups[group.creation_order] = due_ns, group
-        heappush(self._heap, (due_ns, group.creation_order))
-        if len(self._heap) > 2 * len(self._scheduled_groups) + _MAX_STALE_HEAP_ENTRIES:
-            self._heap = [
-                (due_ns, creation_order) for creation_order, (due_ns, _) in self._scheduled_groups.items()
+        self._scheduled_query_groups[group.creation_order] = due_ns, group
+        heappush(self._deadline_heap, (due_ns, group.creation_order))
+        if len(self._deadline_heap) > 2 * len(self._scheduled_query_groups) + _MAX_STALE_HEAP_ENTRIES:
+            self._deadline_heap = [
+                (due_ns, creation_order)
+                for creation_order, (due_ns, _) in self._scheduled_query_groups.items()
             ]
-            heapify(self._heap)
-        self.next_due_ns = self._heap[0][0]
+            heapify(self._deadline_heap)
+        self.next_deadline_ns = self._deadline_heap[0][0]
 
     def unschedule(self, group: QueryGroup) -> None:
         """Remove a group's deadline, if it has one."""
-        self._scheduled_groups.pop(group.creation_order, None)
+        self._scheduled_query_groups.pop(group.creation_order, None)
 
-    def pop_due_group(self, now_ns: int) -> QueryGroup | None:
+    def pop_due_query_group(self, now_ns: int) -> QueryGroup | None:
         """Unschedule and return a group whose deadline has passed, or return None."""
         due_group = None
-        while due_group is None and self._heap and self._heap[0][0] <= now_ns:
-            due_ns, creation_order = heappop(self._heap)
-            entry = self._scheduled_groups.get(creation_order)
+        while due_group is None and self._deadline_heap and self._deadline_heap[0][0] <= now_ns:
+            due_ns, creation_order = heappop(self._deadline_heap)
+            entry = self._scheduled_query_groups.get(creation_order)
             if entry is not None and entry[0] == due_ns:
-                del self._scheduled_groups[creation_order]
+                del self._scheduled_query_groups[creation_order]
                 due_group = entry[1]
-        self.next_due_ns = self._heap[0][0] if self._heap else None
+        self.next_deadline_ns = self._deadline_heap[0][0] if self._deadline_heap else None
         return due_group

@@ -10,9 +10,9 @@ Messages are delivered even if the sender has stopped waiting.
 Two kinds of jobs leave the core thread without a result, and are *parked* so that other jobs can proceed:
 
 - A subscribe whose initial results are evaluated in the background. They arrive with the outcome of a later job.
-- A write that a remote endpoint is slow to execute. When the write ends, a `TaskDone` job completes it.
+- A write that a remote endpoint is slow to execute. When the write ends, a `OffloadedTaskDone` job completes it.
 
-The queue also feeds the core with its own jobs: a `TaskDone` for each finished background task, and a `ClockTick` when time alone
+The queue also feeds the core with its own jobs: a `OffloadedTaskDone` for each finished background task, and a `ClockTick` when time alone
 can have changed results.
 """
 
@@ -27,15 +27,15 @@ from functools import partial
 from triplewire.broker.config import SchedulerConfig
 from triplewire.broker.errors import BrokerError, TooManyRequests
 from triplewire.broker.model import (
-    BackgroundResults,
-    CoreMessage,
-    CoreOutcome,
+    BackgroundQueryOutput,
+    CoreOutputMessage,
     CoreRequest,
+    CoreRequestOutcome,
+    OffloadedTaskDone,
     OffloadedWork,
-    ResumePoint,
     SubscribeRequest,
     SubscriberId,
-    TaskDone,
+    SubscriptionResumePoint,
     UpdateResult,
 )
 from triplewire.broker.runtime.threads import WorkerThreads
@@ -47,16 +47,16 @@ from .core import Core
 from .core_thread import CoreJob, CoreThread
 from .counters import SchedulerStatistics
 from .result_stream import call_on_loop
-from .send_queues import SendQueues
-from .tick_timer import TickTimer
+from .send_queues import SendQueueRegistry
+from .tick_timer import ClockTickTimer
 
 
 class WriteQueue:
     """Bounded first-in, first-out queue of requests for the core. Its public methods run on the event loop.
 
     Attributes:
-        pending_count: The number of jobs whose senders have no result yet, including parked jobs.
-        drained: An event that is set while no job is pending.
+        pending_job_count: The number of jobs whose senders have no result yet, including parked jobs.
+        drained_event: An event that is set while no job is pending.
     """
 
     def __init__(
@@ -64,25 +64,25 @@ class WriteQueue:
         core: Core,
         store: Store,
         config: SchedulerConfig,
-        send_queues: SendQueues,
+        send_queues: SendQueueRegistry,
         statistics: SchedulerStatistics,
     ) -> None:
-        self._max_pending = config.queue_size
-        self._send_queues = send_queues
+        self._max_pending_jobs = config.queue_size
+        self._subscriber_send_queues = send_queues
         self._statistics = statistics
         self._loop = asyncio.get_running_loop()
-        self.core_thread = CoreThread(core, store, config, self._deliver_finished_jobs)
-        self._tick_timer = TickTimer(self._loop, lambda: core.next_tick_ns, self.enqueue)
-        self._evaluator_threads = WorkerThreads(config.evaluators, "evaluator")
+        self.core_thread = CoreThread(core, store, config, self._deliver_finished_job_outcomes)
+        self._clock_tick_timer = ClockTickTimer(self._loop, lambda: core.next_clock_tick_at_ns, self.enqueue)
+        self._background_query_threads = WorkerThreads(config.evaluators, "evaluator")
         self._background_tasks: set[OffloadedWork] = set()
-        self._parked_subscribes: dict[int, CoreJob] = {}  # by the id() of the request
-        self._parked_writes: dict[object, CoreJob] = {}  # by the future of the remote write
-        self.pending_count = 0
+        self._jobs_awaiting_initial_results: dict[int, CoreJob] = {}  # by the id() of the request
+        self._jobs_awaiting_remote_write: dict[object, CoreJob] = {}  # by the future of the remote write
+        self.pending_job_count = 0
         self._last_progress_at = 0.0
-        self.drained = asyncio.Event()
-        self.drained.set()
+        self.drained_event = asyncio.Event()
+        self.drained_event.set()
         self._is_draining = self.is_stopped = False
-        self.update_seconds = metrics.duration_histogram(
+        self.update_latency_histogram = metrics.duration_histogram(
             "update_seconds", "Time from an update's admission to its response"
         )
 
@@ -90,11 +90,11 @@ class WriteQueue:
 
     def check_capacity(self, request: CoreRequest) -> None:
         """Raise TooManyRequests if the queue has no room for a client's request."""
-        pending_count = self.pending_count
+        pending_count = self.pending_job_count
         if not isinstance(request, SubscribeRequest):  # slow subscribes must not lock out publishers
-            pending_count -= len(self._parked_subscribes)
-        if pending_count >= self._max_pending:
-            self._statistics.refused += 1
+            pending_count -= len(self._jobs_awaiting_initial_results)
+        if pending_count >= self._max_pending_jobs:
+            self._statistics.refused_request_count += 1
             raise TooManyRequests(f"Too many pending requests: {pending_count} (scheduler.queue_size)")
 
     def enqueue(
@@ -106,129 +106,142 @@ class WriteQueue:
         """
         trace = CURRENT_TRACE.get()
         if trace is not None:
-            trace.resume()
+            trace.restart_span_timer()
         if resumes_from is not None:
-            self._send_queues.lost_connections.pin(resumes_from)
+            self._subscriber_send_queues.lost_connections.suspend_expiry(resumes_from)
         job = CoreJob(request, self._loop.create_future(), time.monotonic(), trace, resumes_from)
-        self._start_job(job, bulk=bulk)
-        return job.future
+        self._submit_job_to_core_thread(job, bulk=bulk)
+        return job.result_future
 
-    def _start_job(self, job: CoreJob, *, bulk: bool = False) -> None:
-        if not self._unparked_count:
+    def _submit_job_to_core_thread(self, job: CoreJob, *, bulk: bool = False) -> None:
+        if not self._queued_or_running_job_count:
             self._last_progress_at = time.monotonic()
-        self.pending_count += 1
-        self.drained.clear()
+        self.pending_job_count += 1
+        self.drained_event.clear()
         self.core_thread.submit(job, bulk=bulk)
 
-    def _end_job(self) -> None:
-        self.pending_count -= 1
+    def _decrement_pending_jobs(self) -> None:
+        self.pending_job_count -= 1
         self._last_progress_at = time.monotonic()
-        if not self.pending_count:
-            self.drained.set()
+        if not self.pending_job_count:
+            self.drained_event.set()
 
     # --- delivery -----------------------------------------------------------------------------------------------
 
-    def _deliver_finished_jobs(self) -> None:
+    def _deliver_finished_job_outcomes(self) -> None:
         """Deliver the outcomes that the core thread has produced, in order."""
         finished_jobs = self.core_thread.finished_jobs
         while finished_jobs:
             job, outcome = finished_jobs.popleft()
-            if isinstance(job.request, TaskDone) and job.request.task in self._parked_writes:
-                self._end_job()
-                job = self._parked_writes.pop(job.request.task)  # the outcome belongs to the parked write
-            if job.resumes_from is not None:
-                self._send_queues.lost_connections.unpin(job.resumes_from)
-                job.resumes_from = None
+            if (
+                isinstance(job.request, OffloadedTaskDone)
+                and job.request.task in self._jobs_awaiting_remote_write
+            ):
+                self._decrement_pending_jobs()
+                job = self._jobs_awaiting_remote_write.pop(
+                    job.request.task
+                )  # the outcome belongs to the parked write
+            if job.resumed_subscriber_id is not None:
+                self._subscriber_send_queues.lost_connections.resume_expiry(job.resumed_subscriber_id)
+                job.resumed_subscriber_id = None
             if isinstance(outcome, BrokerError):
-                self._end_job()
-                self._fail_sender(job, outcome)
+                self._decrement_pending_jobs()
+                self._fail_job_future(job, outcome)
             else:
-                self._deliver_or_park(job, outcome)
-        self._tick_timer.reschedule()
+                self._complete_or_defer_job(job, outcome)
+        self._clock_tick_timer.reschedule()
 
-    def _deliver_or_park(self, job: CoreJob, outcome: CoreOutcome) -> None:
-        if outcome.pending_write is not None:
-            self._parked_writes[outcome.pending_write] = job
-            outcome.pending_write.add_done_callback(partial(call_on_loop, self._loop, self._enqueue_done))
+    def _complete_or_defer_job(self, job: CoreJob, outcome: CoreRequestOutcome) -> None:
+        if outcome.remote_write_future is not None:
+            self._jobs_awaiting_remote_write[outcome.remote_write_future] = job
+            outcome.remote_write_future.add_done_callback(
+                partial(call_on_loop, self._loop, self._enqueue_task_done_notice)
+            )
         elif not isinstance(job.request, SubscribeRequest):
             self._complete_job(job, outcome)
-        elif outcome.messages:
-            ((_, response),) = outcome.messages
-            self._complete_subscribe(job, job.request, response)
+        elif outcome.subscriber_messages:
+            ((_, response),) = outcome.subscriber_messages
+            self._complete_subscribe_request(job, job.request, response)
         else:
-            self._parked_subscribes[id(job.request)] = job
-        if outcome.background is not None:
-            self._deliver_background_results(outcome.background)
+            self._jobs_awaiting_initial_results[id(job.request)] = job
+        if outcome.background_query_output is not None:
+            self._deliver_background_query_output(outcome.background_query_output)
 
-    def _complete_job(self, job: CoreJob, outcome: CoreOutcome) -> None:
+    def _complete_job(self, job: CoreJob, outcome: CoreRequestOutcome) -> None:
         """Put an outcome's messages into the send queues, and then give the sender its result."""
-        self._end_job()
-        self._send_queues.put_all(outcome.messages, job.trace)
-        self._statistics.notifications += len(outcome.messages)
-        if outcome.reply is not None:
-            self._statistics.updates += 1
-            self.update_seconds.observe(time.monotonic() - job.admitted_at)
-        if job.sync_error is not None:
-            self._fail_sender(job, job.sync_error)
-        elif not job.future.cancelled():
-            job.future.set_result(outcome.reply)
+        self._decrement_pending_jobs()
+        self._subscriber_send_queues.enqueue_messages(outcome.subscriber_messages, job.trace)
+        self._statistics.notification_count += len(outcome.subscriber_messages)
+        if outcome.update_result is not None:
+            self._statistics.update_count += 1
+            self.update_latency_histogram.observe(time.monotonic() - job.enqueued_at)
+        if job.disk_sync_error is not None:
+            self._fail_job_future(job, job.disk_sync_error)
+        elif not job.result_future.cancelled():
+            job.result_future.set_result(outcome.update_result)
 
-    def _complete_subscribe(self, job: CoreJob, request: SubscribeRequest, response: CoreMessage) -> None:
+    def _complete_subscribe_request(
+        self, job: CoreJob, request: SubscribeRequest, response: CoreOutputMessage
+    ) -> None:
         """Send the response to a subscribe, or queue the request again if its subscription cannot be resumed."""
-        self._end_job()
-        if self._send_queues.put_subscribe_response(request, response):
-            self._statistics.notifications += 1
-            self._statistics.subscribes += 1
-            if not job.future.cancelled():
-                job.future.set_result(None)
+        self._decrement_pending_jobs()
+        if self._subscriber_send_queues.enqueue_subscribe_response(request, response):
+            self._statistics.notification_count += 1
+            self._statistics.subscribe_count += 1
+            if not job.result_future.cancelled():
+                job.result_future.set_result(None)
         else:
-            assert request.resume is not None, "only resuming can fail"
-            job.request = replace(request, resume=ResumePoint(request.resume.spuid, None))
-            self._start_job(job)
+            assert request.resume_point is not None, "only resuming can fail"
+            job.request = replace(
+                request, resume_point=SubscriptionResumePoint(request.resume_point.spuid, None)
+            )
+            self._submit_job_to_core_thread(job)
 
-    def _fail_sender(self, job: CoreJob, error: BrokerError) -> None:
-        self._statistics.failed += 1
-        if not job.future.cancelled():
-            job.future.set_exception(error)
-            job.future.exception()  # prevents asyncio's warning if the sender has disconnected
+    def _fail_job_future(self, job: CoreJob, error: BrokerError) -> None:
+        self._statistics.failed_request_count += 1
+        if not job.result_future.cancelled():
+            job.result_future.set_exception(error)
+            job.result_future.exception()  # prevents asyncio's warning if the sender has disconnected
 
-    def deliver_inline(self, outcome: CoreOutcome | BrokerError, started_at: float) -> UpdateResult:
+    def deliver_inline_update_outcome(
+        self, outcome: CoreRequestOutcome | BrokerError, started_at: float
+    ) -> UpdateResult:
         """Deliver the outcome of an update that bypassed the queue, and return its result or raise its error."""
         duration_s = time.monotonic() - started_at
-        self.core_thread.wait_seconds.observe(0.0)
-        self.core_thread.work_seconds.observe(duration_s)
+        self.core_thread.queue_wait_histogram.observe(0.0)
+        self.core_thread.work_duration_histogram.observe(duration_s)
         if isinstance(outcome, BrokerError):
-            self._statistics.failed += 1
+            self._statistics.failed_request_count += 1
             raise outcome
-        if outcome.messages:
-            self._send_queues.put_all(outcome.messages, None)
-            self._statistics.notifications += len(outcome.messages)
-        self._statistics.updates += 1
-        self.update_seconds.observe(duration_s)
-        if outcome.background is not None:
-            self._deliver_background_results(outcome.background)
-        self._tick_timer.reschedule()
-        assert outcome.reply is not None, "the embedded store completes every write before it returns"
-        return outcome.reply
+        if outcome.subscriber_messages:
+            self._subscriber_send_queues.enqueue_messages(outcome.subscriber_messages, None)
+            self._statistics.notification_count += len(outcome.subscriber_messages)
+        self._statistics.update_count += 1
+        self.update_latency_histogram.observe(duration_s)
+        if outcome.background_query_output is not None:
+            self._deliver_background_query_output(outcome.background_query_output)
+        self._clock_tick_timer.reschedule()
+        assert outcome.update_result is not None, "the embedded store completes every write before it returns"
+        return outcome.update_result
 
     # --- background evaluation ----------------------------------------------------------------------------------
 
-    def _deliver_background_results(self, results: BackgroundResults) -> None:
-        """Complete parked subscribes, deliver notifications from the background, and start new background tasks."""
+    def _deliver_background_query_output(self, results: BackgroundQueryOutput) -> None:
+        """Deliver the initial results and notifications of background evaluations, and start new tasks."""
         # Initial results must precede the notifications of the same subscription.
         for request, response in results.subscribe_replies:
-            job = self._parked_subscribes.pop(id(request))
+            job = self._jobs_awaiting_initial_results.pop(id(request))
             if isinstance(response, BrokerError):
-                self._end_job()
-                self._fail_sender(job, response)
+                self._decrement_pending_jobs()
+                self._fail_job_future(job, response)
             else:
-                self._complete_subscribe(job, request, response)
-        for subscriber, message in results.messages:
-            self._send_queues.put(subscriber, message)
-        self._statistics.notifications += len(results.messages)
-        for task in results.tasks:
+                self._complete_subscribe_request(job, request, response)
+        for subscriber, message in results.subscriber_messages:
+            self._subscriber_send_queues.enqueue_message(subscriber, message)
+        self._statistics.notification_count += len(results.subscriber_messages)
+        for task in results.tasks_to_start:
             self._background_tasks.add(task)
-            self._evaluator_threads.submit(partial(self._run_background_task, task))
+            self._background_query_threads.submit(partial(self._run_background_task, task))
 
     def _run_background_task(self, task: OffloadedWork) -> None:
         """Run a task on an evaluator thread, and report its end to the event loop."""
@@ -239,42 +252,49 @@ class WriteQueue:
 
     def _on_background_task_done(self, task: OffloadedWork) -> None:
         self._background_tasks.discard(task)
-        self._enqueue_done(task)
+        self._enqueue_task_done_notice(task)
 
-    def _enqueue_done(self, task: OffloadedWork | Future[bool]) -> None:
+    def _enqueue_task_done_notice(self, task: OffloadedWork | Future[bool]) -> None:
         if not self.is_stopped:
-            self.enqueue(TaskDone(task))
+            self.enqueue(OffloadedTaskDone(task))
 
     # --- status and shutdown ------------------------------------------------------------------------------------
 
     @property
-    def _unparked_count(self) -> int:
+    def _queued_or_running_job_count(self) -> int:
         """The number of pending jobs that are waiting for the core or being executed by it."""
-        return self.pending_count - len(self._parked_subscribes) - len(self._parked_writes)
+        return (
+            self.pending_job_count
+            - len(self._jobs_awaiting_initial_results)
+            - len(self._jobs_awaiting_remote_write)
+        )
 
     @property
-    def is_core_idle(self) -> bool:
-        """Whether an update could run now without overtaking another request. Parked subscribes do not count."""
-        return self.pending_count <= len(self._parked_subscribes)
+    def is_core_thread_idle(self) -> bool:
+        """Whether an update could run now without overtaking another request.
+
+        Subscribe requests that wait for a background evaluation do not count.
+        """
+        return self.pending_job_count <= len(self._jobs_awaiting_initial_results)
 
     @property
     def is_half_full(self) -> bool:
         """Whether at least half of `scheduler.queue_size` jobs are waiting for the core."""
-        return 2 * self._unparked_count >= self._max_pending
+        return 2 * self._queued_or_running_job_count >= self._max_pending_jobs
 
     def stalled_seconds(self) -> float:
         """Return the seconds for which jobs have waited for the core without any job completing."""
-        return time.monotonic() - self._last_progress_at if self._unparked_count else 0.0
+        return time.monotonic() - self._last_progress_at if self._queued_or_running_job_count else 0.0
 
     def start_draining(self) -> None:
-        """Stop the ticks and cancel the background tasks, so that the queue can become empty."""
+        """Stop the clock timer and cancel the background tasks, so that the queue can become empty."""
         self._is_draining = True
-        self._tick_timer.stop()
+        self._clock_tick_timer.stop()
         for task in self._background_tasks:
             task.abandon()
 
     async def stop(self) -> None:
         """Stop the evaluator threads and the core thread."""
         self.is_stopped = True
-        self._evaluator_threads.stop()
+        self._background_query_threads.stop()
         await self.core_thread.stop()

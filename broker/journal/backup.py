@@ -9,15 +9,15 @@ from itertools import zip_longest
 from pathlib import Path
 
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.files import atomic_writer, sync_tree, write_synced
+from triplewire.broker.runtime.files import atomic_writer, fsync_folder_recursively, write_and_fsync
 
-from .inspection import verify
+from .inspection import verify_data_directory
 from .point_in_time import PointInTime, find_clock_anomaly
-from .receipts import CHECKPOINT_NAME, read_checkpoint_sequence
+from .receipts import RECEIPT_CHECKPOINT_FILE_NAME, read_checkpoint_sequence_number
 from .recovery import rebuild_dataset
-from .segment import SEGMENTS_FOLDER, list_segment_starts, segment_path
+from .segment import SEGMENTS_FOLDER, list_segment_start_sequences, segment_path
 from .snapshot import SNAPSHOTS_FOLDER as SNAPSHOTS
-from .snapshot import Snapshot, snapshot_path, snapshot_sequences
+from .snapshot import Snapshot, list_snapshot_sequence_numbers, snapshot_path
 
 _MAX_COPY_ATTEMPTS = 5
 
@@ -26,8 +26,8 @@ _MAX_COPY_ATTEMPTS = 5
 class BackupResult:
     """Result of a backup: the sequence number of the last copied record, and the size of the copy in bytes."""
 
-    sequence: int
-    size: int
+    last_sequence_number: int
+    size_bytes: int
 
 
 def back_up(directory: Path, out: Path) -> BackupResult:
@@ -42,7 +42,7 @@ def back_up(directory: Path, out: Path) -> BackupResult:
     """
     if out.exists() and any(out.iterdir()):
         raise StoreError(f"{out} already exists and is not empty")
-    if not snapshot_sequences(directory) and not list_segment_starts(directory):
+    if not list_snapshot_sequence_numbers(directory) and not list_segment_start_sequences(directory):
         raise StoreError(f"{directory} has neither a journal nor snapshots")
     for _ in range(_MAX_COPY_ATTEMPTS):
         try:
@@ -54,22 +54,24 @@ def back_up(directory: Path, out: Path) -> BackupResult:
             raise StoreError(f"{out} can't be written: {error.strerror}") from error
     else:
         raise StoreError(f"{directory} changes faster than it can be copied")
-    report = verify(out)
+    report = verify_data_directory(out)
     if report.problems:
         raise JournalDamaged(str(out), 0, f"an intact copy; {report.problems[0]}")
-    last_sequences = [segment.last_sequence for segment in report.segments] + [
-        entry.sequence for entry in report.snapshots
+    last_sequences = [segment.last_sequence_number for segment in report.segment_reports] + [
+        entry.sequence_number for entry in report.snapshot_reports
     ]
-    size = sum(entry.size for entry in report.segments) + sum(entry.size for entry in report.snapshots)
+    size = sum(entry.size_bytes for entry in report.segment_reports) + sum(
+        entry.size_bytes for entry in report.snapshot_reports
+    )
     return BackupResult(max(last_sequences), size)
 
 
 def _copy_data_directory(directory: Path, out: Path) -> None:
     (out / SEGMENTS_FOLDER).mkdir(parents=True)
     (out / SNAPSHOTS).mkdir()
-    _copy_receipts(directory, out)
+    _copy_idempotency_checkpoint(directory, out)
     base_sequence = 0
-    for sequence in reversed(snapshot_sequences(directory)):
+    for sequence in reversed(list_snapshot_sequence_numbers(directory)):
         try:
             Snapshot.open_verified(directory, sequence)
         except JournalDamaged:
@@ -77,33 +79,35 @@ def _copy_data_directory(directory: Path, out: Path) -> None:
         shutil.copytree(snapshot_path(directory, sequence), snapshot_path(out, sequence))
         base_sequence = sequence
         break
-    checkpoint = read_checkpoint_sequence(out)
+    checkpoint = read_checkpoint_sequence_number(out)
     if checkpoint is not None:  # later receipts are in the records
         base_sequence = min(base_sequence, checkpoint)
-    segment_starts = list_segment_starts(directory)
+    segment_starts = list_segment_start_sequences(directory)
     for first, next_first in zip_longest(segment_starts, segment_starts[1:]):
         if next_first is None or next_first - 1 > base_sequence:
             shutil.copyfile(segment_path(directory, first), segment_path(out, first))
     if checkpoint is None:  # the first request with a key may have arrived during the copy
-        _copy_receipts(directory, out)
-    sync_tree(out)
+        _copy_idempotency_checkpoint(directory, out)
+    fsync_folder_recursively(out)
 
 
-def _copy_receipts(directory: Path, out: Path) -> None:
-    if (directory / CHECKPOINT_NAME).exists():
-        write_synced(out / CHECKPOINT_NAME, (directory / CHECKPOINT_NAME).read_bytes())
+def _copy_idempotency_checkpoint(directory: Path, out: Path) -> None:
+    if (directory / RECEIPT_CHECKPOINT_FILE_NAME).exists():
+        write_and_fsync(
+            out / RECEIPT_CHECKPOINT_FILE_NAME, (directory / RECEIPT_CHECKPOINT_FILE_NAME).read_bytes()
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreResult:
     """Result of a restore: the restored sequence number and the number of quads written.
 
-    `clock_warning` explains why the requested time may have selected the wrong record; normally it is empty.
+    `clock_anomaly_warning` explains why the requested time may have selected the wrong record; normally it is empty.
     """
 
-    sequence: int
-    quads: int
-    clock_warning: str = ""
+    last_sequence_number: int
+    quad_count: int
+    clock_anomaly_warning: str = ""
 
 
 def restore(directory: Path, out: Path, at: PointInTime | None = None) -> RestoreResult:
@@ -125,7 +129,7 @@ def restore(directory: Path, out: Path, at: PointInTime | None = None) -> Restor
     except OSError as error:
         raise StoreError(f"{out} can't be written: {error.strerror}") from error
     return RestoreResult(
-        state.sequence,
+        state.last_sequence_number,
         quad_count,
-        find_clock_anomaly(directory, state.sequence) if isinstance(at, datetime) else "",
+        find_clock_anomaly(directory, state.last_sequence_number) if isinstance(at, datetime) else "",
     )

@@ -1,6 +1,6 @@
 """Wire format in which a leader sends its journal to a follower: a snapshot, then an endless feed of records.
 
-A snapshot is a series of gzip members. The first is one line of JSON (`SnapshotHeader`), and the others are the
+A snapshot is a series of gzip members. The first is one line of JSON (`SnapshotStreamHeader`), and the others are the
 snapshot's parts as stored on disk. Records are framed as in a segment (record.py). Between records, and while the
 leader is idle, heartbeats report the position of the journal::
 
@@ -28,17 +28,17 @@ from .quad_lines import (
     OXIGRAPH_VERSION,
     load_with_blank_nodes,
     load_without_blank_nodes,
-    normalize_lines,
+    normalize_nquads,
     parse_graph_name,
-    split_by_blank_nodes,
+    partition_lines_by_blank_nodes,
 )
 from .record import RECORD_HEADER, RECORD_MAGIC, JournalRecord, RecordFrame, decode_record
-from .segment import list_segment_starts
-from .snapshot import GZIP_WBITS, Snapshot, snapshot_sequences
+from .segment import list_segment_start_sequences
+from .snapshot import GZIP_WBITS, Snapshot, list_snapshot_sequence_numbers
 
 RECORDS_MEDIA_TYPE = "application/vnd.triplewire.journal"
 SNAPSHOT_MEDIA_TYPE = "application/vnd.triplewire.snapshot"
-HEARTBEAT_BYTES = 24
+HEARTBEAT_SIZE_BYTES = 24
 _HEARTBEAT_MAGIC = b"TWJb"
 _HEARTBEAT_STRUCT = struct.Struct("<4sQQ")
 _READ_CHUNK_BYTES = 256 * 1024
@@ -47,8 +47,8 @@ _READ_CHUNK_BYTES = 256 * 1024
 class JournalHeartbeat(NamedTuple):
     """Heartbeat with the leader's last committed sequence number and its current time."""
 
-    sequence: int
-    time_ms: int
+    last_sequence_number: int
+    sent_at_ms: int
 
 
 FeedMessage: TypeAlias = RecordFrame | JournalHeartbeat
@@ -60,7 +60,7 @@ def encode_heartbeat(sequence: int) -> bytes:
     return body + zlib.crc32(body).to_bytes(4, "little")
 
 
-class FeedParser:
+class JournalFeedParser:
     """Incremental parser for a feed of records and heartbeats, whose bytes may be split anywhere."""
 
     def __init__(self, max_record_bytes: int) -> None:
@@ -110,27 +110,27 @@ class FeedParser:
         return RecordFrame(sequence, time_ms, flags, payload), end - offset
 
     def _parse_heartbeat(self, offset: int) -> tuple[FeedMessage, int] | None:
-        raw = bytes(self._buffer[offset : offset + HEARTBEAT_BYTES])
-        if len(raw) < HEARTBEAT_BYTES:
+        raw = bytes(self._buffer[offset : offset + HEARTBEAT_SIZE_BYTES])
+        if len(raw) < HEARTBEAT_SIZE_BYTES:
             return None
         if zlib.crc32(raw[:-4]) != int.from_bytes(raw[-4:], "little"):
             raise ValueError("corrupt heartbeat")
         _, sequence, time_ms = _HEARTBEAT_STRUCT.unpack(raw[:-4])
-        return JournalHeartbeat(sequence, time_ms), HEARTBEAT_BYTES
+        return JournalHeartbeat(sequence, time_ms), HEARTBEAT_SIZE_BYTES
 
 
-def decode_normalized(frame: RecordFrame, oxigraph_version: str) -> JournalRecord:
+def decode_and_normalize_record(frame: RecordFrame, oxigraph_version: str) -> JournalRecord:
     """Decode the record in a frame, and normalize its N-Quads if another version of Oxigraph wrote them.
 
     Raises:
         ValueError, SyntaxError: The frame does not hold a valid record.
     """
     record = decode_record(frame)
-    return record if oxigraph_version == OXIGRAPH_VERSION else record.normalized()
+    return record if oxigraph_version == OXIGRAPH_VERSION else record.with_normalized_nquads()
 
 
 @dataclass(frozen=True, slots=True)
-class SnapshotHeader:
+class SnapshotStreamHeader:
     """JSON header of a streamed snapshot. Sequence 0 without quads is the empty dataset before record 1."""
 
     epoch: str
@@ -140,7 +140,7 @@ class SnapshotHeader:
     writer: str = OXIGRAPH_VERSION
 
     @classmethod
-    def parse(cls, line: bytes) -> SnapshotHeader:
+    def parse(cls, line: bytes) -> SnapshotStreamHeader:
         """Parse the first line of a snapshot. Raise `ValueError`, `KeyError` or `TypeError` if it is not a header."""
         content = json.loads(line)
         return cls(**{**content, "graphs": tuple(content["graphs"])})
@@ -159,8 +159,8 @@ class SnapshotStream:
         self._files: list[IO[bytes]] = []
         self.header = self._open_newest_snapshot(directory, epoch)
 
-    def _open_newest_snapshot(self, directory: Path, epoch: str) -> SnapshotHeader:
-        for sequence in reversed(snapshot_sequences(directory)):
+    def _open_newest_snapshot(self, directory: Path, epoch: str) -> SnapshotStreamHeader:
+        for sequence in reversed(list_snapshot_sequence_numbers(directory)):
             try:
                 snapshot = Snapshot.open(directory, sequence)
                 self._files = [
@@ -171,9 +171,9 @@ class SnapshotStream:
                 self._exit_stack.close()
                 continue
             manifest = snapshot.manifest
-            return SnapshotHeader(epoch, sequence, manifest.graphs, manifest.quads, manifest.writer)
-        if list_segment_starts(directory)[:1] in ([], [1]):
-            return SnapshotHeader(epoch, 0, (), 0)
+            return SnapshotStreamHeader(epoch, sequence, manifest.graphs, manifest.quads, manifest.writer)
+        if list_segment_start_sequences(directory)[:1] in ([], [1]):
+            return SnapshotStreamHeader(epoch, 0, (), 0)
         raise StoreError("there is no intact snapshot to start from")
 
     def chunks(self) -> Iterator[bytes]:
@@ -188,7 +188,7 @@ class SnapshotStream:
         self._exit_stack.close()
 
 
-def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotHeader:
+def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotStreamHeader:
     """Load the bytes of a `SnapshotStream` into an empty store, and return the snapshot's header.
 
     Raises:
@@ -197,12 +197,12 @@ def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotHeader:
     """
     members = _read_gzip_members(file)
     try:
-        header = SnapshotHeader.parse(next(members))
+        header = SnapshotStreamHeader.parse(next(members))
         quad_count = 0
         for text in members:
-            lines = text if header.writer == OXIGRAPH_VERSION else normalize_lines(text)
+            lines = text if header.writer == OXIGRAPH_VERSION else normalize_nquads(text)
             quad_count += lines.count(b"\n")
-            plain, labeled = split_by_blank_nodes(lines)
+            plain, labeled = partition_lines_by_blank_nodes(lines)
             load_without_blank_nodes(store, plain)
             load_with_blank_nodes(store, labeled)
     except (zlib.error, KeyError, TypeError, StopIteration) as error:

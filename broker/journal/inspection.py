@@ -11,33 +11,33 @@ from triplewire.broker.errors import JournalDamaged
 
 from .reader import JournalReader
 from .record import JournalRecord
-from .segment import SEGMENTS_FOLDER, SegmentReader, list_segment_starts, segment_path
-from .snapshot import Snapshot, snapshot_path, snapshot_sequences
+from .segment import SEGMENTS_FOLDER, SegmentReader, list_segment_start_sequences, segment_path
+from .snapshot import Snapshot, list_snapshot_sequence_numbers, snapshot_path
 
 
 @dataclass(frozen=True, slots=True)
-class SegmentReport:
+class SegmentVerificationReport:
     """Verification result for one segment.
 
-    `last_sequence` is less than `first_sequence` if the segment has no records. `problem` is empty if it is intact.
+    `last_sequence_number` is less than `first_sequence_number` if the segment has no records. `problem` is empty if it is intact.
     """
 
     path: Path
-    first_sequence: int
-    last_sequence: int
-    size: int
-    torn_bytes: int
+    first_sequence_number: int
+    last_sequence_number: int
+    size_bytes: int
+    incomplete_tail_bytes: int
     problem: str
 
 
 @dataclass(frozen=True, slots=True)
-class SnapshotReport:
+class SnapshotVerificationReport:
     """Verification result for one snapshot. `problem` is empty if the snapshot is intact."""
 
     path: Path
-    sequence: int
-    quads: int
-    size: int
+    sequence_number: int
+    quad_count: int
+    size_bytes: int
     problem: str
 
 
@@ -45,32 +45,36 @@ class SnapshotReport:
 class VerificationReport:
     """Verification results for all segments and snapshots of a data directory."""
 
-    segments: tuple[SegmentReport, ...]
-    snapshots: tuple[SnapshotReport, ...]
+    segment_reports: tuple[SegmentVerificationReport, ...]
+    snapshot_reports: tuple[SnapshotVerificationReport, ...]
 
     @property
     def problems(self) -> tuple[str, ...]:
         """One message for each damaged snapshot, and for each error that would prevent the broker from starting."""
-        messages = [report.problem for report in self.segments] + [
-            report.problem for report in self.snapshots
+        messages = [report.problem for report in self.segment_reports] + [
+            report.problem for report in self.snapshot_reports
         ]
         return tuple(problem for problem in messages if problem)
 
 
-def verify(directory: Path) -> VerificationReport:
+def verify_data_directory(directory: Path) -> VerificationReport:
     """Check every byte of all segments and snapshots, continuing past damaged files."""
-    segment_starts = list_segment_starts(directory)
+    segment_starts = list_segment_start_sequences(directory)
     segments = []
     expected_first: int | None = None
     for index, first in enumerate(segment_starts):
         report = _verify_segment(directory, first, expected_first, is_last=index == len(segment_starts) - 1)
         segments.append(report)
-        expected_first = None if report.problem else report.last_sequence + 1
-    snapshots = [_verify_snapshot(directory, sequence) for sequence in snapshot_sequences(directory)]
+        expected_first = None if report.problem else report.last_sequence_number + 1
+    snapshots = [
+        _verify_snapshot(directory, sequence) for sequence in list_snapshot_sequence_numbers(directory)
+    ]
     return VerificationReport(tuple(segments), tuple(snapshots))
 
 
-def dump(directory: Path, after: int = 0, up_to: int | None = None) -> Iterator[JournalRecord]:
+def iter_journal_records(
+    directory: Path, after: int = 0, up_to: int | None = None
+) -> Iterator[JournalRecord]:
     """Yield the records with `after < sequence <= up_to`, oldest first.
 
     Raises:
@@ -79,32 +83,32 @@ def dump(directory: Path, after: int = 0, up_to: int | None = None) -> Iterator[
     """
     with JournalReader(directory, after) as reader:
         for record in reader:
-            if up_to is not None and record.sequence > up_to:
+            if up_to is not None and record.sequence_number > up_to:
                 return
             yield record
 
 
 def _verify_segment(
     directory: Path, first: int, expected_first: int | None, *, is_last: bool
-) -> SegmentReport:
+) -> SegmentVerificationReport:
     path = segment_path(directory, first)
     last_sequence, torn_bytes, problem = first - 1, 0, ""
     try:
         with closing(SegmentReader(path)) as reader:
-            for frame in reader.frames():
-                last_sequence = frame.sequence
-            torn_bytes = reader.check_tail(is_last=is_last)
+            for frame in reader.iter_record_frames():
+                last_sequence = frame.sequence_number
+            torn_bytes = reader.check_trailing_bytes(is_last=is_last)
     except JournalDamaged as error:
         problem = str(error)
     if not problem and expected_first not in {None, first}:
         expectation = f"a segment that begins with record {expected_first}, not {first}"
         problem = str(JournalDamaged(str(directory / SEGMENTS_FOLDER), 0, expectation))
-    return SegmentReport(path, first, last_sequence, path.stat().st_size, torn_bytes, problem)
+    return SegmentVerificationReport(path, first, last_sequence, path.stat().st_size, torn_bytes, problem)
 
 
-def _verify_snapshot(directory: Path, sequence: int) -> SnapshotReport:
+def _verify_snapshot(directory: Path, sequence: int) -> SnapshotVerificationReport:
     try:
         snapshot = Snapshot.open_verified(directory, sequence)
     except JournalDamaged as error:
-        return SnapshotReport(snapshot_path(directory, sequence), sequence, 0, 0, str(error))
-    return SnapshotReport(snapshot.path, sequence, snapshot.manifest.quads, snapshot.size, "")
+        return SnapshotVerificationReport(snapshot_path(directory, sequence), sequence, 0, 0, str(error))
+    return SnapshotVerificationReport(snapshot.path, sequence, snapshot.manifest.quads, snapshot.size, "")

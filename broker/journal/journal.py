@@ -1,7 +1,7 @@
 """The writing side of the journal.
 
 The writer's thread applies a change in three steps: `append` the record, write the change to the store, and call
-`commit_last`. If the store rejects the change, the writer calls `undo_last` instead, which removes the record.
+`commit_last_record`. If the store rejects the change, the writer calls `undo_last_record` instead, which removes the record.
 Readers and snapshots see only committed records. `sync`, `apply_retention`, reading and snapshots may run on other
 threads.
 """
@@ -19,16 +19,16 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.clock import seconds_since_boot
-from triplewire.broker.runtime.files import sync_folder
+from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.telemetry import metrics
 
 from .reader import JournalReader
-from .receipts import read_checkpoint_sequence
+from .receipts import read_checkpoint_sequence_number
 from .record import JournalRecord, encode_record
-from .repair import set_aside_segments
+from .repair import quarantine_all_segments
 from .segment import SEGMENTS_FOLDER
 from .segments import SegmentFiles
-from .snapshot import snapshot_sequences
+from .snapshot import list_snapshot_sequence_numbers
 
 log = logging.getLogger("triplewire.broker.journal")
 
@@ -44,23 +44,27 @@ class Journal:
     def __init__(self, directory: Path, config: JournalConfig, lock: DirectoryLock) -> None:
         self.directory = directory
         self._config = config
-        self._lock = lock
-        self._segments = SegmentFiles(directory, config)
-        end = self._segments.open_at_end()
-        snapshots = snapshot_sequences(directory)
-        self.torn_bytes = end.torn_bytes
+        self._directory_lock = lock
+        self._segment_files = SegmentFiles(directory, config)
+        end = self._segment_files.open_for_appending()
+        snapshots = list_snapshot_sequence_numbers(directory)
+        self.incomplete_tail_bytes = end.incomplete_tail_bytes
         # If the segments were deleted but the snapshots were not, do not reuse the snapshots' sequence numbers.
-        self._last_sequence = self._committed_sequence = max([end.sequence, *snapshots])
-        if self._last_sequence > end.sequence:
-            self._segments.close()
+        self._last_sequence_number = self._committed_sequence_number = max(
+            [end.last_sequence_number, *snapshots]
+        )
+        if self._last_sequence_number > end.last_sequence_number:
+            self._segment_files.close()
         self._uncommitted_bytes = 0
-        self._clock = _RecordClock(end.time_ms)
-        self._appended_records = self._appended_bytes = self._synced_bytes = 0
+        self._record_clock = _RecordTimestampClock(end.last_record_time_ms)
+        self._appended_record_count = self._appended_bytes = self._synced_bytes = 0
         self._synced_at = 0.0
-        self._fully_synced_at = 0.0  # time.monotonic() when all appended records were last durable
+        self._all_records_durable_at = 0.0  # time.monotonic() when all appended records were last durable
         snapshot_sequence = snapshots[-1] if snapshots else 0
         self._bytes_at_last_snapshot = (
-            -self._segments.size_after(snapshot_sequence) if snapshot_sequence < self._last_sequence else 0
+            -self._segment_files.total_bytes_after_record(snapshot_sequence)
+            if snapshot_sequence < self._last_sequence_number
+            else 0
         )
 
     @classmethod
@@ -74,7 +78,7 @@ class Journal:
         lock = DirectoryLock(directory)
         try:
             (directory / SEGMENTS_FOLDER).mkdir(exist_ok=True)
-            sync_folder(directory)
+            fsync_folder(directory)
             return cls(directory, config, lock)
         except OSError as error:
             lock.release()
@@ -85,40 +89,40 @@ class Journal:
             lock.release()
             raise
 
-    def restart_after(self, sequence: int) -> None:
+    def restart_empty_after_snapshot(self, sequence: int) -> None:
         """Set all segments aside, and start an empty journal after the snapshot with number `sequence`.
 
         Raises:
             OSError: A segment cannot be renamed.
         """
-        self._segments.close_without_sync()
-        set_aside_segments(self.directory)
-        self._segments = SegmentFiles(self.directory, self._config)
-        self._last_sequence = self._committed_sequence = sequence
+        self._segment_files.close_without_sync()
+        quarantine_all_segments(self.directory)
+        self._segment_files = SegmentFiles(self.directory, self._config)
+        self._last_sequence_number = self._committed_sequence_number = sequence
         self._uncommitted_bytes = 0
-        self._appended_records = self._appended_bytes = self._synced_bytes = 0
+        self._appended_record_count = self._appended_bytes = self._synced_bytes = 0
         self._bytes_at_last_snapshot = 0
 
     @property
-    def last_sequence(self) -> int:
+    def last_sequence_number(self) -> int:
         """Sequence number of the last appended record, or 0 if there has never been a record."""
-        return self._last_sequence
+        return self._last_sequence_number
 
     @property
-    def committed_sequence(self) -> int:
+    def committed_sequence_number(self) -> int:
         """Sequence number of the last record that has also been applied to the store."""
-        return self._committed_sequence
+        return self._committed_sequence_number
 
     @property
-    def last_time_ms(self) -> int:
+    def last_record_time_ms(self) -> int:
         """Timestamp of the last appended record, in milliseconds since the epoch."""
-        return self._clock.last_ms
+        return self._record_clock.last_timestamp_ms
 
     @property
-    def first_sequence(self) -> int:
+    def first_sequence_number(self) -> int:
         """Sequence number of the oldest retained record, or of the next record if the journal is empty."""
-        first = self._segments.first_sequence
-        return self._last_sequence + 1 if first is None else first
+        first = self._segment_files.first_sequence_number
+        return self._last_sequence_number + 1 if first is None else first
 
     def append(self, delta: QuadDelta, client: str, now: float) -> int:
         """Append a record for `delta` and return its sequence number. `now` is in seconds since the epoch.
@@ -131,29 +135,29 @@ class Journal:
             MalformedRequest: A term cannot be written as N-Quads. The journal is unchanged.
             StoreError: The write failed. The journal is unchanged, and the next append may succeed.
         """
-        sequence = self._last_sequence + 1
-        now_ms, last_ms = int(now * 1000), self._clock.last_ms
-        is_clock_corrected = now_ms < last_ms and self._clock.was_clock_ahead(
-            now_ms, self._segments.list_segments()[0].time_ms
+        sequence = self._last_sequence_number + 1
+        now_ms, last_ms = int(now * 1000), self._record_clock.last_timestamp_ms
+        is_clock_corrected = now_ms < last_ms and self._record_clock.was_system_clock_ahead(
+            now_ms, self._segment_files.list_segments()[0].first_record_time_ms
         )
         time_ms = now_ms if is_clock_corrected else max(now_ms, last_ms)
         data = encode_record(JournalRecord.from_delta(delta, sequence, time_ms, client))
         try:
-            self._segments.append(data, sequence, time_ms, new_segment=is_clock_corrected)
+            self._segment_files.append(data, sequence, time_ms, new_segment=is_clock_corrected)
         except StoreError:
-            metrics.APPEND_FAILED.inc()
+            metrics.JOURNAL_APPEND_FAILURES.inc()
             raise
         if self._appended_bytes == self._synced_bytes:
-            self._fully_synced_at = time.monotonic()
-        self._committed_sequence = self._last_sequence
-        self._last_sequence = sequence
+            self._all_records_durable_at = time.monotonic()
+        self._committed_sequence_number = self._last_sequence_number
+        self._last_sequence_number = sequence
         self._uncommitted_bytes = len(data)
-        self._clock.note_timestamp(time_ms, now_ms)
+        self._record_clock.remember_record_timestamp(time_ms, now_ms)
         if is_clock_corrected:
             log.warning(
                 "the clock was ahead by %.0f s until record %d", (last_ms - now_ms) / 1000, sequence - 1
             )
-        self._appended_records += 1
+        self._appended_record_count += 1
         self._appended_bytes += len(data)
         return sequence
 
@@ -163,39 +167,41 @@ class Journal:
         Raises:
             StoreError: Such a record cannot be written.
         """
-        self._segments.check_free_space(size)
+        self._segment_files.check_free_space(size)
 
     @property
-    def failure(self) -> str:
+    def write_error_message(self) -> str:
         """The error that blocks appending until `resume_after_failure` is called, or an empty string."""
-        return self._segments.failure
+        return self._segment_files.write_error_message
 
     def resume_after_failure(self) -> None:
-        """Allow appending again after a `failure`. A snapshot must already hold every committed record.
+        """Allow appending again after a `write_error_message`. A snapshot must already hold every committed record.
 
         Raises:
             StoreError: The disk still fails.
         """
-        self._segments.resume_after_failure(self._committed_sequence + 1, self._clock.last_ms)
-        self._last_sequence = self._committed_sequence
+        self._segment_files.resume_after_failure(
+            self._committed_sequence_number + 1, self._record_clock.last_timestamp_ms
+        )
+        self._last_sequence_number = self._committed_sequence_number
         self._uncommitted_bytes = 0
         self._synced_bytes = self._appended_bytes
 
-    def commit_last(self) -> None:
+    def commit_last_record(self) -> None:
         """Mark the last appended record as applied to the store, which makes the record visible to readers."""
-        self._committed_sequence = self._last_sequence
+        self._committed_sequence_number = self._last_sequence_number
         self._uncommitted_bytes = 0
 
-    def undo_last(self) -> None:
+    def undo_last_record(self) -> None:
         """Durably remove the last appended record, whose change the store rejected.
 
         Raises:
             StoreError: The record cannot be removed. Appending then fails until `resume_after_failure` is called.
         """
         assert self._uncommitted_bytes, "a committed record cannot be undone"
-        self._segments.undo_append(self._uncommitted_bytes)
-        self._last_sequence -= 1
-        self._appended_records -= 1
+        self._segment_files.undo_append(self._uncommitted_bytes)
+        self._last_sequence_number -= 1
+        self._appended_record_count -= 1
         self._appended_bytes -= self._uncommitted_bytes
         self._synced_bytes = min(self._synced_bytes, self._appended_bytes)
         self._uncommitted_bytes = 0
@@ -213,22 +219,26 @@ class Journal:
             StoreError: The disk failed. It is unknown which records were lost, so appending fails until
                 `resume_after_failure` is called.
         """
-        segments, appended_bytes, started_at = self._segments, self._appended_bytes, time.monotonic()
+        segments, appended_bytes, started_at = self._segment_files, self._appended_bytes, time.monotonic()
         segments.sync()
-        if segments is not self._segments:  # `restart_after` ran during the sync
+        if segments is not self._segment_files:  # `restart_empty_after_snapshot` ran during the sync
             return
         self._synced_bytes = max(self._synced_bytes, appended_bytes)
         self._synced_at = max(self._synced_at, now)
-        self._fully_synced_at = started_at
+        self._all_records_durable_at = started_at
 
     @property
-    def unsynced_s(self) -> float:
+    def unsynced_duration_s(self) -> float:
         """Seconds for which the journal has had records that are not yet durable, or 0 if all are synced."""
-        return 0.0 if self._appended_bytes == self._synced_bytes else time.monotonic() - self._fully_synced_at
+        return (
+            0.0
+            if self._appended_bytes == self._synced_bytes
+            else time.monotonic() - self._all_records_durable_at
+        )
 
     def read(self, after: int = 0) -> JournalReader:
         """Return a reader of the committed records after sequence number `after`, usable from any thread."""
-        return JournalReader(self.directory, after, get_committed=lambda: self._committed_sequence)
+        return JournalReader(self.directory, after, get_committed=lambda: self._committed_sequence_number)
 
     def is_snapshot_due(self) -> bool:
         """Return whether enough bytes were appended since the last snapshot to require a new snapshot."""
@@ -245,20 +255,20 @@ class Journal:
 
     def apply_retention(self, now: float) -> int:
         """Delete segments beyond the age or size limit that every snapshot covers, and return their number."""
-        return self._segments.apply_retention(self._last_obsolete_sequence(), int(now * 1000))
+        return self._segment_files.apply_retention(self._last_deletable_sequence_number(), int(now * 1000))
 
     def statistics(self) -> JournalStatistics:
         """Return the journal's current sequence numbers, sizes and counters."""
         return JournalStatistics(
-            first_sequence=self.first_sequence,
-            last_sequence=self._last_sequence,
-            segments=self._segments.count,
-            size=self._segments.size,
-            appended_records=self._appended_records,
+            first_sequence=self.first_sequence_number,
+            last_sequence=self._last_sequence_number,
+            segments=self._segment_files.count,
+            size=self._segment_files.total_bytes,
+            appended_records=self._appended_record_count,
             appended_bytes=self._appended_bytes,
             unsynced_bytes=self._appended_bytes - self._synced_bytes,
             bytes_since_snapshot=self._appended_bytes - self._bytes_at_last_snapshot,
-            torn_bytes=self.torn_bytes,
+            torn_bytes=self.incomplete_tail_bytes,
         )
 
     def close(self) -> None:
@@ -268,14 +278,17 @@ class Journal:
             StoreError: The disk failed.
         """
         try:
-            self._segments.close()
+            self._segment_files.close()
         finally:
-            self._lock.release()
+            self._directory_lock.release()
 
-    def _last_obsolete_sequence(self) -> int:
-        """Return the last record that no start needs: all snapshots have its change, and the checkpoint its receipt."""
-        covered = min(snapshot_sequences(self.directory), default=0)
-        checkpoint = read_checkpoint_sequence(self.directory)
+    def _last_deletable_sequence_number(self) -> int:
+        """Return the sequence number of the last record that a restart does not need.
+
+        All snapshots contain the changes up to that record, and the idempotency checkpoint contains their receipts.
+        """
+        covered = min(list_snapshot_sequence_numbers(self.directory), default=0)
+        checkpoint = read_checkpoint_sequence_number(self.directory)
         return covered if checkpoint is None else min(covered, checkpoint)
 
 
@@ -325,48 +338,52 @@ class DirectoryLock:
             self._fd = -1
 
 
-class _RecordClock:
+class _RecordTimestampClock:
     """Tracker of system clock jumps, used to choose the timestamps of records. Not thread-safe.
 
     Timestamps are used to find a point in time in the journal, so they should not decrease. A system clock that goes
     back has two possible causes that look alike. It may be wrong now, as after a boot without a clock battery; then
-    records reuse the last timestamp, `last_ms`, until the clock has caught up. Or it was wrong before; then catching
+    records reuse the last timestamp, `last_timestamp_ms`, until the clock has caught up. Or it was wrong before; then catching
     up would take too long, and the new time is accepted.
     """
 
     def __init__(self, last_ms: int) -> None:
-        self.last_ms = last_ms
+        self.last_timestamp_ms = last_ms
         # System time minus time since boot: at the last record, and before the clock last jumped forward.
-        self._boot_offset_ms: int | None = None
-        self._offset_before_jump_ms: int | None = None
+        self._estimated_boot_time_ms: int | None = None
+        self._boot_time_before_clock_jump_ms: int | None = None
 
-    def was_clock_ahead(self, now_ms: int, first_ms: int) -> bool:
+    def was_system_clock_ahead(self, now_ms: int, first_ms: int) -> bool:
         """Return whether the last record's timestamp was too late, and `now_ms` is correct.
 
         `first_ms` is the timestamp of the oldest retained record.
         """
-        behind_ms = self.last_ms - now_ms
+        behind_ms = self.last_timestamp_ms - now_ms
         if behind_ms <= _MIN_CLOCK_JUMP_MS:
             return False
         is_jump_reverted = (
-            self._offset_before_jump_ms is not None
-            and abs(self._offset_from_boot(now_ms) - self._offset_before_jump_ms) < _MIN_CLOCK_JUMP_MS
+            self._boot_time_before_clock_jump_ms is not None
+            and abs(self._estimate_boot_time_ms(now_ms) - self._boot_time_before_clock_jump_ms)
+            < _MIN_CLOCK_JUMP_MS
         )
         return is_jump_reverted or (behind_ms > _MAX_CLOCK_SETBACK_MS and now_ms >= first_ms)
 
-    def note_timestamp(self, time_ms: int, now_ms: int) -> None:
+    def remember_record_timestamp(self, time_ms: int, now_ms: int) -> None:
         """Remember that a record was stamped `time_ms` while the system clock showed `now_ms`."""
-        offset_ms = self._offset_from_boot(now_ms)
-        if self._boot_offset_ms is not None and offset_ms - self._boot_offset_ms > _MIN_CLOCK_JUMP_MS:
-            self._offset_before_jump_ms = self._boot_offset_ms
-        self._boot_offset_ms = offset_ms
-        self.last_ms = time_ms
+        offset_ms = self._estimate_boot_time_ms(now_ms)
+        if (
+            self._estimated_boot_time_ms is not None
+            and offset_ms - self._estimated_boot_time_ms > _MIN_CLOCK_JUMP_MS
+        ):
+            self._boot_time_before_clock_jump_ms = self._estimated_boot_time_ms
+        self._estimated_boot_time_ms = offset_ms
+        self.last_timestamp_ms = time_ms
 
     @staticmethod
-    def _offset_from_boot(time_ms: int) -> int:
-        return time_ms - since_boot_ms()
+    def _estimate_boot_time_ms(time_ms: int) -> int:
+        return time_ms - milliseconds_since_boot()
 
 
-def since_boot_ms() -> int:
+def milliseconds_since_boot() -> int:
     """Return the milliseconds since boot, which changes of the system clock do not affect."""
     return int(seconds_since_boot() * 1000)

@@ -10,17 +10,17 @@ from typing import TypeAlias
 from triplewire.broker.errors import JournalDamaged, StoreError
 
 from .reader import JournalReader
-from .segment import MAX_SEQUENCE, list_segment_starts, read_header, segment_path
-from .snapshot import Snapshot, snapshot_sequences
+from .segment import MAX_SEQUENCE_NUMBER, list_segment_start_sequences, read_header, segment_path
+from .snapshot import Snapshot, list_snapshot_sequence_numbers
 
 # A sequence number, or a timezone-aware time.
 PointInTime: TypeAlias = int | datetime
 
 # More records than the core can write within a millisecond.
-_MAX_RECORDS_PER_MS = 100
+_MAX_PLAUSIBLE_RECORDS_PER_MS = 100
 
 
-def sequence_at(directory: Path, point: PointInTime) -> int:
+def find_sequence_number_at(directory: Path, point: PointInTime) -> int:
     """Return the sequence number of the last record at or before a point in time.
 
     Raises:
@@ -32,12 +32,12 @@ def sequence_at(directory: Path, point: PointInTime) -> int:
     if point.tzinfo is None:
         raise StoreError(f"{point} needs a time zone")
     time_ms = int(point.timestamp() * 1000)
-    segment_starts = list_segment_starts(directory)
+    segment_starts = list_segment_start_sequences(directory)
     for first in reversed(segment_starts):
         header = read_header(segment_path(directory, first))
-        if header is not None and (header.time_ms <= time_ms or first == 1):
-            return _last_record_until(directory, first - 1, time_ms)
-    return _sequence_from_snapshots(directory, segment_starts, time_ms)
+        if header is not None and (header.first_record_time_ms <= time_ms or first == 1):
+            return _find_last_record_until_time(directory, first - 1, time_ms)
+    return _find_sequence_in_snapshots(directory, segment_starts, time_ms)
 
 
 def find_clock_anomaly(directory: Path, sequence: int) -> str:
@@ -48,38 +48,38 @@ def find_clock_anomaly(directory: Path, sequence: int) -> str:
     Raises:
         JournalDamaged, StoreError: That part of the journal cannot be read.
     """
-    segment_starts = list_segment_starts(directory)
+    segment_starts = list_segment_start_sequences(directory)
     index = max(bisect_right(segment_starts, max(sequence, 1)) - 1, 0)
     # Read the previous segment, the record's segment, and the start of the next: a large clock correction starts a
     # new segment.
-    end = segment_starts[index + 1] if index + 1 < len(segment_starts) else MAX_SEQUENCE
+    end = segment_starts[index + 1] if index + 1 < len(segment_starts) else MAX_SEQUENCE_NUMBER
     time_ms = first_with_same_time = 0
     with JournalReader(directory, segment_starts[max(index - 1, 0)] - 1 if segment_starts else 0) as reader:
-        for frame in reader.frames():
+        for frame in reader.iter_record_frames():
             if frame.time_ms < time_ms:
-                return f"the clock was set back by {(time_ms - frame.time_ms) / 1000:.0f} s before record {frame.sequence}"
+                return f"the clock was set back by {(time_ms - frame.time_ms) / 1000:.0f} s before record {frame.sequence_number}"
             if frame.time_ms > time_ms:
-                time_ms, first_with_same_time = frame.time_ms, frame.sequence
-            elif frame.sequence > max(sequence, first_with_same_time + _MAX_RECORDS_PER_MS):
+                time_ms, first_with_same_time = frame.time_ms, frame.sequence_number
+            elif frame.sequence_number > max(sequence, first_with_same_time + _MAX_PLAUSIBLE_RECORDS_PER_MS):
                 return f"the clock stood still, or was set back, from record {first_with_same_time} on"
-            if frame.sequence >= end:
+            if frame.sequence_number >= end:
                 break
     return ""
 
 
-def _last_record_until(directory: Path, after: int, time_ms: int) -> int:
+def _find_last_record_until_time(directory: Path, after: int, time_ms: int) -> int:
     last_sequence = after
     with JournalReader(directory, after) as reader:
-        for frame in reader.frames():
+        for frame in reader.iter_record_frames():
             if frame.time_ms > time_ms:
                 break
-            last_sequence = frame.sequence
+            last_sequence = frame.sequence_number
     return last_sequence
 
 
-def _sequence_from_snapshots(directory: Path, segment_starts: list[int], time_ms: int) -> int:
+def _find_sequence_in_snapshots(directory: Path, segment_starts: list[int], time_ms: int) -> int:
     """Find the last record before `time_ms` in the snapshot manifests, if all such records have been deleted."""
-    sequences = snapshot_sequences(directory)
+    sequences = list_snapshot_sequence_numbers(directory)
     if not segment_starts and not sequences:
         return 0
     for sequence in reversed(sequences):

@@ -16,13 +16,13 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 from triplewire.broker.errors import MalformedRequest
 
 OXIGRAPH_VERSION = pyoxigraph.__version__
-_SERIALIZE_BATCH_QUADS = 10_000
+_QUADS_PER_SERIALIZE_BATCH = 10_000
 # Matches a line whose terms can be counted without a parser. The group captures the graph name.
 _IRI_PATTERN = rb'<[^<>"\\\x00-\x20]*+>'
-_SIMPLE_LINE_PATTERN = re.compile(
+_SIMPLE_NQUADS_LINE_PATTERN = re.compile(
     rb'^%b %b (?:%b|"[^<>"\\\r\n]*+"(?:\^\^%b)?+)( %b)?+ \.$' % ((_IRI_PATTERN,) * 5), re.MULTILINE
 )
-_MAX_REGEX_CHECK_BYTES = 2048
+_MAX_BYTES_TO_VALIDATE_BY_REGEX = 2048
 
 
 def serialize_quads(quads: Collection[Quad]) -> bytes:
@@ -34,9 +34,11 @@ def serialize_quads(quads: Collection[Quad]) -> bytes:
     Raises:
         MalformedRequest: A term does not survive the round trip.
     """
-    if len(quads) > _SERIALIZE_BATCH_QUADS:
+    if len(quads) > _QUADS_PER_SERIALIZE_BATCH:
         remaining = iter(quads)
-        return b"".join(iter(lambda: serialize_quads(list(islice(remaining, _SERIALIZE_BATCH_QUADS))), b""))
+        return b"".join(
+            iter(lambda: serialize_quads(list(islice(remaining, _QUADS_PER_SERIALIZE_BATCH))), b"")
+        )
     if not quads:
         return b""
     quad_list = list(quads)
@@ -44,7 +46,7 @@ def serialize_quads(quads: Collection[Quad]) -> bytes:
     assert text is not None
     try:
         round_trips = text.count(b"\n") == len(quad_list) and (
-            _passes_regex_check(text, quad_list) or list(parse_quads(text)) == quad_list
+            _validate_nquads_by_regex(text, quad_list) or list(parse_quads(text)) == quad_list
         )
     except SyntaxError:
         round_trips = False
@@ -55,11 +57,11 @@ def serialize_quads(quads: Collection[Quad]) -> bytes:
     return text
 
 
-def _passes_regex_check(text: bytes, quads: list[Quad]) -> bool:
+def _validate_nquads_by_regex(text: bytes, quads: list[Quad]) -> bool:
     """Return whether a regex confirms the term count of every line. For short texts this is faster than parsing."""
-    if len(text) > _MAX_REGEX_CHECK_BYTES:
+    if len(text) > _MAX_BYTES_TO_VALIDATE_BY_REGEX:
         return False
-    return list(map(bool, _SIMPLE_LINE_PATTERN.findall(text))) == [
+    return list(map(bool, _SIMPLE_NQUADS_LINE_PATTERN.findall(text))) == [
         type(quad.graph_name) is not DefaultGraph for quad in quads
     ]
 
@@ -74,12 +76,12 @@ def parse_quads(text: bytes) -> Iterator[Quad]:
     return pyoxigraph.parse(text, format=RdfFormat.N_QUADS, lenient=True)
 
 
-def normalize_lines(text: bytes) -> bytes:
+def normalize_nquads(text: bytes) -> bytes:
     """Serialize N-Quads from another version of Oxigraph again, as the installed version writes them."""
     return pyoxigraph.serialize(parse_quads(text), format=RdfFormat.N_QUADS) or b""
 
 
-def split_by_blank_nodes(text: bytes) -> tuple[bytes, bytes]:
+def partition_lines_by_blank_nodes(text: bytes) -> tuple[bytes, bytes]:
     """Split N-Quads into the lines without blank nodes and the lines that may have some (`_:` may be in a literal)."""
     if b"_:" not in text:
         return text, b""

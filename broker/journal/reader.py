@@ -10,8 +10,14 @@ from typing import Self
 from triplewire.broker.errors import JournalDamaged, StoreError
 
 from .quad_lines import OXIGRAPH_VERSION
-from .record import JournalRecord, RecordFrame, decode_record, encode_frame, encode_record
-from .segment import MAX_SEQUENCE, SEGMENTS_FOLDER, SegmentReader, list_segment_starts, segment_path
+from .record import JournalRecord, RecordFrame, decode_record, encode_record, encode_record_frame
+from .segment import (
+    MAX_SEQUENCE_NUMBER,
+    SEGMENTS_FOLDER,
+    SegmentReader,
+    list_segment_start_sequences,
+    segment_path,
+)
 
 
 class JournalReader:
@@ -30,15 +36,15 @@ class JournalReader:
         self, directory: Path, after: int = 0, *, get_committed: Callable[[], int] | None = None
     ) -> None:
         self._directory = directory
-        self._last_read_sequence = after
-        self._get_committed_sequence = get_committed
-        self._segment: SegmentReader | None = None
-        self.torn_bytes = 0
+        self._last_read_sequence_number = after
+        self._get_committed_sequence_number = get_committed
+        self._segment_reader: SegmentReader | None = None
+        self.incomplete_tail_bytes = 0
 
     @property
-    def next_sequence(self) -> int:
+    def next_sequence_number(self) -> int:
         """Sequence number of the next record to read."""
-        return self._last_read_sequence + 1
+        return self._last_read_sequence_number + 1
 
     def __iter__(self) -> Iterator[JournalRecord]:
         """Yield the records that are currently available.
@@ -47,63 +53,71 @@ class JournalReader:
             JournalDamaged: A record is damaged or out of order.
             StoreError: The requested records are no longer retained.
         """
-        for frame in self.frames():
+        for frame in self.iter_record_frames():
             try:
                 record = (
-                    decode_record(frame) if self._is_current_version() else decode_record(frame).normalized()
+                    decode_record(frame)
+                    if self._is_same_oxigraph_version()
+                    else decode_record(frame).with_normalized_nquads()
                 )
             except (ValueError, SyntaxError) as error:
-                raise self.damage_error(f"N-Quads before it: {error}") from error
+                raise self.make_corruption_error(f"N-Quads before it: {error}") from error
             yield record
 
-    def frames(self) -> Iterator[RecordFrame]:
+    def iter_record_frames(self) -> Iterator[RecordFrame]:
         """Yield the available records as frames, with checksums verified but payloads not decoded."""
         while True:
-            limit = MAX_SEQUENCE if self._get_committed_sequence is None else self._get_committed_sequence()
+            limit = (
+                MAX_SEQUENCE_NUMBER
+                if self._get_committed_sequence_number is None
+                else self._get_committed_sequence_number()
+            )
             # List the segments before reading: a segment that has a successor is complete.
-            segment_starts = list_segment_starts(self._directory)
-            if self._last_read_sequence >= limit or not segment_starts:
+            segment_starts = list_segment_start_sequences(self._directory)
+            if self._last_read_sequence_number >= limit or not segment_starts:
                 return
-            segment = self._segment or self._open_first_segment(segment_starts)
-            for frame in segment.frames(limit):
-                if frame.sequence > self._last_read_sequence:
-                    self._last_read_sequence = frame.sequence
+            segment = self._segment_reader or self._open_first_segment(segment_starts)
+            for frame in segment.iter_record_frames(limit):
+                if frame.sequence_number > self._last_read_sequence_number:
+                    self._last_read_sequence_number = frame.sequence_number
                     yield frame
-            index = bisect_right(segment_starts, segment.first_sequence)
+            index = bisect_right(segment_starts, segment.first_sequence_number)
             next_first = segment_starts[index] if index < len(segment_starts) else None
-            if self._last_read_sequence >= limit:
+            if self._last_read_sequence_number >= limit:
                 return
             if next_first is None:
-                self.torn_bytes = (
-                    segment.check_tail(is_last=True) if self._get_committed_sequence is None else 0
+                self.incomplete_tail_bytes = (
+                    segment.check_trailing_bytes(is_last=True)
+                    if self._get_committed_sequence_number is None
+                    else 0
                 )
                 return
-            segment.check_tail(is_last=False)
+            segment.check_trailing_bytes(is_last=False)
             self._advance_to_next_segment(
-                segment, next_first, is_retained=segment.first_sequence in segment_starts
+                segment, next_first, is_retained=segment.first_sequence_number in segment_starts
             )
 
     def encoded_records(self) -> Iterator[tuple[int, bytes]]:
         """Yield the sequence number and bytes of each record, normalized for the installed version of Oxigraph."""
-        for frame in self.frames():
+        for frame in self.iter_record_frames():
             yield (
-                frame.sequence,
-                encode_frame(*frame)
-                if self._is_current_version()
-                else encode_record(decode_record(frame).normalized()),
+                frame.sequence_number,
+                encode_record_frame(*frame)
+                if self._is_same_oxigraph_version()
+                else encode_record(decode_record(frame).with_normalized_nquads()),
             )
 
-    def damage_error(self, expected: str) -> JournalDamaged:
+    def make_corruption_error(self, expected: str) -> JournalDamaged:
         """Build a `JournalDamaged` error for the reader's current file and offset."""
-        if self._segment is None:
+        if self._segment_reader is None:
             return JournalDamaged(str(self._directory / SEGMENTS_FOLDER), 0, expected)
-        return JournalDamaged(str(self._segment.path), self._segment.offset, expected)
+        return JournalDamaged(str(self._segment_reader.path), self._segment_reader.offset, expected)
 
     def close(self) -> None:
         """Close the segment that is being read."""
-        if self._segment is not None:
-            self._segment.close()
-            self._segment = None
+        if self._segment_reader is not None:
+            self._segment_reader.close()
+            self._segment_reader = None
 
     def __enter__(self) -> Self:
         return self
@@ -111,32 +125,34 @@ class JournalReader:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _is_current_version(self) -> bool:
+    def _is_same_oxigraph_version(self) -> bool:
         """Return whether the installed version of Oxigraph wrote the segment that is being read."""
-        segment = self._segment
+        segment = self._segment_reader
         assert segment is not None
         assert segment.header is not None
         return segment.header.oxigraph_version == OXIGRAPH_VERSION
 
     def _open_first_segment(self, segment_starts: list[int]) -> SegmentReader:
-        index = bisect_right(segment_starts, self.next_sequence)
+        index = bisect_right(segment_starts, self.next_sequence_number)
         if index == 0:
             raise StoreError(
-                f"the journal begins with record {segment_starts[0]}; record {self.next_sequence} is not kept"
+                f"the journal begins with record {segment_starts[0]}; record {self.next_sequence_number} is not kept"
             )
-        self._segment = self._open_segment(segment_starts[index - 1])
-        return self._segment
+        self._segment_reader = self._open_segment(segment_starts[index - 1])
+        return self._segment_reader
 
     def _advance_to_next_segment(self, segment: SegmentReader, next_first: int, *, is_retained: bool) -> None:
-        if next_first != segment.next_sequence:
+        if next_first != segment.next_sequence_number:
             if not is_retained:
-                raise StoreError(f"record {segment.next_sequence} is not kept any more; it was read too late")
+                raise StoreError(
+                    f"record {segment.next_sequence_number} is not kept any more; it was read too late"
+                )
             path = str(self._directory / SEGMENTS_FOLDER)
             raise JournalDamaged(
-                path, 0, f"a segment that begins with record {segment.next_sequence}, not {next_first}"
+                path, 0, f"a segment that begins with record {segment.next_sequence_number}, not {next_first}"
             )
         segment.close()
-        self._segment = self._open_segment(next_first)
+        self._segment_reader = self._open_segment(next_first)
 
     def _open_segment(self, first: int) -> SegmentReader:
         path = segment_path(self._directory, first)

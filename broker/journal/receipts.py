@@ -16,85 +16,92 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import quote, unquote
 
-from triplewire.broker.model import Receipt
+from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.runtime.files import write_atomically
 
-from .record import RECEIPT_SEPARATOR, split_origin
+from .record import RECEIPT_CLIENT_SEPARATOR, split_receipt_and_client
 
-CHECKPOINT_NAME = "repeats.json"
-NUMBERED_KEY = re.compile(r"([A-Za-z0-9_.~-]{1,64}):([0-9]{1,18})")
-_RECEIPTS_PER_LINE = 1000  # one call of the JSON codec holds the GIL
+RECEIPT_CHECKPOINT_FILE_NAME = "repeats.json"
+NUMBERED_IDEMPOTENCY_KEY_REGEX = re.compile(r"([A-Za-z0-9_.~-]{1,64}):([0-9]{1,18})")
+_RECEIPTS_PER_JSON_LINE = 1000  # one call of the JSON codec holds the GIL
 
 
-def encode_origin(receipt: Receipt) -> str:
-    """Encode a receipt as the origin of a record, which has the sequence number and the time itself."""
-    sender, key = receipt.sender, receipt.key
-    if not NUMBERED_KEY.fullmatch(key):  # a colon marks a numbered key
+def encode_receipt_for_record(receipt: IdempotencyReceipt) -> str:
+    """Encode an idempotency receipt as the string that a journal record stores as its origin.
+
+    The sequence number and the time are left out, because the record has them.
+    """
+    sender, key = receipt.sender_client_id, receipt.key
+    if not NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(key):  # a colon marks a numbered key
         sender, key = quote(sender, safe=""), quote(key, safe="")
-    details = f"{receipt.fingerprint},{receipt.changed:d},{receipt.created:d},{quote(receipt.graph, safe='')}"
-    return f"{details}{RECEIPT_SEPARATOR}{sender} {key}" if sender else f"{details}{RECEIPT_SEPARATOR}{key}"
+    details = f"{receipt.request_digest},{receipt.has_changed_dataset:d},{receipt.was_graph_created:d},{quote(receipt.created_graph_iri, safe='')}"
+    return (
+        f"{details}{RECEIPT_CLIENT_SEPARATOR}{sender} {key}"
+        if sender
+        else f"{details}{RECEIPT_CLIENT_SEPARATOR}{key}"
+    )
 
 
-def decode_origin(origin: str, sequence: int, time_ms: int) -> Receipt | None:
-    """Return the receipt in the origin of a record, or None if the request had no key."""
-    details, client = split_origin(origin)
+def decode_receipt_from_record(origin: str, sequence: int, time_ms: int) -> IdempotencyReceipt | None:
+    """Decode the idempotency receipt in a journal record's origin, or return None if the request had no key."""
+    details, client = split_receipt_and_client(origin)
     sender, _, key = client.rpartition(" ")
-    is_numbered = NUMBERED_KEY.fullmatch(key) is not None
+    is_numbered = NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(key) is not None
     if not details:  # earlier versions stored numbered keys without details
-        return Receipt(sender, key, "", sequence, time_ms) if is_numbered else None
+        return IdempotencyReceipt(sender, key, "", sequence, time_ms) if is_numbered else None
     if not is_numbered:
         sender, key = unquote(sender), unquote(key)
     fingerprint, changed, created, graph = details.split(",", 3)
-    return Receipt(
+    return IdempotencyReceipt(
         sender, key, fingerprint, sequence, time_ms, changed == "1", created == "1", unquote(graph)
     )
 
 
-def receipts_from_counters(counters: Mapping[str, int]) -> list[Receipt]:
+def convert_legacy_key_counters(counters: Mapping[str, int]) -> list[IdempotencyReceipt]:
     """Convert the last number of each name, which is all that earlier versions stored, to receipts."""
     receipts = []
     for label, number in counters.items():
         sender, _, name = label.rpartition(" ")
-        receipts.append(Receipt(sender, f"{name}:{number}", changed=False))
+        receipts.append(IdempotencyReceipt(sender, f"{name}:{number}", has_changed_dataset=False))
     return receipts
 
 
-def encode_receipts(receipts: Sequence[Receipt]) -> Iterator[bytes]:
+def encode_receipts(receipts: Sequence[IdempotencyReceipt]) -> Iterator[bytes]:
     """Encode receipts as lines of JSON, without line ends."""
-    for start in range(0, len(receipts), _RECEIPTS_PER_LINE):
-        yield json.dumps(receipts[start : start + _RECEIPTS_PER_LINE], separators=(",", ":")).encode()
+    for start in range(0, len(receipts), _RECEIPTS_PER_JSON_LINE):
+        yield json.dumps(receipts[start : start + _RECEIPTS_PER_JSON_LINE], separators=(",", ":")).encode()
 
 
-def decode_receipts(line: bytes) -> list[Receipt]:
+def decode_receipts(line: bytes) -> list[IdempotencyReceipt]:
     """Decode one line of `encode_receipts`.
 
     Raises:
         ValueError, TypeError: The line does not hold receipts.
     """
-    return [Receipt(*fields) for fields in json.loads(line)]
+    return [IdempotencyReceipt(*fields) for fields in json.loads(line)]
 
 
-def write_checkpoint(directory: Path, sequence: int, receipts: Sequence[Receipt]) -> None:
+def write_receipt_checkpoint(directory: Path, sequence: int, receipts: Sequence[IdempotencyReceipt]) -> None:
     """Replace the checkpoint atomically with the receipts up to the record `sequence`.
 
     Raises:
         OSError: The file can't be written.
     """
     lines = [json.dumps({"record": sequence}).encode(), *encode_receipts(receipts)]
-    write_atomically(directory / CHECKPOINT_NAME, b"\n".join(lines))
+    write_atomically(directory / RECEIPT_CHECKPOINT_FILE_NAME, b"\n".join(lines))
 
 
-def read_checkpoint(directory: Path) -> tuple[int, list[Receipt]]:
+def read_receipt_checkpoint(directory: Path) -> tuple[int, list[IdempotencyReceipt]]:
     """Return the last record that the checkpoint covers, and the receipts.
 
     Raises:
         OSError: The file can't be read, or does not exist.
         ValueError: The file is damaged.
     """
-    with (directory / CHECKPOINT_NAME).open("rb") as file:
+    with (directory / RECEIPT_CHECKPOINT_FILE_NAME).open("rb") as file:
         try:
             header = json.loads(file.readline())
-            receipts = receipts_from_counters(header.get("last", {}))
+            receipts = convert_legacy_key_counters(header.get("last", {}))
             for line in file:
                 receipts += decode_receipts(line)
             return int(header["record"]), receipts
@@ -102,10 +109,10 @@ def read_checkpoint(directory: Path) -> tuple[int, list[Receipt]]:
             raise ValueError(repr(error)) from error
 
 
-def read_checkpoint_sequence(directory: Path) -> int | None:
+def read_checkpoint_sequence_number(directory: Path) -> int | None:
     """Return the last record that the checkpoint covers: 0 if the file is damaged, and None if there is no file."""
     try:
-        with (directory / CHECKPOINT_NAME).open("rb") as file:
+        with (directory / RECEIPT_CHECKPOINT_FILE_NAME).open("rb") as file:
             return int(json.loads(file.readline())["record"])
     except FileNotFoundError:
         return None

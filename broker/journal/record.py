@@ -22,7 +22,7 @@ from triplewire.broker.model import QuadDelta
 from .quad_lines import (
     format_graph_name,
     named_graphs_of,
-    normalize_lines,
+    normalize_nquads,
     parse_graph_name,
     parse_quads,
     serialize_quads,
@@ -31,17 +31,17 @@ from .quad_lines import (
 RECORD_MAGIC = b"TWJr"
 RECORD_HEADER = struct.Struct("<4sIIIQQI")
 _HEADER_WITHOUT_CRC = struct.Struct("<4sIIIQQ")
-_FIELD_LENGTHS = struct.Struct("<IIII")
+_FIELD_LENGTHS_STRUCT = struct.Struct("<IIII")
 _FLAG_DEFLATED = 1
 _MIN_DEFLATE_BYTES = 4096  # for smaller bodies, the time costs more than the saved bytes are worth
 _PAYLOAD_TERMINATOR = b"\n"
-RECEIPT_SEPARATOR = "\x1f"
+RECEIPT_CLIENT_SEPARATOR = "\x1f"
 
 
 class RecordFrame(NamedTuple):
     """An undecoded record from a segment, whose checksums have been verified."""
 
-    sequence: int
+    sequence_number: int
     time_ms: int
     flags: int
     payload: bytes
@@ -50,23 +50,27 @@ class RecordFrame(NamedTuple):
 class JournalRecord(NamedTuple):
     """One change to the dataset: its client, its timestamp, and the inserted and deleted quads as N-Quads.
 
-    `graphs` lists the named graphs that the change created or inserted quads into. `receipt` has the details of a
+    `created_or_written_graphs` lists the named graphs that the change created or inserted quads into. `idempotency_receipt` has the details of a
     request with an idempotency key (receipts.py).
     """
 
-    sequence: int
+    sequence_number: int
     time_ms: int
     client: str
-    inserted: bytes
-    deleted: bytes
-    graphs: tuple[str, ...]
+    inserted_nquads: bytes
+    deleted_nquads: bytes
+    created_or_written_graphs: tuple[str, ...]
     dropped_graphs: tuple[str, ...]
-    receipt: str = ""
+    idempotency_receipt: str = ""
 
     @property
-    def origin(self) -> str:
+    def receipt_and_client(self) -> str:
         """The receipt and the client, joined into the string that the record stores."""
-        return f"{self.receipt}{RECEIPT_SEPARATOR}{self.client}" if self.receipt else self.client
+        return (
+            f"{self.idempotency_receipt}{RECEIPT_CLIENT_SEPARATOR}{self.client}"
+            if self.idempotency_receipt
+            else self.client
+        )
 
     @classmethod
     def from_delta(cls, delta: QuadDelta, sequence: int, time_ms: int, origin: str) -> JournalRecord:
@@ -78,7 +82,7 @@ class JournalRecord(NamedTuple):
         existing_graphs = named_graphs_of(delta.inserted)
         if delta.created_graphs:
             existing_graphs |= delta.created_graphs
-        receipt, client = split_origin(origin)
+        receipt, client = split_receipt_and_client(origin)
         return cls(
             sequence,
             time_ms,
@@ -90,47 +94,50 @@ class JournalRecord(NamedTuple):
             receipt,
         )
 
-    def normalized(self) -> JournalRecord:
+    def with_normalized_nquads(self) -> JournalRecord:
         """Return a copy with the N-Quads as the installed version of Oxigraph writes them.
 
         Raises:
             SyntaxError: The record's quads are not valid N-Quads.
         """
-        return self._replace(inserted=normalize_lines(self.inserted), deleted=normalize_lines(self.deleted))
+        return self._replace(
+            inserted_nquads=normalize_nquads(self.inserted_nquads),
+            deleted_nquads=normalize_nquads(self.deleted_nquads),
+        )
 
-    def delta(self) -> QuadDelta:
+    def to_quad_delta(self) -> QuadDelta:
         """Parse the record into a `QuadDelta`."""
-        inserted = frozenset(parse_quads(self.inserted))
+        inserted = frozenset(parse_quads(self.inserted_nquads))
         implied_graphs = named_graphs_of(inserted)
-        created = frozenset(map(parse_graph_name, self.graphs)) - implied_graphs
+        created = frozenset(map(parse_graph_name, self.created_or_written_graphs)) - implied_graphs
         return QuadDelta(
             inserted,
-            frozenset(parse_quads(self.deleted)),
+            frozenset(parse_quads(self.deleted_nquads)),
             created,  # type: ignore[arg-type]  # only graphs with quads can be named by blank nodes
             frozenset(map(parse_graph_name, self.dropped_graphs)),  # type: ignore[arg-type]  # same reason as for `created`
         )
 
 
-def split_origin(origin: str) -> tuple[str, str]:
+def split_receipt_and_client(origin: str) -> tuple[str, str]:
     """Split the origin of a record into the details of its receipt, which may be empty, and its client."""
-    receipt, separator, client = origin.partition(RECEIPT_SEPARATOR)
+    receipt, separator, client = origin.partition(RECEIPT_CLIENT_SEPARATOR)
     return (receipt, client) if separator else ("", origin)
 
 
 def encode_record(record: JournalRecord) -> bytes:
     """Encode a record as the bytes that a segment stores."""
-    origin = record.origin.encode("utf-8", "replace")
-    graphs = "\n".join(record.graphs).encode()
+    origin = record.receipt_and_client.encode("utf-8", "replace")
+    graphs = "\n".join(record.created_or_written_graphs).encode()
     dropped = "\n".join(record.dropped_graphs).encode()
-    lengths = _FIELD_LENGTHS.pack(len(origin), len(graphs), len(dropped), len(record.deleted))
-    body = b"".join((lengths, origin, graphs, dropped, record.deleted, record.inserted))
+    lengths = _FIELD_LENGTHS_STRUCT.pack(len(origin), len(graphs), len(dropped), len(record.deleted_nquads))
+    body = b"".join((lengths, origin, graphs, dropped, record.deleted_nquads, record.inserted_nquads))
     flags = 0
     if len(body) > _MIN_DEFLATE_BYTES and len(deflated := zlib.compress(body, 1)) < len(body):
         body, flags = deflated, _FLAG_DEFLATED
-    return encode_frame(record.sequence, record.time_ms, flags, body + _PAYLOAD_TERMINATOR)
+    return encode_record_frame(record.sequence_number, record.time_ms, flags, body + _PAYLOAD_TERMINATOR)
 
 
-def encode_frame(sequence: int, time_ms: int, flags: int, payload: bytes) -> bytes:
+def encode_record_frame(sequence: int, time_ms: int, flags: int, payload: bytes) -> bytes:
     """Encode the fields of a `RecordFrame` as the bytes that a segment stores."""
     header = _HEADER_WITHOUT_CRC.pack(
         RECORD_MAGIC, flags, len(payload), zlib.crc32(payload), sequence, time_ms
@@ -138,7 +145,7 @@ def encode_frame(sequence: int, time_ms: int, flags: int, payload: bytes) -> byt
     return b"".join((header, zlib.crc32(header).to_bytes(4, "little"), payload))
 
 
-def read_origin(frame: RecordFrame) -> str:
+def read_receipt_and_client(frame: RecordFrame) -> str:
     """Return the origin of the record in a frame without decoding its quads.
 
     Raises:
@@ -147,12 +154,14 @@ def read_origin(frame: RecordFrame) -> str:
     body = frame.payload
     try:
         if frame.flags & _FLAG_DEFLATED:
-            (length, *_) = _FIELD_LENGTHS.unpack(zlib.decompressobj().decompress(body, _FIELD_LENGTHS.size))
-            body = zlib.decompressobj().decompress(body, _FIELD_LENGTHS.size + length)
-        length = _FIELD_LENGTHS.unpack_from(body)[0]
+            (length, *_) = _FIELD_LENGTHS_STRUCT.unpack(
+                zlib.decompressobj().decompress(body, _FIELD_LENGTHS_STRUCT.size)
+            )
+            body = zlib.decompressobj().decompress(body, _FIELD_LENGTHS_STRUCT.size + length)
+        length = _FIELD_LENGTHS_STRUCT.unpack_from(body)[0]
     except (zlib.error, struct.error) as error:
         raise ValueError(str(error)) from error
-    return body[_FIELD_LENGTHS.size : _FIELD_LENGTHS.size + length].decode()
+    return body[_FIELD_LENGTHS_STRUCT.size : _FIELD_LENGTHS_STRUCT.size + length].decode()
 
 
 def decode_record(frame: RecordFrame) -> JournalRecord:
@@ -167,16 +176,16 @@ def decode_record(frame: RecordFrame) -> JournalRecord:
             if frame.flags & _FLAG_DEFLATED
             else frame.payload
         )
-        origin_length, graphs_length, dropped_length, deleted_length = _FIELD_LENGTHS.unpack_from(body)
+        origin_length, graphs_length, dropped_length, deleted_length = _FIELD_LENGTHS_STRUCT.unpack_from(body)
     except (zlib.error, struct.error) as error:
         raise ValueError(str(error)) from error
-    graphs_start = _FIELD_LENGTHS.size + origin_length
+    graphs_start = _FIELD_LENGTHS_STRUCT.size + origin_length
     dropped_start = graphs_start + graphs_length
     deleted_start = dropped_start + dropped_length
     inserted_start = deleted_start + deleted_length
-    receipt, client = split_origin(body[_FIELD_LENGTHS.size : graphs_start].decode())
+    receipt, client = split_receipt_and_client(body[_FIELD_LENGTHS_STRUCT.size : graphs_start].decode())
     return JournalRecord(
-        frame.sequence,
+        frame.sequence_number,
         frame.time_ms,
         client,
         body[inserted_start:-1],

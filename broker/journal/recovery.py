@@ -24,87 +24,87 @@ import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
-from .point_in_time import PointInTime, sequence_at
+from .point_in_time import PointInTime, find_sequence_number_at
 from .quad_lines import (
     load_with_blank_nodes,
     load_without_blank_nodes,
     parse_graph_name,
-    split_by_blank_nodes,
+    partition_lines_by_blank_nodes,
 )
 from .reader import JournalReader
 from .record import JournalRecord
-from .segment import list_segment_starts
-from .snapshot import SNAPSHOTS_FOLDER, Snapshot, snapshot_sequences
+from .segment import list_segment_start_sequences
+from .snapshot import SNAPSHOTS_FOLDER, Snapshot, list_snapshot_sequence_numbers
 
 log = logging.getLogger("triplewire.broker.journal.past")
 
-_LINES_PER_CHUNK = 100_000
+_NQUADS_LINES_PER_CHUNK = 100_000
 
 
-class NetChange:
+class NetDatasetChange:
     """Combined effect of many records: whether each quad and graph that they mention is present in the end.
 
     Quads are compared as unparsed lines, because equal quads are equal lines (quad_lines.py).
     """
 
     def __init__(self) -> None:
-        self.line_presence: dict[bytes, bool] = {}
-        self.graph_presence: dict[str, bool] = {}
+        self.is_present_by_nquads_line: dict[bytes, bool] = {}
+        self.is_present_by_graph: dict[str, bool] = {}
 
-    def redo(self, record: JournalRecord) -> None:
+    def apply_record(self, record: JournalRecord) -> None:
         """Apply a record, overriding the effect of earlier records."""
-        lines = self.line_presence
-        for line in record.deleted.split(b"\n"):
+        lines = self.is_present_by_nquads_line
+        for line in record.deleted_nquads.split(b"\n"):
             lines[line] = False
-        for line in record.inserted.split(b"\n"):
+        for line in record.inserted_nquads.split(b"\n"):
             lines[line] = True
         lines.pop(b"", None)
         for graph in record.dropped_graphs:
-            self.graph_presence[graph] = False
-        for graph in record.graphs:
-            self.graph_presence[graph] = True
+            self.is_present_by_graph[graph] = False
+        for graph in record.created_or_written_graphs:
+            self.is_present_by_graph[graph] = True
 
-    def undo(self, record: JournalRecord) -> None:
+    def revert_record(self, record: JournalRecord) -> None:
         """Revert a record after the target sequence number, for the quads and graphs that are still undecided.
 
         It is unknown whether a graph existed, empty, before its first quad was inserted, so such a graph is kept.
         """
-        for line in record.deleted.split(b"\n"):
-            self.line_presence.setdefault(line, True)
-        for line in record.inserted.split(b"\n"):
-            self.line_presence.setdefault(line, False)
-        self.line_presence.pop(b"", None)
-        delta = record.delta()
+        for line in record.deleted_nquads.split(b"\n"):
+            self.is_present_by_nquads_line.setdefault(line, True)
+        for line in record.inserted_nquads.split(b"\n"):
+            self.is_present_by_nquads_line.setdefault(line, False)
+        self.is_present_by_nquads_line.pop(b"", None)
+        delta = record.to_quad_delta()
         for graph in delta.dropped_graphs:
-            self.graph_presence.setdefault(graph.value, True)
+            self.is_present_by_graph.setdefault(graph.value, True)
         for graph in delta.created_graphs:
-            self.graph_presence.setdefault(graph.value, False)
+            self.is_present_by_graph.setdefault(graph.value, False)
 
-    def remove_mentioned_lines(self, text: bytes) -> bytes:
+    def filter_out_changed_quads(self, text: bytes) -> bytes:
         """Return N-Quads `text` without the quads that any of the records mentioned."""
-        if not self.line_presence:
+        if not self.is_present_by_nquads_line:
             return text
-        remaining_lines = [line for line in text.split(b"\n") if line not in self.line_presence]
+        remaining_lines = [line for line in text.split(b"\n") if line not in self.is_present_by_nquads_line]
         return b"\n".join(remaining_lines)
 
-    def present_lines(self) -> list[bytes]:
+    def list_present_nquads_lines(self) -> list[bytes]:
         """Return the N-Quads lines that are present after all records."""
-        return [line for line, is_present in self.line_presence.items() if is_present]
+        return [line for line, is_present in self.is_present_by_nquads_line.items() if is_present]
 
 
 @dataclass(frozen=True, slots=True)
 class RebuiltDataset:
-    """The dataset after record `sequence`, read lazily from a snapshot and the net change of the records.
+    """The dataset after record `last_sequence_number`, read lazily from a snapshot and the net change of the records.
 
     `graphs` lists all named graphs, including empty graphs.
     """
 
-    sequence: int
-    record_count: int
-    torn_bytes: int
+    last_sequence_number: int
+    replayed_record_count: int
+    incomplete_tail_bytes: int
     graphs: tuple[str, ...]
-    snapshot: Snapshot | None
-    net_change: NetChange
+    base_snapshot: Snapshot | None
+    net_change_from_snapshot: NetDatasetChange
 
     def nquads_chunks(self) -> Iterator[bytes]:
         """Yield the dataset as chunks of N-Quads, each quad exactly once.
@@ -112,11 +112,13 @@ class RebuiltDataset:
         Raises:
             JournalDamaged: The snapshot is damaged.
         """
-        if self.snapshot is not None:
-            yield from map(self.net_change.remove_mentioned_lines, self.snapshot.nquads_chunks())
-        present_lines = self.net_change.present_lines()
-        for start in range(0, len(present_lines), _LINES_PER_CHUNK):
-            yield b"\n".join([*present_lines[start : start + _LINES_PER_CHUNK], b""])
+        if self.base_snapshot is not None:
+            yield from map(
+                self.net_change_from_snapshot.filter_out_changed_quads, self.base_snapshot.nquads_chunks()
+            )
+        present_lines = self.net_change_from_snapshot.list_present_nquads_lines()
+        for start in range(0, len(present_lines), _NQUADS_LINES_PER_CHUNK):
+            yield b"\n".join([*present_lines[start : start + _NQUADS_LINES_PER_CHUNK], b""])
 
 
 def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> RebuiltDataset:
@@ -128,25 +130,27 @@ def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> Rebuil
         JournalDamaged: The journal is damaged, or its remains are not enough to rebuild a dataset.
         StoreError: That state is no longer retained, or does not exist yet.
     """
-    target = None if up_to is None else sequence_at(directory, up_to)
+    target = None if up_to is None else find_sequence_number_at(directory, up_to)
     snapshot = _choose_base_snapshot(directory, target)
     sequence, until = (snapshot.manifest.sequence, snapshot.manifest.until) if snapshot else (0, 0)
-    net_change = NetChange()
+    net_change = NetDatasetChange()
     record_count = 0
     last_sequence = after = sequence if target is None else min(sequence, target)
     with JournalReader(directory, after) as reader:
         for record in reader:
-            if target is None or record.sequence <= target:
-                net_change.redo(record)
-            elif record.sequence <= until:
-                net_change.undo(record)
+            if target is None or record.sequence_number <= target:
+                net_change.apply_record(record)
+            elif record.sequence_number <= until:
+                net_change.revert_record(record)
             else:
                 break
             record_count += 1
-            last_sequence = record.sequence
+            last_sequence = record.sequence_number
         _check_records_complete(reader, last_sequence, target, until)
-        torn_bytes = reader.torn_bytes
-    graphs = dict.fromkeys(snapshot.manifest.graphs if snapshot else (), True) | net_change.graph_presence
+        torn_bytes = reader.incomplete_tail_bytes
+    graphs = (
+        dict.fromkeys(snapshot.manifest.graphs if snapshot else (), True) | net_change.is_present_by_graph
+    )
     named_graphs = tuple(graph for graph, is_present in graphs.items() if is_present)
     return RebuiltDataset(
         last_sequence if target is None else target,
@@ -165,7 +169,7 @@ def _check_records_complete(
     if target is not None and last_sequence == target < until:
         raise StoreError(f"there is no journal that leads back to record {target}")
     if last_sequence < until:
-        raise reader.damage_error(f"record {until}, which a snapshot may hold")
+        raise reader.make_corruption_error(f"record {until}, which a snapshot may hold")
     if target is not None and last_sequence < target:
         raise StoreError(f"the journal ends with record {last_sequence}; record {target} does not exist yet")
 
@@ -176,14 +180,14 @@ def _choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | Non
     A snapshot after `target` is better than none: a dataset that began with a load was not empty before record 1, and
     snapshot 0 may have been deleted.
     """
-    sequences = snapshot_sequences(directory)
+    sequences = list_snapshot_sequence_numbers(directory)
     count = len(sequences) if target is None else bisect_right(sequences, target)
     for sequence in [*reversed(sequences[:count]), *sequences[count:]]:
         try:
             return Snapshot.open_verified(directory, sequence)
         except JournalDamaged as error:
             log.warning("skipping snapshot %d: %s", sequence, error)
-    segment_starts = list_segment_starts(directory)
+    segment_starts = list_segment_start_sequences(directory)
     if 0 not in sequences and (not sequences or segment_starts[:1] == [1]):
         return None
     reason = (
@@ -196,10 +200,10 @@ def _choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | Non
 class RecoveryResult:
     """Summary of a recovery: the sequence number reached, the snapshot and records used, and the torn bytes ignored."""
 
-    sequence: int
-    snapshot: int | None
-    records: int
-    torn_bytes: int
+    last_sequence_number: int
+    snapshot_sequence_number: int | None
+    replayed_record_count: int
+    incomplete_tail_bytes: int
 
 
 def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None = None) -> RecoveryResult:
@@ -214,7 +218,9 @@ def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None 
     """
     state = rebuild_dataset(directory, up_to)
     try:
-        for plain, labeled in _prefetch(map(split_by_blank_nodes, state.nquads_chunks())):
+        for plain, labeled in _prefetch_chunks_on_thread(
+            map(partition_lines_by_blank_nodes, state.nquads_chunks())
+        ):
             load_without_blank_nodes(store, plain)
             load_with_blank_nodes(store, labeled)
         for graph in state.graphs:
@@ -222,14 +228,16 @@ def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None 
     except (SyntaxError, ValueError, OSError) as error:
         raise StoreError(f"the store could not be filled from the journal: {error}") from error
     return RecoveryResult(
-        sequence=state.sequence,
-        snapshot=state.snapshot.manifest.sequence if state.snapshot is not None else None,
-        records=state.record_count,
-        torn_bytes=state.torn_bytes,
+        last_sequence_number=state.last_sequence_number,
+        snapshot_sequence_number=state.base_snapshot.manifest.sequence
+        if state.base_snapshot is not None
+        else None,
+        replayed_record_count=state.replayed_record_count,
+        incomplete_tail_bytes=state.incomplete_tail_bytes,
     )
 
 
-def _prefetch(chunks: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+def _prefetch_chunks_on_thread(chunks: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
     """Yield `chunks`, preparing the next chunk on another thread while the caller loads the current chunk."""
     with ThreadPoolExecutor(1, "triplewire-recovery") as pool:
         next_chunk = pool.submit(next, chunks, None)

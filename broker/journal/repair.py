@@ -10,10 +10,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from triplewire.broker.errors import JournalDamaged
-from triplewire.broker.runtime.files import sync_folder, write_synced
+from triplewire.broker.runtime.files import fsync_folder, write_and_fsync
 
-from .segment import SEGMENT_HEADER_BYTES, SEGMENTS_FOLDER, SegmentReader, list_segment_starts, segment_path
-from .snapshot import Snapshot, snapshot_path, snapshot_sequences
+from .segment import (
+    SEGMENT_HEADER_BYTES,
+    SEGMENTS_FOLDER,
+    SegmentReader,
+    list_segment_start_sequences,
+    segment_path,
+)
+from .snapshot import Snapshot, list_snapshot_sequence_numbers, snapshot_path
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +36,7 @@ def repair(directory: Path) -> RepairResult:
         JournalDamaged: There is no intact state to start from.
         OSError: The files cannot be written.
     """
-    sequences = snapshot_sequences(directory)
+    sequences = list_snapshot_sequence_numbers(directory)
     unusable_snapshots: list[int] = []
     for sequence in reversed(sequences):
         try:
@@ -38,31 +44,35 @@ def repair(directory: Path) -> RepairResult:
         except JournalDamaged:
             unusable_snapshots.append(sequence)
             continue
-        scan = _DamageScan(directory, sequence)
-        if scan.last_intact_sequence >= until:
+        scan = _JournalCorruptionScan(directory, sequence)
+        if scan.last_intact_sequence_number >= until:
             return RepairResult(
-                tuple(_set_aside_snapshots(directory, unusable_snapshots) + scan.set_aside_damage())
+                tuple(
+                    _quarantine_snapshots(directory, unusable_snapshots) + scan.quarantine_corrupt_records()
+                )
             )
         unusable_snapshots.append(sequence)
-    segment_starts = list_segment_starts(directory)
+    segment_starts = list_segment_start_sequences(directory)
     if segment_starts[:1] not in ([], [1]) or (sequences and not segment_starts):
         reason = (
             f"the journal begins with record {segment_starts[0]}" if segment_starts else "there is no journal"
         )
         raise JournalDamaged(str(directory / SEGMENTS_FOLDER), 0, f"an intact snapshot: {reason}")
-    scan = _DamageScan(directory, 0)
-    return RepairResult(tuple(_set_aside_snapshots(directory, unusable_snapshots) + scan.set_aside_damage()))
+    scan = _JournalCorruptionScan(directory, 0)
+    return RepairResult(
+        tuple(_quarantine_snapshots(directory, unusable_snapshots) + scan.quarantine_corrupt_records())
+    )
 
 
-class _DamageScan:
+class _JournalCorruptionScan:
     """Scan of the records after a snapshot, up to the first damage."""
 
     def __init__(self, directory: Path, snapshot_sequence: int) -> None:
-        self.last_intact_sequence = snapshot_sequence
+        self.last_intact_sequence_number = snapshot_sequence
         self._directory = directory
-        self._first_damage: tuple[int, JournalDamaged] | None = None
-        self._later_segments: list[int] = []
-        segment_starts = list_segment_starts(directory)
+        self._first_corruption: tuple[int, JournalDamaged] | None = None
+        self._segments_after_corruption: list[int] = []
+        segment_starts = list_segment_start_sequences(directory)
         expected_first: int | None = None
         for index, first in enumerate(segment_starts):
             next_first = segment_starts[index + 1] if index + 1 < len(segment_starts) else None
@@ -70,57 +80,61 @@ class _DamageScan:
                 continue  # the snapshot covers this segment, so recovery does not read it
             problem = self._scan_segment(first, expected_first, is_last=next_first is None)
             if problem is not None:
-                self._first_damage = (first, problem)
-                self._later_segments = segment_starts[index + 1 :]
+                self._first_corruption = (first, problem)
+                self._segments_after_corruption = segment_starts[index + 1 :]
                 return
-            expected_first = self.last_intact_sequence + 1
+            expected_first = self.last_intact_sequence_number + 1
 
     def _scan_segment(
         self, first: int, expected_first: int | None, *, is_last: bool
     ) -> JournalDamaged | None:
         path = segment_path(self._directory, first)
-        if first > self.last_intact_sequence + 1 or expected_first not in {None, first}:
-            return JournalDamaged(str(path), 0, f"record {self.last_intact_sequence + 1}")
+        if first > self.last_intact_sequence_number + 1 or expected_first not in {None, first}:
+            return JournalDamaged(str(path), 0, f"record {self.last_intact_sequence_number + 1}")
         try:
             reader = SegmentReader(path)
         except JournalDamaged as error:
             return error
         try:
-            for _ in reader.frames():
+            for _ in reader.iter_record_frames():
                 pass
-            reader.check_tail(is_last=is_last)
+            reader.check_trailing_bytes(is_last=is_last)
         except JournalDamaged as error:
-            return JournalDamaged(error.path, reader.offset, error.expected)
+            return JournalDamaged(error.path, reader.offset, error.expected_content)
         finally:
-            self.last_intact_sequence = max(self.last_intact_sequence, reader.next_sequence - 1)
+            self.last_intact_sequence_number = max(
+                self.last_intact_sequence_number, reader.next_sequence_number - 1
+            )
             reader.close()
         return None
 
-    def set_aside_damage(self) -> list[str]:
+    def quarantine_corrupt_records(self) -> list[str]:
         """Set aside the damaged record and everything after it, and return messages that describe the actions."""
-        if self._first_damage is None:
+        if self._first_corruption is None:
             return []
-        first, problem = self._first_damage
+        first, problem = self._first_corruption
         findings = [
             str(problem),
-            *_split_damaged_segment(self._directory, first, problem.offset, self._later_segments),
+            *_split_damaged_segment(
+                self._directory, first, problem.byte_offset, self._segments_after_corruption
+            ),
         ]
-        return [*findings, f"the dataset is what it was after record {self.last_intact_sequence}"]
+        return [*findings, f"the dataset is what it was after record {self.last_intact_sequence_number}"]
 
 
-def _set_aside_snapshots(directory: Path, sequences: list[int]) -> list[str]:
-    paths = [_rename_aside(snapshot_path(directory, sequence)) for sequence in sequences]
+def _quarantine_snapshots(directory: Path, sequences: list[int]) -> list[str]:
+    paths = [_rename_with_aside_suffix(snapshot_path(directory, sequence)) for sequence in sequences]
     return [f"snapshot {path.name} is damaged, or depends on damaged records" for path in paths]
 
 
-def set_aside_segments(directory: Path) -> None:
+def quarantine_all_segments(directory: Path) -> None:
     """Rename all segments to `.aside` files, because another source of the dataset supersedes them.
 
     Raises:
         OSError: A file cannot be renamed.
     """
-    for first in list_segment_starts(directory):
-        _rename_aside(segment_path(directory, first))
+    for first in list_segment_start_sequences(directory):
+        _rename_with_aside_suffix(segment_path(directory, first))
 
 
 def _split_damaged_segment(directory: Path, first: int, offset: int, later_segments: list[int]) -> list[str]:
@@ -129,20 +143,20 @@ def _split_damaged_segment(directory: Path, first: int, offset: int, later_segme
     if offset > SEGMENT_HEADER_BYTES:
         intact_copy = path.with_name(f"{path.name}.kept")
         with path.open("rb") as source:
-            write_synced(intact_copy, source.read(offset))
-    findings = [f"{_rename_aside(path).name} holds the damaged data"]
+            write_and_fsync(intact_copy, source.read(offset))
+    findings = [f"{_rename_with_aside_suffix(path).name} holds the damaged data"]
     if intact_copy is not None:
         intact_copy.replace(path)
         findings[0] += f", and {path.name} the records before it"
     findings += [
-        f"{_rename_aside(segment_path(directory, sequence)).name} followed the damage"
+        f"{_rename_with_aside_suffix(segment_path(directory, sequence)).name} followed the damage"
         for sequence in later_segments
     ]
-    sync_folder(directory / SEGMENTS_FOLDER)
+    fsync_folder(directory / SEGMENTS_FOLDER)
     return findings
 
 
-def _rename_aside(path: Path) -> Path:
+def _rename_with_aside_suffix(path: Path) -> Path:
     number = 0
     while (target := path.with_name(f"{path.name}.{number}.aside")).exists():
         number += 1

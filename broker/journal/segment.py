@@ -24,13 +24,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.files import sync_folder
+from triplewire.broker.runtime.files import fsync_folder
 
 from .quad_lines import OXIGRAPH_VERSION
 from .record import RECORD_HEADER, RECORD_MAGIC, RecordFrame
 
 SEGMENTS_FOLDER = "journal"
-MAX_SEQUENCE = sys.maxsize
+MAX_SEQUENCE_NUMBER = sys.maxsize
 _FILE_SIGNATURE = b"TWJ\r\n\x1a\n\0"  # like PNG's, it reveals a copy that converted line endings
 _FORMAT_VERSION = 1
 _FILE_HEADER = struct.Struct("<8sIQQ16sI")
@@ -42,8 +42,8 @@ _READ_CHUNK_BYTES = 1024 * 1024
 class SegmentHeader(NamedTuple):
     """Header of a segment: the sequence number and time of its first record, and the Oxigraph version that wrote it."""
 
-    first_sequence: int
-    time_ms: int
+    first_sequence_number: int
+    first_record_time_ms: int
     oxigraph_version: str
 
 
@@ -52,7 +52,7 @@ def segment_path(directory: Path, first: int) -> Path:
     return directory / SEGMENTS_FOLDER / f"{first:020}.twj"
 
 
-def list_segment_starts(directory: Path) -> list[int]:
+def list_segment_start_sequences(directory: Path) -> list[int]:
     """Return the first sequence number of every segment, in ascending order, from the file names."""
     try:
         names = [path.name for path in (directory / SEGMENTS_FOLDER).iterdir()]
@@ -95,7 +95,7 @@ def read_header(path: Path) -> SegmentHeader | None:
 
 
 class SegmentReader:
-    """Sequential reader of one segment. `next_sequence` is the number of the record at `offset`.
+    """Sequential reader of one segment. `next_sequence_number` is the number of the record at `offset`.
 
     After reaching the end, the reader can continue with records that another thread or process has appended since.
     """
@@ -103,19 +103,19 @@ class SegmentReader:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.header = read_header(path)
-        self.first_sequence = int(path.stem)
-        self.next_sequence = self.first_sequence
+        self.first_sequence_number = int(path.stem)
+        self.next_sequence_number = self.first_sequence_number
         self.offset = SEGMENT_HEADER_BYTES if self.header is not None else 0
         self._fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
 
-    def frames(self, limit: int = MAX_SEQUENCE) -> Iterator[RecordFrame]:
+    def iter_record_frames(self, limit: int = MAX_SEQUENCE_NUMBER) -> Iterator[RecordFrame]:
         """Yield the complete records up to sequence number `limit`, without inspecting later bytes.
 
         Raises:
             JournalDamaged: The data is neither a record nor a torn tail.
         """
         read_size = _READ_CHUNK_BYTES if self.header is not None else 0
-        while read_size and self.next_sequence <= limit:
+        while read_size and self.next_sequence_number <= limit:
             data = os.pread(self._fd, read_size, self.offset)
             start_offset = self.offset
             may_continue = yield from self._parse_frames(data, limit)
@@ -133,11 +133,11 @@ class SegmentReader:
             RECORD_HEADER.size,
         )  # locals, since recovery reads millions
         position, last_header_start = 0, len(data) - header_bytes
-        while position <= last_header_start and self.next_sequence <= limit:
+        while position <= last_header_start and self.next_sequence_number <= limit:
             magic, flags, length, payload_crc, sequence, time_ms, header_crc = unpack(data, position)
             payload_start = position + header_bytes
             if magic != RECORD_MAGIC or crc32(data[position : payload_start - 4]) != header_crc:
-                self._require_torn_tail(
+                self._require_tail_is_partial_write(
                     "the beginning of a record" if magic != RECORD_MAGIC else "a header with its checksum"
                 )
                 return False
@@ -146,17 +146,17 @@ class SegmentReader:
                 return True
             payload = data[payload_start:end]
             if crc32(payload) != payload_crc:
-                self._require_torn_tail("a record with its checksum")
+                self._require_tail_is_partial_write("a record with its checksum")
                 return False
-            if sequence != self.next_sequence:
-                raise self._damage_error(f"record {self.next_sequence}, not {sequence}")
+            if sequence != self.next_sequence_number:
+                raise self._make_corruption_error(f"record {self.next_sequence_number}, not {sequence}")
             self.offset += end - position
-            self.next_sequence += 1
+            self.next_sequence_number += 1
             position = end
             yield RecordFrame(sequence, time_ms, flags, payload)
         return True
 
-    def check_tail(self, *, is_last: bool) -> int:
+    def check_trailing_bytes(self, *, is_last: bool) -> int:
         """Check the bytes after the last record that was read, and return the size of the torn tail.
 
         Raises:
@@ -164,11 +164,13 @@ class SegmentReader:
         """
         tail_bytes = os.fstat(self._fd).st_size - self.offset
         if not is_last and self.header is None:
-            raise self._damage_error("a segment's header: later segments follow")
+            raise self._make_corruption_error("a segment's header: later segments follow")
         if tail_bytes and not is_last:
-            raise self._damage_error(f"record {self.next_sequence} in full: later segments follow")
+            raise self._make_corruption_error(
+                f"record {self.next_sequence_number} in full: later segments follow"
+            )
         if tail_bytes:
-            self._require_torn_tail("the beginning of a record")
+            self._require_tail_is_partial_write("the beginning of a record")
         return tail_bytes
 
     def close(self) -> None:
@@ -177,7 +179,7 @@ class SegmentReader:
             os.close(self._fd)
             self._fd = -1
 
-    def _require_torn_tail(self, expected: str) -> None:
+    def _require_tail_is_partial_write(self, expected: str) -> None:
         """Raise `JournalDamaged` unless the rest of the file is an interrupted write."""
         tail = os.pread(self._fd, os.fstat(self._fd).st_size, self.offset)
         written = tail.rstrip(b"\0")
@@ -189,9 +191,9 @@ class SegmentReader:
                 and written[: len(RECORD_MAGIC)] == RECORD_MAGIC[: len(written)]
             )
         if not is_torn:
-            raise self._damage_error(expected)
+            raise self._make_corruption_error(expected)
 
-    def _damage_error(self, expected: str) -> JournalDamaged:
+    def _make_corruption_error(self, expected: str) -> JournalDamaged:
         return JournalDamaged(str(self.path), self.offset, expected)
 
 
@@ -227,16 +229,16 @@ class SegmentWriter:
         try:
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND | os.O_CLOEXEC, 0o644)
         except OSError as error:
-            raise _write_error(path, error) from error
+            raise _make_write_error(path, error) from error
         writer = cls(path, fd, 0)
         try:
             writer.append(encode_segment_header(first, time_ms))
             os.fsync(fd)
-            sync_folder(path.parent)
+            fsync_folder(path.parent)
         except (StoreError, OSError) as error:
             os.close(fd)
             path.unlink(missing_ok=True)
-            raise error if isinstance(error, StoreError) else _write_error(path, error) from error
+            raise error if isinstance(error, StoreError) else _make_write_error(path, error) from error
         return writer
 
     @classmethod
@@ -249,7 +251,7 @@ class SegmentWriter:
         try:
             fd = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC)
         except OSError as error:
-            raise _write_error(path, error) from error
+            raise _make_write_error(path, error) from error
         writer = cls(path, fd, size)
         if os.fstat(fd).st_size != size:
             try:
@@ -274,7 +276,7 @@ class SegmentWriter:
         except OSError as error:
             self._has_trailing_garbage = True
             self._truncate(self.size, error)
-            raise _write_error(self.path, error) from error
+            raise _make_write_error(self.path, error) from error
         self.size += len(data)
 
     def discard_tail(self, byte_count: int) -> None:
@@ -297,7 +299,7 @@ class SegmentWriter:
         try:
             os.fsync(self._fd)
         except OSError as error:
-            raise _write_error(self.path, error) from error
+            raise _make_write_error(self.path, error) from error
 
     def sync(self) -> None:
         """Make the appended data durable. This is safe while another thread appends to or closes the segment.
@@ -319,9 +321,9 @@ class SegmentWriter:
         try:
             os.ftruncate(self._fd, size)
         except OSError as error:
-            raise _write_error(self.path, cause or error) from error
+            raise _make_write_error(self.path, cause or error) from error
         self._has_trailing_garbage = False
 
 
-def _write_error(path: Path, error: OSError) -> StoreError:
+def _make_write_error(path: Path, error: OSError) -> StoreError:
     return StoreError(f"the journal can't be written: {error.strerror} ({path})")

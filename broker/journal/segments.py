@@ -12,17 +12,17 @@ from typing import NamedTuple
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.files import sync_folder
+from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.telemetry import metrics
 
 from .quad_lines import OXIGRAPH_VERSION
 from .segment import (
-    MAX_SEQUENCE,
+    MAX_SEQUENCE_NUMBER,
     SEGMENT_HEADER_BYTES,
     SEGMENTS_FOLDER,
     SegmentReader,
     SegmentWriter,
-    list_segment_starts,
+    list_segment_start_sequences,
     read_header,
     segment_path,
 )
@@ -31,8 +31,8 @@ from .segment import (
 class StoredSegment(NamedTuple):
     """A segment on disk: the sequence number and time of its first record, and its size in bytes."""
 
-    first_sequence: int
-    time_ms: int
+    first_sequence_number: int
+    first_record_time_ms: int
     size: int
 
 
@@ -48,8 +48,8 @@ def count_deletable_segments(
     oldest_ms = now_ms - config.keep_s * 1000
     count = 0
     for segment, next_segment in pairwise(segments):
-        if next_segment.first_sequence - 1 > covered_sequence or not (
-            total_bytes > config.keep_bytes or next_segment.time_ms < oldest_ms
+        if next_segment.first_sequence_number - 1 > covered_sequence or not (
+            total_bytes > config.keep_bytes or next_segment.first_record_time_ms < oldest_ms
         ):
             break
         total_bytes -= segment.size
@@ -61,9 +61,9 @@ def count_deletable_segments(
 class JournalEnd:
     """End of the journal: the number and time of the last record, and the size of the torn tail that was truncated."""
 
-    sequence: int
-    time_ms: int
-    torn_bytes: int
+    last_sequence_number: int
+    last_record_time_ms: int
+    incomplete_tail_bytes: int
 
 
 class SegmentFiles:
@@ -78,17 +78,17 @@ class SegmentFiles:
         self._segments_lock = threading.Lock()  # guards the list of segments and the current writer
         self._stored_segments: list[StoredSegment] = []
         self._writer: SegmentWriter | None = None
-        self._failure = ""
+        self._write_error_message = ""
 
-    def open_at_end(self) -> JournalEnd:
+    def open_for_appending(self) -> JournalEnd:
         """Read the last segment to its end, truncate a torn tail, and prepare for appending.
 
         Raises:
             JournalDamaged: The last segment is damaged.
             StoreError, OSError: The segment cannot be read or written.
         """
-        segment_starts = list_segment_starts(self._directory)
-        headerless_bytes = self._remove_if_headerless(segment_starts[-1]) if segment_starts else None
+        segment_starts = list_segment_start_sequences(self._directory)
+        headerless_bytes = self._remove_segment_if_headerless(segment_starts[-1]) if segment_starts else None
         if headerless_bytes is not None:
             segment_starts.pop()
         self._stored_segments = [self._stat_segment(first) for first in segment_starts]
@@ -97,14 +97,14 @@ class SegmentFiles:
         with closing(SegmentReader(segment_path(self._directory, segment_starts[-1]))) as reader:
             return self._read_last_segment(reader, headerless_bytes)
 
-    def _remove_if_headerless(self, first: int) -> int | None:
+    def _remove_segment_if_headerless(self, first: int) -> int | None:
         """Delete a segment with an incomplete header and return its size, or return None if the header is complete."""
         with closing(SegmentReader(segment_path(self._directory, first))) as reader:
             if reader.header is not None:
                 return None
-            torn_bytes = reader.check_tail(is_last=True)
+            torn_bytes = reader.check_trailing_bytes(is_last=True)
         reader.path.unlink()
-        sync_folder(reader.path.parent)
+        fsync_folder(reader.path.parent)
         return torn_bytes
 
     def _stat_segment(self, first: int) -> StoredSegment:
@@ -112,16 +112,16 @@ class SegmentFiles:
         header = read_header(path)
         if header is None:
             raise JournalDamaged(str(path), 0, "a segment's header: later segments follow")
-        return StoredSegment(first, header.time_ms, path.stat().st_size)
+        return StoredSegment(first, header.first_record_time_ms, path.stat().st_size)
 
     def _read_last_segment(self, reader: SegmentReader, headerless_bytes: int | None) -> JournalEnd:
-        time_ms = self._stored_segments[-1].time_ms
-        for frame in reader.frames():
+        time_ms = self._stored_segments[-1].first_record_time_ms
+        for frame in reader.iter_record_frames():
             time_ms = frame.time_ms
         # A new segment starts only after the previous segment was synced, so that segment cannot be torn.
-        torn_bytes = reader.check_tail(is_last=headerless_bytes is None)
+        torn_bytes = reader.check_trailing_bytes(is_last=headerless_bytes is None)
         self._stored_segments[-1] = StoredSegment(
-            reader.first_sequence, self._stored_segments[-1].time_ms, reader.offset
+            reader.first_sequence_number, self._stored_segments[-1].first_record_time_ms, reader.offset
         )
         assert reader.header is not None
         # A segment has lines of only one Oxigraph version. After an upgrade, the next record starts a new segment.
@@ -129,13 +129,13 @@ class SegmentFiles:
             self._writer = SegmentWriter.reopen(reader.path, reader.offset)
         elif torn_bytes:
             SegmentWriter.reopen(reader.path, reader.offset).close()
-        return JournalEnd(reader.next_sequence - 1, time_ms, torn_bytes + (headerless_bytes or 0))
+        return JournalEnd(reader.next_sequence_number - 1, time_ms, torn_bytes + (headerless_bytes or 0))
 
     @property
-    def first_sequence(self) -> int | None:
+    def first_sequence_number(self) -> int | None:
         """Sequence number of the oldest retained record, or None if there are no segments."""
         with self._segments_lock:
-            return self._stored_segments[0].first_sequence if self._stored_segments else None
+            return self._stored_segments[0].first_sequence_number if self._stored_segments else None
 
     @property
     def count(self) -> int:
@@ -144,14 +144,14 @@ class SegmentFiles:
             return len(self._stored_segments)
 
     @property
-    def size(self) -> int:
+    def total_bytes(self) -> int:
         """Total size of all segments in bytes."""
         return sum(segment.size for segment in self.list_segments())
 
-    def size_after(self, sequence: int) -> int:
+    def total_bytes_after_record(self, sequence: int) -> int:
         """Return the total size of the segments that may contain records after `sequence`."""
         stored = self.list_segments()
-        ends = [segment.first_sequence - 1 for segment in stored[1:]] + [MAX_SEQUENCE]
+        ends = [segment.first_sequence_number - 1 for segment in stored[1:]] + [MAX_SEQUENCE_NUMBER]
         return sum(segment.size for segment, end in zip(stored, ends, strict=False) if end > sequence)
 
     def list_segments(self) -> list[StoredSegment]:
@@ -168,8 +168,8 @@ class SegmentFiles:
         Raises:
             StoreError: The write failed. The journal is unchanged.
         """
-        if self._failure:
-            raise StoreError(self._failure)
+        if self._write_error_message:
+            raise StoreError(self._write_error_message)
         writer = self._writer
         if writer is None or (
             writer.size > SEGMENT_HEADER_BYTES
@@ -184,8 +184,8 @@ class SegmentFiles:
         Raises:
             StoreError: The bytes cannot be written.
         """
-        if self._failure:
-            raise StoreError(self._failure)
+        if self._write_error_message:
+            raise StoreError(self._write_error_message)
         if self._writer is not None:
             # Zeros after the last record count as a torn tail, so a crash here is harmless.
             self._writer.append(bytes(size))
@@ -201,7 +201,9 @@ class SegmentFiles:
         try:
             self._writer.truncate_durably(self._writer.size - byte_count)
         except StoreError as error:
-            self._failure = f"the journal holds a change that is not in the store: {error.description}"
+            self._write_error_message = (
+                f"the journal holds a change that is not in the store: {error.description}"
+            )
             raise
 
     def sync(self) -> None:
@@ -211,19 +213,19 @@ class SegmentFiles:
             StoreError: This or an earlier sync failed. It is unknown which records were lost, so appending
                 fails until `resume_after_failure` is called.
         """
-        if self._failure:  # the kernel reports an fsync error only once, and later calls succeed
-            raise StoreError(self._failure)
+        if self._write_error_message:  # the kernel reports an fsync error only once, and later calls succeed
+            raise StoreError(self._write_error_message)
         with self._segments_lock:
             writer = self._writer
         if writer is None:
             return
         try:
-            with metrics.SYNC_SECONDS.time():
+            with metrics.JOURNAL_FSYNC_DURATION_HISTOGRAM.time():
                 writer.sync()
         except OSError as error:
-            metrics.SYNC_FAILED.inc()
-            self._failure = f"the journal can't be made safe: {error.strerror}"
-            raise StoreError(self._failure) from error
+            metrics.JOURNAL_FSYNC_FAILURES.inc()
+            self._write_error_message = f"the journal can't be made safe: {error.strerror}"
+            raise StoreError(self._write_error_message) from error
 
     def resume_after_failure(self, sequence: int, time_ms: int) -> None:
         """Start a new segment after a failure. A snapshot must already hold every record before `sequence`.
@@ -235,7 +237,7 @@ class SegmentFiles:
             self._writer.discard_tail(0)
             self.close_without_sync()
         self._start_segment(sequence, time_ms)
-        self._failure = ""
+        self._write_error_message = ""
 
     def apply_retention(self, covered_sequence: int, now_ms: int) -> int:
         """Delete the segments up to `covered_sequence` that exceed the retention limits, and return their number."""
@@ -244,9 +246,9 @@ class SegmentFiles:
         )
 
     @property
-    def failure(self) -> str:
+    def write_error_message(self) -> str:
         """The error that blocks appending, or an empty string."""
-        return self._failure
+        return self._write_error_message
 
     def close(self) -> None:
         """Sync and close the current segment.
@@ -255,7 +257,7 @@ class SegmentFiles:
             StoreError: The disk failed.
         """
         try:
-            if not self._failure:
+            if not self._write_error_message:
                 self.sync()
         finally:
             self.close_without_sync()
@@ -275,7 +277,7 @@ class SegmentFiles:
         writer = SegmentWriter.create(self._directory, sequence, time_ms)
         with self._segments_lock:
             if (
-                self._stored_segments and self._stored_segments[-1].first_sequence == sequence
+                self._stored_segments and self._stored_segments[-1].first_sequence_number == sequence
             ):  # an empty segment from another Oxigraph version
                 self._stored_segments.pop()
             elif previous is not None:
@@ -290,7 +292,7 @@ class SegmentFiles:
         with self._segments_lock:
             dropped, self._stored_segments[:count] = self._stored_segments[:count], []
         for segment in dropped:
-            segment_path(self._directory, segment.first_sequence).unlink(missing_ok=True)
+            segment_path(self._directory, segment.first_sequence_number).unlink(missing_ok=True)
         if dropped:
-            sync_folder(self._directory / SEGMENTS_FOLDER)
+            fsync_folder(self._directory / SEGMENTS_FOLDER)
         return len(dropped)

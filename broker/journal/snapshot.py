@@ -19,7 +19,7 @@ from typing import Any
 
 from triplewire.broker.errors import JournalDamaged
 
-from .quad_lines import OXIGRAPH_VERSION, normalize_lines
+from .quad_lines import OXIGRAPH_VERSION, normalize_nquads
 
 SNAPSHOTS_FOLDER = "snapshots"
 MANIFEST_NAME = "manifest.json"
@@ -29,7 +29,7 @@ GZIP_WBITS = 31  # zlib's window bits for gzip's header and trailer
 
 
 @dataclass(frozen=True, slots=True)
-class SnapshotPart:
+class SnapshotPartFile:
     """Manifest entry for one file of a snapshot. The checksum covers the compressed bytes."""
 
     name: str
@@ -47,13 +47,15 @@ class SnapshotManifest:
     time_ms: int
     quads: int
     graphs: tuple[str, ...]
-    parts: tuple[SnapshotPart, ...]
+    parts: tuple[SnapshotPartFile, ...]
     writer: str = OXIGRAPH_VERSION
 
     def encode(self) -> bytes:
         """Encode the manifest as JSON, with a checksum of its content."""
         content = {"format": _FORMAT_VERSION, **asdict(self)}
-        return json.dumps({"content": content, "sha256": _checksum(content)}, indent=1).encode()
+        return json.dumps(
+            {"content": content, "sha256": _compute_manifest_checksum(content)}, indent=1
+        ).encode()
 
     @classmethod
     def decode(cls, data: bytes) -> SnapshotManifest:
@@ -65,17 +67,17 @@ class SnapshotManifest:
         try:
             document = json.loads(data)
             content = document["content"]
-            if document["sha256"] != _checksum(content):
+            if document["sha256"] != _compute_manifest_checksum(content):
                 raise ValueError("its checksum is wrong")
             if content.pop("format") != _FORMAT_VERSION:
                 raise ValueError(f"its format is not {_FORMAT_VERSION}")
-            parts = tuple(SnapshotPart(**part) for part in content.pop("parts"))
+            parts = tuple(SnapshotPartFile(**part) for part in content.pop("parts"))
             return cls(parts=parts, graphs=tuple(content.pop("graphs")), **content)
         except (KeyError, TypeError) as error:
             raise ValueError(f"invalid manifest: {error!r}") from error
 
 
-def _checksum(content: dict[str, Any]) -> str:
+def _compute_manifest_checksum(content: dict[str, Any]) -> str:
     return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()
 
 
@@ -137,9 +139,9 @@ class Snapshot:
         """
         for part in self.manifest.parts:
             text = zlib.decompress(self._read_part(part), GZIP_WBITS)
-            yield text if self.manifest.writer == OXIGRAPH_VERSION else normalize_lines(text)
+            yield text if self.manifest.writer == OXIGRAPH_VERSION else normalize_nquads(text)
 
-    def _read_part(self, part: SnapshotPart) -> bytes:
+    def _read_part(self, part: SnapshotPartFile) -> bytes:
         path = self.path / part.name
         try:
             data = path.read_bytes()
@@ -155,7 +157,7 @@ def snapshot_path(directory: Path, sequence: int) -> Path:
     return directory / SNAPSHOTS_FOLDER / f"{sequence:020}"
 
 
-def snapshot_sequences(directory: Path) -> list[int]:
+def list_snapshot_sequence_numbers(directory: Path) -> list[int]:
     """Return the sequence numbers of all snapshots, including damaged snapshots, in ascending order."""
     try:
         names = [path.name for path in (directory / SNAPSHOTS_FOLDER).iterdir()]

@@ -15,7 +15,7 @@ from pyoxigraph import RdfFormat
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.files import sync_folder, write_synced
+from triplewire.broker.runtime.files import fsync_folder, write_and_fsync
 
 from .journal import Journal
 from .quad_lines import format_graph_name
@@ -25,28 +25,28 @@ from .snapshot import (
     SNAPSHOTS_FOLDER,
     Snapshot,
     SnapshotManifest,
-    SnapshotPart,
+    SnapshotPartFile,
+    list_snapshot_sequence_numbers,
     remove_snapshot,
     snapshot_path,
-    snapshot_sequences,
 )
 
 # A part is loaded in one call, so it must be large enough for the loader's speed and small enough for memory.
-_PART_BYTES = 16 * 1024 * 1024
+_UNCOMPRESSED_BYTES_PER_PART_FILE = 16 * 1024 * 1024
 # Oxigraph writes 8 KiB at a time. Processing each such write in Python would hold up the other threads.
-_BLOCK_BYTES = 1024 * 1024
-_COMMIT_TIMEOUT_S = 60.0
+_COMPRESSION_BUFFER_BYTES = 1024 * 1024
+_RECORD_COMMIT_TIMEOUT_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotDraft:
     """A snapshot whose parts are written, but which readers ignore because it has no manifest yet."""
 
-    directory: Path
+    data_directory: Path
     path: Path
-    sequence: int
-    graphs: tuple[str, ...]
-    parts: tuple[SnapshotPart, ...]
+    sequence_number: int
+    graph_names: tuple[str, ...]
+    part_files: tuple[SnapshotPartFile, ...]
 
     def publish(self, until: int, time_ms: int) -> Snapshot:
         """Write the manifest and move the draft to its final name, replacing a snapshot with the same number.
@@ -55,22 +55,22 @@ class SnapshotDraft:
             StoreError: The snapshot cannot be written.
         """
         manifest = SnapshotManifest(
-            sequence=self.sequence,
+            sequence=self.sequence_number,
             until=until,
             time_ms=time_ms,
-            quads=sum(part.quads for part in self.parts),
-            graphs=self.graphs,
-            parts=self.parts,
+            quads=sum(part.quads for part in self.part_files),
+            graphs=self.graph_names,
+            parts=self.part_files,
         )
-        path = snapshot_path(self.directory, self.sequence)
+        path = snapshot_path(self.data_directory, self.sequence_number)
         try:
-            write_synced(self.path / MANIFEST_NAME, manifest.encode())
-            sync_folder(self.path)
-            remove_snapshot(self.directory, self.sequence)
+            write_and_fsync(self.path / MANIFEST_NAME, manifest.encode())
+            fsync_folder(self.path)
+            remove_snapshot(self.data_directory, self.sequence_number)
             self.path.rename(path)
-            sync_folder(path.parent)
+            fsync_folder(path.parent)
         except OSError as error:
-            raise _write_error(path, error) from error
+            raise _make_write_error(path, error) from error
         return Snapshot(path, manifest)
 
     def discard(self) -> None:
@@ -78,7 +78,7 @@ class SnapshotDraft:
         shutil.rmtree(self.path, ignore_errors=True)
 
 
-def write_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
+def write_snapshot_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
     """Write all quads and graphs of `store`, which holds every record up to `sequence`, as a snapshot draft.
 
     Raises:
@@ -92,33 +92,33 @@ def write_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> Snap
             shutil.rmtree(stale_draft)
         path.mkdir()
         graphs = tuple(sorted(format_graph_name(graph) for graph in store.named_graphs()))
-        part_writer = _PartWriter(path)
+        part_writer = _SnapshotPartFileWriter(path)
         store.dump(part_writer, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # Oxigraph needs only write() and flush()
         part_writer.close()
     except OSError as error:
         shutil.rmtree(path, ignore_errors=True)
-        raise _write_error(path, error) from error
+        raise _make_write_error(path, error) from error
     return SnapshotDraft(directory, path, sequence, graphs, tuple(part_writer.written_parts))
 
 
-class _PartWriter:
+class _SnapshotPartFileWriter:
     """File-like object that splits Oxigraph's dump at line ends into gzipped snapshot parts."""
 
     def __init__(self, folder: Path) -> None:
-        self.written_parts: list[SnapshotPart] = []
+        self.written_parts: list[SnapshotPartFile] = []
         self._folder = folder
-        self._blocks: list[bytes] = []
-        self._block_bytes = 0
+        self._uncompressed_chunks: list[bytes] = []
+        self._buffered_byte_count = 0
         self._compressed_chunks: list[bytes] = []
-        self._text_bytes = 0
+        self._uncompressed_part_bytes = 0
         self._quad_count = 0
         self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP_WBITS)
 
     def write(self, data: bytes) -> int:
         """Buffer `data`, and compress the buffer once it holds a full block."""
-        self._blocks.append(data)
-        self._block_bytes += len(data)
-        if self._block_bytes >= _BLOCK_BYTES:
+        self._uncompressed_chunks.append(data)
+        self._buffered_byte_count += len(data)
+        if self._buffered_byte_count >= _COMPRESSION_BUFFER_BYTES:
             self._compress_buffer()
         return len(data)
 
@@ -128,18 +128,18 @@ class _PartWriter:
     def close(self) -> None:
         """Write the remaining data as the last part."""
         self._compress_buffer()
-        if self._text_bytes:
+        if self._uncompressed_part_bytes:
             self._write_part()
 
     def _compress_buffer(self) -> None:
-        text = b"".join(self._blocks)
-        is_full = self._text_bytes + len(text) >= _PART_BYTES
+        text = b"".join(self._uncompressed_chunks)
+        is_full = self._uncompressed_part_bytes + len(text) >= _UNCOMPRESSED_BYTES_PER_PART_FILE
         end = text.rfind(b"\n") + 1 if is_full else 0
         block, remainder = (text[:end], text[end:]) if end else (text, b"")
-        self._blocks = [remainder]
-        self._block_bytes = len(remainder)
+        self._uncompressed_chunks = [remainder]
+        self._buffered_byte_count = len(remainder)
         self._compressed_chunks.append(self._compressor.compress(block))
-        self._text_bytes += len(block)
+        self._uncompressed_part_bytes += len(block)
         self._quad_count += block.count(b"\n")
         if end:
             self._write_part()
@@ -148,16 +148,16 @@ class _PartWriter:
         self._compressed_chunks.append(self._compressor.flush())
         data = b"".join(self._compressed_chunks)
         name = f"part-{len(self.written_parts):05}.nq.gz"
-        write_synced(self._folder / name, data)
+        write_and_fsync(self._folder / name, data)
         self.written_parts.append(
-            SnapshotPart(name, len(data), hashlib.sha256(data).hexdigest(), self._quad_count)
+            SnapshotPartFile(name, len(data), hashlib.sha256(data).hexdigest(), self._quad_count)
         )
         self._compressed_chunks.clear()
-        self._text_bytes = self._quad_count = 0
+        self._uncompressed_part_bytes = self._quad_count = 0
         self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP_WBITS)
 
 
-def _write_error(path: Path, error: OSError) -> StoreError:
+def _make_write_error(path: Path, error: OSError) -> StoreError:
     return StoreError(f"a snapshot can't be written: {error} ({path})")
 
 
@@ -166,24 +166,24 @@ def take_snapshot(
     store: pyoxigraph.Store,
     config: JournalConfig,
     now: float,
-    create_draft: Callable[[Path, pyoxigraph.Store, int], SnapshotDraft] = write_draft,
+    create_draft: Callable[[Path, pyoxigraph.Store, int], SnapshotDraft] = write_snapshot_draft,
 ) -> Snapshot:
     """Write a snapshot, then delete the oldest snapshots and the segments that are no longer needed.
 
     Updates continue meanwhile. Run only one call at a time, on any thread except the writer's. `create_draft` is
-    `write_draft` or an equivalent function.
+    `write_snapshot_draft` or an equivalent function.
 
     Raises:
         StoreError: The snapshot cannot be written. The existing snapshots and segments are unchanged.
     """
     appended_bytes = journal.appended_bytes
-    sequence = journal.committed_sequence
+    sequence = journal.committed_sequence_number
     try:
         snapshot = Snapshot.open_verified(journal.directory, sequence)
     except JournalDamaged:  # no intact snapshot with this number exists yet
         snapshot = None
     snapshot = snapshot or _publish_draft(journal, create_draft(journal.directory, store, sequence), now)
-    for old_sequence in snapshot_sequences(journal.directory)[: -max(config.snapshots_kept, 1)]:
+    for old_sequence in list_snapshot_sequence_numbers(journal.directory)[: -max(config.snapshots_kept, 1)]:
         remove_snapshot(journal.directory, old_sequence)
     journal.mark_snapshot_taken(appended_bytes)
     journal.apply_retention(now)
@@ -192,22 +192,22 @@ def take_snapshot(
 
 def _publish_draft(journal: Journal, draft: SnapshotDraft, now: float) -> Snapshot:
     try:
-        until = _await_last_included_sequence(journal)
+        until = _wait_for_last_record_in_snapshot(journal)
         journal.sync()  # every record that the snapshot may contain must be durable in the journal
-        return draft.publish(until, max(int(now * 1000), journal.last_time_ms))
+        return draft.publish(until, max(int(now * 1000), journal.last_record_time_ms))
     except StoreError:
         draft.discard()
         raise
 
 
-def _await_last_included_sequence(journal: Journal) -> int:
+def _wait_for_last_record_in_snapshot(journal: Journal) -> int:
     """Return the last record that a finished draft may contain, waiting until that record is committed or undone."""
-    until = journal.last_sequence
-    deadline = time.monotonic() + _COMMIT_TIMEOUT_S
-    while journal.committed_sequence < until <= journal.last_sequence:
+    until = journal.last_sequence_number
+    deadline = time.monotonic() + _RECORD_COMMIT_TIMEOUT_S
+    while journal.committed_sequence_number < until <= journal.last_sequence_number:
         if time.monotonic() > deadline:
             raise StoreError(
-                f"record {until} of the journal was not committed within {_COMMIT_TIMEOUT_S:.0f} s; no snapshot is made"
+                f"record {until} of the journal was not committed within {_RECORD_COMMIT_TIMEOUT_S:.0f} s; no snapshot is made"
             )
         time.sleep(0.001)
-    return min(until, journal.committed_sequence)
+    return min(until, journal.committed_sequence_number)

@@ -23,7 +23,7 @@ from triplewire.broker.journal.quad_lines import (
 from triplewire.broker.model import QuadDelta
 
 
-class DeltaBacklog:
+class UnsentDeltaBacklog:
     """The deltas that one reader process has not received. It is not thread-safe; the pool's lock guards it."""
 
     def __init__(self, max_quads: int | None) -> None:

@@ -28,18 +28,18 @@ from .wire import Frame, FrameChannel
 _QueryResult: TypeAlias = QuerySolutions | QueryBoolean | QueryTriples
 
 # The exceptions that the broker raises again. A subclass is sent under the name of its base class.
-FORWARDED_ERRORS: tuple[type[Exception], ...] = (SyntaxError, ValueError, RuntimeError, OSError)
+ERRORS_FORWARDED_TO_PARENT: tuple[type[Exception], ...] = (SyntaxError, ValueError, RuntimeError, OSError)
 # The size of the chunks in which the engine forwards results, so that small results are one frame.
-_FRAME_BYTES = 64 * 1024
+_RESULT_FRAME_BYTES = 64 * 1024
 # RocksDB reports these when the broker's process has deleted a file, or is still writing one.
-_STALE_FILE_MESSAGES = ("No such file", "Corruption")
-# Queries that use Oxigraph's random generator, which reseeds itself after `_RANDOM_BYTES_PER_SEED` bytes.
-_USES_RANDOMNESS = re.compile("UUID|BNODE|RAND|CONSTRUCT", re.IGNORECASE)
-_RANDOM_BYTES_PER_SEED, _RANDOM_BYTES_PER_BLANK_NODE = 64 * 1024, 16
-_REOPEN_DELAY_S = 0.02
+_STALE_FILE_ERROR_MESSAGES = ("No such file", "Corruption")
+# Queries that use Oxigraph's random generator, which reseeds itself after `_RANDOM_BYTES_BEFORE_RESEED` bytes.
+_QUERY_USES_RANDOMNESS_REGEX = re.compile("UUID|BNODE|RAND|CONSTRUCT", re.IGNORECASE)
+_RANDOM_BYTES_BEFORE_RESEED, _RANDOM_BYTES_PER_BLANK_NODE = 64 * 1024, 16
+_STORE_REOPEN_DELAY_S = 0.02
 
 
-class ReaderLoop:
+class ReaderProcessLoop:
     """The loop in a reader process that evaluates the queries from a channel until the channel closes.
 
     `max_attempts` limits how often a query is tried if the broker has meanwhile deleted files of the on-disk store.
@@ -52,43 +52,43 @@ class ReaderLoop:
         memory_limit: AddressSpaceLimit,
         max_attempts: int = 1,
     ) -> None:
-        self._channel = channel
-        self._max_attempts = max_attempts
+        self._parent_channel = channel
+        self._max_query_attempts = max_attempts
         self._open_store = open_store
         self._memory_limit = memory_limit
         self._store: pyoxigraph.Store | None = None
-        self._is_reseeded = False
+        self._is_random_generator_reseeded = False
 
     def serve(self) -> NoReturn:
         """Handle frames until the broker disconnects, and then exit the process."""
         try:
             while True:
-                self._handle_frame(*self._channel.receive())
+                self._handle_frame_from_parent(*self._parent_channel.receive())
         except wire.ChannelClosed:
             os._exit(0)
         # If the result iterators are freed at all, it is here, on the thread that created them.
         except MemoryError:
-            self._send_and_exit((wire.OUT_OF_MEMORY, b""))
+            self._send_frame_and_exit((wire.OUT_OF_MEMORY_FRAME, b""))
         except BaseException as error:  # noqa: BLE001 - includes Oxigraph's panics, which are reported to the broker
             description = f"{type(error).__name__}: {error!s:.300}"
-            self._send_and_exit((wire.PANIC, description.encode(errors="backslashreplace")))
+            self._send_frame_and_exit((wire.PANIC_FRAME, description.encode(errors="backslashreplace")))
 
-    def _handle_frame(self, kind: int, payload: bytes) -> None:
-        if kind == wire.QUERY:
+    def _handle_frame_from_parent(self, kind: int, payload: bytes) -> None:
+        if kind == wire.QUERY_FRAME:
             self._run_query_with_cpu_limit(*pickle.loads(payload))  # noqa: S301 - sent by the broker itself
-        elif kind == wire.DRY_RUN:
-            self._run_dry_run(*pickle.loads(payload)[:4])  # noqa: S301 - sent by the broker itself
-        elif kind == wire.DELTAS:
+        elif kind == wire.DRY_RUN_UPDATE_FRAME:
+            self._dry_run_update(*pickle.loads(payload)[:4])  # noqa: S301 - sent by the broker itself
+        elif kind == wire.APPLY_DELTAS_FRAME:
             try:
                 store = self._ensure_store_open()
                 with self._memory_limit.suspended():
                     apply_encoded_deltas(store, payload)
             except (OSError, RuntimeError):  # also if its private files could only be opened read-only
-                self._send_and_exit((wire.DISK_FULL, b""))
-        elif kind == wire.REOPEN:
+                self._send_frame_and_exit((wire.DISK_FULL_FRAME, b""))
+        elif kind == wire.REOPEN_STORE_FRAME:
             self._store = None
         else:
-            assert kind == wire.CANCEL, f"a frame of kind {kind} came instead of a query"
+            assert kind == wire.CANCEL_QUERY_FRAME, f"a frame of kind {kind} came instead of a query"
 
     def _ensure_store_open(self) -> pyoxigraph.Store:
         if self._store is None:
@@ -115,98 +115,101 @@ class ReaderLoop:
     def _run_query(
         self, text: str, options: dict[str, Any], expected_form: str, expected_format: bytes
     ) -> None:
-        if not self._is_reseeded and _USES_RANDOMNESS.search(text) is not None:
+        if not self._is_random_generator_reseeded and _QUERY_USES_RANDOMNESS_REGEX.search(text) is not None:
             self._reseed_random_generator()
-        writer = _ResultWriter(self._channel, expected_form, expected_format)
-        for attempts_left in reversed(range(self._max_attempts)):
+        writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
+        for attempts_left in reversed(range(self._max_query_attempts)):
             try:
                 result = self._ensure_store_open().query(text, **options)
                 format_ = writer.negotiate_format(detect_query_form(result))
                 if format_ is not None:
                     result.serialize(writer, format_)  # type: ignore[arg-type]  # write() and flush() are enough
-                    writer.send((wire.END, b""))
+                    writer.send((wire.END_OF_RESULTS_FRAME, b""))
                 return
             except MemoryError:
                 raise  # this process may have lost more than this query's results, so it must exit
-            except FORWARDED_ERRORS as error:
-                if not (attempts_left and _is_stale_file_error(error) and writer.discard_unsent()):
+            except ERRORS_FORWARDED_TO_PARENT as error:
+                if not (attempts_left and _is_stale_file_error(error) and writer.discard_unsent_output()):
                     writer.send(_encode_error(error))
                     return
             self._store = None
-            time.sleep(_REOPEN_DELAY_S)
+            time.sleep(_STORE_REOPEN_DELAY_S)
 
-    def _run_dry_run(
+    def _dry_run_update(
         self, text: str, options: dict[str, Any], expected_form: str, expected_format: bytes
     ) -> None:
-        if not self._is_reseeded:
+        if not self._is_random_generator_reseeded:
             self._reseed_random_generator()
-        writer = _ResultWriter(self._channel, expected_form, expected_format)
+        writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
         try:
             solutions = execute_dry_run(self._ensure_store_open(), text, options)
-        except FORWARDED_ERRORS as error:
+        except ERRORS_FORWARDED_TO_PARENT as error:
             writer.send(_encode_error(error))
             return
         if writer.negotiate_format(QueryForm.SELECT) is not None:
             pickle.dump(solutions, writer)
-            writer.send((wire.END, b""))
+            writer.send((wire.END_OF_RESULTS_FRAME, b""))
 
     def _reseed_random_generator(self) -> None:
         """Make blank nodes, UUID() and RAND() differ from those in the broker and its other forks, by using up the seed."""
-        for _ in range(_RANDOM_BYTES_PER_SEED // _RANDOM_BYTES_PER_BLANK_NODE + 1):
+        for _ in range(_RANDOM_BYTES_BEFORE_RESEED // _RANDOM_BYTES_PER_BLANK_NODE + 1):
             BlankNode()
-        self._is_reseeded = True
+        self._is_random_generator_reseeded = True
 
-    def _send_and_exit(self, frame: Frame) -> NoReturn:
+    def _send_frame_and_exit(self, frame: Frame) -> NoReturn:
         try:
-            self._channel.send(frame)
+            self._parent_channel.send(frame)
         finally:
             os._exit(1)
 
 
 def _encode_error(error: Exception) -> Frame:
     class_name = next(
-        error_class.__name__ for error_class in FORWARDED_ERRORS if isinstance(error, error_class)
+        error_class.__name__ for error_class in ERRORS_FORWARDED_TO_PARENT if isinstance(error, error_class)
     )
-    return wire.ERROR, f"{class_name}\n{error}".encode(errors="backslashreplace")
+    return wire.ERROR_FRAME, f"{class_name}\n{error}".encode(errors="backslashreplace")
 
 
-class _ResultWriter:
+class _QueryResultFrameWriter:
     """A writable binary file that collects Oxigraph's 8 KiB writes into large frames for the broker."""
 
     def __init__(self, channel: FrameChannel, expected_form: str, format_id: bytes) -> None:
         self._channel = channel
-        self._expected_form = expected_form
-        self._format_id = format_id
-        self._negotiated_form = ""
-        self._leading_frames: list[Frame] = []
+        self._expected_query_form = expected_form
+        self._encoded_result_format = format_id
+        self._negotiated_query_form = ""
+        self._frames_to_send_before_data: list[Frame] = []
         self._chunks: list[bytes] = []
         self._buffered_bytes = 0
-        self._has_sent = False
+        self._has_sent_frames = False
 
     def negotiate_format(self, form: QueryForm) -> QueryResultsFormat | RdfFormat | None:
-        """Return the format for results of this form, and ask the broker if necessary. Return None if the broker cancels."""
-        if form.value == self._negotiated_form:
-            return _decode_format(self._format_id)
-        if form.value == self._expected_form:
-            self._leading_frames = [(wire.EXPECTED_FORM, b"")]
-            return _decode_format(self._format_id)
-        self._channel.send((wire.UNEXPECTED_FORM, form.value.encode()))
-        kind, self._format_id = self._channel.receive()
-        if kind == wire.CANCEL:
-            return None
-        assert kind == wire.FORMAT, f"a frame of kind {kind} came instead of a format"
-        self._negotiated_form = form.value
-        return _decode_format(self._format_id)
+        """Return the result format for this query form, and ask the broker if it expected another form.
 
-    def discard_unsent(self) -> bool:
+        Return None if the broker cancels the query.
+        """
+        if form.value == self._negotiated_query_form:
+            return _decode_result_format(self._encoded_result_format)
+        if form.value == self._expected_query_form:
+            self._frames_to_send_before_data = [(wire.EXPECTED_QUERY_FORM_FRAME, b"")]
+            return _decode_result_format(self._encoded_result_format)
+        self._channel.send((wire.UNEXPECTED_QUERY_FORM_FRAME, form.value.encode()))
+        kind, self._encoded_result_format = self._channel.receive()
+        if kind == wire.CANCEL_QUERY_FRAME:
+            return None
+        assert kind == wire.RESULT_FORMAT_FRAME, f"a frame of kind {kind} came instead of a format"
+        self._negotiated_query_form = form.value
+        return _decode_result_format(self._encoded_result_format)
+
+    def discard_unsent_output(self) -> bool:
         """Discard the buffered output, and return whether the query can be retried because nothing was sent yet."""
-        self._leading_frames, self._chunks, self._buffered_bytes = [], [], 0
-        return not self._has_sent
+        self._frames_to_send_before_data, self._chunks, self._buffered_bytes = [], [], 0
+        return not self._has_sent_frames
 
     def write(self, data: bytes) -> int:
         self._chunks.append(data)
         self._buffered_bytes += len(data)
-        if self._buffered_bytes >= _FRAME_BYTES:
+        if self._buffered_bytes >= _RESULT_FRAME_BYTES:
             self.send()
         return len(data)
 
@@ -215,9 +218,14 @@ class _ResultWriter:
 
     def send(self, *final_frames: Frame) -> None:
         """Send the buffered output and the given final frames in one write."""
-        data_frames: list[Frame] = [(wire.DATA, b"".join(self._chunks))] if self._chunks else []
-        frames = (*self._leading_frames, *data_frames, *final_frames)
-        self._leading_frames, self._chunks, self._buffered_bytes, self._has_sent = [], [], 0, True
+        data_frames: list[Frame] = [(wire.RESULT_DATA_FRAME, b"".join(self._chunks))] if self._chunks else []
+        frames = (*self._frames_to_send_before_data, *data_frames, *final_frames)
+        self._frames_to_send_before_data, self._chunks, self._buffered_bytes, self._has_sent_frames = (
+            [],
+            [],
+            0,
+            True,
+        )
         try:
             self._channel.send(*frames)
         except wire.ChannelClosed:
@@ -227,7 +235,7 @@ class _ResultWriter:
 def _is_stale_file_error(error: Exception) -> bool:
     """Return whether an error means that the store's files have changed since opening. RocksDB opens some files lazily."""
     return isinstance(error, OSError | RuntimeError) and any(
-        message in str(error) for message in _STALE_FILE_MESSAGES
+        message in str(error) for message in _STALE_FILE_ERROR_MESSAGES
     )
 
 
@@ -238,13 +246,13 @@ def detect_query_form(result: _QueryResult) -> QueryForm:
     return QueryForm.ASK if isinstance(result, QueryBoolean) else QueryForm.CONSTRUCT
 
 
-def encode_format(writer: QueryResultsFormat | RdfFormat) -> bytes:
+def encode_result_format(writer: QueryResultsFormat | RdfFormat) -> bytes:
     """Encode a result format for a frame, because Oxigraph's format objects can't be pickled."""
     kind = "results" if isinstance(writer, QueryResultsFormat) else "graph"
     return f"{kind} {writer.media_type}".encode()
 
 
-def _decode_format(format_id: bytes) -> QueryResultsFormat | RdfFormat:
+def _decode_result_format(format_id: bytes) -> QueryResultsFormat | RdfFormat:
     kind, _, media_type = format_id.decode().partition(" ")
     format_ = (QueryResultsFormat if kind == "results" else RdfFormat).from_media_type(media_type)
     assert format_ is not None, f"{media_type} is not a format of Oxigraph's"

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pyoxigraph
 
-from triplewire.broker.runtime.threads import STACK_BYTES
+from triplewire.broker.runtime.threads import THREAD_STACK_BYTES
 
-from .child import ReaderLoop
-from .forking import isolate_child
+from .child import ReaderProcessLoop
+from .forking import detach_child_from_parent
 from .memory import AddressSpaceLimit
 from .wire import FrameChannel
 
@@ -24,7 +24,7 @@ from .wire import FrameChannel
 _MAX_OPEN_ATTEMPTS = 5
 
 
-def open_shared_store(path: Path) -> pyoxigraph.Store:
+def open_broker_store_read_only(path: Path) -> pyoxigraph.Store:
     """Open the broker's store read-only, with everything that has been committed.
 
     RocksDB first reads the manifest, which lists its tables, and then the logs that are not in a table yet. A
@@ -35,14 +35,14 @@ def open_shared_store(path: Path) -> pyoxigraph.Store:
         OSError, RuntimeError: The store can't be opened, or changes during every attempt.
     """
     for _ in range(_MAX_OPEN_ATTEMPTS):
-        manifest_version = _read_manifest_version(path)
+        manifest_version = _read_rocksdb_manifest_version(path)
         store = pyoxigraph.Store.read_only(str(path))
-        if _read_manifest_version(path) == manifest_version:
+        if _read_rocksdb_manifest_version(path) == manifest_version:
             return store
     raise OSError(f"the files in {path} change too often to be opened")
 
 
-def _read_manifest_version(path: Path) -> tuple[str, int]:
+def _read_rocksdb_manifest_version(path: Path) -> tuple[str, int]:
     """Return the name and size of RocksDB's manifest, which identify its content because it is only appended to."""
     name = (path / "CURRENT").read_text(encoding="ascii").strip()
     return name, (path / name).stat().st_size
@@ -50,17 +50,19 @@ def _read_manifest_version(path: Path) -> tuple[str, int]:
 
 def main(socket_fd: str, parent_pid: str, memory_bytes: str, private_path: str, shared_path: str) -> None:
     """Evaluate queries until the broker disconnects. Use the files in `private_path` if possible, else the broker's."""
-    channel = FrameChannel(isolate_child(int(socket_fd), int(parent_pid)))
+    channel = FrameChannel(detach_child_from_parent(int(socket_fd), int(parent_pid)))
     gc.disable()
 
     def open_best_store() -> pyoxigraph.Store:
         if Path(private_path).is_dir():
             with suppress(OSError):  # no disk space for what RocksDB writes on opening
                 return pyoxigraph.Store(private_path)
-        return open_shared_store(Path(shared_path))
+        return open_broker_store_read_only(Path(shared_path))
 
-    loop = ReaderLoop(channel, open_best_store, AddressSpaceLimit(int(memory_bytes)), _MAX_OPEN_ATTEMPTS)
-    threading.stack_size(STACK_BYTES)  # as on the broker's own threads
+    loop = ReaderProcessLoop(
+        channel, open_best_store, AddressSpaceLimit(int(memory_bytes)), _MAX_OPEN_ATTEMPTS
+    )
+    threading.stack_size(THREAD_STACK_BYTES)  # as on the broker's own threads
     thread = threading.Thread(target=loop.serve)
     thread.start()
     thread.join()

@@ -1,7 +1,7 @@
 """The dry run of an update: Oxigraph executes it and rolls it back, which reveals the solutions of its WHERE clauses.
 
-The update's text (see `broker/update/plan.py`) calls `RECORD_FUNCTION` with each solution, and
-`BLANK_NODE_FUNCTION` for each new blank node.
+The update's text (see `broker/update/plan.py`) calls `RECORD_SOLUTION_FUNCTION_IRI` with each solution, and
+`NEW_BLANK_NODE_FUNCTION_IRI` for each new blank node.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
 
-RECORD_FUNCTION = NamedNode("urn:x-triplewire:note")
-BLANK_NODE_FUNCTION = NamedNode("urn:x-triplewire:blank")
-_ROLLBACK_GRAPH = "urn:x-triplewire:end-of-rehearsal"
-_TRUE = Literal(True)
+RECORD_SOLUTION_FUNCTION_IRI = NamedNode("urn:x-triplewire:note")
+NEW_BLANK_NODE_FUNCTION_IRI = NamedNode("urn:x-triplewire:blank")
+_ROLLBACK_TRIGGER_GRAPH_IRI = "urn:x-triplewire:end-of-rehearsal"
+_TRUE_LITERAL = Literal(True)
 
 
 def execute_dry_run(store: pyoxigraph.Store, sparql: str, options: Mapping[str, Any]) -> list[Row]:
-    """Execute an update and roll it back. Return the arguments of each call of `RECORD_FUNCTION`.
+    """Execute an update and roll it back. Return the arguments of each call of `RECORD_SOLUTION_FUNCTION_IRI`.
 
     Raises:
         SyntaxError, RuntimeError: The update is invalid, or fails.
@@ -31,21 +31,21 @@ def execute_dry_run(store: pyoxigraph.Store, sparql: str, options: Mapping[str, 
 
     def record(*terms: Term) -> Literal:
         recorded_rows.append(terms)
-        return _TRUE
+        return _TRUE_LITERAL
 
     functions: dict[NamedNode, Callable[..., Any]] = {
-        RECORD_FUNCTION: record,
-        BLANK_NODE_FUNCTION: lambda *_: BlankNode(),
+        RECORD_SOLUTION_FUNCTION_IRI: record,
+        NEW_BLANK_NODE_FUNCTION_IRI: lambda *_: BlankNode(),
     }
     try:
         store.update(
-            f"{sparql} ; CREATE GRAPH <{_ROLLBACK_GRAPH}> ; CREATE GRAPH <{_ROLLBACK_GRAPH}>",
+            f"{sparql} ; CREATE GRAPH <{_ROLLBACK_TRIGGER_GRAPH_IRI}> ; CREATE GRAPH <{_ROLLBACK_TRIGGER_GRAPH_IRI}>",
             custom_functions=functions,
             **options,
         )
     except RuntimeError as error:
         if "read-write instances" in str(error):
             raise OSError("there is no room on the disk to compute the update") from error
-        if _ROLLBACK_GRAPH not in str(error):
+        if _ROLLBACK_TRIGGER_GRAPH_IRI not in str(error):
             raise
     return recorded_rows

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, contextmanager
 
 from triplewire.broker.errors import RequestError, StoreError, TermTooLong
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.validation import explain_refusal
+from triplewire.broker.sparql.validation import explain_oxigraph_syntax_error
 
 from .query import ValidatedQuery
 
@@ -15,7 +15,7 @@ _MAX_MESSAGE_CHARS = 300
 
 
 @contextmanager
-def translate_engine_errors(
+def translate_oxigraph_errors(
     sparql: str, base_iri: str | None, prefixes: Mapping[str, str], *, update: bool = False
 ) -> Iterator[None]:
     """Translate what Oxigraph raises while it works on the client's text `sparql`.
@@ -28,7 +28,9 @@ def translate_engine_errors(
     try:
         yield
     except SyntaxError as error:
-        raise explain_refusal(sparql, Prologue(base_iri, prefixes), str(error), update=update) from error
+        raise explain_oxigraph_syntax_error(
+            sparql, Prologue(base_iri, prefixes), str(error), update=update
+        ) from error
     except MemoryError as error:
         if not update:
             raise
@@ -48,7 +50,7 @@ def translate_engine_errors(
 
 def translate_query_errors(query: ValidatedQuery) -> AbstractContextManager[None]:
     """Translate what Oxigraph raises while it evaluates a query."""
-    return translate_engine_errors(query.client_text or query.text, query.base_iri, query.prefixes)
+    return translate_oxigraph_errors(query.original_text or query.text, query.base_iri, query.prefixes)
 
 
 def _shorten_message(text: str) -> str:

@@ -26,7 +26,7 @@ from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.threads import FairLock
 
 from .query import CancelCheck
-from .wire import END, ERROR, POLL_INTERVAL_S, ChannelClosed, FrameChannel
+from .wire import CANCEL_CHECK_INTERVAL_S, END_OF_RESULTS_FRAME, ERROR_FRAME, ChannelClosed, FrameChannel
 
 _PR_SET_PDEATHSIG = 1
 _IGNORED_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -37,7 +37,7 @@ INHERITED_FILE_FD = 4
 # Resolved at import, because after a fork the dynamic loader's lock may be held forever.
 _prctl = getattr(ctypes.CDLL(None), "prctl", None)
 _FORK_LOCK = threading.Lock()
-_KILL_WAIT_S = 1.0
+_EXIT_WAIT_AFTER_KILL_S = 1.0
 # The exit status is available shortly after the socket closes. On a busy machine, the child's low priority makes
 # that long.
 _EXIT_STATUS_WAIT_S = 10.0
@@ -93,14 +93,14 @@ def wait_for_exit(process: ChildProcess, timeout_s: float = _EXIT_STATUS_WAIT_S)
     deadline = time.monotonic() + timeout_s
     backoff = Backoff(0.0002, 0.01, jitter=False)
     while (status := process.poll()) is None and time.monotonic() < deadline:
-        time.sleep(backoff.next_s())
+        time.sleep(backoff.next_delay_s())
     return status
 
 
 @contextlib.contextmanager
-def acquire_cancelably(lock: FairLock, check_canceled: CancelCheck) -> Iterator[None]:
+def acquire_lock_cancelably(lock: FairLock, check_canceled: CancelCheck) -> Iterator[None]:
     """Hold a lock for the block. While waiting for the lock, call `check_canceled`, which raises to give up."""
-    while not lock.acquire(timeout=POLL_INTERVAL_S):
+    while not lock.acquire(timeout=CANCEL_CHECK_INTERVAL_S):
         check_canceled()
     try:
         yield
@@ -164,14 +164,14 @@ def _run_child(
     """Run `child_main` in the child and exit. This never returns, because the callers on the stack belong to the parent."""
     try:
         os.close(parent_fd)
-        child_main(FrameChannel(isolate_child(child_fd, parent_pid, file_fd)))
+        child_main(FrameChannel(detach_child_from_parent(child_fd, parent_pid, file_fd)))
     except BaseException:  # noqa: BLE001, S110 - the child has no way left to report an error
         pass
     finally:
         os._exit(1)
 
 
-def isolate_child(socket_fd: int, parent_pid: int, file_fd: int | None = None) -> socket.socket:
+def detach_child_from_parent(socket_fd: int, parent_pid: int, file_fd: int | None = None) -> socket.socket:
     """Detach a child from the parent's files and signals, and return its socket. `file_fd` becomes `INHERITED_FILE_FD`.
 
     The child ignores the signals that a terminal or service manager sends to the whole process group. The
@@ -197,7 +197,7 @@ def isolate_child(socket_fd: int, parent_pid: int, file_fd: int | None = None) -
     null_fd = os.open(_NULL_DEVICE, os.O_RDWR)
     for standard_fd in range(3):
         os.dup2(null_fd, standard_fd)
-    os.closerange(4 if file_fd is None else INHERITED_FILE_FD + 1, _get_max_descriptor())
+    os.closerange(4 if file_fd is None else INHERITED_FILE_FD + 1, _get_max_file_descriptor())
     _disable_core_dumps()
     _volunteer_for_oom_kill()
     return socket.socket(fileno=new_socket_fd)
@@ -215,7 +215,7 @@ def bind_lifetime_to_parent(parent_pid: int) -> None:
         os._exit(0)
 
 
-def _get_max_descriptor() -> int:
+def _get_max_file_descriptor() -> int:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     return 1 << 30 if hard == resource.RLIM_INFINITY else hard
 
@@ -237,7 +237,7 @@ def _volunteer_for_oom_kill() -> None:
             os.close(fd)
 
 
-def run_forked(
+def run_job_in_forked_process(
     store_lock: FairLock, job: Callable[[], bytes], check_canceled: CancelCheck, file_fd: int | None = None
 ) -> bytes:
     """Run `job` in a fork that is made with the store lock held, and return the job's result.
@@ -251,14 +251,14 @@ def run_forked(
 
     def child_main(channel: FrameChannel) -> None:
         try:
-            frame = (END, job())
+            frame = (END_OF_RESULTS_FRAME, job())
         except BaseException as error:  # noqa: BLE001 - every exception is reported to the parent
-            frame = (ERROR, f"{type(error).__name__}: {error}".encode(errors="backslashreplace"))
+            frame = (ERROR_FRAME, f"{type(error).__name__}: {error}".encode(errors="backslashreplace"))
         channel.send(frame)
 
-    with acquire_cancelably(store_lock, check_canceled):
+    with acquire_lock_cancelably(store_lock, check_canceled):
         process, parent_socket = fork_child(child_main, file_fd)
-    parent_socket.settimeout(POLL_INTERVAL_S)
+    parent_socket.settimeout(CANCEL_CHECK_INTERVAL_S)
     channel = FrameChannel(parent_socket)
     try:
         kind, payload = channel.receive(check_canceled)
@@ -269,8 +269,8 @@ def run_forked(
     finally:
         channel.close()
         process.kill()
-        wait_for_exit(process, _KILL_WAIT_S)
-    if kind == ERROR:
+        wait_for_exit(process, _EXIT_WAIT_AFTER_KILL_S)
+    if kind == ERROR_FRAME:
         raise StoreError(payload.decode())
     return payload
 

@@ -22,36 +22,36 @@ from triplewire.broker.errors import MalformedRequest, StoreError
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.threads import FairLock
 
-from .backlog import DeltaBacklog, encode_deltas
-from .child import ReaderLoop
-from .forking import acquire_cancelably, fork_child
+from .backlog import UnsentDeltaBacklog, encode_deltas
+from .child import ReaderProcessLoop
+from .forking import acquire_lock_cancelably, fork_child
 from .memory import AddressSpaceLimit
 from .process import ReaderProcess
 from .query import CancelCheck
-from .wire import DELTAS, REOPEN, Frame, FrameChannel
+from .wire import APPLY_DELTAS_FRAME, REOPEN_STORE_FRAME, Frame, FrameChannel
 
 # The measured cost of sending a delta, and each of its quads, to a process, for both processes together.
-_CATCH_UP_DELTA_S = 3e-6
-_CATCH_UP_QUAD_S = 2e-6
-_CATCH_UP_CHARACTER_S = 40e-9  # per character of a literal, mostly with the GIL held
+_SECONDS_TO_SEND_DELTA = 3e-6
+_SECONDS_TO_SEND_QUAD = 2e-6
+_SECONDS_TO_SEND_LITERAL_CHAR = 40e-9  # per character of a literal, mostly with the GIL held
 # A fork costs more than its own duration, because the broker then copies each page that it writes to.
-_FORK_COST_FACTOR = 2
-_MIN_FORK_S = 0.003
+_FORK_COST_TO_DURATION_RATIO = 2
+_MIN_FORK_DURATION_S = 0.003
 # The corresponding costs for an on-disk store: sending a quad, and starting a new process.
-_DISK_CATCH_UP_QUAD_S, _DISK_READER_START_S = 30e-6, 0.4
+_SECONDS_PER_DISK_READER_QUAD, _SECONDS_TO_START_DISK_READER = 30e-6, 0.4
 # A sibling of the store's folder, in which each process has a subfolder.
-READERS_FOLDER = "readers"
+READER_STORE_COPIES_FOLDER = "readers"
 
 
-class ReaderLauncher(Protocol):
+class ReaderProcessLauncher(Protocol):
     """A strategy for starting reader processes and keeping them up to date.
 
-    If `shares_memory` is true, the processes share the broker's memory, and copy the pages that they use.
+    If `shares_memory_with_parent` is true, the processes share the broker's memory, and copy the pages that they use.
     """
 
-    shares_memory: bool
+    shares_memory_with_parent: bool
 
-    def start(
+    def start_process(
         self,
         memory_bytes: int,
         max_backlog_quads: int,
@@ -66,23 +66,23 @@ class ReaderLauncher(Protocol):
             StoreError: No process can be started.
         """
 
-    def build_catch_up_frames(
+    def encode_missed_writes(
         self, process: ReaderProcess, deltas: list[QuadDelta]
     ) -> tuple[Frame, ...] | None:
         """Return the frames that bring a process up to date, or None if starting a new process is cheaper."""
 
 
-class ForkLauncher:
+class ForkedReaderProcessLauncher:
     """The launcher for an in-memory store, which forks the broker so that each process inherits the store."""
 
-    shares_memory = True
+    shares_memory_with_parent = True
 
     def __init__(self, store_lock: FairLock, get_store: Callable[[], pyoxigraph.Store]) -> None:
         self._store_lock = store_lock
         self._get_store = get_store
-        self._last_fork_s = _MIN_FORK_S
+        self._last_fork_duration_s = _MIN_FORK_DURATION_S
 
-    def start(
+    def start_process(
         self,
         memory_bytes: int,
         max_backlog_quads: int,
@@ -93,45 +93,49 @@ class ForkLauncher:
         limit = AddressSpaceLimit(memory_bytes)
 
         def child_main(channel: FrameChannel) -> None:
-            ReaderLoop(channel, lambda: store, limit).serve()
+            ReaderProcessLoop(channel, lambda: store, limit).serve()
 
         with (
             contextlib.nullcontext()
             if check_canceled is None
-            else acquire_cancelably(self._store_lock, check_canceled)
+            else acquire_lock_cancelably(self._store_lock, check_canceled)
         ):
             store = self._get_store()
             started_at = time.perf_counter()
             process, connection = fork_child(child_main)
-            self._last_fork_s = max(_MIN_FORK_S, time.perf_counter() - started_at)
-            register(ReaderProcess(process, connection, DeltaBacklog(max_backlog_quads), memory_bytes))
+            self._last_fork_duration_s = max(_MIN_FORK_DURATION_S, time.perf_counter() - started_at)
+            register(ReaderProcess(process, connection, UnsentDeltaBacklog(max_backlog_quads), memory_bytes))
 
-    def build_catch_up_frames(
+    def encode_missed_writes(
         self, process: ReaderProcess, deltas: list[QuadDelta]
     ) -> tuple[Frame, ...] | None:
         """Return a frame with the deltas, or None if a new fork is cheaper."""
         del process
-        return _encode_if_cheap(deltas, _CATCH_UP_QUAD_S, _FORK_COST_FACTOR * self._last_fork_s)
+        return _encode_deltas_within_time_budget(
+            deltas, _SECONDS_TO_SEND_QUAD, _FORK_COST_TO_DURATION_RATIO * self._last_fork_duration_s
+        )
 
 
-def _encode_if_cheap(deltas: list[QuadDelta], quad_s: float, budget_s: float) -> tuple[Frame, ...] | None:
+def _encode_deltas_within_time_budget(
+    deltas: list[QuadDelta], quad_s: float, budget_s: float
+) -> tuple[Frame, ...] | None:
     """Encode deltas as frames, or return None if sending them would take longer than `budget_s`."""
     changed = [quads for delta in deltas for quads in (delta.inserted, delta.deleted)]
-    budget_s -= len(deltas) * _CATCH_UP_DELTA_S + sum(map(len, changed)) * quad_s
+    budget_s -= len(deltas) * _SECONDS_TO_SEND_DELTA + sum(map(len, changed)) * quad_s
     for quad in chain.from_iterable(changed):
         if budget_s < 0:
             break
         if isinstance(term := quad.object, Literal):
-            budget_s -= len(term.value) * _CATCH_UP_CHARACTER_S
+            budget_s -= len(term.value) * _SECONDS_TO_SEND_LITERAL_CHAR
     if budget_s < 0:
         return None
     try:
-        return ((DELTAS, encode_deltas(deltas)),) if deltas else ()
+        return ((APPLY_DELTAS_FRAME, encode_deltas(deltas)),) if deltas else ()
     except MalformedRequest:  # a lenient parser admitted a term that can't be serialized
         return None
 
 
-class DiskLauncher:
+class DiskStoreReaderProcessLauncher:
     """The launcher for an on-disk store, which starts a new interpreter, because a fork would lack RocksDB's threads.
 
     Each process gets private files: a backup made of hard links, which takes 10 ms. It can then apply deltas
@@ -139,14 +143,14 @@ class DiskLauncher:
     there is no space for a backup.
     """
 
-    shares_memory = False
+    shares_memory_with_parent = False
 
     def __init__(self, path: Path, store_lock: FairLock, get_store: Callable[[], pyoxigraph.Store]) -> None:
-        self._path = path
+        self._store_path = path
         self._store_lock = store_lock
         self._get_store = get_store
 
-    def start(
+    def start_process(
         self,
         memory_bytes: int,
         max_backlog_quads: int,
@@ -154,7 +158,7 @@ class DiskLauncher:
         check_canceled: CancelCheck | None,
     ) -> None:
         """Start a reader process and register it. The process opens the files later, at its first query."""
-        folder = self._path.with_name(READERS_FOLDER) / secrets.token_hex(8)
+        folder = self._store_path.with_name(READER_STORE_COPIES_FOLDER) / secrets.token_hex(8)
         try:
             parent_socket, child_socket = socket.socketpair()
         except OSError as error:
@@ -164,7 +168,7 @@ class DiskLauncher:
             str(os.getpid()),
             str(memory_bytes),
             str(folder),
-            str(self._path),
+            str(self._store_path),
         ]
         try:
             process = subprocess.Popen(  # noqa: S603 - runs this interpreter with one of our modules
@@ -182,17 +186,17 @@ class DiskLauncher:
         with (
             contextlib.nullcontext()
             if check_canceled is None
-            else acquire_cancelably(self._store_lock, check_canceled)
+            else acquire_lock_cancelably(self._store_lock, check_canceled)
         ):
-            has_private_files = self._create_private_files(folder)
-            backlog = DeltaBacklog(max_backlog_quads if has_private_files else None)
+            has_private_files = self._create_private_store_copy(folder)
+            backlog = UnsentDeltaBacklog(max_backlog_quads if has_private_files else None)
             register(
                 ReaderProcess(
                     process, parent_socket, backlog, memory_bytes, folder if has_private_files else None
                 )
             )
 
-    def _create_private_files(self, folder: Path) -> bool:
+    def _create_private_store_copy(self, folder: Path) -> bool:
         """Back the store up into `folder` for one process, and return whether that succeeded."""
         # Raises if the store has failed, because its files can't be trusted then either.
         store = self._get_store()
@@ -204,10 +208,12 @@ class DiskLauncher:
             return False
         return True
 
-    def build_catch_up_frames(
+    def encode_missed_writes(
         self, process: ReaderProcess, deltas: list[QuadDelta]
     ) -> tuple[Frame, ...] | None:
         """Return a frame with the deltas, or a request to reopen the shared files. Return None if a new process is cheaper."""
-        if process.private_folder is None:
-            return ((REOPEN, b""),) if deltas else ()
-        return _encode_if_cheap(deltas, _DISK_CATCH_UP_QUAD_S, _DISK_READER_START_S)
+        if process.private_store_folder is None:
+            return ((REOPEN_STORE_FRAME, b""),) if deltas else ()
+        return _encode_deltas_within_time_budget(
+            deltas, _SECONDS_PER_DISK_READER_QUAD, _SECONDS_TO_START_DISK_READER
+        )

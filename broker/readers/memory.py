@@ -21,9 +21,9 @@ from triplewire.broker.errors import Overloaded
 from .query import CancelCheck
 
 _PAGE_BYTES = resource.getpagesize()
-_FIRST_CHECK_DELAY_S, _MIN_CHECK_INTERVAL_S = 0.1, 0.1
+_FIRST_MEMORY_CHECK_DELAY_S, _MIN_MEMORY_CHECK_INTERVAL_S = 0.1, 0.1
 # Measuring a large process is slow, so the next check waits this many times as long as the last one took.
-_CHECK_COOLDOWN_FACTOR = 20
+_CHECK_PAUSE_TO_DURATION_RATIO = 20
 
 
 class AddressSpaceLimit:
@@ -33,27 +33,27 @@ class AddressSpaceLimit:
     """
 
     def __init__(self, allowed_bytes: int) -> None:
-        self._allowed_bytes = allowed_bytes
-        self._store_bytes = 0
+        self._allowed_growth_bytes = allowed_bytes
+        self._store_memory_bytes = 0
         self._statm_fd = -1
 
     @contextlib.contextmanager
     def suspended(self) -> Iterator[None]:
         """Suspend the limit for the block, and do not count the memory that the block allocates."""
-        if not self._allowed_bytes:
+        if not self._allowed_growth_bytes:
             yield
             return
         _, hard = resource.getrlimit(resource.RLIMIT_AS)
         resource.setrlimit(resource.RLIMIT_AS, (hard, hard))
-        size_before = self._measure_address_space() if self._store_bytes else 0
+        size_before = self._measure_address_space() if self._store_memory_bytes else 0
         try:
             yield
         finally:
             size_after = self._measure_address_space()
-            self._store_bytes += size_after - size_before
+            self._store_memory_bytes += size_after - size_before
             # If the system does not report the size, set no limit instead of one that is too small for anything.
             if size_after:
-                limit_bytes = max(size_after, self._store_bytes + self._allowed_bytes)
+                limit_bytes = max(size_after, self._store_memory_bytes + self._allowed_growth_bytes)
                 soft = limit_bytes if hard == resource.RLIM_INFINITY else min(limit_bytes, hard)
                 resource.setrlimit(resource.RLIMIT_AS, (soft, hard))
 
@@ -66,56 +66,58 @@ class AddressSpaceLimit:
             return 0
 
 
-class MemoryMonitor:
+class ReaderProcessMemoryMonitor:
     """A thread-safe record of the memory that each reader process used at its last measurement."""
 
     def __init__(self, bytes_per_process: int, process_count: int) -> None:
         """Allow an average of `bytes_per_process` for `process_count` processes. 0 means no limit."""
-        self._bytes_per_process = bytes_per_process
+        self._max_bytes_per_process = bytes_per_process
         self._max_total_bytes = bytes_per_process * process_count
-        self._bytes_by_pid: dict[int, int] = {}
+        self._used_bytes_by_pid: dict[int, int] = {}
         self._lock = threading.Lock()
 
-    def add_memory_check(self, pid: int, check_canceled: CancelCheck) -> CancelCheck:
+    def wrap_with_memory_check(self, pid: int, check_canceled: CancelCheck) -> CancelCheck:
         """Wrap a cancellation check so that it also raises `Overloaded` if the process must free memory for others."""
-        if not self._bytes_per_process:
+        if not self._max_bytes_per_process:
             return check_canceled
-        next_check_at = time.monotonic() + _FIRST_CHECK_DELAY_S
+        next_check_at = time.monotonic() + _FIRST_MEMORY_CHECK_DELAY_S
 
         def check_canceled_and_memory() -> None:
             nonlocal next_check_at
             check_canceled()
             started_at = time.monotonic()
             if started_at >= next_check_at:
-                self._check_process(pid)
+                self._check_process_memory(pid)
                 now = time.monotonic()
-                next_check_at = now + max(_MIN_CHECK_INTERVAL_S, _CHECK_COOLDOWN_FACTOR * (now - started_at))
+                next_check_at = now + max(
+                    _MIN_MEMORY_CHECK_INTERVAL_S, _CHECK_PAUSE_TO_DURATION_RATIO * (now - started_at)
+                )
 
         return check_canceled_and_memory
 
-    def _check_process(self, pid: int) -> None:
+    def _check_process_memory(self, pid: int) -> None:
         used_bytes = measure_private_bytes(pid)
         with self._lock:
-            self._bytes_by_pid[pid] = used_bytes
-            total_bytes = sum(self._bytes_by_pid.values())
+            self._used_bytes_by_pid[pid] = used_bytes
+            total_bytes = sum(self._used_bytes_by_pid.values())
             if (
-                used_bytes > self._bytes_per_process
+                used_bytes > self._max_bytes_per_process
                 and total_bytes > self._max_total_bytes
-                and len(self._bytes_by_pid) > 1
+                and len(self._used_bytes_by_pid) > 1
             ):
                 raise Overloaded(
                     f"the running queries use {total_bytes} bytes of memory, of which this query uses {used_bytes}"
                     " (limits.query_bytes): try it again later"
                 )
 
-    def is_oversized(self, pid: int) -> bool:
+    def exceeds_memory_limit(self, pid: int) -> bool:
         """Return whether a process holds more memory than one query may use, and so should not be reused."""
-        return bool(self._bytes_per_process) and estimate_private_bytes(pid) > self._bytes_per_process
+        return bool(self._max_bytes_per_process) and estimate_private_bytes(pid) > self._max_bytes_per_process
 
     def remove_process(self, pid: int) -> None:
         """Stop counting the memory of a process that has ended."""
         with self._lock:
-            self._bytes_by_pid.pop(pid, None)
+            self._used_bytes_by_pid.pop(pid, None)
 
 
 def estimate_private_bytes(pid: int) -> int:

@@ -15,13 +15,18 @@ from functools import partial
 from triplewire.broker.errors import BrokerError, ShuttingDown, StoreError
 from triplewire.broker.model import QuadDelta
 
-from .launchers import ReaderLauncher
-from .memory import MemoryMonitor
-from .process import FrozenReader, ReaderDiskFull, ReaderProcess, SortCrashed
-from .query import AskResultSink, CancelCheck, FormatChooser, SerializedResultSink, ValidatedQuery
-from .wire import POLL_INTERVAL_S, Frame
+from .launchers import ReaderProcessLauncher
+from .memory import ReaderProcessMemoryMonitor
+from .process import (
+    OrderByCrashedProcessError,
+    PointInTimeReaderProcess,
+    ReaderProcess,
+    ReaderProcessDiskFullError,
+)
+from .query import AskResultSink, CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
+from .wire import CANCEL_CHECK_INTERVAL_S, Frame
 
-_REAP_TIMEOUT_S = 0.1
+_PROCESS_REAP_TIMEOUT_S = 0.1
 _CLOSE_TIMEOUT_S = 2.0
 _MAX_DISK_READER_AGE_S = 600.0
 
@@ -39,7 +44,7 @@ class ReaderPoolStats:
     deaths: int
 
 
-class ReaderPool:
+class ReaderProcessPool:
     """A thread-safe pool of processes that evaluate queries.
 
     The threads that use the pool must live as long as the pool, because the kernel kills a process when the
@@ -55,7 +60,7 @@ class ReaderPool:
 
     def __init__(
         self,
-        launcher: ReaderLauncher,
+        launcher: ReaderProcessLauncher,
         max_processes: int,
         memory_bytes: int,
         idle_s: float,
@@ -63,19 +68,21 @@ class ReaderPool:
     ) -> None:
         self._launcher = launcher
         self._max_processes = max_processes
-        self._memory_bytes = memory_bytes
-        self._memory_monitor = MemoryMonitor(memory_bytes if launcher.shares_memory else 0, max_processes)
+        self._max_query_memory_bytes = memory_bytes
+        self._memory_monitor = ReaderProcessMemoryMonitor(
+            memory_bytes if launcher.shares_memory_with_parent else 0, max_processes
+        )
         self._idle_timeout_s = idle_s
         self._max_backlog_quads = max_backlog_quads
         # Never wait for the store lock while holding this lock: the core thread takes them in the opposite order.
         self._state_changed = threading.Condition(threading.Lock())
-        self._live_processes: set[ReaderProcess] = set()
+        self._running_processes: set[ReaderProcess] = set()
         self._idle_processes: list[ReaderProcess] = []
-        self._dying_processes: list[ReaderProcess] = []
-        self._starting_count = 0
-        self._reserved_count = 0
+        self._killed_unreaped_processes: list[ReaderProcess] = []
+        self._starting_process_count = 0
+        self._reserved_process_count = 0
         self._is_closed = False
-        self._start_count = self._kill_count = self._death_count = 0
+        self._started_process_count = self._killed_process_count = self._crashed_process_count = 0
         self.last_start_error = ""  # why the last attempt to start a process failed
 
     # --- on reader threads --------------------------------------------------------------------------------------
@@ -83,7 +90,7 @@ class ReaderPool:
     def run_query(
         self,
         query: ValidatedQuery,
-        choose_format: FormatChooser,
+        choose_format: ResultFormatChooser,
         sink: SerializedResultSink,
         check_canceled: CancelCheck,
     ) -> None:
@@ -108,9 +115,9 @@ class ReaderPool:
                     catch_up_frames,
                     choose_format,
                     sink,
-                    self._memory_monitor.add_memory_check(process.pid, check_canceled),
+                    self._memory_monitor.wrap_with_memory_check(process.pid, check_canceled),
                 )
-            except (ReaderDiskFull, SortCrashed):
+            except (ReaderProcessDiskFullError, OrderByCrashedProcessError):
                 pass  # retry: the next process reads the broker's files, or sorts in a safe way
             except BrokerError as error:
                 if process.has_died and self._is_closed:
@@ -119,10 +126,10 @@ class ReaderPool:
             else:
                 return
             finally:
-                self._return_process(process)
+                self._return_process_to_pool(process)
             check_canceled()
 
-    def reserve_frozen(self, undo: QuadDelta | None = None) -> FrozenReader:
+    def reserve_point_in_time_reader(self, undo: QuadDelta | None = None) -> PointInTimeReaderProcess:
         """Reserve a process that keeps seeing the current dataset. The core thread calls this with the store lock held.
 
         With `undo`, the process sees the dataset before that delta, which must be the latest. Reserved
@@ -133,23 +140,27 @@ class ReaderPool:
         """
         with self._state_changed:
             process = self._idle_processes.pop() if self._idle_processes else None
-            deltas = process.backlog.drain() if process is not None else []
-            self._starting_count += process is None
-            self._reserved_count += 1
+            deltas = process.unsent_delta_backlog.drain() if process is not None else []
+            self._starting_process_count += process is None
+            self._reserved_process_count += 1
         try:
-            catch_up_frames = None if process is None else self._catch_up_or_discard(process, deltas)
+            catch_up_frames = (
+                None if process is None else self._encode_backlog_or_stop_process(process, deltas)
+            )
             if process is None or catch_up_frames is None:
                 with self._state_changed:
-                    self._starting_count += process is not None
+                    self._starting_process_count += process is not None
                 process, catch_up_frames = self._start_process(None), ()
         except BaseException:
             with self._state_changed:
-                self._reserved_count -= 1
+                self._reserved_process_count -= 1
             raise
-        frozen_reader = FrozenReader(process, catch_up_frames, self._return_reserved_process)
+        frozen_reader = PointInTimeReaderProcess(process, catch_up_frames, self._return_reserved_process)
         try:
-            frozen_reader.freeze(
-                undo, has_own_store=self._launcher.shares_memory or process.private_folder is not None
+            frozen_reader.pin_dataset_version(
+                undo,
+                has_own_store=self._launcher.shares_memory_with_parent
+                or process.private_store_folder is not None,
             )
         except BaseException:
             frozen_reader.close()
@@ -168,14 +179,16 @@ class ReaderPool:
             process, deltas = self._wait_for_idle_process(check_canceled)
             if process is None:
                 try:
-                    return self._start_process(partial(self._abort_start_if_idle, check_canceled)), ()
-                except _ProcessBecameIdle:
+                    return self._start_process(
+                        partial(self._abort_start_if_process_is_idle, check_canceled)
+                    ), ()
+                except _IdleProcessAvailableError:
                     continue
-            catch_up_frames = self._catch_up_or_discard(process, deltas)
+            catch_up_frames = self._encode_backlog_or_stop_process(process, deltas)
             if catch_up_frames is not None:
                 return process, catch_up_frames
 
-    def _catch_up_or_discard(
+    def _encode_backlog_or_stop_process(
         self, process: ReaderProcess, deltas: list[QuadDelta]
     ) -> tuple[Frame, ...] | None:
         """Return the frames that update an idle process. If it is dead or too far behind, discard it and return None."""
@@ -183,19 +196,19 @@ class ReaderPool:
         try:
             process.has_died = not process.is_alive
             catch_up_frames = (
-                None if process.has_died else self._launcher.build_catch_up_frames(process, deltas)
+                None if process.has_died else self._launcher.encode_missed_writes(process, deltas)
             )
         finally:
             if catch_up_frames is None:
-                process.is_stale = True
-                self._return_process(process)
+                process.must_stop_after_query = True
+                self._return_process_to_pool(process)
         return catch_up_frames
 
-    def _abort_start_if_idle(self, check_canceled: CancelCheck) -> None:
+    def _abort_start_if_process_is_idle(self, check_canceled: CancelCheck) -> None:
         """Abort the start of a process if another one has become idle, as happens while a large write holds the store lock."""
         check_canceled()
         if self._idle_processes:
-            raise _ProcessBecameIdle
+            raise _IdleProcessAvailableError
 
     def _wait_for_idle_process(
         self, check_canceled: CancelCheck
@@ -207,14 +220,14 @@ class ReaderPool:
                     raise ShuttingDown("the broker is shutting down")
                 if self._idle_processes:
                     process = self._idle_processes.pop()
-                    return process, process.backlog.drain()
+                    return process, process.unsent_delta_backlog.drain()
                 if (
-                    len(self._live_processes) + self._starting_count - self._reserved_count
+                    len(self._running_processes) + self._starting_process_count - self._reserved_process_count
                     < self._max_processes
                 ):
-                    self._starting_count += 1
+                    self._starting_process_count += 1
                     return None, []
-                self._state_changed.wait(POLL_INTERVAL_S)
+                self._state_changed.wait(CANCEL_CHECK_INTERVAL_S)
             check_canceled()
 
     def _start_process(self, check_canceled: CancelCheck | None) -> ReaderProcess:
@@ -223,57 +236,61 @@ class ReaderPool:
         def register(process: ReaderProcess) -> None:
             started.append(process)
             with self._state_changed:
-                self._live_processes.add(process)
-                self._start_count += 1
+                self._running_processes.add(process)
+                self._started_process_count += 1
 
         try:
-            self._launcher.start(self._memory_bytes, self._max_backlog_quads, register, check_canceled)
+            self._launcher.start_process(
+                self._max_query_memory_bytes, self._max_backlog_quads, register, check_canceled
+            )
             self.last_start_error = ""
         except StoreError as error:
             self.last_start_error = error.description
             raise
         finally:
             with self._state_changed:
-                self._starting_count -= 1
+                self._starting_process_count -= 1
                 is_closed = self._is_closed
                 self._state_changed.notify()
         (process,) = started
         if is_closed:
-            process.is_stale = True
-            self._return_process(process)
+            process.must_stop_after_query = True
+            self._return_process_to_pool(process)
             raise ShuttingDown("the broker is shutting down")
         return process
 
-    def _return_process(self, process: ReaderProcess) -> None:
+    def _return_process_to_pool(self, process: ReaderProcess) -> None:
         """Make a process available again, or stop it if it can't be reused."""
         with self._state_changed:
-            if process.is_idle and not process.is_stale:
+            if process.is_idle and not process.must_stop_after_query:
                 process.idle_since = time.monotonic()
                 self._idle_processes.append(process)
                 self._state_changed.notify()
                 return
-            self._death_count += process.has_died
-            self._kill_count += not (process.has_died or process.is_idle)
+            self._crashed_process_count += process.has_died
+            self._killed_process_count += not (process.has_died or process.is_idle)
         process.kill()
         process.close()
         self._memory_monitor.remove_process(process.pid)
         # Do not wait for a process that was merely stale: a large process takes long to exit.
-        is_reaped = process.reap(0 if process.is_idle else _REAP_TIMEOUT_S)
+        is_reaped = process.reap(0 if process.is_idle else _PROCESS_REAP_TIMEOUT_S)
         with self._state_changed:
-            self._live_processes.discard(process)
+            self._running_processes.discard(process)
             if not is_reaped:
-                self._dying_processes.append(process)
+                self._killed_unreaped_processes.append(process)
             self._reap_dying_processes()
             self._state_changed.notify()
 
     def _return_reserved_process(self, process: ReaderProcess) -> None:
         with self._state_changed:
-            self._reserved_count -= 1
-        self._return_process(process)
+            self._reserved_process_count -= 1
+        self._return_process_to_pool(process)
 
     def _reap_dying_processes(self) -> None:
         """Reap the killed processes that have exited by now. The caller holds the pool's lock."""
-        self._dying_processes = [process for process in self._dying_processes if not process.reap(0)]
+        self._killed_unreaped_processes = [
+            process for process in self._killed_unreaped_processes if not process.reap(0)
+        ]
 
     # --- on the core thread -------------------------------------------------------------------------------------
 
@@ -284,37 +301,37 @@ class ReaderPool:
             StoreError: No process can be started.
         """
         with self._state_changed:
-            if self._live_processes or self._is_closed:
+            if self._running_processes or self._is_closed:
                 return
-            self._starting_count += 1
-        self._return_process(self._start_process(None))
+            self._starting_process_count += 1
+        self._return_process_to_pool(self._start_process(None))
 
-    def record_write(self, delta: QuadDelta) -> None:
+    def add_delta_to_backlogs(self, delta: QuadDelta) -> None:
         """Add a delta to each process's backlog. The core calls this with the store lock held, before it acknowledges the write."""
         if (
-            not self._live_processes
+            not self._running_processes
         ):  # processes are registered under the store lock too, so none can appear meanwhile
             return
         with self._state_changed:
-            for process in list(self._live_processes):
-                if not process.is_stale and not process.backlog.add(delta):
+            for process in list(self._running_processes):
+                if not process.must_stop_after_query and not process.unsent_delta_backlog.add(delta):
                     self._retire_process(process)
 
-    def retire_all(self) -> None:
+    def retire_all_processes(self) -> None:
         """Retire every process, because the store has been replaced. The caller holds the store lock."""
         with self._state_changed:
-            for process in list(self._live_processes):
+            for process in list(self._running_processes):
                 self._retire_process(process)
 
     def _retire_process(self, process: ReaderProcess) -> None:
         """Stop a process now if it is idle, and otherwise after its query. The caller holds the pool's lock."""
-        process.is_stale = True
-        process.backlog.drain()
+        process.must_stop_after_query = True
+        process.unsent_delta_backlog.drain()
         if process in self._idle_processes:
             self._idle_processes.remove(process)
             self._memory_monitor.remove_process(process.pid)
-            self._live_processes.discard(process)
-            self._dying_processes.append(process)
+            self._running_processes.discard(process)
+            self._killed_unreaped_processes.append(process)
             process.kill()
             process.close()
             self._state_changed.notify()
@@ -323,44 +340,51 @@ class ReaderPool:
 
     @property
     def needs_maintenance(self) -> bool:
-        """Whether `maintain` has a process or a failure to look after."""
-        return bool(self._live_processes or self._dying_processes or self.last_start_error)
+        """Whether `run_maintenance` has a process or a failure to look after."""
+        return bool(self._running_processes or self._killed_unreaped_processes or self.last_start_error)
 
-    def maintain(self, now: float) -> None:
+    def run_maintenance(self, now: float) -> None:
         """Retire processes that are idle, old or large. Call this about once a second with `time.monotonic()`.
 
         If the last start of a process failed, try again, so that `last_start_error` stays current.
         """
         if self.last_start_error:
-            self._retry_start()
+            self._retry_process_start()
         with self._state_changed:
             for process in list(self._idle_processes):
                 # Its hard links keep files on the disk that the broker has since replaced.
                 is_old = (
-                    process.private_folder is not None and now - process.started_at > _MAX_DISK_READER_AGE_S
+                    process.private_store_folder is not None
+                    and now - process.started_at > _MAX_DISK_READER_AGE_S
                 )
                 if (
                     is_old
                     or now - process.idle_since > self._idle_timeout_s
-                    or self._memory_monitor.is_oversized(process.pid)
+                    or self._memory_monitor.exceeds_memory_limit(process.pid)
                 ):
                     self._retire_process(process)
             self._reap_dying_processes()
 
-    def _retry_start(self) -> None:
+    def _retry_process_start(self) -> None:
         with self._state_changed:
-            if self._is_closed or len(self._live_processes) + self._starting_count >= self._max_processes:
+            if (
+                self._is_closed
+                or len(self._running_processes) + self._starting_process_count >= self._max_processes
+            ):
                 self.last_start_error = ""
                 return
-            self._starting_count += 1
+            self._starting_process_count += 1
         with suppress(BrokerError):
-            self._return_process(self._start_process(lambda: None))
+            self._return_process_to_pool(self._start_process(lambda: None))
 
     def statistics(self) -> ReaderPoolStats:
         """Return the current number of processes, and the counts since the start."""
         with self._state_changed:
             return ReaderPoolStats(
-                len(self._live_processes), self._start_count, self._kill_count, self._death_count
+                len(self._running_processes),
+                self._started_process_count,
+                self._killed_process_count,
+                self._crashed_process_count,
             )
 
     def close(self) -> None:
@@ -368,16 +392,16 @@ class ReaderPool:
         deadline = time.monotonic() + _CLOSE_TIMEOUT_S
         with self._state_changed:
             self._is_closed = True
-            for process in list(self._live_processes):
+            for process in list(self._running_processes):
                 self._retire_process(process)
                 process.kill()
             self._state_changed.notify_all()
-            while (self._live_processes or self._starting_count) and time.monotonic() < deadline:
-                self._state_changed.wait(POLL_INTERVAL_S)
-            dying, self._dying_processes = self._dying_processes, []
+            while (self._running_processes or self._starting_process_count) and time.monotonic() < deadline:
+                self._state_changed.wait(CANCEL_CHECK_INTERVAL_S)
+            dying, self._killed_unreaped_processes = self._killed_unreaped_processes, []
         for process in dying:
             process.reap(max(0.0, deadline - time.monotonic()))
 
 
-class _ProcessBecameIdle(Exception):
+class _IdleProcessAvailableError(Exception):
     """Raised to abort the start of a process, because an existing process has become idle."""

@@ -11,34 +11,40 @@ from collections import deque
 from collections.abc import Callable
 from pathlib import Path
 
-from triplewire.broker.errors import EngineError, MalformedRequest, OverBudget, RequestError, StoreError
+from triplewire.broker.errors import (
+    EngineError,
+    MalformedRequest,
+    RequestError,
+    StoreError,
+    TimeBudgetExceeded,
+)
 from triplewire.broker.model import QuadDelta, QueryForm
 from triplewire.broker.sparql.budget import query_fingerprint
-from triplewire.broker.sparql.sorting import may_have_order_by, sort_by_kind_first
+from triplewire.broker.sparql.sorting import may_have_order_by, rewrite_to_sort_by_type_first
 from triplewire.broker.wire.media import ResponseFormat
 
 from . import wire
-from .backlog import DeltaBacklog, encode_deltas
-from .child import FORWARDED_ERRORS, encode_format
+from .backlog import UnsentDeltaBacklog, encode_deltas
+from .child import ERRORS_FORWARDED_TO_PARENT, encode_result_format
 from .forking import ChildProcess, describe_exit_status, wait_for_exit
-from .query import AskResultSink, CancelCheck, FormatChooser, SerializedResultSink, ValidatedQuery
+from .query import AskResultSink, CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
 from .wire import Frame
 
-_ERROR_CLASS_BY_NAME = {failure.__name__: failure for failure in FORWARDED_ERRORS}
+_ERROR_CLASS_BY_NAME = {failure.__name__: failure for failure in ERRORS_FORWARDED_TO_PARENT}
 # Shapes of queries whose ORDER BY has crashed a process. All pools share this, because a subscription sorts like
 # the same query.
-_SHAPES_NEEDING_SAFE_SORT: deque[str] = deque(maxlen=256)
+_QUERIES_THAT_CRASHED_SORTING: deque[str] = deque(maxlen=256)
 
 
-class SortCrashed(RequestError):
+class OrderByCrashedProcessError(RequestError):
     """Raised if a process crashed while sorting, before any results. A retry sorts safely (`sparql.sorting`)."""
 
 
-class ReaderDiskFull(StoreError):
+class ReaderProcessDiskFullError(StoreError):
     """Raised if a process could not write its backlog to its files, before any results."""
 
 
-def _try_choose_format(choose_format: FormatChooser, form: QueryForm) -> ResponseFormat | None:
+def _try_choose_result_format(choose_format: ResultFormatChooser, form: QueryForm) -> ResponseFormat | None:
     """Return the format for the expected query form, or None on any error, which recurs once the real form is known."""
     try:
         return choose_format(form)
@@ -49,29 +55,29 @@ def _try_choose_format(choose_format: FormatChooser, form: QueryForm) -> Respons
 class ReaderProcess:
     """The broker's handle of one reader process. One thread at a time uses it, but any thread may call `kill`.
 
-    `private_folder` holds the process's own links to the store's files, and is deleted when the process is reaped.
+    `private_store_folder` holds the process's own links to the store's files, and is deleted when the process is reaped.
     """
 
     def __init__(
         self,
         process: ChildProcess,
         connection: socket.socket,
-        backlog: DeltaBacklog,
+        backlog: UnsentDeltaBacklog,
         memory_bytes: int,
         private_folder: Path | None = None,
     ) -> None:
-        connection.settimeout(wire.POLL_INTERVAL_S)
+        connection.settimeout(wire.CANCEL_CHECK_INTERVAL_S)
         self._channel = wire.FrameChannel(connection)
         self._process = process
-        self._memory_bytes = memory_bytes
-        self.backlog = backlog
-        self.private_folder = private_folder
+        self._max_query_memory_bytes = memory_bytes
+        self.unsent_delta_backlog = backlog
+        self.private_store_folder = private_folder
         self.started_at = time.monotonic()
         # Whether the process is certainly waiting for a query. It can then be reused, even after an exception.
         self.is_idle = True
-        self.has_died = self._has_responded = False
+        self.has_died = self._has_responded_to_query = False
         # A stale process is stopped after its current query.
-        self.is_stale = False
+        self.must_stop_after_query = False
         self.idle_since = 0.0
 
     @property
@@ -88,11 +94,13 @@ class ReaderProcess:
         self,
         query: ValidatedQuery,
         catch_up_frames: tuple[Frame, ...],
-        choose_format: FormatChooser,
+        choose_format: ResultFormatChooser,
         sink: SerializedResultSink,
         check_canceled: CancelCheck,
     ) -> None:
-        """Send the catch-up frames and a query, and write the results into `sink`. Exceptions of the callbacks propagate.
+        """Send the writes that the process has missed and a query, and write the results into `sink`.
+
+        Exceptions of the callbacks propagate.
 
         Raises:
             SyntaxError, ValueError, RuntimeError, OSError: Oxigraph raised the exception.
@@ -100,39 +108,40 @@ class ReaderProcess:
             OverBudget: The query exceeded its limit on processor time.
             EngineError: Oxigraph panicked.
         """
-        self.is_idle = self._has_responded = False
+        self.is_idle = self._has_responded_to_query = False
         needs_safe_sort = (
-            bool(_SHAPES_NEEDING_SAFE_SORT) and query_fingerprint(query.text) in _SHAPES_NEEDING_SAFE_SORT
+            bool(_QUERIES_THAT_CRASHED_SORTING)
+            and query_fingerprint(query.text) in _QUERIES_THAT_CRASHED_SORTING
         )
         if needs_safe_sort:
-            query = query.with_text(sort_by_kind_first(query.text))
+            query = query.with_text(rewrite_to_sort_by_type_first(query.text))
         try:
-            self._exchange_frames(query, catch_up_frames, choose_format, sink, check_canceled)
+            self._send_query_and_receive_results(query, catch_up_frames, choose_format, sink, check_canceled)
         except wire.ChannelClosed:
             status = wait_for_exit(self._process)
             if status == -signal.SIGPROF:
-                raise OverBudget(f"the query takes more than {query.max_cpu_s:g} s") from None
+                raise TimeBudgetExceeded(f"the query takes more than {query.max_cpu_s:g} s") from None
             self.has_died = True
             if status == -signal.SIGABRT and not needs_safe_sort and may_have_order_by(query.text):
-                _SHAPES_NEEDING_SAFE_SORT.append(query_fingerprint(query.text))
-                if not self._has_responded:
-                    raise SortCrashed(
+                _QUERIES_THAT_CRASHED_SORTING.append(query_fingerprint(query.text))
+                if not self._has_responded_to_query:
+                    raise OrderByCrashedProcessError(
                         "ORDER BY met values that can't be compared: ask again", code="query_failed"
                     ) from None
             raise self._make_crash_error(describe_exit_status(status)) from None
 
-    def _exchange_frames(
+    def _send_query_and_receive_results(
         self,
         query: ValidatedQuery,
         catch_up_frames: tuple[Frame, ...],
-        choose_format: FormatChooser,
+        choose_format: ResultFormatChooser,
         sink: SerializedResultSink,
         check_canceled: CancelCheck,
     ) -> None:
         channel = self._channel
-        form = query.guess_form()
-        expected_format = _try_choose_format(choose_format, form)
-        format_id = encode_format(expected_format.writer) if expected_format else b""
+        form = query.guess_query_form()
+        expected_format = _try_choose_result_format(choose_format, form)
+        format_id = encode_result_format(expected_format.oxigraph_format) if expected_format else b""
         request = pickle.dumps(
             (
                 query.text,
@@ -144,32 +153,32 @@ class ReaderProcess:
         )
         channel.send(
             *catch_up_frames,
-            (wire.DRY_RUN if query.is_dry_run else wire.QUERY, request),
+            (wire.DRY_RUN_UPDATE_FRAME if query.is_update_dry_run else wire.QUERY_FRAME, request),
             check_canceled=check_canceled,
         )
         kind, payload = channel.receive(check_canceled)
-        self._has_responded = True
-        if kind == wire.UNEXPECTED_FORM:
-            self._send_format(QueryForm(payload.decode()), choose_format, sink, check_canceled)
-        elif kind == wire.EXPECTED_FORM:
+        self._has_responded_to_query = True
+        if kind == wire.UNEXPECTED_QUERY_FORM_FRAME:
+            self._send_result_format(QueryForm(payload.decode()), choose_format, sink, check_canceled)
+        elif kind == wire.EXPECTED_QUERY_FORM_FRAME:
             assert expected_format is not None
             sink.start(form, expected_format)
         else:
-            raise self._decode_failure(kind, payload)
+            raise self._decode_error_frame(kind, payload)
         while True:
             kind, payload = channel.receive(check_canceled)
-            if kind != wire.DATA:
+            if kind != wire.RESULT_DATA_FRAME:
                 break
             check_canceled()
             sink.write(payload)
-        if kind != wire.END:
-            raise self._decode_failure(kind, payload)
+        if kind != wire.END_OF_RESULTS_FRAME:
+            raise self._decode_error_frame(kind, payload)
         self.is_idle = True
 
-    def _send_format(
+    def _send_result_format(
         self,
         form: QueryForm,
-        choose_format: FormatChooser,
+        choose_format: ResultFormatChooser,
         sink: SerializedResultSink,
         check_canceled: CancelCheck,
     ) -> None:
@@ -177,29 +186,29 @@ class ReaderProcess:
         try:
             format_ = choose_format(form)
             sink.start(form, format_)
-            format_id = encode_format(format_.writer)
+            format_id = encode_result_format(format_.oxigraph_format)
         except BaseException:
-            self._channel.send((wire.CANCEL, b""), check_canceled=check_canceled)
+            self._channel.send((wire.CANCEL_QUERY_FRAME, b""), check_canceled=check_canceled)
             self.is_idle = True
             raise
-        self._channel.send((wire.FORMAT, format_id), check_canceled=check_canceled)
+        self._channel.send((wire.RESULT_FORMAT_FRAME, format_id), check_canceled=check_canceled)
 
-    def _decode_failure(self, kind: int, payload: bytes) -> Exception:
-        if kind == wire.ERROR:
+    def _decode_error_frame(self, kind: int, payload: bytes) -> Exception:
+        if kind == wire.ERROR_FRAME:
             self.is_idle = True
             class_name, _, message = payload.decode().partition("\n")
             return _ERROR_CLASS_BY_NAME[class_name](message)
         self.has_died = True
-        if kind == wire.DISK_FULL:
-            return ReaderDiskFull("a reader process has no disk space for the latest updates")
-        if kind == wire.OUT_OF_MEMORY:
+        if kind == wire.DISK_FULL_FRAME:
+            return ReaderProcessDiskFullError("a reader process has no disk space for the latest updates")
+        if kind == wire.OUT_OF_MEMORY_FRAME:
             return self._make_crash_error("MemoryError")
         return EngineError(f"internal error: a query failed in the engine ({payload.decode()})")
 
     def _make_crash_error(self, reason: str) -> RequestError:
         memory_hint = (
-            f"used more than {self._memory_bytes} bytes of memory (limits.query_bytes) or "
-            if self._memory_bytes
+            f"used more than {self._max_query_memory_bytes} bytes of memory (limits.query_bytes) or "
+            if self._max_query_memory_bytes
             else ""
         )
         return RequestError(
@@ -214,8 +223,8 @@ class ReaderProcess:
         """Wait for the killed process to exit and delete its files. Return False on timeout."""
         if wait_for_exit(self._process, timeout_s) is None:
             return False
-        if self.private_folder is not None:
-            shutil.rmtree(self.private_folder, ignore_errors=True)
+        if self.private_store_folder is not None:
+            shutil.rmtree(self.private_store_folder, ignore_errors=True)
         return True
 
     def close(self) -> None:
@@ -223,7 +232,7 @@ class ReaderProcess:
         self._channel.close()
 
 
-class FrozenReader:
+class PointInTimeReaderProcess:
     """A reserved reader process that keeps seeing the dataset of one point in time, until it is closed."""
 
     def __init__(
@@ -233,10 +242,10 @@ class FrozenReader:
         release: Callable[[ReaderProcess], None],
     ) -> None:
         self._process = process
-        self._catch_up_frames = catch_up_frames
-        self._release = release
+        self._unsent_delta_frames = catch_up_frames
+        self._return_process_to_pool = release
 
-    def freeze(self, undo: QuadDelta | None, *, has_own_store: bool) -> None:
+    def pin_dataset_version(self, undo: QuadDelta | None, *, has_own_store: bool) -> None:
         """Fix the process's view to the current dataset, or to that before the delta `undo`. The store lock is held.
 
         A process without its own store opens the broker's files at its first query, so a trivial query is sent now.
@@ -251,24 +260,24 @@ class FrozenReader:
             self.run_query(ValidatedQuery("ASK {}"), sink.choose_format, sink, lambda: None)
         elif undo is not None:
             try:
-                self._catch_up_frames += ((wire.DELTAS, encode_deltas([undo.inverse()])),)
+                self._unsent_delta_frames += ((wire.APPLY_DELTAS_FRAME, encode_deltas([undo.inverse()])),)
             except MalformedRequest as error:
                 raise StoreError(f"a reader process can't undo the update: {error.description}") from error
-            self._process.is_stale = True  # its outdated store is useless for other queries
+            self._process.must_stop_after_query = True  # its outdated store is useless for other queries
 
     def run_query(
         self,
         query: ValidatedQuery,
-        choose_format: FormatChooser,
+        choose_format: ResultFormatChooser,
         sink: SerializedResultSink,
         check_canceled: CancelCheck,
     ) -> None:
         """Evaluate a query on the frozen dataset, and write its results into `sink`. After an exception, do not reuse this."""
-        catch_up_frames, self._catch_up_frames = self._catch_up_frames, ()
+        catch_up_frames, self._unsent_delta_frames = self._unsent_delta_frames, ()
         self._process.run_query(query, catch_up_frames, choose_format, sink, check_canceled)
 
     def close(self) -> None:
         """Return the process to the pool."""
-        if self._catch_up_frames:  # it was never used, so it has not received its backlog
-            self._process.is_stale = True
-        self._release(self._process)
+        if self._unsent_delta_frames:  # it was never used, so it has not received its backlog
+            self._process.must_stop_after_query = True
+        self._return_process_to_pool(self._process)

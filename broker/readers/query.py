@@ -11,9 +11,9 @@ from pyoxigraph import DefaultGraph, NamedNode
 from triplewire.broker.model import QueryForm, VariableValues
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.translation import TranslatedQuery
-from triplewire.broker.wire.media import CSV, ResponseFormat
+from triplewire.broker.wire.media import CSV_RESULTS_FORMAT, ResponseFormat
 
-FormatChooser: TypeAlias = Callable[[QueryForm], ResponseFormat]
+ResultFormatChooser: TypeAlias = Callable[[QueryForm], ResponseFormat]
 # Raises an exception if the query was canceled, or has passed its deadline.
 CancelCheck: TypeAlias = Callable[[], None]
 
@@ -41,24 +41,26 @@ class ValidatedQuery:
     default_graphs: tuple[NamedNode | DefaultGraph, ...] | None = None
     named_graphs: tuple[NamedNode, ...] | None = None
     union_default_graph: bool = False
-    shape_key: str = ""  # equal for queries that differ only in their constants
+    query_fingerprint: str = ""  # equal for queries that differ only in their constants
     max_cpu_s: float = 0.0  # 0 means no limit
-    substitutions: VariableValues | None = None  # terms that replace variables
-    dataset_options: Mapping[str, Any] | None = None  # arguments for Oxigraph that override the graphs above
-    is_dry_run: bool = False  # whether `text` is an update for `execute_dry_run`
-    translated: TranslatedQuery | None = None  # what `text` was built from
-    client_text: str = ""  # the original text, in which errors are located
+    variable_substitutions: VariableValues | None = None  # terms that replace variables
+    oxigraph_dataset_options: Mapping[str, Any] | None = (
+        None  # arguments for Oxigraph that override the graphs above
+    )
+    is_update_dry_run: bool = False  # whether `text` is an update for `execute_dry_run`
+    oxigraph_translation: TranslatedQuery | None = None  # what `text` was built from
+    original_text: str = ""  # the original text, in which errors are located
     now_ns: int = 0  # the value of NOW(), in nanoseconds since 1970; 0 means the system clock
 
     def with_substitutions(self, given: VariableValues) -> ValidatedQuery:
         """Return a copy of the query in which the given terms replace their variables."""
-        return replace(self, substitutions=given)
+        return replace(self, variable_substitutions=given)
 
-    def with_time_and_values(self, values_clause: str = "") -> ValidatedQuery:
+    def with_now_and_values_clause(self, values_clause: str = "") -> ValidatedQuery:
         """Return the query with `now_ns` in place of NOW(), and with a VALUES block at the start of its WHERE clause."""
-        if self.translated is None or not (self.now_ns or values_clause):
+        if self.oxigraph_translation is None or not (self.now_ns or values_clause):
             return self
-        return self.with_text(self.translated.text(self.now_ns, values_clause))
+        return self.with_text(self.oxigraph_translation.build_text(self.now_ns, values_clause))
 
     def with_text(self, text: str) -> ValidatedQuery:
         """Return a copy of the query with another text."""
@@ -72,16 +74,16 @@ class ValidatedQuery:
             options["named_graphs"] = list(self.named_graphs or ())
         elif self.union_default_graph:
             options["use_default_graph_as_union"] = True
-        if self.dataset_options is not None:
-            options.update(self.dataset_options)
-        if self.substitutions is not None:
-            options["substitutions"] = dict(self.substitutions)
+        if self.oxigraph_dataset_options is not None:
+            options.update(self.oxigraph_dataset_options)
+        if self.variable_substitutions is not None:
+            options["substitutions"] = dict(self.variable_substitutions)
         return options
 
-    def guess_form(self) -> QueryForm:
+    def guess_query_form(self) -> QueryForm:
         """Return the form of the query by its first keyword, or SELECT if it has none."""
         form = query_form(self.text) or QueryForm.SELECT
-        return QueryForm.CONSTRUCT if form.is_graph else form
+        return QueryForm.CONSTRUCT if form.returns_triples else form
 
 
 class AskResultSink:
@@ -94,7 +96,7 @@ class AskResultSink:
         """Return the CSV format. Raise `ValueError` if the query is not an ASK."""
         if form is not QueryForm.ASK:
             raise ValueError(f"the query is not an ASK but a {form.value}")
-        return CSV
+        return CSV_RESULTS_FORMAT
 
     def start(self, form: QueryForm, format_: ResponseFormat) -> None:
         """Do nothing, because the format is always CSV."""

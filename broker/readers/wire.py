@@ -34,13 +34,29 @@ from .query import CancelCheck
 
 Frame: TypeAlias = tuple[int, bytes]
 
-QUERY, FORMAT, CANCEL, DELTAS, REOPEN, DRY_RUN = range(1, 7)
-UNEXPECTED_FORM, EXPECTED_FORM, DATA, END, ERROR, OUT_OF_MEMORY, PANIC, DISK_FULL = range(11, 19)
+(
+    QUERY_FRAME,
+    RESULT_FORMAT_FRAME,
+    CANCEL_QUERY_FRAME,
+    APPLY_DELTAS_FRAME,
+    REOPEN_STORE_FRAME,
+    DRY_RUN_UPDATE_FRAME,
+) = range(1, 7)
+(
+    UNEXPECTED_QUERY_FORM_FRAME,
+    EXPECTED_QUERY_FORM_FRAME,
+    RESULT_DATA_FRAME,
+    END_OF_RESULTS_FRAME,
+    ERROR_FRAME,
+    OUT_OF_MEMORY_FRAME,
+    PANIC_FRAME,
+    DISK_FULL_FRAME,
+) = range(11, 19)
 
 # How often a waiting thread checks whether its query was canceled.
-POLL_INTERVAL_S = 0.05
+CANCEL_CHECK_INTERVAL_S = 0.05
 _FRAME_HEADER = struct.Struct("<BI")
-_RECEIVE_BYTES = 256 * 1024
+_SOCKET_RECEIVE_BYTES = 256 * 1024
 
 
 class ChannelClosed(Exception):
@@ -98,7 +114,7 @@ class FrameChannel:
 
     def _fill_buffer(self, check_canceled: CancelCheck | None) -> None:
         try:
-            data = self._socket.recv(_RECEIVE_BYTES)
+            data = self._socket.recv(_SOCKET_RECEIVE_BYTES)
         except TimeoutError:
             if check_canceled is not None:
                 check_canceled()

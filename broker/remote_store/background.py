@@ -12,12 +12,17 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from functools import partial
 
-from triplewire.broker.errors import DeadlineExceeded, EndpointUnavailable, OverBudget, WritePending
+from triplewire.broker.errors import (
+    DeadlineExceeded,
+    EndpointUnavailable,
+    RemoteWritePending,
+    TimeBudgetExceeded,
+)
 from triplewire.broker.model import (
     Bindings,
     BindingsDelta,
     DatasetView,
-    PossibleChanges,
+    PossibleDatasetChanges,
     QuadDelta,
     QuadMatcher,
     Query,
@@ -25,26 +30,28 @@ from triplewire.broker.model import (
 )
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.threads import WorkerThreads
-from triplewire.broker.store.protocol import BeforeWrite
+from triplewire.broker.store.protocol import BeforeWriteCallback
 from triplewire.spu.units.naive import NaiveSpu
 
 _FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S = 0.25, 30.0
-_MAX_ERROR_RESPONSES = 8  # an endpoint that keeps responding with errors may be failing on this very query
+_MAX_ERROR_RESPONSES_PER_QUERY = (
+    8  # an endpoint that keeps responding with errors may be failing on this very query
+)
 _CANCEL_CHECK_INTERVAL_S = 0.1
 
 
-class EndpointSpu(NaiveSpu):
-    """An SPU that moves to background evaluation if the endpoint is unavailable, so that subscribers are notified later."""
+class EndpointSubscriptionUnit(NaiveSpu):
+    """An evaluator of a subscription's query that is retried in the background if the endpoint is down."""
 
     def reevaluate(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:
-        """Evaluate the query after an update and return its delta. Raise `OverBudget` if the endpoint is unavailable."""
+        """Evaluate the query after an update and return its delta. Raise `TimeBudgetExceeded` if the endpoint is unavailable."""
         try:
             return super().reevaluate(delta, dataset)
         except EndpointUnavailable as error:
-            raise OverBudget(error.description) from error
+            raise TimeBudgetExceeded(error.description) from error
 
 
-class RetryingDataset:
+class RetryingEndpointView:
     """A view of the endpoint for background evaluation, which retries queries until the endpoint is available.
 
     `check_canceled` is called between attempts, and raises if the query was canceled or has passed its deadline.
@@ -56,7 +63,7 @@ class RetryingDataset:
         self.now_ns = 0  # the endpoint uses its own clock
 
     @property
-    def match(self) -> QuadMatcher:
+    def match_quads(self) -> QuadMatcher:
         """Unsupported attribute: an endpoint evaluates only queries, not quad patterns."""
         raise AssertionError("an endpoint evaluates only queries")
 
@@ -78,10 +85,10 @@ class RetryingDataset:
                 return self._run_query(query)
             except EndpointUnavailable as error:
                 error_responses += error.is_reachable
-                if error_responses == _MAX_ERROR_RESPONSES:
+                if error_responses == _MAX_ERROR_RESPONSES_PER_QUERY:
                     raise
                 try:
-                    self._sleep_cancelably(max(backoff.next_s(), error.retry_after_s or 0.0))
+                    self._sleep_cancelably(max(backoff.next_delay_s(), error.retry_after_s or 0.0))
                 except DeadlineExceeded:
                     raise error from None  # the endpoint's error explains the delay
 
@@ -106,14 +113,17 @@ class EndpointWriter:
     """
 
     def __init__(
-        self, max_concurrent: int, wait_s: float | None, on_failure: Callable[[PossibleChanges | None], None]
+        self,
+        max_concurrent: int,
+        wait_s: float | None,
+        on_failure: Callable[[PossibleDatasetChanges | None], None],
     ) -> None:
-        self._wait_s = wait_s
+        self._max_blocking_wait_s = wait_s
         self._workers = None if wait_s is None else WorkerThreads(max_concurrent, "endpoint")
-        self._on_failure = on_failure
-        self._pending_count = 0  # writes that the core no longer waits for
+        self._on_write_failure = on_failure
+        self._background_write_count = 0  # writes that the core no longer waits for
 
-    def run_write(self, write: Callable[[], bool], possible_changes: PossibleChanges | None) -> bool:
+    def run_write(self, write: Callable[[], bool], possible_changes: PossibleDatasetChanges | None) -> bool:
         """Run `write`, which changes at most `possible_changes`, and return its result.
 
         Raises:
@@ -121,42 +131,47 @@ class EndpointWriter:
             WritePending: The write is slow, and continues in the background.
         """
         future: Future[bool] = Future()
-        if self._workers is None or self._wait_s is None:
-            _run_into_future(write, future)
-            return self._collect_result(future, possible_changes)
-        self._workers.submit(partial(_run_into_future, write, future))
+        if self._workers is None or self._max_blocking_wait_s is None:
+            _run_and_set_future_result(write, future)
+            return self._get_write_result(future, possible_changes)
+        self._workers.submit(partial(_run_and_set_future_result, write, future))
         try:
             # Halve the wait for each pending write. An endpoint that is slow for all writes, for example because it
             # serializes them, then blocks the core for at most twice `wait_s` in total.
-            future.exception(self._wait_s / 2**self._pending_count)
+            future.exception(self._max_blocking_wait_s / 2**self._background_write_count)
         except TimeoutError:
-            self._pending_count += 1
-            raise WritePending(
-                future, partial(self._finish_pending_write, future, possible_changes)
+            self._background_write_count += 1
+            raise RemoteWritePending(
+                future, partial(self._finish_background_write, future, possible_changes)
             ) from None
-        return self._collect_result(future, possible_changes)
+        return self._get_write_result(future, possible_changes)
 
     def close(self) -> None:
         """Stop the worker threads from starting further writes."""
         if self._workers is not None:
             self._workers.stop()
 
-    def _finish_pending_write(
-        self, future: Future[bool], possible_changes: PossibleChanges | None, before_write: BeforeWrite
+    def _finish_background_write(
+        self,
+        future: Future[bool],
+        possible_changes: PossibleDatasetChanges | None,
+        before_write: BeforeWriteCallback,
     ) -> bool:
         """Finish a slow write on the core thread. `before_write` may come late, because an endpoint's SPUs keep their results."""
-        self._pending_count -= 1
-        result = self._collect_result(future, possible_changes)
+        self._background_write_count -= 1
+        result = self._get_write_result(future, possible_changes)
         before_write(possible_changes)
         return result
 
-    def _collect_result(self, future: Future[bool], possible_changes: PossibleChanges | None) -> bool:
+    def _get_write_result(
+        self, future: Future[bool], possible_changes: PossibleDatasetChanges | None
+    ) -> bool:
         if future.exception() is not None:
-            self._on_failure(possible_changes)
+            self._on_write_failure(possible_changes)
         return future.result()
 
 
-def _run_into_future(write: Callable[[], bool], future: Future[bool]) -> None:
+def _run_and_set_future_result(write: Callable[[], bool], future: Future[bool]) -> None:
     try:
         future.set_result(write())
     except BaseException as error:  # noqa: BLE001 - the core thread raises it again

@@ -13,7 +13,7 @@ from typing import Any
 import httpx
 
 from triplewire.broker.config import StoreConfig
-from triplewire.broker.config.toml import without_password
+from triplewire.broker.config.toml import redact_url_credentials
 from triplewire.broker.errors import (
     EndpointError,
     EndpointUnavailable,
@@ -24,13 +24,15 @@ from triplewire.broker.errors import (
 
 log = logging.getLogger("triplewire.broker.endpoint")
 
-_PROBE_INTERVAL_S = 1.0  # between probes of an unavailable endpoint
+_AVAILABILITY_PROBE_INTERVAL_S = 1.0  # between probes of an unavailable endpoint
 # If the endpoint asks for a retry, the request is retried within this time.
 _MAX_RETRY_WINDOW_S = 5.0
-_METHOD_PROBE_TIMEOUT_S = 5.0  # Virtuoso never answers a query that is posted as application/sparql-query
-_TEMPORARY_STATUS_CODES = frozenset({429, 500, 502, 503, 504})
+_HTTP_METHOD_PROBE_TIMEOUT_S = (
+    5.0  # Virtuoso never answers a query that is posted as application/sparql-query
+)
+_TEMPORARY_ERROR_STATUS_CODES = frozenset({429, 500, 502, 503, 504})
 # Errors of Amazon Neptune and Virtuoso after which nothing was applied, and an immediate retry can succeed.
-_TRANSACTION_CONFLICT = re.compile(r"ConcurrentModificationException|Virtuoso 40001")
+_TRANSACTION_CONFLICT_REGEX = re.compile(r"ConcurrentModificationException|Virtuoso 40001")
 _MAX_ROWS_HEADER = "x-sparql-maxrows"
 _BEARER_PREFIX = "bearer "
 
@@ -51,9 +53,11 @@ class EndpointConnection:
         )
         self._http = httpx.Client(timeout=config.endpoint_timeout_s, limits=pool)
         self.query_method = config.query_method
-        self._is_method_confirmed = config.query_method != "POST"  # whether that method is known to work
+        self._is_http_method_known_to_work = (
+            config.query_method != "POST"
+        )  # whether that method is known to work
         self.last_error = ""  # why the last request got no response
-        self.next_probe_at = 0.0  # when to check whether the endpoint is available
+        self.next_availability_probe_at = 0.0  # when to check whether the endpoint is available
         self.server_name = ""  # from the Server header
 
     def send_query(
@@ -79,23 +83,23 @@ class EndpointConnection:
             request.extensions["timeout"] = httpx.Timeout(timeout_s).as_dict()
         return self._send_with_retries(request, self._query_auth, once=timeout_s is not None)
 
-    def detect_query_method(self, text: str, accept: str) -> None:
+    def detect_query_http_method(self, text: str, accept: str) -> None:
         """Probe the endpoint, and switch to form-encoded queries if it responds to those but not to a direct POST."""
-        if self._is_method_confirmed:
+        if self._is_http_method_known_to_work:
             return
         try:
-            self.send_query(text, [], accept, _METHOD_PROBE_TIMEOUT_S).close()
+            self.send_query(text, [], accept, _HTTP_METHOD_PROBE_TIMEOUT_S).close()
         except EndpointUnavailable:
             self.query_method = "URL_ENCODED_POST"
             try:
-                self.send_query(text, [], accept, _METHOD_PROBE_TIMEOUT_S).close()
+                self.send_query(text, [], accept, _HTTP_METHOD_PROBE_TIMEOUT_S).close()
             except EndpointError:
                 self.query_method = "POST"
                 return
             log.warning(
                 "the endpoint answers only form-encoded queries: set store.query_method to URL_ENCODED_POST"
             )
-        self._is_method_confirmed = True
+        self._is_http_method_known_to_work = True
 
     def send_update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> None:
         """Send an update and wait for its response. This raises the same exceptions as `send_query`."""
@@ -117,7 +121,7 @@ class EndpointConnection:
         try:
             url = httpx.URL(text)
         except (httpx.InvalidURL, TypeError) as error:
-            redacted = without_password(str(text))
+            redacted = redact_url_credentials(str(text))
             raise StoreError(f"{redacted!r:.200} is not a valid endpoint URL: {error}") from error
         if not url.userinfo:
             return url, self._credentials
@@ -165,7 +169,7 @@ class EndpointConnection:
             response = self._http.send(request, auth=auth, stream=True)
             self.server_name = response.headers.get("server", self.server_name)
             if not response.is_server_error:
-                self.last_error, self.next_probe_at = "", math.inf
+                self.last_error, self.next_availability_probe_at = "", math.inf
             if response.is_success:
                 return _reject_partial_results(response)
             body = response.read().decode("utf-8", "replace").strip()
@@ -176,7 +180,7 @@ class EndpointConnection:
         if response.status_code == httpx.codes.BAD_REQUEST:
             raise RequestError(f"Parsing failed: {body:.500}", code="parsing failed")
         failure = f"the SPARQL endpoint answered {response.status_code}: {body:.500}"
-        if response.status_code not in _TEMPORARY_STATUS_CODES:
+        if response.status_code not in _TEMPORARY_ERROR_STATUS_CODES:
             raise EndpointError(failure)
         temporary_error = EndpointUnavailable(
             failure, is_reachable=True, retry_after_s=_parse_retry_delay(response, body)
@@ -185,7 +189,7 @@ class EndpointConnection:
 
     def _record_outage(self, error: EndpointUnavailable) -> EndpointUnavailable:
         self.last_error = error.description
-        self.next_probe_at = time.monotonic() + _PROBE_INTERVAL_S
+        self.next_availability_probe_at = time.monotonic() + _AVAILABILITY_PROBE_INTERVAL_S
         return error
 
 
@@ -208,7 +212,7 @@ def _parse_retry_delay(response: httpx.Response, body: str) -> float | None:
     retry_after = response.headers.get("retry-after")
     if retry_after is not None:
         return float(retry_after) if retry_after.isdecimal() else 1.0
-    if _TRANSACTION_CONFLICT.search(body) is not None:
+    if _TRANSACTION_CONFLICT_REGEX.search(body) is not None:
         return 0.1
     return 1.0 if response.status_code == httpx.codes.TOO_MANY_REQUESTS else None
 

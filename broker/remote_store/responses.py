@@ -18,13 +18,13 @@ from triplewire.broker.errors import (
     RequestTooLarge,
 )
 from triplewire.broker.model import Bindings, QueryForm
-from triplewire.broker.store.protocol import CancelableSink
+from triplewire.broker.store.protocol import CancelableResultSink
 from triplewire.broker.store.rows import collect_bindings
 from triplewire.broker.wire.media import (
-    JSON,
+    JSON_RESULTS_FORMAT,
     N_TRIPLES,
     RESULTS_FORMATS,
-    XML,
+    XML_RESULTS_FORMAT,
     ResponseFormat,
     bare_media_type,
     rdf_format,
@@ -33,17 +33,17 @@ from triplewire.broker.wire.results import parse_results
 
 _CHUNK_BYTES = 64 * 1024
 _EMPTY_STORE = pyoxigraph.Store()
-_TRUE = Literal(True)
+_TRUE_LITERAL = Literal(True)
 # Virtuoso answers an ASK like a SELECT with this column, and with one row or none.
 _VIRTUOSO_ASK_COLUMN = "__ASK_RETVAL"
-_TAIL_BYTES = 200
-_LAST_BYTE_BY_FORMAT = {JSON: b"}", XML: b">"}
+_TRUNCATION_CHECK_TAIL_BYTES = 200
+_EXPECTED_LAST_BYTE_BY_FORMAT = {JSON_RESULTS_FORMAT: b"}", XML_RESULTS_FORMAT: b">"}
 _FUSEKI_TRUNCATION_MARKER = b"Incomplete results"
 
 
 def build_accept_header(form: QueryForm, format_: ResponseFormat | None = None) -> str:
     """Build an Accept header that prefers the client's format, and falls back to a lossless one."""
-    lossless = N_TRIPLES if form.is_graph else JSON
+    lossless = N_TRIPLES if form.returns_triples else JSON_RESULTS_FORMAT
     if format_ is None or form is QueryForm.ASK:
         return lossless.media_type
     return f"{format_.media_type}, {lossless.media_type};q=0.5"
@@ -62,11 +62,11 @@ def read_bindings(
     content = _read_body(response, limits.subscription_bytes, timeout_s)
     content_type = response.headers.get("content-type")
     try:
-        if form.is_graph:
+        if form.returns_triples:
             triples = pyoxigraph.parse(content, format=_detect_graph_format(content_type))
             rows = dict.fromkeys((triple.subject, triple.predicate, triple.object) for triple in triples)
             return Bindings(("subject", "predicate", "object"), tuple(rows))
-        if _is_media_type(content_type, XML):
+        if _is_media_type(content_type, XML_RESULTS_FORMAT):
             result = pyoxigraph.parse_query_results(content, format=QueryResultsFormat.XML)
             results = collect_bindings(result, limits.answer_rows)
         else:
@@ -103,11 +103,11 @@ def _normalize_ask_result(results: Bindings) -> Bindings:
 
 def is_ask_true(results: Bindings) -> bool:
     """Return whether the result of an ASK query is true."""
-    return results.rows == ((_TRUE,),)
+    return results.rows == ((_TRUE_LITERAL,),)
 
 
-def forward_results(
-    response: httpx.Response, form: QueryForm, format_: ResponseFormat, sink: CancelableSink
+def stream_results_to_sink(
+    response: httpx.Response, form: QueryForm, format_: ResponseFormat, sink: CancelableResultSink
 ) -> None:
     """Stream a response into a started sink, and convert it if it is not in the requested format.
 
@@ -122,7 +122,7 @@ def forward_results(
             while data := body.read(_CHUNK_BYTES):
                 sink.write(data)
         else:
-            _convert_format(body, content_type, form, format_, sink)
+            _convert_result_format(body, content_type, form, format_, sink)
     except (httpx.HTTPError, SyntaxError, OSError, ValueError) as error:
         if body.transport_error is not None:
             transport_error = body.transport_error
@@ -132,12 +132,12 @@ def forward_results(
         raise EndpointError("the endpoint's answer broke off: it ends in the middle")
 
 
-def write_ask_result(results: Bindings, format_: ResponseFormat, sink: CancelableSink) -> None:
+def write_ask_result(results: Bindings, format_: ResponseFormat, sink: CancelableResultSink) -> None:
     """Serialize the result of an ASK query into `sink`."""
     text = "ASK {}" if is_ask_true(results) else "ASK { FILTER(false) }"
     boolean = _EMPTY_STORE.query(text)
     assert isinstance(boolean, QueryBoolean)
-    boolean.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
+    boolean.serialize(sink, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
 
 
 class _ResponseStream:
@@ -145,55 +145,60 @@ class _ResponseStream:
 
     def __init__(self, response: httpx.Response) -> None:
         self._chunks = response.iter_bytes(_CHUNK_BYTES)
-        self._unread = b""
-        self._tail = b""
+        self._unread_bytes = b""
+        self._last_bytes_read = b""
         self.transport_error: httpx.HTTPError | None = None
 
     def read(self, size: int = -1) -> bytes:
         """Return up to `size` bytes, or no bytes at the end of the body."""
         try:
-            while not self._unread or size < 0:
-                self._unread += next(self._chunks)
+            while not self._unread_bytes or size < 0:
+                self._unread_bytes += next(self._chunks)
         except StopIteration:
             pass
         except httpx.HTTPError as error:
             self.transport_error = error
             raise
-        size = len(self._unread) if size < 0 else size
-        data, self._unread = self._unread[:size], self._unread[size:]
-        self._tail = (self._tail + data[-_TAIL_BYTES:])[-_TAIL_BYTES:]
+        size = len(self._unread_bytes) if size < 0 else size
+        data, self._unread_bytes = self._unread_bytes[:size], self._unread_bytes[size:]
+        self._last_bytes_read = (self._last_bytes_read + data[-_TRUNCATION_CHECK_TAIL_BYTES:])[
+            -_TRUNCATION_CHECK_TAIL_BYTES:
+        ]
         return data
 
     def is_complete(self, format_: ResponseFormat | None) -> bool:
         """Return whether the body has a proper ending. Fuseki sends status 200 even if it aborts the query midway."""
-        tail = self._tail.rstrip()
+        tail = self._last_bytes_read.rstrip()
         if tail.endswith(b"##") and _FUSEKI_TRUNCATION_MARKER in tail:
             return False
-        return format_ not in _LAST_BYTE_BY_FORMAT or tail.endswith(_LAST_BYTE_BY_FORMAT[format_])
+        return format_ not in _EXPECTED_LAST_BYTE_BY_FORMAT or tail.endswith(
+            _EXPECTED_LAST_BYTE_BY_FORMAT[format_]
+        )
 
 
-def _convert_format(
+def _convert_result_format(
     body: _ResponseStream,
     content_type: str | None,
     form: QueryForm,
     format_: ResponseFormat,
-    sink: CancelableSink,
+    sink: CancelableResultSink,
 ) -> None:
     file: Any = body
-    if form.is_graph:
+    if form.returns_triples:
         triples = pyoxigraph.parse(file, format=_detect_graph_format(content_type))
-        pyoxigraph.serialize(triples, sink, format=format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
+        pyoxigraph.serialize(triples, sink, format=format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
         return
     received_format = next(
-        (candidate for candidate in RESULTS_FORMATS if _is_media_type(content_type, candidate)), JSON
+        (candidate for candidate in RESULTS_FORMATS if _is_media_type(content_type, candidate)),
+        JSON_RESULTS_FORMAT,
     )
-    assert isinstance(received_format.writer, QueryResultsFormat)
-    results = pyoxigraph.parse_query_results(file, format=received_format.writer)
-    results.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
+    assert isinstance(received_format.oxigraph_format, QueryResultsFormat)
+    results = pyoxigraph.parse_query_results(file, format=received_format.oxigraph_format)
+    results.serialize(sink, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
 
 
 def _is_media_type(content_type: str | None, format_: ResponseFormat) -> bool:
-    return bare_media_type(content_type) in {format_.media_type, *format_.aliases}
+    return bare_media_type(content_type) in {format_.media_type, *format_.media_type_aliases}
 
 
 def _detect_graph_format(content_type: str | None) -> RdfFormat:

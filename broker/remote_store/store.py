@@ -29,41 +29,52 @@ from triplewire.broker.errors import (
     Forbidden,
     GraphNotFound,
     MalformedRequest,
-    OverBudget,
     RequestError,
     SparqlSyntaxError,
+    TimeBudgetExceeded,
     UnsupportedOperation,
 )
 from triplewire.broker.model import (
     Bindings,
-    GraphEdit,
-    GraphWrite,
-    PossibleChanges,
+    GraphStoreOperation,
+    GraphStoreWrite,
+    JournalReplayRequest,
+    PossibleDatasetChanges,
     QuadDelta,
     QuadMatcher,
     Query,
     QueryForm,
-    ReplayRequest,
     Update,
     VariableValues,
 )
-from triplewire.broker.readers.query import CancelCheck, FormatChooser
+from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser
 from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.runtime.threads import FairLock
-from triplewire.broker.sparql.guard import check_query, check_update
+from triplewire.broker.sparql.guard import check_query_limits, check_update_limits
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.parser import parse_query, parse_update
 from triplewire.broker.sparql.prologue import format_prefix_declarations
-from triplewire.broker.sparql.texts import iris_of, is_update, query_form
+from triplewire.broker.sparql.texts import constants_to_iris, is_update, query_form
 from triplewire.broker.sparql.tree import Constant, ModifyUpdate
-from triplewire.broker.store.protocol import BeforeWrite, CancelableSink, ignore_change, no_deadline
+from triplewire.broker.store.protocol import (
+    BeforeWriteCallback,
+    CancelableResultSink,
+    ignore_before_write,
+    never_cancel,
+)
 from triplewire.broker.update.possible_changes import NO_CHANGES, ChangePrediction, ChangePredictor
 from triplewire.broker.update.validation import parse_absolute_iri
 
-from .background import EndpointWriter, RetryingDataset
+from .background import EndpointWriter, RetryingEndpointView
 from .connection import EndpointConnection
-from .responses import build_accept_header, forward_results, is_ask_true, read_bindings, write_ask_result
+from .responses import (
+    build_accept_header,
+    is_ask_true,
+    read_bindings,
+    stream_results_to_sink,
+    write_ask_result,
+)
 
 log = logging.getLogger("triplewire.broker.endpoint")
 
@@ -91,22 +102,22 @@ class EndpointStore:
         self._config = config
         self._sparql_config = sparql
         self._limits = limits
-        self._core_wait_s = wait_s
+        self._max_blocking_wait_s = wait_s
         # One line, so that the line numbers in the endpoint's errors remain those of the sender's text.
         self._prologue = f"BASE <{sparql.base_iri}> {format_prefix_declarations(sparql.prefixes)} "
         self.store_lock = FairLock()
         self.requires_sync_before_response = False
         self.now_ns = 0  # the endpoint uses its own clock
         self._connection = EndpointConnection(config)
-        self._predictor = ChangePredictor(
+        self._change_predictor = ChangePredictor(
             sparql.prefixes, sparql.base_iri, is_default_graph_separate=config.endpoint_graphs_apart
         )
         max_writes = max(1, config.endpoint_connections // 2)  # the other connections are for queries
         self._writer = EndpointWriter(max_writes, wait_s, self._remember_failed_write)
         # What failed updates may have changed all the same, or None if that is unknown.
-        self._changes_of_failed_writes: PossibleChanges | None = NO_CHANGES
-        self._find_affected_queries: Callable[[PossibleChanges], Sized] | None = None
-        self._keeps_blank_nodes: bool | None = None
+        self._possible_failed_write_changes: PossibleDatasetChanges | None = NO_CHANGES
+        self._find_affected_queries: Callable[[PossibleDatasetChanges], Sized] | None = None
+        self._has_stable_blank_node_labels: bool | None = None
 
     @property
     def last_error(self) -> str:
@@ -117,18 +128,23 @@ class EndpointStore:
         """Return the `endpoint` section of the health report."""
         connection = self._connection
         details = {"program": connection.server_name, "query_method": connection.query_method}
-        return {"endpoint": {**details, "keeps_blank_nodes": self._keeps_blank_nodes}}
+        return {"endpoint": {**details, "keeps_blank_nodes": self._has_stable_blank_node_labels}}
 
-    def set_affected_query_finder(self, find_affected_queries: Callable[[PossibleChanges], Sized]) -> None:
-        """Set the function that lists the queries that changes affect. If they are many, a prediction is narrowed by a query."""
+    def set_affected_query_finder(
+        self, find_affected_queries: Callable[[PossibleDatasetChanges], Sized]
+    ) -> None:
+        """Set the function that lists the subscribed queries that an update's possible changes affect.
+
+        If those queries are many, the store first queries the endpoint to narrow down what the update changes.
+        """
         self._find_affected_queries = find_affected_queries
 
     @property
-    def match(self) -> QuadMatcher:
+    def match_quads(self) -> QuadMatcher:
         """Unsupported attribute: an endpoint evaluates only queries, not quad patterns."""
         raise AssertionError("an endpoint evaluates only queries")
 
-    def set_inline_mode(self, *, enabled: bool) -> bool:  # noqa: ARG002 - required by the interface
+    def set_runs_on_event_loop(self, *, enabled: bool) -> bool:  # noqa: ARG002 - required by the interface
         """Return False, because a request over the network can never run on the event loop."""
         return False
 
@@ -147,32 +163,36 @@ class EndpointStore:
         assert given is None, "SPARQL can't express substitutions of blank nodes"
         started_at = time.monotonic()
         try:
-            return self._fetch_bindings(query, self._core_wait_s)
+            return self._fetch_bindings(query, self._max_blocking_wait_s)
         except EndpointUnavailable as error:
-            if self._core_wait_s is None or time.monotonic() < started_at + self._core_wait_s:
+            if self._max_blocking_wait_s is None or time.monotonic() < started_at + self._max_blocking_wait_s:
                 raise
-            raise OverBudget("the SPARQL endpoint takes too long") from error
+            raise TimeBudgetExceeded("the SPARQL endpoint takes too long") from error
 
-    def copy(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> RetryingDataset:
+    def take_snapshot(
+        self, check_canceled: CancelCheck, undo: QuadDelta | None = None
+    ) -> RetryingEndpointView:
         """Return a view of the endpoint for background evaluation. `check_canceled` raises to stop its retries.
 
         An endpoint can't show an earlier state. Its SPUs keep their last results, so they never pass `undo`.
         """
         assert undo is None, "the SPUs of an endpoint keep their last results"
-        return RetryingDataset(self._fetch_bindings, check_canceled)
+        return RetryingEndpointView(self._fetch_bindings, check_canceled)
 
     def _fetch_bindings(self, query: Query, timeout_s: float | None = None) -> Bindings:
         form = self._validate_query(query)
         response = self._connection.send_query(
-            *self._prepare_query(query), build_accept_header(form), timeout_s
+            *self._build_query_text_and_parameters(query), build_accept_header(form), timeout_s
         )
         return read_bindings(response, form, self._limits, timeout_s)
 
-    def answer_by_lookup(self, query: Query) -> Bindings | None:  # noqa: ARG002 - required by the interface
+    def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:  # noqa: ARG002 - required by the interface
         """Return None, because a remote store has no local index to look quads up in."""
         return None
 
-    def write_results(self, query: Query, choose_format: FormatChooser, sink: CancelableSink) -> None:
+    def write_query_results(
+        self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink
+    ) -> None:
         """Evaluate a query at the endpoint, and stream its results into `sink`. Exceptions of the sink propagate.
 
         Raises:
@@ -186,22 +206,22 @@ class EndpointStore:
             write_ask_result(ask_result, format_, sink)
             return
         response = self._connection.send_query(
-            *self._prepare_query(query), build_accept_header(form, format_)
+            *self._build_query_text_and_parameters(query), build_accept_header(form, format_)
         )
         try:
             sink.start(form, format_)
-            forward_results(response, form, format_, sink)
+            stream_results_to_sink(response, form, format_, sink)
         finally:
             response.close()
 
-    def apply(self, update: Update, before_write: BeforeWrite = ignore_change) -> None:
+    def apply_update(self, update: Update, before_write: BeforeWriteCallback = ignore_before_write) -> None:
         """Send an update to the endpoint. The update is atomic only if the endpoint makes it so.
 
         Raises:
             RequestError, EndpointError: The update failed.
         """
-        _require_all_rights(update.rights)
-        check_update(update.sparql, self._limits)
+        _require_unrestricted_rights(update.rights)
+        check_update_limits(update.sparql, self._limits)
         dataset_parameters = [
             ("using-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_graphs
         ]
@@ -215,22 +235,24 @@ class EndpointStore:
         possible_changes = self._predict_changes(text, update) if self._config.endpoint_routing else None
         self._run_write(possible_changes, before_write, partial(self._send_update, text, dataset_parameters))
 
-    def write_graph(self, write: GraphWrite, before_write: BeforeWrite = ignore_change) -> bool:
+    def write_graph(
+        self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write
+    ) -> bool:
         """Send a Graph Store write to the endpoint as an update, and return whether it created its graph.
 
         Raises:
             GraphNotFound, RequestError, EndpointError: The write failed.
         """
-        _require_all_rights(write.rights)
+        _require_unrestricted_rights(write.rights)
         if write.graph is not None:
             parse_absolute_iri(write.graph)  # raises if the name is invalid
         is_predictable = self._config.endpoint_routing and not write.is_whole_dataset
-        possible_changes = self._predictor.predict_graph_write(write) if is_predictable else None
+        possible_changes = self._change_predictor.predict_graph_write(write) if is_predictable else None
         return self._run_write(possible_changes, before_write, partial(self._send_graph_write, write))
 
-    def _send_graph_write(self, write: GraphWrite) -> bool:
+    def _send_graph_write(self, write: GraphStoreWrite) -> bool:
         graph_exists = write.is_whole_dataset or write.graph is None or self.has_graph(write.graph)
-        text = translate_graph_write(write, graph_exists=graph_exists)
+        text = translate_graph_write_to_sparql(write, graph_exists=graph_exists)
         self._send_update(text, self._default_dataset_parameters(text))
         return not graph_exists
 
@@ -239,23 +261,27 @@ class EndpointStore:
         self._connection.send_update(self._prologue + text, dataset_parameters)
         return False
 
-    def _predict_changes(self, text: str, update: Update) -> PossibleChanges | None:
-        prediction = self._predictor.predict_update(text)
+    def _predict_changes(self, text: str, update: Update) -> PossibleDatasetChanges | None:
+        prediction = self._change_predictor.predict_update(text)
         if prediction is None:
             return None
-        if prediction.first_operation is not None and self._affects_many_queries(prediction.possible_changes):
-            return self._narrow_prediction(prediction, update)
+        if prediction.first_modify_operation is not None and self._affects_many_subscriptions(
+            prediction.possible_changes
+        ):
+            return self._narrow_changes_by_querying(prediction, update)
         return prediction.possible_changes
 
-    def _affects_many_queries(self, possible_changes: PossibleChanges) -> bool:
+    def _affects_many_subscriptions(self, possible_changes: PossibleDatasetChanges) -> bool:
         """Return whether changes affect so many subscriptions that a query to narrow them down is worthwhile."""
         if self._find_affected_queries is None or not self._config.endpoint_solutions:
             return False
         return len(self._find_affected_queries(possible_changes)) > self._config.endpoint_evaluations
 
-    def _narrow_prediction(self, prediction: ChangePrediction, update: Update) -> PossibleChanges:
+    def _narrow_changes_by_querying(
+        self, prediction: ChangePrediction, update: Update
+    ) -> PossibleDatasetChanges:
         max_solutions = self._config.endpoint_solutions
-        query = self._predictor.build_solutions_query(prediction, update, max_solutions + 1)
+        query = self._change_predictor.build_where_solutions_query(prediction, update, max_solutions + 1)
         if query is None:
             return prediction.possible_changes
         try:
@@ -265,23 +291,26 @@ class EndpointStore:
         return (
             prediction.possible_changes
             if len(results.rows) > max_solutions
-            else self._predictor.narrow_prediction(prediction, results)
+            else self._change_predictor.narrow_with_where_solutions(prediction, results)
         )
 
     def _run_write(
-        self, possible_changes: PossibleChanges | None, before_write: BeforeWrite, send: Callable[[], bool]
+        self,
+        possible_changes: PossibleDatasetChanges | None,
+        before_write: BeforeWriteCallback,
+        send: Callable[[], bool],
     ) -> bool:
-        all_changes = _merge_changes(possible_changes, self._changes_of_failed_writes)
+        all_changes = _merge_changes(possible_changes, self._possible_failed_write_changes)
         before_write(all_changes)
-        self._changes_of_failed_writes = NO_CHANGES
+        self._possible_failed_write_changes = NO_CHANGES
         return self._writer.run_write(send, all_changes)
 
-    def _remember_failed_write(self, possible_changes: PossibleChanges | None) -> None:
-        merged = _merge_changes(possible_changes, self._changes_of_failed_writes)
-        is_small = merged is not None and len(merged.patterns) <= self._config.endpoint_unsettled
-        self._changes_of_failed_writes = merged if is_small else None
+    def _remember_failed_write(self, possible_changes: PossibleDatasetChanges | None) -> None:
+        merged = _merge_changes(possible_changes, self._possible_failed_write_changes)
+        is_small = merged is not None and len(merged.quad_patterns) <= self._config.endpoint_unsettled
+        self._possible_failed_write_changes = merged if is_small else None
 
-    def has_graph(self, graph: str, check_canceled: CancelCheck = no_deadline) -> bool:  # noqa: ARG002 - the HTTP client has its own timeout
+    def has_graph(self, graph: str, check_canceled: CancelCheck = never_cancel) -> bool:  # noqa: ARG002 - the HTTP client has its own timeout
         """Return whether the endpoint has a named graph. An empty graph counts if the endpoint keeps empty graphs."""
         name = parse_absolute_iri(graph).value
         empty_graph_pattern = f"GRAPH <{name}> {{}} FILTER NOT EXISTS {{ GRAPH <{_NONEXISTENT_GRAPH}> {{}} }}"
@@ -298,13 +327,17 @@ class EndpointStore:
         return is_ask_true(self._fetch_bindings(Query(f"ASK {{ {nonempty_graph_pattern} }}")))
 
     @property
-    def sequence(self) -> int | None:
+    def last_sequence_number(self) -> int | None:
         """Always None, because an endpoint has no journal."""
         return None
 
-    def replay(self, change: ReplayRequest, before_write: BeforeWrite = ignore_change) -> None:  # noqa: ARG002 - required by the interface
+    def apply_replicated_delta(
+        self,
+        change: JournalReplayRequest,
+        before_write: BeforeWriteCallback = ignore_before_write,  # noqa: ARG002 - required by the interface
+    ) -> None:
         """Raise `UnsupportedOperation`, because a broker with a remote store can't follow a journal."""
-        raise UnsupportedOperation(f"record {change.sequence} can't be replayed into an endpoint")
+        raise UnsupportedOperation(f"record {change.sequence_number} can't be replayed into an endpoint")
 
     def sync(self) -> None:
         """Do nothing, because the endpoint is responsible for its own durability."""
@@ -313,24 +346,24 @@ class EndpointStore:
         """Return False, because there is nothing to sync."""
         return False
 
-    def maintain(self) -> None:
+    def run_maintenance(self) -> None:
         """Probe the endpoint, at the start and while it is unavailable, and detect its peculiarities."""
         with suppress(BrokerError):
-            self._connection.detect_query_method("ASK {}", build_accept_header(QueryForm.ASK))
+            self._connection.detect_query_http_method("ASK {}", build_accept_header(QueryForm.ASK))
             self._fetch_bindings(Query("ASK {}"))
-            if self._keeps_blank_nodes is None:
-                self._detect_blank_node_stability()
+            if self._has_stable_blank_node_labels is None:
+                self._detect_stable_blank_node_labels()
 
-    def _detect_blank_node_stability(self) -> None:
+    def _detect_stable_blank_node_labels(self) -> None:
         """Find out whether the endpoint keeps blank node labels: if so, two new blank nodes get different labels."""
         new_node_query = Query("SELECT ?node { BIND(BNODE() AS ?node) }")
         try:
-            self._keeps_blank_nodes = self._fetch_bindings(new_node_query) != self._fetch_bindings(
+            self._has_stable_blank_node_labels = self._fetch_bindings(new_node_query) != self._fetch_bindings(
                 new_node_query
             )
         except RequestError:  # Virtuoso lacks BNODE(), and keeps the labels
-            self._keeps_blank_nodes = True
-        if not self._keeps_blank_nodes:
+            self._has_stable_blank_node_labels = True
+        if not self._has_stable_blank_node_labels:
             log.warning(
                 "the endpoint relabels blank nodes in each response, so subscriptions see them change at each "
                 "update (Fuseki: set arq:outputGraphBNodeLabels to true)"
@@ -338,7 +371,7 @@ class EndpointStore:
 
     def is_maintenance_due(self) -> bool:
         """Return whether the endpoint is due for a probe."""
-        return time.monotonic() >= self._connection.next_probe_at
+        return time.monotonic() >= self._connection.next_availability_probe_at
 
     def close(self) -> None:
         """Stop the write threads, and close the HTTP connections."""
@@ -346,14 +379,14 @@ class EndpointStore:
         self._connection.close()
 
     def _validate_query(self, query: Query) -> QueryForm:
-        check_query(query.sparql, self._limits)
+        check_query_limits(query.sparql, self._limits)
         form = query_form(query.sparql)
         if form is None:
             hint = "; this is an update" if is_update(query.sparql) else ""
             raise MalformedRequest(f"a query is expected here{hint}", code="parsing failed")
         return form
 
-    def _prepare_query(self, query: Query) -> tuple[str, list[tuple[str, str]]]:
+    def _build_query_text_and_parameters(self, query: Query) -> tuple[str, list[tuple[str, str]]]:
         """Return the text and the dataset parameters to send to the endpoint for a query."""
         if query.readable_graphs is not None:
             raise _make_graph_rights_error()
@@ -371,11 +404,13 @@ class EndpointStore:
         return build_default_dataset_parameters(self._prologue + text, graph) if graph else []
 
 
-def _merge_changes(first: PossibleChanges | None, second: PossibleChanges | None) -> PossibleChanges | None:
+def _merge_changes(
+    first: PossibleDatasetChanges | None, second: PossibleDatasetChanges | None
+) -> PossibleDatasetChanges | None:
     return None if first is None or second is None else first | second
 
 
-def _require_all_rights(rights: Rights) -> None:
+def _require_unrestricted_rights(rights: Rights) -> None:
     if rights != ALL_RIGHTS:
         raise _make_graph_rights_error()
 
@@ -384,7 +419,7 @@ def _make_graph_rights_error() -> Forbidden:
     return Forbidden("rights on single graphs can't be enforced at a remote endpoint")
 
 
-def translate_graph_write(write: GraphWrite, *, graph_exists: bool) -> str:
+def translate_graph_write_to_sparql(write: GraphStoreWrite, *, graph_exists: bool) -> str:
     """Translate a Graph Store write into a SPARQL update (SPARQL 1.1 Graph Store HTTP Protocol, 5.3 to 5.5).
 
     Raises:
@@ -402,11 +437,13 @@ def translate_graph_write(write: GraphWrite, *, graph_exists: bool) -> str:
         graph_clause = f"GRAPH <{parse_absolute_iri(write.graph).value}>"
         drop, create = f"DROP SILENT {graph_clause}", f"CREATE SILENT {graph_clause} ;"
         data = f"INSERT DATA {{ {graph_clause} {{ {write.triples} }} }}"
-    if write.edit is GraphEdit.DROP:
+    if write.operation is GraphStoreOperation.DROP:
         if not graph_exists:
             raise GraphNotFound(f"there is no graph <{write.graph}>")
         return drop
-    return f"{drop} ; {create} {data}" if write.edit is GraphEdit.REPLACE else f"{create} {data}"
+    return (
+        f"{drop} ; {create} {data}" if write.operation is GraphStoreOperation.REPLACE else f"{create} {data}"
+    )
 
 
 def _convert_nquads_to_data_block(nquads: str) -> str:
@@ -428,20 +465,22 @@ def build_default_dataset_parameters(sparql: str, default_graph: str) -> list[tu
     are no parameters if the text has its own dataset, or if it uses both `GRAPH <iri>` and `GRAPH ?variable`.
     """
     try:
-        has_dataset, names = _inspect_dataset_usage(sparql)
+        has_dataset, names = _find_dataset_and_graph_clauses(sparql)
     except SparqlSyntaxError:  # perhaps the endpoint's own dialect
-        has_dataset, names = any(token.is_word("FROM", "USING", "GRAPH") for token in tokens(sparql)), []
-    graphs = iris_of(name for name in names if isinstance(name, Constant))
+        has_dataset, names = any(token.is_keyword("FROM", "USING", "GRAPH") for token in tokens(sparql)), []
+    graphs = constants_to_iris(name for name in names if isinstance(name, Constant))
     if has_dataset or (graphs and any(isinstance(name, str) for name in names)):
         return []
     return [("default-graph-uri", default_graph), *(("named-graph-uri", graph) for graph in graphs)]
 
 
-def _inspect_dataset_usage(sparql: str) -> tuple[bool, list[str | Constant]]:
+def _find_dataset_and_graph_clauses(sparql: str) -> tuple[bool, list[str | Constant]]:
     """Return whether a request specifies its own dataset, and the names in its GRAPH clauses."""
     if is_update(sparql):
         update = parse_update(sparql)
-        modifying = [operation for operation in update.root if isinstance(operation, ModifyUpdate)]
-        return any(operation.using or operation.using_named for operation in modifying), update.graph_names
+        modifying = [operation for operation in update.syntax_tree if isinstance(operation, ModifyUpdate)]
+        return any(
+            operation.using_graphs or operation.using_named_graphs for operation in modifying
+        ), update.graph_names
     query = parse_query(sparql)
-    return bool(query.root.default_graphs or query.root.named_graphs), query.graph_names
+    return bool(query.syntax_tree.default_graphs or query.syntax_tree.named_graphs), query.graph_names

@@ -28,19 +28,19 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, StoreError
 from triplewire.broker.journal.feed import (
-    FeedParser,
+    JournalFeedParser,
     JournalHeartbeat,
-    SnapshotHeader,
-    decode_normalized,
+    SnapshotStreamHeader,
+    decode_and_normalize_record,
     load_snapshot,
 )
 from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
 from triplewire.broker.journal.record import RecordFrame
-from triplewire.broker.model import ReplayRequest, UpdateResult
+from triplewire.broker.model import JournalReplayRequest, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.gates.journal_feed import EPOCH_HEADER, WRITER_HEADER
+from triplewire.gates.journal_feed import JOURNAL_EPOCH_ID_HEADER, OXIGRAPH_VERSION_HEADER
 
-from .forwarder import AppliedRecords
+from .forwarder import AppliedRecordTracker
 from .leader import create_leader_auth, create_leader_client
 
 log = logging.getLogger("triplewire.broker.replication")
@@ -57,9 +57,9 @@ class ReplicationState:
     """Progress of replication. The `*_ms` times are by the leader's clock, in milliseconds since the epoch."""
 
     connected: bool = False
-    sequence: int = 0
-    time_ms: int = 0
-    leader_sequence: int = 0
+    applied_sequence_number: int = 0
+    last_applied_record_time_ms: int = 0
+    leader_sequence_number: int = 0
     leader_time_ms: int = 0
     last_received_at: float = 0.0
     snapshot_count: int = 0
@@ -69,7 +69,11 @@ class ReplicationState:
     def lag_s(self) -> float:
         """Replication lag in seconds: 0 if all announced records are applied and the leader was heard from recently."""
         silence_s = time.monotonic() - self.last_received_at
-        behind_ms = self.leader_time_ms - self.time_ms if self.sequence < self.leader_sequence else 0
+        behind_ms = (
+            self.leader_time_ms - self.last_applied_record_time_ms
+            if self.applied_sequence_number < self.leader_sequence_number
+            else 0
+        )
         return max(0.0, behind_ms / 1000) + (
             silence_s if silence_s > _MAX_HEARTBEAT_GAP_S or not self.connected else 0.0
         )
@@ -79,8 +83,8 @@ class ReplicationState:
         return {
             "leader": leader,
             "connected": self.connected,
-            "sequence": self.sequence,
-            "leader_sequence": self.leader_sequence,
+            "sequence": self.applied_sequence_number,
+            "leader_sequence": self.leader_sequence_number,
             "lag_s": round(self.lag_s, 3),
             "snapshots": self.snapshot_count,
             "connections": self.connection_count,
@@ -93,8 +97,8 @@ class _FetchedDataset:
 
     store: pyoxigraph.Store
     quad_count: int
-    sequence: int
-    epoch: str
+    last_sequence_number: int
+    journal_epoch_id: str
 
 
 class LeaderUnavailable(Exception):
@@ -113,17 +117,17 @@ class Follower:
     """Client that applies a leader's changes through the local scheduler. Create it on the event loop."""
 
     def __init__(self, config: FollowConfig, paths: PathsConfig, dataset: Dataset) -> None:
-        self.state = ReplicationState()
+        self.replication_state = ReplicationState()
         self.last_error = ""  # why replication last failed
         self._config = config
         self._journal_url = f"{config.url.rstrip('/')}{paths.journal}"
         self._dataset = dataset
-        self._epoch = ""
+        self._leader_journal_epoch_id = ""
         self.auth = create_leader_auth(config, paths)
         self._http = create_leader_client(
             config, httpx.Timeout(config.timeout_s, read=config.silence_s), self.auth
         )
-        self.applied_records = AppliedRecords()
+        self.applied_record_tracker = AppliedRecordTracker()
 
     async def load_initial_dataset(self) -> None:
         """Fill the dataset from the leader's snapshot, waiting for the leader if needed. Call this before serving.
@@ -140,18 +144,21 @@ class Follower:
                 raise StoreError(f"{self._journal_url} can't be followed: {error}") from error
             except (LeaderUnavailable, ResyncRequired) as error:
                 self._report_error(f"waiting for the leader: {error}")
-            await asyncio.sleep(backoff.next_s())
-        self._dataset.install_store(fetched.store, fetched.quad_count, fetched.sequence)
-        self._reset_position(fetched)
+            await asyncio.sleep(backoff.next_delay_s())
+        self._dataset.set_initial_store(fetched.store, fetched.quad_count, fetched.last_sequence_number)
+        self._reset_replication_position(fetched)
         log.info(
-            "%s: started with %d quads at record %d", self._config.url, fetched.quad_count, fetched.sequence
+            "%s: started with %d quads at record %d",
+            self._config.url,
+            fetched.quad_count,
+            fetched.last_sequence_number,
         )
 
     async def run(self, scheduler: Scheduler) -> None:
         """Replicate the leader's changes until canceled, reconnecting after errors."""
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
-            last_received_at = self.state.last_received_at
+            last_received_at = self.replication_state.last_received_at
             try:
                 await self._replicate_or_resync(scheduler)
                 continue
@@ -161,10 +168,10 @@ class Follower:
                 self.last_error = repr(error)
                 log.exception("%s can't be followed", self._config.url)
             finally:
-                self.state.connected = False
-            if self.state.last_received_at != last_received_at:
+                self.replication_state.connected = False
+            if self.replication_state.last_received_at != last_received_at:
                 backoff.reset()
-            await asyncio.sleep(backoff.next_s())
+            await asyncio.sleep(backoff.next_delay_s())
 
     def _report_error(self, message: str) -> None:
         if message != self.last_error:
@@ -177,17 +184,23 @@ class Follower:
             await self._replicate(scheduler)
         except ResyncRequired as reason:
             self._report_error(str(reason))
-            await self._resync(scheduler)
+            await self._resync_from_snapshot(scheduler)
 
     async def _replicate(self, scheduler: Scheduler) -> None:
-        async with self._open_record_feed(self._epoch, self.state.sequence) as response:
-            self._epoch = response.headers.get(EPOCH_HEADER, "")
-            self.state.connected = True
-            self.state.connection_count += 1
+        async with self._open_record_feed(
+            self._leader_journal_epoch_id, self.replication_state.applied_sequence_number
+        ) as response:
+            self._leader_journal_epoch_id = response.headers.get(JOURNAL_EPOCH_ID_HEADER, "")
+            self.replication_state.connected = True
+            self.replication_state.connection_count += 1
             if self.last_error:
-                log.info("%s: replication resumed after record %d", self._config.url, self.state.sequence)
+                log.info(
+                    "%s: replication resumed after record %d",
+                    self._config.url,
+                    self.replication_state.applied_sequence_number,
+                )
                 self.last_error = ""
-            await self._apply_feed(response, scheduler)
+            await self._apply_record_feed(response, scheduler)
         raise LeaderUnavailable("the leader ended the connection")
 
     @contextlib.asynccontextmanager
@@ -202,90 +215,106 @@ class Follower:
         except httpx.HTTPError as error:
             raise LeaderUnavailable(f"the connection broke: {error!r:.200}") from error
         except ClientError as error:
-            raise _translate_token_error(error) from error
+            raise _translate_auth_token_error(error) from error
         except (ValueError, SyntaxError) as error:
             raise LeaderUnavailable(f"invalid data from the leader: {error}") from error
 
-    async def _apply_feed(self, response: httpx.Response, scheduler: Scheduler) -> None:
-        parser = FeedParser(self._config.record_bytes)
-        oxigraph_version = response.headers.get(WRITER_HEADER, OXIGRAPH_VERSION)
+    async def _apply_record_feed(self, response: httpx.Response, scheduler: Scheduler) -> None:
+        parser = JournalFeedParser(self._config.record_bytes)
+        oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION)
         pending: deque[tuple[RecordFrame, asyncio.Future[UpdateResult | None]]] = deque()
         try:
             async for data in response.aiter_raw():
-                self.state.last_received_at = time.monotonic()
+                self.replication_state.last_received_at = time.monotonic()
                 for message in parser.feed(data):
                     if isinstance(message, JournalHeartbeat):
-                        self.state.leader_sequence = max(self.state.leader_sequence, message.sequence)
-                        self.state.leader_time_ms = message.time_ms
+                        self.replication_state.leader_sequence_number = max(
+                            self.replication_state.leader_sequence_number, message.last_sequence_number
+                        )
+                        self.replication_state.leader_time_ms = message.sent_at_ms
                         continue
-                    change = ReplayRequest(
-                        decode_normalized(message, oxigraph_version).delta(), message.sequence
+                    change = JournalReplayRequest(
+                        decode_and_normalize_record(message, oxigraph_version).to_quad_delta(),
+                        message.sequence_number,
                     )
-                    self.state.leader_sequence = max(self.state.leader_sequence, message.sequence)
-                    self.state.leader_time_ms = max(self.state.leader_time_ms, message.time_ms)
-                    pending.append((message, scheduler.replay(change)))
+                    self.replication_state.leader_sequence_number = max(
+                        self.replication_state.leader_sequence_number, message.sequence_number
+                    )
+                    self.replication_state.leader_time_ms = max(
+                        self.replication_state.leader_time_ms, message.time_ms
+                    )
+                    pending.append((message, scheduler.enqueue_replicated_delta(change)))
                     if len(pending) > self._config.waiting:
-                        await self._await_pending(pending, self._config.waiting // 2)
-                await self._await_pending(pending, 0)
+                        await self._wait_for_pending_records(pending, self._config.waiting // 2)
+                await self._wait_for_pending_records(pending, 0)
         finally:
             # Each pending record is either applied, or rejected because an earlier record was.
             await asyncio.gather(*(future for _, future in pending), return_exceptions=True)
             for frame, future in pending:
                 if future.done() and not future.cancelled() and future.exception() is None:
-                    self._mark_applied(frame.sequence, frame.time_ms, future.result())
+                    self._mark_record_applied(frame.sequence_number, frame.time_ms, future.result())
 
-    async def _await_pending(
+    async def _wait_for_pending_records(
         self, pending: deque[tuple[RecordFrame, asyncio.Future[UpdateResult | None]]], max_remaining: int
     ) -> None:
         while len(pending) > max_remaining:
             frame, future = pending[0]
             result = await asyncio.shield(future)
             pending.popleft()
-            self._mark_applied(frame.sequence, frame.time_ms, result)
+            self._mark_record_applied(frame.sequence_number, frame.time_ms, result)
 
-    def _mark_applied(self, sequence: int, time_ms: int, result: UpdateResult | None) -> None:
-        self.state.sequence, self.state.time_ms = sequence, time_ms
-        self.applied_records.mark_applied(sequence, result)
+    def _mark_record_applied(self, sequence: int, time_ms: int, result: UpdateResult | None) -> None:
+        self.replication_state.applied_sequence_number, self.replication_state.last_applied_record_time_ms = (
+            sequence,
+            time_ms,
+        )
+        self.applied_record_tracker.mark_applied(sequence, result)
 
-    async def _resync(self, scheduler: Scheduler) -> None:
+    async def _resync_from_snapshot(self, scheduler: Scheduler) -> None:
         fetched = await self._fetch_dataset()
         delta = await asyncio.to_thread(diff_stores, self._dataset.store, fetched.store)
-        await scheduler.replay(ReplayRequest(delta, fetched.sequence, skips_records=True))
-        self._reset_position(fetched)
+        await scheduler.enqueue_replicated_delta(
+            JournalReplayRequest(delta, fetched.last_sequence_number, allows_sequence_gap=True)
+        )
+        self._reset_replication_position(fetched)
         log.info(
             "%s: resynchronized to record %d, +%d -%d quads",
             self._config.url,
-            fetched.sequence,
+            fetched.last_sequence_number,
             len(delta.inserted),
             len(delta.deleted),
         )
 
-    def _reset_position(self, fetched: _FetchedDataset) -> None:
-        self._epoch = fetched.epoch
-        self.state.snapshot_count += 1
-        self.state.sequence = self.state.leader_sequence = fetched.sequence
-        self.state.last_received_at = time.monotonic()
-        self.applied_records.skip_to(fetched.sequence)
+    def _reset_replication_position(self, fetched: _FetchedDataset) -> None:
+        self._leader_journal_epoch_id = fetched.journal_epoch_id
+        self.replication_state.snapshot_count += 1
+        self.replication_state.applied_sequence_number = self.replication_state.leader_sequence_number = (
+            fetched.last_sequence_number
+        )
+        self.replication_state.last_received_at = time.monotonic()
+        self.applied_record_tracker.skip_to_sequence_number(fetched.last_sequence_number)
 
     async def _fetch_dataset(self) -> _FetchedDataset:
         """Fetch the leader's current dataset: a snapshot, with the later records applied to it."""
         header, store = await self._download_snapshot()
         fetched = _FetchedDataset(store, header.quads, header.sequence, header.epoch)
         async with self._open_record_feed(header.epoch, header.sequence) as response:
-            parser = FeedParser(self._config.record_bytes)
-            oxigraph_version = response.headers.get(WRITER_HEADER, OXIGRAPH_VERSION)
+            parser = JournalFeedParser(self._config.record_bytes)
+            oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION)
             async for data in response.aiter_raw():
                 messages = parser.feed(data)
                 frames = [message for message in messages if not isinstance(message, JournalHeartbeat)]
-                deltas = [decode_normalized(frame, oxigraph_version).delta() for frame in frames]
+                deltas = [
+                    decode_and_normalize_record(frame, oxigraph_version).to_quad_delta() for frame in frames
+                ]
                 fetched.quad_count += await asyncio.to_thread(apply_deltas, store, deltas)
                 if frames:
-                    fetched.sequence = frames[-1].sequence
+                    fetched.last_sequence_number = frames[-1].sequence_number
                 if len(frames) < len(messages):  # the first heartbeat follows the last existing record
                     return fetched
         raise LeaderUnavailable("the leader ended the connection")
 
-    async def _download_snapshot(self) -> tuple[SnapshotHeader, pyoxigraph.Store]:
+    async def _download_snapshot(self) -> tuple[SnapshotStreamHeader, pyoxigraph.Store]:
         with tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES) as file:
             try:
                 async with self._http.stream("GET", f"{self._journal_url}/snapshot") as response:
@@ -295,14 +324,14 @@ class Follower:
             except httpx.HTTPError as error:
                 raise LeaderUnavailable(f"the snapshot download failed: {error!r:.200}") from error
             except ClientError as error:
-                raise _translate_token_error(error) from error
+                raise _translate_auth_token_error(error) from error
             except OSError as error:
                 raise LeaderUnavailable(
                     f"no room for its snapshot in {tempfile.gettempdir()}: {error.strerror}"
                 ) from error
             file.seek(0)
             try:
-                return await asyncio.to_thread(_load_into_new_store, file)
+                return await asyncio.to_thread(_load_snapshot_into_new_store, file)
             except (ValueError, SyntaxError, OSError) as error:
                 raise LeaderUnavailable(f"invalid snapshot: {error}") from error
 
@@ -312,10 +341,10 @@ class Follower:
 
     def health(self) -> dict[str, Any]:
         """Return the replication state for `/health`."""
-        return self.state.to_health_report(self._config.url)
+        return self.replication_state.to_health_report(self._config.url)
 
 
-def _load_into_new_store(file: IO[bytes]) -> tuple[SnapshotHeader, pyoxigraph.Store]:
+def _load_snapshot_into_new_store(file: IO[bytes]) -> tuple[SnapshotStreamHeader, pyoxigraph.Store]:
     store = pyoxigraph.Store()
     return load_snapshot(file, store), store
 
@@ -331,7 +360,7 @@ async def _raise_for_status(response: httpx.Response) -> None:
         raise error_class(await _describe_response(response))
 
 
-def _translate_token_error(error: ClientError) -> LeaderUnavailable:
+def _translate_auth_token_error(error: ClientError) -> LeaderUnavailable:
     error_class = (
         LeaderRefused if isinstance(error, BrokerRefused) and error.status < 500 else LeaderUnavailable
     )

@@ -19,59 +19,70 @@ from triplewire.broker.errors import (
     RequestError,
     UnsupportedOperation,
 )
-from triplewire.broker.model import CoreRequest, GraphEdit, GraphWrite, QuadDelta, Update, UpdateResult
+from triplewire.broker.model import (
+    CoreRequest,
+    GraphStoreOperation,
+    GraphStoreWrite,
+    QuadDelta,
+    Update,
+    UpdateResult,
+)
 from triplewire.broker.rights import ALL_RIGHTS
-from triplewire.broker.telemetry.tracing import CURRENT_TRACE, parent_headers
-from triplewire.clients.protocol.delivery import confirms_update
+from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent_headers
+from triplewire.clients.protocol.delivery import is_update_confirmation
 from triplewire.gates.bearer_auth import BearerAuth
-from triplewire.gates.http.response import REPLAYED_HEADER, SEQUENCE_HEADER
+from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER, JOURNAL_SEQUENCE_HEADER
 from triplewire.gates.sparql.idempotency import build_forwarding_headers
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 
 from .leader import create_leader_client
 
-_MAX_CACHED_RESULTS = 1000
+_MAX_CACHED_UPDATE_RESULTS = 1000
 
 
-class AppliedRecords:
+class AppliedRecordTracker:
     """Tracker of the records applied locally, with which a request can wait for its record. For one event loop."""
 
     def __init__(self) -> None:
-        self._last_sequence = 0
-        self._results_by_sequence: dict[int, UpdateResult | None] = {}
-        self._eviction_order: deque[int] = deque()
-        self._waiters: dict[int, asyncio.Future[UpdateResult | None]] = {}
+        self._last_applied_sequence_number = 0
+        self._update_results_by_sequence: dict[int, UpdateResult | None] = {}
+        self._result_eviction_order: deque[int] = deque()
+        self._waiter_futures_by_sequence: dict[int, asyncio.Future[UpdateResult | None]] = {}
 
     def mark_applied(self, sequence: int, result: UpdateResult | None) -> None:
         """Store the result of the record that was just applied, and wake the requests that wait for that record."""
-        self._last_sequence = sequence
-        self._results_by_sequence[sequence] = result
-        self._eviction_order.append(sequence)
-        if len(self._eviction_order) > _MAX_CACHED_RESULTS:
-            self._results_by_sequence.pop(self._eviction_order.popleft(), None)
-        future = self._waiters.pop(sequence, None)
+        self._last_applied_sequence_number = sequence
+        self._update_results_by_sequence[sequence] = result
+        self._result_eviction_order.append(sequence)
+        if len(self._result_eviction_order) > _MAX_CACHED_UPDATE_RESULTS:
+            self._update_results_by_sequence.pop(self._result_eviction_order.popleft(), None)
+        future = self._waiter_futures_by_sequence.pop(sequence, None)
         if future is not None and not future.done():
             future.set_result(result)
 
-    def skip_to(self, sequence: int) -> None:
+    def skip_to_sequence_number(self, sequence: int) -> None:
         """Move the position to record `sequence`, and wake all requests that wait for a record up to that position."""
-        self._last_sequence = sequence
+        self._last_applied_sequence_number = sequence
         for awaited_sequence in [
-            awaited_sequence for awaited_sequence in self._waiters if awaited_sequence <= sequence
+            awaited_sequence
+            for awaited_sequence in self._waiter_futures_by_sequence
+            if awaited_sequence <= sequence
         ]:
-            future = self._waiters.pop(awaited_sequence)
+            future = self._waiter_futures_by_sequence.pop(awaited_sequence)
             if not future.done():
                 future.set_result(None)
 
-    async def wait(self, sequence: int, timeout_s: float) -> UpdateResult | None:
+    async def wait_until_applied(self, sequence: int, timeout_s: float) -> UpdateResult | None:
         """Wait until record `sequence` is applied, and return its result, or None if the result is no longer known.
 
         Raises:
             TimeoutError: The record did not arrive in time.
         """
-        if sequence <= self._last_sequence:
-            return self._results_by_sequence.get(sequence)
-        future = self._waiters.setdefault(sequence, asyncio.get_running_loop().create_future())
+        if sequence <= self._last_applied_sequence_number:
+            return self._update_results_by_sequence.get(sequence)
+        future = self._waiter_futures_by_sequence.setdefault(
+            sequence, asyncio.get_running_loop().create_future()
+        )
         async with asyncio.timeout(timeout_s):
             return await asyncio.shield(future)
 
@@ -84,17 +95,17 @@ class UpdateForwarder:
         config: FollowConfig,
         paths: PathsConfig,
         auth: BearerAuth | None,
-        applied_records: AppliedRecords,
+        applied_records: AppliedRecordTracker,
     ) -> None:
         self._config = config
-        self._applied_records = applied_records
-        self._paths = paths
+        self._applied_record_tracker = applied_records
+        self._url_paths = paths
         self.set_leader(config.url)
         self._http = create_leader_client(config, httpx.Timeout(config.timeout_s), auth)
 
     def set_leader(self, url: str, *, shared: bool = False) -> None:
         """Set the leader's URL. With a `shared` journal, use the routes on which the writer does not forward again."""
-        base, paths = url.rstrip("/"), self._paths
+        base, paths = url.rstrip("/"), self._url_paths
         self._leader_url = url
         self._update_url = f"{base}{paths.journal}/update" if shared else f"{base}{paths.update}"
         self._graph_store_url = f"{base}{paths.journal}/graphs" if shared else f"{base}{paths.graph_store}"
@@ -111,13 +122,17 @@ class UpdateForwarder:
             raise UnsupportedOperation(
                 f"this broker follows {self._leader_url}: updates go there (follow.updates)"
             )
-        assert isinstance(request, Update | GraphWrite)
+        assert isinstance(request, Update | GraphStoreWrite)
         if request.rights != ALL_RIGHTS:
             raise Forbidden(
                 f"this broker follows {self._leader_url}, which alone can authorize a client with rights to only some "
                 "graphs: send the update there"
             )
-        headers = parent_headers() | build_forwarding_headers(request) | ({"Priority": "u=6"} if bulk else {})
+        headers = (
+            build_traceparent_headers()
+            | build_forwarding_headers(request)
+            | ({"Priority": "u=6"} if bulk else {})
+        )
         try:
             response = await self._send_request(request, headers)
         except (httpx.HTTPError, AttributeError) as error:  # anyio raises AttributeError on an early close
@@ -127,33 +142,39 @@ class UpdateForwarder:
         trace = CURRENT_TRACE.get()
         if trace is not None:
             trace.end_span("leader", status=response.status_code)
-        if not _is_confirmation(request, response):
+        if not _response_confirms_write(request, response):
             raise _error_from_response(response)
         created = response.status_code == 201
-        sequence = response.headers.get(SEQUENCE_HEADER)
-        local_result = None if sequence is None else await self._wait_for_record(int(sequence))
-        if REPLAYED_HEADER in response.headers:
+        sequence = response.headers.get(JOURNAL_SEQUENCE_HEADER)
+        local_result = None if sequence is None else await self._wait_until_record_replicated(int(sequence))
+        if IDEMPOTENT_REPLAYED_HEADER in response.headers:
             empty_delta = QuadDelta(frozenset(), frozenset())
             return UpdateResult(
-                0, created, empty_delta, replayed=True, graph=response.headers.get("Location", "")
+                0,
+                created,
+                empty_delta,
+                was_already_applied=True,
+                created_graph_iri=response.headers.get("Location", ""),
             )
         return (
             UpdateResult(0, created)
             if local_result is None
-            else UpdateResult(local_result.notified_count, created, local_result.delta)
+            else UpdateResult(local_result.notification_count, created, local_result.delta)
         )
 
-    async def _wait_for_record(self, sequence: int) -> UpdateResult | None:
+    async def _wait_until_record_replicated(self, sequence: int) -> UpdateResult | None:
         try:
-            return await self._applied_records.wait(sequence, self._config.timeout_s)
+            return await self._applied_record_tracker.wait_until_applied(sequence, self._config.timeout_s)
         except TimeoutError:
             raise DeadlineExceeded(
                 f"the leader applied the update as record {sequence}, which was not replicated within "
                 f"{self._config.timeout_s} s"
             ) from None
 
-    async def _send_request(self, request: Update | GraphWrite, headers: dict[str, str]) -> httpx.Response:
-        if isinstance(request, GraphWrite):
+    async def _send_request(
+        self, request: Update | GraphStoreWrite, headers: dict[str, str]
+    ) -> httpx.Response:
+        if isinstance(request, GraphStoreWrite):
             return await self._send_graph_write(request, headers)
         if not request.using_graphs and not request.using_named_graphs:
             headers |= {"Content-Type": f"{SPARQL_UPDATE}; charset=utf-8"}
@@ -165,17 +186,17 @@ class UpdateForwarder:
         }
         return await self._http.post(self._update_url, data=form, headers=headers)
 
-    async def _send_graph_write(self, write: GraphWrite, headers: dict[str, str]) -> httpx.Response:
+    async def _send_graph_write(self, write: GraphStoreWrite, headers: dict[str, str]) -> httpx.Response:
         parameters = {"default": ""} if write.graph is None else {"graph": write.graph}
         if write.is_whole_dataset:
             parameters = {}
-        content = None if write.edit is GraphEdit.DROP else write.triples.encode()
+        content = None if write.operation is GraphStoreOperation.DROP else write.triples.encode()
         if content is not None:
             headers |= {
                 "Content-Type": "application/n-quads" if write.is_whole_dataset else "application/n-triples"
             }
         return await self._http.request(
-            write.edit.value, self._graph_store_url, params=parameters, content=content, headers=headers
+            write.operation.value, self._graph_store_url, params=parameters, content=content, headers=headers
         )
 
     async def close(self) -> None:
@@ -183,11 +204,11 @@ class UpdateForwarder:
         await self._http.aclose()
 
 
-def _is_confirmation(request: Update | GraphWrite, response: httpx.Response) -> bool:
+def _response_confirms_write(request: Update | GraphStoreWrite, response: httpx.Response) -> bool:
     """Return whether the leader has applied the request. A proxy may send a page of its own with status 200."""
-    if isinstance(request, GraphWrite):
+    if isinstance(request, GraphStoreWrite):
         return response.status_code in {201, 204}
-    return confirms_update(response.status_code, response.content)
+    return is_update_confirmation(response.status_code, response.content)
 
 
 def _error_from_response(response: httpx.Response) -> BrokerError:

@@ -22,54 +22,58 @@ from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.copying import apply_deltas, diff_stores
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import BrokerError, OutcomeUnknown, StoreError
-from triplewire.broker.journal.receipts import decode_origin
+from triplewire.broker.errors import BrokerError, StoreError, UpdateOutcomeUnknown
+from triplewire.broker.journal.receipts import decode_receipt_from_record
 from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.model import QuadDelta, ReplayRequest, UpdateResult
+from triplewire.broker.model import JournalReplayRequest, QuadDelta, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.kafka import describe_error
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.clients.kafka.journal import JournalTopics, KafkaSnapshotManifest, parse_record_message
+from triplewire.clients.kafka.journal import (
+    KafkaJournalTopics,
+    KafkaSnapshotManifest,
+    parse_journal_record_message,
+)
 
 from .follower import MAX_RETRY_DELAY_S, ReplicationState
-from .forwarder import AppliedRecords, UpdateForwarder
+from .forwarder import AppliedRecordTracker, UpdateForwarder
 from .leader import create_leader_auth
-from .shared_writes import SharedWriteRouter, WriterElection
-from .topic import JournalTopicClient, TopicSnapshots
+from .shared_writes import ElectedWriterRouter, WriterElection
+from .topic import JournalTopicClient, KafkaSnapshotStore
 
 log = logging.getLogger("triplewire.broker.replication")
 
-_READ_TIMEOUT_S = 0.2
-_HEARTBEAT_INTERVAL_S = 1.0
+_TOPIC_READ_TIMEOUT_S = 0.2
+_TOPIC_END_CHECK_INTERVAL_S = 1.0
 _KAFKA_TIMEOUT_S = 10.0  # for a commit, and for the steps of a takeover
-_POLL_INTERVAL_S = 0.1
+_STATE_POLL_INTERVAL_S = 0.1
 _EMPTY_DELTA = QuadDelta(frozenset(), frozenset())
 
 
 class KafkaReplica:
     """This broker's role in a shared Kafka journal, as reader or writer. Create it on the event loop.
 
-    Gates submit writes to `writes` instead of the scheduler.
+    Gates submit writes to `write_router` instead of the scheduler.
     """
 
     def __init__(self, config: Config, store: EmbeddedStore, scheduler: Scheduler) -> None:
-        self.state = ReplicationState()
+        self.replication_state = ReplicationState()
         self.last_error = ""
         journal = config.journal
         self._journal_config = journal
-        self._dataset, self._idempotency = store.dataset, store.idempotency
-        assert store.dataset.shared_queue is not None
-        self._journal_queue = store.dataset.shared_queue
-        self._journal_queue.wait_for_commit = self._commit_blocking
+        self._dataset, self._idempotency_tracker = store.dataset, store.idempotency_tracker
+        assert store.dataset.shared_journal_queue is not None
+        self._journal_queue = store.dataset.shared_journal_queue
+        self._journal_queue.wait_for_commit = self._commit_queued_writes_blocking
         self._loop = asyncio.get_running_loop()
-        topics = JournalTopics(journal)
-        self._topic = JournalTopicClient(topics)
-        self._snapshots = TopicSnapshots(topics)
-        self._election: WriterElection | None = None
-        self._applied_records = AppliedRecords()
+        topics = KafkaJournalTopics(journal)
+        self._topic_client = JournalTopicClient(topics)
+        self._snapshot_store = KafkaSnapshotStore(topics)
+        self._writer_election: WriterElection | None = None
+        self._applied_record_tracker = AppliedRecordTracker()
         auth = create_leader_auth(config.follow, config.paths)
-        forwarder = UpdateForwarder(config.follow, config.paths, auth, self._applied_records)
-        self.writes = SharedWriteRouter(
+        forwarder = UpdateForwarder(config.follow, config.paths, auth, self._applied_record_tracker)
+        self.write_router = ElectedWriterRouter(
             scheduler, self._journal_queue, forwarder, config.follow.timeout_s, self.wait_until_caught_up
         )
         self._commit_lock = asyncio.Lock()
@@ -86,53 +90,66 @@ class KafkaReplica:
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
             try:
-                await self._topic.open()
-                await self._adopt_rebuilt_dataset()
+                await self._topic_client.open()
+                await self._install_dataset_from_topic()
                 return
             except (KafkaError, OSError, TimeoutError) as error:
                 self._report_error(f"waiting for Kafka: {describe_error(error)}")
-            await self._topic.close()
-            await asyncio.sleep(backoff.next_s())
+            await self._topic_client.close()
+            await asyncio.sleep(backoff.next_delay_s())
 
-    async def _adopt_rebuilt_dataset(self) -> None:
-        store, sequence, self._next_offset = await self._rebuild_dataset()
-        self._dataset.install_store(store, await asyncio.to_thread(len, store), sequence)
-        self._applied_records.skip_to(sequence)
-        self.state.sequence = self.state.leader_sequence = sequence
-        log.info("%s: started at record %d", self._topic.server, sequence)
+    async def _install_dataset_from_topic(self) -> None:
+        store, sequence, self._next_offset = await self._rebuild_dataset_from_topic()
+        self._dataset.set_initial_store(store, await asyncio.to_thread(len, store), sequence)
+        self._applied_record_tracker.skip_to_sequence_number(sequence)
+        self.replication_state.applied_sequence_number = self.replication_state.leader_sequence_number = (
+            sequence
+        )
+        log.info("%s: started at record %d", self._topic_client.server_display_url, sequence)
 
-    async def _rebuild_dataset(self) -> tuple[pyoxigraph.Store, int, int]:
+    async def _rebuild_dataset_from_topic(self) -> tuple[pyoxigraph.Store, int, int]:
         """Rebuild the current dataset, and return its store, its last sequence number and the next offset.
 
         A snapshot alone matches no known record, because it may contain some of the records after its
         sequence number.
         """
-        manifest, store, receipts = await self._snapshots.load_newest()
-        sequence, offset = 0, await self._topic.first_offset()
+        manifest, store, receipts = await self._snapshot_store.load_newest()
+        sequence, offset = 0, await self._topic_client.first_offset()
         if manifest is not None:
             sequence, offset = manifest.sequence, manifest.offset
-            await asyncio.to_thread(self._idempotency.restore, receipts)
-            self.state.snapshot_count += 1
-        end = await self._topic.end_offset()
-        self._topic.seek(offset)
-        while await self._topic.position() < end:
-            records = [parse_record_message(message) for message in await self._topic.read(_READ_TIMEOUT_S)]
+            await asyncio.to_thread(self._idempotency_tracker.restore_receipts, receipts)
+            self.replication_state.snapshot_count += 1
+        end = await self._topic_client.end_offset()
+        self._topic_client.seek(offset)
+        while await self._topic_client.position() < end:
+            records = [
+                parse_journal_record_message(message)
+                for message in await self._topic_client.read(_TOPIC_READ_TIMEOUT_S)
+            ]
             for record in records:
-                self._track_record(record)
-                self._idempotency.restore([decode_origin(record.origin, record.sequence, record.time_ms)])
-                if record.sequence > sequence + 1:
-                    raise StoreError(f"the topic {self._topic.name} has no record {sequence + 1}")
-                sequence = max(sequence, record.sequence)
-            await asyncio.to_thread(apply_deltas, store, (record.delta() for record in records))
-        return store, sequence, await self._topic.position()
+                self._track_record_time_and_size(record)
+                self._idempotency_tracker.restore_receipts(
+                    [
+                        decode_receipt_from_record(
+                            record.receipt_and_client, record.sequence_number, record.time_ms
+                        )
+                    ]
+                )
+                if record.sequence_number > sequence + 1:
+                    raise StoreError(
+                        f"the topic {self._topic_client.topic_name} has no record {sequence + 1}"
+                    )
+                sequence = max(sequence, record.sequence_number)
+            await asyncio.to_thread(apply_deltas, store, (record.to_quad_delta() for record in records))
+        return store, sequence, await self._topic_client.position()
 
-    def _track_record(self, record: JournalRecord) -> None:
-        self.state.time_ms = record.time_ms
-        self._bytes_since_snapshot += len(record.inserted) + len(record.deleted)
+    def _track_record_time_and_size(self, record: JournalRecord) -> None:
+        self.replication_state.last_applied_record_time_ms = record.time_ms
+        self._bytes_since_snapshot += len(record.inserted_nquads) + len(record.deleted_nquads)
 
-    def join_election(self, url: str) -> None:
+    def join_writer_election(self, url: str) -> None:
         """Become a candidate for the writer's role. `url` is the address at which other brokers reach this broker."""
-        self._election = self.writes.election = WriterElection(self._topic, url)
+        self._writer_election = self.write_router.election = WriterElection(self._topic_client, url)
 
     async def run(self, scheduler: Scheduler) -> None:
         """Read or write the shared journal, as the election decides, until canceled."""
@@ -140,29 +157,29 @@ class KafkaReplica:
         join_task: asyncio.Task[None] | None = None
         try:
             while True:
-                if join_task is None and self._election is not None:
-                    join_task = asyncio.create_task(self._join_with_retries(self._election))
+                if join_task is None and self._writer_election is not None:
+                    join_task = asyncio.create_task(self._join_election_with_retries(self._writer_election))
                 try:
-                    await self._poll_topic_end()
+                    await self._poll_topic_end_offset()
                     try:
-                        await self._run_step(scheduler)
+                        await self._run_replication_step(scheduler)
                     except OffsetOutOfRangeError:
-                        await self._resync(scheduler)
+                        await self._resync_from_snapshot(scheduler)
                     backoff.reset()
                     continue
                 except (KafkaError, BrokerError, TimeoutError, OSError) as error:
                     self._report_error(describe_error(error))
                 except Exception as error:  # a bug must not stop replication silently
                     self._report_error(repr(error))
-                    log.exception("%s can't be followed", self._topic.server)
-                self.state.connected = False
-                await asyncio.sleep(backoff.next_s())
+                    log.exception("%s can't be followed", self._topic_client.server_display_url)
+                self.replication_state.connected = False
+                await asyncio.sleep(backoff.next_delay_s())
         finally:
             for task in (join_task, self._snapshot_task):
                 if task is not None:
                     task.cancel()
 
-    async def _join_with_retries(self, election: WriterElection) -> None:
+    async def _join_election_with_retries(self, election: WriterElection) -> None:
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
             try:
@@ -171,121 +188,136 @@ class KafkaReplica:
             except (KafkaError, OSError) as error:
                 self._report_error(f"cannot join the election: {error!r:.200}")
                 await election.leave()
-            await asyncio.sleep(backoff.next_s())
+            await asyncio.sleep(backoff.next_delay_s())
 
     def _report_error(self, message: str) -> None:
         if message != self.last_error:
-            log.warning("%s: %s", self._topic.server, message)
+            log.warning("%s: %s", self._topic_client.server_display_url, message)
         self.last_error = message
 
-    async def _poll_topic_end(self) -> None:
+    async def _poll_topic_end_offset(self) -> None:
         """Check periodically that Kafka is reachable, and whether the topic has unread records."""
-        state = self.state
-        if state.connected and time.monotonic() - state.last_received_at < _HEARTBEAT_INTERVAL_S:
+        state = self.replication_state
+        if state.connected and time.monotonic() - state.last_received_at < _TOPIC_END_CHECK_INTERVAL_S:
             return
         async with asyncio.timeout(_KAFKA_TIMEOUT_S):
-            end = await self._topic.end_offset()
+            end = await self._topic_client.end_offset()
         state.connection_count += not state.connected
         state.connected, state.last_received_at, self.last_error = True, time.monotonic(), ""
         state.leader_time_ms = int(time.time() * 1000)
-        is_behind = not self._journal_queue.is_writer and await self._topic.position() < end
-        state.leader_sequence = state.sequence + is_behind
+        is_behind = not self._journal_queue.is_writer and await self._topic_client.position() < end
+        state.leader_sequence_number = state.applied_sequence_number + is_behind
 
-    async def _run_step(self, scheduler: Scheduler) -> None:
-        journal_queue, election = self._journal_queue, self._election
+    async def _run_replication_step(self, scheduler: Scheduler) -> None:
+        journal_queue, election = self._journal_queue, self._writer_election
         is_elected = election is not None and election.is_elected
         if journal_queue.needs_rollback or (journal_queue.is_writer and not is_elected):
-            await self._step_down(scheduler)
+            await self._give_up_writer_role(scheduler)
         elif journal_queue.is_writer:
             if (
                 self._bytes_since_snapshot >= self._journal_config.snapshot_bytes
                 and self._snapshot_task is None
             ):
                 self._snapshot_task = asyncio.create_task(self._publish_snapshot())
-            await asyncio.sleep(_POLL_INTERVAL_S)
+            await asyncio.sleep(_STATE_POLL_INTERVAL_S)
         elif election is not None and is_elected:
             await self._become_writer(election, scheduler)
         else:
-            await self._apply_messages(await self._topic.read(_READ_TIMEOUT_S), scheduler)
-            self._next_offset = await self._topic.position()  # transaction markers also take up offsets
+            await self._apply_messages(await self._topic_client.read(_TOPIC_READ_TIMEOUT_S), scheduler)
+            self._next_offset = (
+                await self._topic_client.position()
+            )  # transaction markers also take up offsets
 
     async def _apply_messages(self, messages: list[Any], scheduler: Scheduler) -> None:
         """Apply the records that another broker wrote to the topic."""
         pending: deque[tuple[JournalRecord, int, asyncio.Future[UpdateResult | None]]] = deque()
-        sequence = self.state.sequence
+        sequence = self.replication_state.applied_sequence_number
         try:
             for message in messages:
-                record = parse_record_message(message)
-                if record.sequence > sequence:  # earlier records were in the snapshot
-                    change = ReplayRequest(record.delta(), record.sequence, client=record.origin)
-                    pending.append((record, message.offset, scheduler.replay(change)))
+                record = parse_journal_record_message(message)
+                if record.sequence_number > sequence:  # earlier records were in the snapshot
+                    change = JournalReplayRequest(
+                        record.to_quad_delta(),
+                        record.sequence_number,
+                        origin_client_id=record.receipt_and_client,
+                    )
+                    pending.append((record, message.offset, scheduler.enqueue_replicated_delta(change)))
             while pending:
                 record, offset, future = pending[0]
                 result = await asyncio.shield(future)
                 pending.popleft()
                 self._next_offset = offset + 1
-                self._track_record(record)
-                self.state.sequence = record.sequence
-                self._applied_records.mark_applied(record.sequence, result)
+                self._track_record_time_and_size(record)
+                self.replication_state.applied_sequence_number = record.sequence_number
+                self._applied_record_tracker.mark_applied(record.sequence_number, result)
         except Exception:  # not on cancellation, when the scheduler no longer completes the futures
             await asyncio.gather(*(future for _, _, future in pending), return_exceptions=True)
             for record, offset, future in pending:
                 if future.cancelled() or future.exception() is not None:
                     break
-                self._next_offset, self.state.sequence = offset + 1, record.sequence
-                self._applied_records.mark_applied(record.sequence, future.result())
-            self._topic.seek(self._next_offset)
+                self._next_offset, self.replication_state.applied_sequence_number = (
+                    offset + 1,
+                    record.sequence_number,
+                )
+                self._applied_record_tracker.mark_applied(record.sequence_number, future.result())
+            self._topic_client.seek(self._next_offset)
             raise
 
     async def _become_writer(self, election: WriterElection, scheduler: Scheduler) -> None:
         """Fence the previous writer, apply its remaining records, and start accepting writes."""
         async with asyncio.timeout(_KAFKA_TIMEOUT_S):
-            await election.confirm()
-            await self._topic.start_writing()
-            end = await self._topic.end_offset()
-        while await self._topic.position() < end:
-            await self._apply_messages(await self._topic.read(_READ_TIMEOUT_S), scheduler)
+            await election.confirm_still_elected()
+            await self._topic_client.start_transactional_producer()
+            end = await self._topic_client.end_offset()
+        while await self._topic_client.position() < end:
+            await self._apply_messages(await self._topic_client.read(_TOPIC_READ_TIMEOUT_S), scheduler)
         self._next_offset = end
-        self._journal_queue.start_writing(self.state.time_ms)
-        log.info("this broker writes from record %d on", self._dataset.sequence + 1)
+        self._journal_queue.take_writer_role(self.replication_state.last_applied_record_time_ms)
+        log.info("this broker writes from record %d on", self._dataset.last_sequence_number + 1)
 
-    async def _step_down(self, scheduler: Scheduler) -> None:
+    async def _give_up_writer_role(self, scheduler: Scheduler) -> None:
         """Give up the writer's role: undo the changes that the topic may not have, and resume reading."""
         if self._snapshot_task is not None:
             self._snapshot_task.cancel()
         async with self._commit_lock:
-            changes = await asyncio.to_thread(self._dataset.stop_writing)
-            await self._topic.stop_writing()
+            changes = await asyncio.to_thread(self._dataset.give_up_writer_role)
+            await self._topic_client.stop_producer()
         for change in changes:
-            undone = ReplayRequest(
+            undone = JournalReplayRequest(
                 change.delta.inverse(),
-                change.sequence - 1,
-                skips_records=True,
-                client=change.client,
+                change.sequence_number - 1,
+                allows_sequence_gap=True,
+                origin_client_id=change.client,
                 is_rollback=True,
             )
-            await scheduler.replay(undone)
-            self._journal_queue.pop_undone_write()
+            await scheduler.enqueue_replicated_delta(undone)
+            self._journal_queue.discard_rolled_back_write()
         # Once this empty change is applied, every waiting client has received its response.
-        await scheduler.replay(ReplayRequest(_EMPTY_DELTA, self.state.sequence, skips_records=True))
+        await scheduler.enqueue_replicated_delta(
+            JournalReplayRequest(
+                _EMPTY_DELTA, self.replication_state.applied_sequence_number, allows_sequence_gap=True
+            )
+        )
         self._journal_queue.finish_rollback()
-        self._topic.seek(self._next_offset)
-        self._applied_records.skip_to(self.state.sequence)
+        self._topic_client.seek(self._next_offset)
+        self._applied_record_tracker.skip_to_sequence_number(self.replication_state.applied_sequence_number)
         log.warning("this broker is no longer the writer; %d updates were undone", len(changes))
 
-    async def _resync(self, scheduler: Scheduler) -> None:
+    async def _resync_from_snapshot(self, scheduler: Scheduler) -> None:
         """Rebuild the current dataset from Kafka, and apply the difference to the local dataset as one change."""
         self._report_error("the topic no longer retains the next record")
         try:
-            store, sequence, offset = await self._rebuild_dataset()
-            if sequence < self.state.sequence:
+            store, sequence, offset = await self._rebuild_dataset_from_topic()
+            if sequence < self.replication_state.applied_sequence_number:
                 raise StoreError(f"the topic ends with record {sequence}, before this broker's dataset")
             delta = await asyncio.to_thread(diff_stores, self._dataset.store, store)
-            await scheduler.replay(ReplayRequest(delta, sequence, skips_records=True))
-            self._next_offset, self.state.sequence = offset, sequence
-            self._applied_records.skip_to(sequence)
+            await scheduler.enqueue_replicated_delta(
+                JournalReplayRequest(delta, sequence, allows_sequence_gap=True)
+            )
+            self._next_offset, self.replication_state.applied_sequence_number = offset, sequence
+            self._applied_record_tracker.skip_to_sequence_number(sequence)
         finally:
-            self._topic.seek(self._next_offset)
+            self._topic_client.seek(self._next_offset)
 
     async def _publish_snapshot(self) -> None:
         """Write a snapshot for brokers that start later, and delete the messages that it makes obsolete.
@@ -294,20 +326,20 @@ class KafkaReplica:
         """
         try:
             covered_bytes = self._bytes_since_snapshot
-            sequence, offset = self.state.sequence, self._next_offset
-            _, receipts = await asyncio.to_thread(self._idempotency.export)
-            manifest = await self._snapshots.write(self._dataset, sequence, offset, receipts)
-            until = self._dataset.sequence
-            while self.state.sequence < until:  # noqa: ASYNC110 - the snapshot may hold these records; an event would cost every commit
-                await asyncio.sleep(_POLL_INTERVAL_S)
-            manifest_offset = await self._commit(manifest)
+            sequence, offset = self.replication_state.applied_sequence_number, self._next_offset
+            _, receipts = await asyncio.to_thread(self._idempotency_tracker.export_receipts)
+            manifest = await self._snapshot_store.write(self._dataset, sequence, offset, receipts)
+            until = self._dataset.last_sequence_number
+            while self.replication_state.applied_sequence_number < until:  # noqa: ASYNC110 - the snapshot may hold these records; an event would cost every commit
+                await asyncio.sleep(_STATE_POLL_INTERVAL_S)
+            manifest_offset = await self._commit_queued_writes(manifest)
             self._bytes_since_snapshot -= covered_bytes
-            self.state.snapshot_count += 1
-            await self._snapshots.delete_older(manifest, manifest_offset)
-            retained_offset = await self._topic.offset_for_time(
+            self.replication_state.snapshot_count += 1
+            await self._snapshot_store.delete_older(manifest, manifest_offset)
+            retained_offset = await self._topic_client.offset_for_time(
                 int((time.time() - self._journal_config.keep_s) * 1000)
             )
-            await self._topic.delete_before(
+            await self._topic_client.delete_records_before_offset(
                 manifest.offset if retained_offset is None else min(manifest.offset, retained_offset)
             )
         except (KafkaError, BrokerError, OSError) as error:
@@ -315,11 +347,11 @@ class KafkaReplica:
         finally:
             self._snapshot_task = None
 
-    def _commit_blocking(self) -> None:
+    def _commit_queued_writes_blocking(self) -> None:
         """Commit the queued writes to the topic, and block until that is done. Runs on the sync thread."""
-        asyncio.run_coroutine_threadsafe(self._commit(), self._loop).result()
+        asyncio.run_coroutine_threadsafe(self._commit_queued_writes(), self._loop).result()
 
-    async def _commit(self, manifest: KafkaSnapshotManifest | None = None) -> int:
+    async def _commit_queued_writes(self, manifest: KafkaSnapshotManifest | None = None) -> int:
         """Commit the queued writes and an optional snapshot manifest in one transaction, and return the last offset.
 
         Raises:
@@ -327,27 +359,27 @@ class KafkaReplica:
         """
         async with self._commit_lock:
             if not self._journal_queue.is_writer:
-                raise OutcomeUnknown("another broker writes now")
-            changes = self._journal_queue.take_uncommitted()
+                raise UpdateOutcomeUnknown("another broker writes now")
+            changes = self._journal_queue.take_uncommitted_writes()
             count = len(changes)
             records = [change.encoded_record for change in changes]
             manifest_message = (
-                None if manifest is None else (self._snapshots.manifest_partition, manifest.encode())
+                None if manifest is None else (self._snapshot_store.manifest_partition, manifest.encode())
             )
             if not records and manifest_message is None:
                 return 0
             try:
                 async with asyncio.timeout(_KAFKA_TIMEOUT_S):
-                    offsets = await self._topic.commit(records, manifest_message)
+                    offsets = await self._topic_client.write_records_in_transaction(records, manifest_message)
             except BaseException as error:
                 self._journal_queue.lose_writer_role()
                 self._report_error(f"Kafka did not commit an update: {describe_error(error)}")
-                raise OutcomeUnknown(
+                raise UpdateOutcomeUnknown(
                     f"Kafka did not confirm the update: {describe_error(error)}; it may or may not have been applied"
                 ) from error
             if count:
                 self._next_offset = offsets[count - 1] + 1
-                self.state.sequence = changes[-1].sequence
+                self.replication_state.applied_sequence_number = changes[-1].sequence_number
                 self._bytes_since_snapshot += sum(map(len, records))
                 self._journal_queue.confirm_commit()
             return offsets[-1]
@@ -356,16 +388,18 @@ class KafkaReplica:
         """Wait until all records that are now in the topic have been applied, for at most `timeout_s` seconds."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
-                end = await self._topic.end_offset()
+                end = await self._topic_client.end_offset()
                 while self._next_offset < end:  # noqa: ASYNC110 - the lag lasts only as long as one read
-                    await asyncio.sleep(_POLL_INTERVAL_S)
+                    await asyncio.sleep(_STATE_POLL_INTERVAL_S)
 
     def health(self) -> dict[str, Any]:
         """Return the replication state for `/health`."""
-        return self.state.to_health_report("" if self._election is None else self._election.writer_url)
+        return self.replication_state.to_health_report(
+            "" if self._writer_election is None else self._writer_election.writer_url
+        )
 
     async def close(self) -> None:
         """Leave the election, so that another broker can take over, and close the connections to Kafka."""
-        if self._election is not None:
-            await self._election.leave()
-        await self._topic.close()
+        if self._writer_election is not None:
+            await self._writer_election.leave()
+        await self._topic_client.close()

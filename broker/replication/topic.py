@@ -26,10 +26,10 @@ from triplewire.broker.dataset.shared_journal_queue import MAX_RECORD_BYTES
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.feed import SnapshotStream, load_snapshot
 from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
-from triplewire.broker.journal.receipts import decode_receipts, encode_receipts, receipts_from_counters
-from triplewire.broker.model import Receipt
+from triplewire.broker.journal.receipts import convert_legacy_key_counters, decode_receipts, encode_receipts
+from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.runtime.kafka import close_consumer, close_producer
-from triplewire.clients.kafka.journal import JournalTopics, KafkaSnapshotManifest, read_message_batches
+from triplewire.clients.kafka.journal import KafkaJournalTopics, KafkaSnapshotManifest, read_message_batches
 
 # Leaves room for the message's overhead besides the record.
 _MAX_MESSAGE_BYTES = MAX_RECORD_BYTES + 64 * 1024
@@ -44,10 +44,10 @@ _MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
 class JournalTopicClient:
     """This broker's consumer and producer for the journal's Kafka topic. For one event loop."""
 
-    def __init__(self, topics: JournalTopics) -> None:
-        self.server = topics.address.display_url
-        self.name: str = topics.records_partition.topic
-        self.partition = topics.records_partition
+    def __init__(self, topics: KafkaJournalTopics) -> None:
+        self.server_display_url = topics.address.display_url
+        self.topic_name: str = topics.journal_records_partition.topic
+        self.partition = topics.journal_records_partition
         self.connection_options = topics.client_options
         self._topics = topics
         self._consumer: Any = None
@@ -60,7 +60,7 @@ class JournalTopicClient:
             KafkaError: Kafka is unavailable.
             StoreError: The topic's retention settings would lose data.
         """
-        await _ensure_topic(self.connection_options, self.name, partitions=1)
+        await _ensure_topic(self.connection_options, self.topic_name, partitions=1)
         consumer = await self._topics.open_consumer()
         consumer.assign([self.partition])
         self._consumer = consumer
@@ -99,16 +99,16 @@ class JournalTopicClient:
         )
         return list(messages.get(self.partition, ()))
 
-    async def start_writing(self) -> None:
+    async def start_transactional_producer(self) -> None:
         """Start the transactional producer, which fences the previous writer.
 
         Raises:
             KafkaError: The producer cannot start.
         """
-        await self.stop_writing()
+        await self.stop_producer()
         producer = AIOKafkaProducer(
             **self.connection_options,
-            transactional_id=self.name,
+            transactional_id=self.topic_name,
             transaction_timeout_ms=_TRANSACTION_TIMEOUT_MS,
             max_batch_size=_MAX_BATCH_BYTES,
             max_request_size=_MAX_MESSAGE_BYTES,
@@ -120,7 +120,7 @@ class JournalTopicClient:
             raise
         self._producer = producer
 
-    async def commit(
+    async def write_records_in_transaction(
         self, records: list[bytes], extra_message: tuple[TopicPartition, bytes] | None = None
     ) -> list[int]:
         """Write `records` and an optional `extra_message` in one transaction, and return their offsets.
@@ -133,7 +133,7 @@ class JournalTopicClient:
             raise KafkaError("this broker does not write")
         await producer.begin_transaction()
         send_futures = [
-            await producer.send(self.name, record, partition=0, headers=_OXIGRAPH_VERSION_HEADERS)
+            await producer.send(self.topic_name, record, partition=0, headers=_OXIGRAPH_VERSION_HEADERS)
             for record in records
         ]
         if extra_message is not None:
@@ -146,13 +146,13 @@ class JournalTopicClient:
             raise KafkaError("Kafka stored the records but returned no offsets")
         return offsets
 
-    async def stop_writing(self) -> None:
+    async def stop_producer(self) -> None:
         """Stop the producer, if it is running."""
         producer, self._producer = self._producer, None
         if producer is not None:
             await close_producer(producer)
 
-    async def delete_before(self, offset: int) -> None:
+    async def delete_records_before_offset(self, offset: int) -> None:
         """Delete the records before `offset` from the topic.
 
         Raises:
@@ -162,24 +162,26 @@ class JournalTopicClient:
 
     async def close(self) -> None:
         """Close the producer and the consumer."""
-        await self.stop_writing()
+        await self.stop_producer()
         consumer, self._consumer = self._consumer, None
         if consumer is not None:
             await close_consumer(consumer)
 
 
-class TopicSnapshots:
+class KafkaSnapshotStore:
     """Snapshots in a second Kafka topic, which let new brokers start after old records have been deleted.
 
     A snapshot's manifest is committed together with the journal's records, so only the writer can publish a snapshot.
     The receipts of requests with idempotency keys precede the snapshot's bytes, under a message key of their own.
     """
 
-    def __init__(self, topics: JournalTopics) -> None:
+    def __init__(self, topics: KafkaJournalTopics) -> None:
         self._topics = topics
-        self.manifest_partition = topics.manifests_partition
+        self.manifest_partition = topics.snapshot_manifests_partition
 
-    async def load_newest(self) -> tuple[KafkaSnapshotManifest | None, pyoxigraph.Store, list[Receipt]]:
+    async def load_newest(
+        self,
+    ) -> tuple[KafkaSnapshotManifest | None, pyoxigraph.Store, list[IdempotencyReceipt]]:
         """Load the newest snapshot and its receipts. Without a snapshot, the store is empty.
 
         Raises:
@@ -187,12 +189,12 @@ class TopicSnapshots:
         """
         await _ensure_topic(self._topics.client_options, self.manifest_partition.topic, partitions=2)
         store = pyoxigraph.Store()
-        receipts: list[Receipt] = []
+        receipts: list[IdempotencyReceipt] = []
         consumer = await self._topics.open_consumer()
         try:
-            manifest = await self._topics.read_latest_manifest(consumer)
+            manifest = await self._topics.read_latest_snapshot_manifest(consumer)
             if manifest is not None:
-                receipts = await self._read_receipts(consumer, manifest)
+                receipts = await self._read_idempotency_receipts(consumer, manifest)
                 with tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES) as file:
                     async for chunk in self._topics.read_snapshot_chunks(consumer, manifest):
                         file.write(chunk)
@@ -204,21 +206,25 @@ class TopicSnapshots:
             await close_consumer(consumer)
         return manifest, store, receipts
 
-    async def _read_receipts(self, consumer: Any, manifest: KafkaSnapshotManifest) -> list[Receipt]:
-        receipts = receipts_from_counters(manifest.known)
+    async def _read_idempotency_receipts(
+        self, consumer: Any, manifest: KafkaSnapshotManifest
+    ) -> list[IdempotencyReceipt]:
+        receipts = convert_legacy_key_counters(manifest.known)
         async with aclosing(
-            read_message_batches(consumer, self._topics.chunks_partition, manifest.first, manifest.end)
+            read_message_batches(
+                consumer, self._topics.snapshot_chunks_partition, manifest.first, manifest.end
+            )
         ) as message_batches:
             async for messages in message_batches:
                 for message in messages:
                     if message.key == manifest.name.encode():
                         return receipts
-                    if message.key == _receipts_key(manifest.name):
+                    if message.key == _make_receipts_message_key(manifest.name):
                         receipts += decode_receipts(message.value)
         return receipts
 
     async def write(
-        self, dataset: Dataset, sequence: int, offset: int, receipts: list[Receipt]
+        self, dataset: Dataset, sequence: int, offset: int, receipts: list[IdempotencyReceipt]
     ) -> KafkaSnapshotManifest:
         """Write a snapshot of `dataset`, and return its manifest for the caller to commit.
 
@@ -231,7 +237,7 @@ class TopicSnapshots:
         with tempfile.TemporaryDirectory(prefix="triplewire-") as folder:
             directory = Path(folder)
             draft = await asyncio.to_thread(dataset.write_snapshot_draft, directory)
-            await asyncio.to_thread(draft.publish, dataset.sequence, int(time.time() * 1000))
+            await asyncio.to_thread(draft.publish, dataset.last_sequence_number, int(time.time() * 1000))
             stream = SnapshotStream(directory, "")
             try:
                 async with AIOKafkaProducer(
@@ -240,12 +246,14 @@ class TopicSnapshots:
                     max_request_size=_MAX_MESSAGE_BYTES,
                 ) as producer:
                     messages = chain(
-                        ((line, _receipts_key(name)) for line in encode_receipts(receipts)),
+                        ((line, _make_receipts_message_key(name)) for line in encode_receipts(receipts)),
                         ((chunk, name.encode()) for chunk in stream.chunks()),
                     )
                     offsets = [
                         (
-                            await producer.send_and_wait(self._topics.chunks_partition.topic, value, key, 0)
+                            await producer.send_and_wait(
+                                self._topics.snapshot_chunks_partition.topic, value, key, 0
+                            )
                         ).offset
                         for value, key in messages
                     ]
@@ -260,10 +268,12 @@ class TopicSnapshots:
             KafkaError: Kafka is unavailable or refuses.
         """
         await _delete_records(self._topics.client_options, self.manifest_partition, offset)
-        await _delete_records(self._topics.client_options, self._topics.chunks_partition, manifest.first)
+        await _delete_records(
+            self._topics.client_options, self._topics.snapshot_chunks_partition, manifest.first
+        )
 
 
-def _receipts_key(snapshot_name: str) -> bytes:
+def _make_receipts_message_key(snapshot_name: str) -> bytes:
     return f"{snapshot_name}/receipts".encode()
 
 

@@ -30,17 +30,17 @@ class Backoff:
         rng: Random | None = None,
     ) -> None:
         self.max_s = max_s
-        self._first_s = min(first_s, max_s)
+        self._min_delay_s = min(first_s, max_s)
         self._factor = factor
         self._rng = (rng or Random()) if jitter else None  # noqa: S311 - jitter is no secret
-        self._ceiling_s = self._first_s
+        self._current_max_delay_s = self._min_delay_s
 
-    def next_s(self) -> float:
+    def next_delay_s(self) -> float:
         """Return the seconds to wait before the next attempt."""
-        previous_s = self._ceiling_s
-        self._ceiling_s = min(previous_s * self._factor, self.max_s)
-        return self._rng.uniform(self._first_s, self._ceiling_s) if self._rng else previous_s
+        previous_s = self._current_max_delay_s
+        self._current_max_delay_s = min(previous_s * self._factor, self.max_s)
+        return self._rng.uniform(self._min_delay_s, self._current_max_delay_s) if self._rng else previous_s
 
     def reset(self) -> None:
         """Start again with the shortest delay, after a success."""
-        self._ceiling_s = self._first_s
+        self._current_max_delay_s = self._min_delay_s

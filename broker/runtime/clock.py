@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-_MIN_JUMP_S = 5.0
+_MIN_CLOCK_JUMP_S = 5.0
 # A clock that has not jumped again for this long is assumed to be right.
 _ACCEPT_JUMP_AFTER_S = 600.0
 
@@ -22,18 +22,18 @@ class ClockJumpDetector:
         self, wall: Callable[[], float] = time.time, steady: Callable[[], float] = seconds_since_boot
     ) -> None:
         self._wall_clock, self._monotonic_clock = wall, steady
-        self._accepted_offset = self._last_offset = wall() - steady()
+        self._accepted_wall_clock_offset_s = self._last_wall_clock_offset_s = wall() - steady()
         self._jumped_at = 0.0
 
     def describe_jump(self) -> str:
         """Describe a recent jump of the system clock, or return an empty string if there was none."""
         now = self._monotonic_clock()
         offset = self._wall_clock() - now
-        if abs(offset - self._last_offset) > _MIN_JUMP_S:
-            self._last_offset, self._jumped_at = offset, now
+        if abs(offset - self._last_wall_clock_offset_s) > _MIN_CLOCK_JUMP_S:
+            self._last_wall_clock_offset_s, self._jumped_at = offset, now
         if now - self._jumped_at > _ACCEPT_JUMP_AFTER_S:
-            self._accepted_offset = offset
-        jump_s = offset - self._accepted_offset
-        if abs(jump_s) <= _MIN_JUMP_S:
+            self._accepted_wall_clock_offset_s = offset
+        jump_s = offset - self._accepted_wall_clock_offset_s
+        if abs(jump_s) <= _MIN_CLOCK_JUMP_S:
             return ""
         return f"it was set {'forward' if jump_s > 0 else 'back'} by {abs(jump_s):.0f} s"

@@ -10,18 +10,18 @@ from pathlib import Path
 from typing import BinaryIO
 
 
-def sync_folder(folder: Path) -> None:
+def fsync_folder(folder: Path) -> None:
     """Make the creation, removal and renaming of files in `folder` durable."""
-    _sync_path(folder)
+    _fsync_path(folder)
 
 
-def sync_tree(folder: Path) -> None:
+def fsync_folder_recursively(folder: Path) -> None:
     """Make `folder` durable, with its own name and everything below it."""
     for path in (*folder.rglob("*"), folder, folder.parent):
-        _sync_path(path)
+        _fsync_path(path)
 
 
-def _sync_path(path: Path) -> None:
+def _fsync_path(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)
@@ -29,8 +29,8 @@ def _sync_path(path: Path) -> None:
         os.close(descriptor)
 
 
-def write_synced(path: Path, data: bytes) -> None:
-    """Write a file and make its content durable. Its name is durable only after `sync_folder`."""
+def write_and_fsync(path: Path, data: bytes) -> None:
+    """Write a file and make its content durable. Its name is durable only after `fsync_folder`."""
     with path.open("wb") as file:
         file.write(data)
         file.flush()
@@ -69,7 +69,7 @@ def atomic_writer(path: Path, *, private: bool = False, sync: bool = True) -> It
             draft.unlink()
         raise
     if sync and os.name == "posix":  # The clients also run on Windows, which cannot open a folder.
-        sync_folder(path.parent)
+        fsync_folder(path.parent)
 
 
 def write_atomically(path: Path, data: bytes, *, private: bool = False, sync: bool = True) -> None:

@@ -12,31 +12,34 @@ import ctypes
 import gc
 
 # Collecting this many new subscriptions takes about 15 ms.
-_SUBSCRIPTIONS_PER_FREEZE = 20_000
+_NEW_SUBSCRIPTIONS_PER_GC_FREEZE = 20_000
 # With Python's defaults (700, 10, 10), the objects of one bulk update would be visited over and over. The first two
 # numbers bound the middle generation, and so its pause while a large delta is computed: 60,000 quads take 30 ms.
 _GC_THRESHOLDS = (20_000, 2, 150)
 # Parameters of mallopt(3). Setting them stops glibc from raising the thresholds whenever a large block is freed.
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
-_LARGE_BLOCK_BYTES = 128 * 1024
+_MALLOC_LARGE_BLOCK_BYTES = 128 * 1024
 
 
-class HeapFreezer:
+class GcFreezePolicy:
     """A policy that freezes the heap as the number of subscriptions grows, and unfreezes it when that number halves."""
 
-    def __init__(self, step: int = _SUBSCRIPTIONS_PER_FREEZE) -> None:
-        self._subscriptions_per_freeze = step
-        self._subscriptions_at_freeze = 0
+    def __init__(self, step: int = _NEW_SUBSCRIPTIONS_PER_GC_FREEZE) -> None:
+        self._new_subscriptions_per_freeze = step
+        self._subscription_count_at_last_freeze = 0
 
-    def adjust(self, subscriptions: int) -> None:
+    def adjust_to_subscription_count(self, subscriptions: int) -> None:
         """Freeze or unfreeze the heap for the current number of subscriptions."""
-        if subscriptions >= self._subscriptions_at_freeze + self._subscriptions_per_freeze:
+        if subscriptions >= self._subscription_count_at_last_freeze + self._new_subscriptions_per_freeze:
             gc.collect()
             gc.freeze()
-            self._subscriptions_at_freeze = subscriptions
-        elif self._subscriptions_at_freeze and subscriptions < self._subscriptions_at_freeze // 2:
+            self._subscription_count_at_last_freeze = subscriptions
+        elif (
+            self._subscription_count_at_last_freeze
+            and subscriptions < self._subscription_count_at_last_freeze // 2
+        ):
             gc.unfreeze()
-            self._subscriptions_at_freeze = 0
+            self._subscription_count_at_last_freeze = 0
 
 
 def tune_garbage_collector() -> None:
@@ -54,5 +57,5 @@ def tune_allocator() -> None:
     """
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:
-        mallopt(_M_MMAP_THRESHOLD, _LARGE_BLOCK_BYTES)
-        mallopt(_M_TRIM_THRESHOLD, _LARGE_BLOCK_BYTES)
+        mallopt(_M_MMAP_THRESHOLD, _MALLOC_LARGE_BLOCK_BYTES)
+        mallopt(_M_TRIM_THRESHOLD, _MALLOC_LARGE_BLOCK_BYTES)

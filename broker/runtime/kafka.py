@@ -17,7 +17,7 @@ from .server_login import load_tls_context, read_password
 # aiokafka logs every step, and logs an unreachable cluster every second.
 logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
 _CLOSE_TIMEOUT_S = 2.0
-_MAX_CANCEL_ATTEMPTS = 10
+_MAX_SENDER_TASK_CANCEL_ATTEMPTS = 10
 
 
 def client_options(
@@ -77,10 +77,10 @@ async def close_producer(producer: Any) -> None:
     """
     producer._closed = True  # noqa: SLF001 - aiokafka has no public way to abort
     sender = producer._sender.sender_task  # noqa: SLF001
-    for _ in range(_MAX_CANCEL_ATTEMPTS):
+    for _ in range(_MAX_SENDER_TASK_CANCEL_ATTEMPTS):
         if sender is not None and not sender.done():
             sender.cancel()
-            await asyncio.wait({sender}, timeout=_CLOSE_TIMEOUT_S / _MAX_CANCEL_ATTEMPTS)
+            await asyncio.wait({sender}, timeout=_CLOSE_TIMEOUT_S / _MAX_SENDER_TASK_CANCEL_ATTEMPTS)
     await close_quietly(_CLOSE_TIMEOUT_S, producer.client.close())
 
 

@@ -12,7 +12,7 @@ from typing import Self
 log = logging.getLogger("triplewire.broker.threads")
 
 # Oxigraph's parser and evaluator recurse. The limits of the SPARQL guard need far less stack than this.
-STACK_BYTES = 64 * 1024 * 1024
+THREAD_STACK_BYTES = 64 * 1024 * 1024
 
 
 class FairLock:
@@ -22,21 +22,21 @@ class FairLock:
     """
 
     def __init__(self) -> None:
-        self._turnstile = threading.Lock()
+        self._next_waiter_lock = threading.Lock()
         self._lock = threading.Lock()
 
     def acquire(self, timeout: float = -1) -> bool:
         """Acquire the lock, waiting at most `timeout` seconds unless that is negative. Return whether it was acquired."""
         if not timeout:
-            return not self._turnstile.locked() and self._lock.acquire(blocking=False)
+            return not self._next_waiter_lock.locked() and self._lock.acquire(blocking=False)
         started_at = time.monotonic()
-        if not self._turnstile.acquire(timeout=timeout):
+        if not self._next_waiter_lock.acquire(timeout=timeout):
             return False
         try:
             remaining_s = -1.0 if timeout < 0 else max(0.0, timeout - (time.monotonic() - started_at))
             return self._lock.acquire(timeout=remaining_s)
         finally:
-            self._turnstile.release()
+            self._next_waiter_lock.release()
 
     def release(self) -> None:
         """Release the lock."""
@@ -47,9 +47,9 @@ class FairLock:
         return self._lock.locked()
 
     def __enter__(self) -> Self:
-        self._turnstile.acquire()
+        self._next_waiter_lock.acquire()
         self._lock.acquire()
-        self._turnstile.release()
+        self._next_waiter_lock.release()
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -64,7 +64,7 @@ class WorkerThreads:
 
     def __init__(self, count: int, name: str) -> None:
         self._queue: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
-        previous = threading.stack_size(STACK_BYTES)
+        previous = threading.stack_size(THREAD_STACK_BYTES)
         try:
             self._threads = [
                 threading.Thread(target=self._run, name=f"{name}-{number}", daemon=True)

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from triplewire.broker.rights import OPEN_ACCESS, Access
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access
 
 
 class Authenticator(Protocol):
     """Interface for turning a bearer token into an `Access`. Event loop only."""
 
-    def cached_access(self, token: str) -> Access | None:
+    def get_cached_token_access(self, token: str) -> Access | None:
         """Return the access of a token that was verified earlier and is still valid, or None. Costs one lookup."""
 
-    async def access(self, token: str | None) -> Access:
+    async def verify_token(self, token: str | None) -> Access:
         """Verify a token and return its access, fetching the provider's keys if needed. `token` is None if absent.
 
         Raises:
@@ -22,14 +22,14 @@ class Authenticator(Protocol):
             Overloaded: The token cannot be verified at the moment.
         """
 
-    def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
+    def add_permission_change_listener(self, changed: Callable[[], None]) -> Callable[[], None]:
         """Register a callback for revocations and permission changes, and return a function that unregisters it."""
 
 
 class Authority(Authenticator, Protocol):
     """Authenticator that can also revalidate an access that it granted earlier."""
 
-    def revalidate(self, access: Access) -> Access | None:
+    def revalidate_access(self, access: Access) -> Access | None:
         """Return `access` with its current scopes and rights, or None if its token has expired or was revoked."""
 
 
@@ -40,8 +40,8 @@ async def authenticate(authenticator: Authenticator, token: str | None) -> Acces
         Unauthorized: The token is missing, invalid, expired or revoked.
         Overloaded: The token cannot be verified at the moment.
     """
-    cached = authenticator.cached_access(token) if token is not None else None
-    return cached if cached is not None else await authenticator.access(token)
+    cached = authenticator.get_cached_token_access(token) if token is not None else None
+    return cached if cached is not None else await authenticator.verify_token(token)
 
 
 class RevocationList(Protocol):
@@ -51,21 +51,21 @@ class RevocationList(Protocol):
         """Return whether a token or its client was revoked, without I/O. `issued_at` is in seconds since the epoch."""
 
 
-class OpenAuthority:
+class AllowAllAuthority:
     """Authority of a broker without authentication, which grants full access to every client."""
 
-    def cached_access(self, token: str) -> Access | None:  # noqa: ARG002 - clients may send tokens anyway
+    def get_cached_token_access(self, token: str) -> Access | None:  # noqa: ARG002 - clients may send tokens anyway
         """Return full access for any token."""
-        return OPEN_ACCESS
+        return UNRESTRICTED_ACCESS
 
-    async def access(self, token: str | None) -> Access:  # noqa: ARG002 - clients may send tokens anyway
+    async def verify_token(self, token: str | None) -> Access:  # noqa: ARG002 - clients may send tokens anyway
         """Return full access, with or without a token."""
-        return OPEN_ACCESS
+        return UNRESTRICTED_ACCESS
 
-    def revalidate(self, access: Access) -> Access | None:
+    def revalidate_access(self, access: Access) -> Access | None:
         """Return `access` unchanged, because open access never expires."""
         return access
 
-    def listen(self, changed: Callable[[], None]) -> Callable[[], None]:  # noqa: ARG002 - nothing ever changes
+    def add_permission_change_listener(self, changed: Callable[[], None]) -> Callable[[], None]:  # noqa: ARG002 - nothing ever changes
         """Ignore the callback, because open access never changes."""
         return lambda: None

@@ -12,11 +12,11 @@ class ChangeNotifier:
     """Registry of listeners for changes to one subject, which `name` identifies in the log. Event loop only."""
 
     def __init__(self, name: str) -> None:
-        self._name = name
+        self._subject_name_for_log = name
         self._listeners: dict[int, Callable[[], None]] = {}
         self._last_listener_id = 0
 
-    def listen(self, on_change: Callable[[], None]) -> Callable[[], None]:
+    def add_listener(self, on_change: Callable[[], None]) -> Callable[[], None]:
         """Register `on_change` to be called at each change, and return a function that unregisters it."""
         self._last_listener_id += 1
         listener_id = self._last_listener_id
@@ -33,4 +33,4 @@ class ChangeNotifier:
             try:
                 listener()
             except Exception:  # noqa: BLE001 - the remaining listeners must still be notified
-                _log.exception("a listener for %s failed", self._name)
+                _log.exception("a listener for %s failed", self._subject_name_for_log)

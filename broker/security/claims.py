@@ -16,18 +16,18 @@ _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
 
 @dataclass(frozen=True, slots=True)
 class TokenClaims:
-    """The verified claims of an access token. `issued_at` and `expires` are in seconds since the epoch.
+    """The verified claims of an access token. `issued_at` and `expires_at` are in seconds since the epoch.
 
-    `scopes` is None if the token names none of the broker's scopes. `expires` includes the leeway for its issuer.
+    `scopes` is None if the token names none of the broker's scopes. `expires_at` includes the leeway for its issuer.
     Claims that the issuer omitted are empty, or 0 for `issued_at`.
     """
 
     issuer: str
-    client: str
+    client_id: str
     scopes: frozenset[Scope] | None
     jti: str
     issued_at: float
-    expires: float
+    expires_at: float
     groups: tuple[str, ...] = ()
 
 
@@ -54,7 +54,7 @@ def _to_float(value: float) -> float:
         return math.inf
 
 
-def check_times(claims: Mapping[str, Any], now: float, leeway: float = 0.0) -> float:
+def validate_time_claims(claims: Mapping[str, Any], now: float, leeway: float = 0.0) -> float:
     """Validate the `exp` claim, and `nbf` and `iat` if present. Return the expiry time plus `leeway`.
 
     Raises:

@@ -18,7 +18,7 @@ from threading import Lock
 
 from triplewire.broker.errors import ConfigError, EngineError, NotFound, Overloaded, Unauthorized
 
-DATABASE_NAME = "clients.db"
+DATABASE_FILE_NAME = "clients.db"
 _SCHEMA_VERSION = 1
 _SCHEMA = """
 CREATE TABLE clients (
@@ -33,7 +33,7 @@ PRAGMA user_version = 1;
 _SELECT_CLIENTS = "SELECT client_id, identity, secret_hash, registered_at, revoked_at FROM clients"
 # Beyond this many revoked tokens, revoking a token revokes all tokens of its client, which takes only one entry.
 _MAX_REVOKED_TOKENS = 100_000
-_PURGE_INTERVAL_S = 60.0
+_REVOCATION_PURGE_INTERVAL_S = 60.0
 # Covers tokens that were issued with a longer lifetime, before the setting was changed.
 _MIN_REVOCATION_RETENTION_S = 30 * 24 * 3600.0
 
@@ -49,7 +49,7 @@ class RegisteredClient:
     revoked_at: float | None = None
 
 
-class ClientDatabase:
+class OAuthClientDatabase:
     """Thread-safe database of registered clients and revocations.
 
     All methods except `is_revoked` block on the disk, and must not run on the event loop.
@@ -71,9 +71,9 @@ class ClientDatabase:
         """
         self._max_clients = max_clients
         self._revocation_retention_s = max(max_token_lifetime_s, _MIN_REVOCATION_RETENTION_S)
-        self._now = now
+        self._wall_clock = now
         self._lock = Lock()
-        self._path = directory / DATABASE_NAME
+        self._path = directory / DATABASE_FILE_NAME
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             # SQLite gives its auxiliary files the same mode.
@@ -83,9 +83,9 @@ class ClientDatabase:
         except (OSError, sqlite3.Error) as error:
             raise ConfigError(f"security.directory: {self._path} can't be used: {error}") from error
         self._revoked_clients: set[str] = set()
-        self._revoked_tokens: dict[str, float] = {}
-        self._revoked_before: dict[str, tuple[float, float]] = {}
-        self._next_purge_at = 0.0
+        self._revoked_token_expiry_by_id: dict[str, float] = {}
+        self._token_revocation_cutoff_by_client: dict[str, tuple[float, float]] = {}
+        self._next_revocation_purge_at = 0.0
         try:
             self._load_revocations()
         except sqlite3.Error as error:
@@ -95,9 +95,13 @@ class ClientDatabase:
     def _load_revocations(self) -> None:
         rows = self._database.execute("SELECT client_id FROM clients WHERE revoked_at IS NOT NULL")
         self._revoked_clients = {client_id for (client_id,) in rows}
-        self._revoked_tokens = dict(self._database.execute("SELECT jti, expires FROM revoked_tokens"))
+        self._revoked_token_expiry_by_id = dict(
+            self._database.execute("SELECT jti, expires FROM revoked_tokens")
+        )
         rows = self._database.execute("SELECT client_id, before, expires FROM revoked_before")
-        self._revoked_before = {client_id: (before, expires) for client_id, before, expires in rows}
+        self._token_revocation_cutoff_by_client = {
+            client_id: (before, expires) for client_id, before, expires in rows
+        }
 
     def close(self) -> None:
         """Close the database and release its lock."""
@@ -106,19 +110,19 @@ class ClientDatabase:
 
     def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
         """Return whether a token or its client was revoked, using only three lookups in memory."""
-        if client_id in self._revoked_clients or jti in self._revoked_tokens:
+        if client_id in self._revoked_clients or jti in self._revoked_token_expiry_by_id:
             return True
-        cutoff = self._revoked_before.get(client_id)
+        cutoff = self._token_revocation_cutoff_by_client.get(client_id)
         return cutoff is not None and issued_at <= cutoff[0]
 
-    def find(self, client_id: str) -> RegisteredClient | None:
+    def find_active_client(self, client_id: str) -> RegisteredClient | None:
         """Return the client with this ID, or None if it is not registered or was revoked."""
         with self._lock:
             client = _select_client(self._database, client_id)
         return client if client is not None and client.revoked_at is None else None
 
     def check_can_register(self, identity: str, *, allow_reregistration: bool = False) -> None:
-        """Check that `add` would accept `identity`, before the caller spends time on hashing a secret.
+        """Check that `register_client` would accept `identity`, before the caller spends time on hashing a secret.
 
         Raises:
             Unauthorized: The identity is already registered, or was revoked.
@@ -128,7 +132,7 @@ class ClientDatabase:
                 _select_client(self._database, identity), allow_reregistration=allow_reregistration
             )
 
-    def add(self, identity: str, secret_hash: str, *, allow_reregistration: bool = False) -> None:
+    def register_client(self, identity: str, secret_hash: str, *, allow_reregistration: bool = False) -> None:
         """Register `identity`, which becomes the client ID. With `allow_reregistration`, replace an existing secret.
 
         Raises:
@@ -139,13 +143,13 @@ class ClientDatabase:
             existing_client = _select_client(database, identity)
             _check_may_register(existing_client, allow_reregistration=allow_reregistration)
             if existing_client is None:
-                self._check_capacity(database)
+                self._check_client_count_limit(database)
             database.execute(
                 "INSERT OR REPLACE INTO clients VALUES (?, ?, ?, ?, NULL)",
-                (identity, identity, secret_hash, self._now()),
+                (identity, identity, secret_hash, self._wall_clock()),
             )
 
-    def _check_capacity(self, database: sqlite3.Connection) -> None:
+    def _check_client_count_limit(self, database: sqlite3.Connection) -> None:
         (count,) = database.execute("SELECT count(*) FROM clients").fetchone()
         if count >= self._max_clients:
             raise Overloaded(
@@ -161,13 +165,13 @@ class ClientDatabase:
             ).fetchall()
         return [RegisteredClient(*row) for row in rows]
 
-    def revoke(self, client_id: str, *, readmit: bool = False) -> None:
+    def revoke_client(self, client_id: str, *, readmit: bool = False) -> None:
         """Revoke a client's secret and all its tokens. The identity may register again only if `readmit` is set.
 
         Raises:
             NotFound: There is no such client.
         """
-        now = self._now()
+        now = self._wall_clock()
         with self._transaction() as database:
             if readmit:
                 cursor = database.execute("DELETE FROM clients WHERE client_id = ?", (client_id,))
@@ -178,8 +182,8 @@ class ClientDatabase:
                 )
             if not cursor.rowcount:
                 raise NotFound("no client of that id is registered here")
-            self._store_revoked_before(database, client_id, now)
-        self._revoked_before[client_id] = (now, now + self._revocation_retention_s)
+            self._store_token_revocation_cutoff(database, client_id, now)
+        self._token_revocation_cutoff_by_client[client_id] = (now, now + self._revocation_retention_s)
         if readmit:
             self._revoked_clients.discard(client_id)
         else:
@@ -187,39 +191,43 @@ class ClientDatabase:
 
     def revoke_token(self, client_id: str, jti: str, expires: float) -> None:
         """Revoke one token of a client. The revocation is retained until the token `expires`."""
-        now = self._now()
-        if expires <= now or jti in self._revoked_tokens:
+        now = self._wall_clock()
+        if expires <= now or jti in self._revoked_token_expiry_by_id:
             return
         with self._transaction() as database:
-            if now >= self._next_purge_at:
-                self._purge_expired(database, now)
-            revoke_individually = len(self._revoked_tokens) < _MAX_REVOKED_TOKENS
+            if now >= self._next_revocation_purge_at:
+                self._purge_expired_revocations(database, now)
+            revoke_individually = len(self._revoked_token_expiry_by_id) < _MAX_REVOKED_TOKENS
             if revoke_individually:
                 database.execute("INSERT OR REPLACE INTO revoked_tokens VALUES (?, ?)", (jti, expires))
             else:
-                self._store_revoked_before(database, client_id, now)
+                self._store_token_revocation_cutoff(database, client_id, now)
         if revoke_individually:
-            self._revoked_tokens[jti] = expires
+            self._revoked_token_expiry_by_id[jti] = expires
         else:
-            self._revoked_before[client_id] = (now, now + self._revocation_retention_s)
+            self._token_revocation_cutoff_by_client[client_id] = (now, now + self._revocation_retention_s)
 
-    def _store_revoked_before(self, database: sqlite3.Connection, client_id: str, now: float) -> None:
+    def _store_token_revocation_cutoff(
+        self, database: sqlite3.Connection, client_id: str, now: float
+    ) -> None:
         database.execute(
             "INSERT OR REPLACE INTO revoked_before VALUES (?, ?, ?)",
             (client_id, now, now + self._revocation_retention_s),
         )
 
-    def _purge_expired(self, database: sqlite3.Connection, now: float) -> None:
+    def _purge_expired_revocations(self, database: sqlite3.Connection, now: float) -> None:
         """Delete the revocations whose tokens have all expired."""
         database.execute("DELETE FROM revoked_tokens WHERE expires <= ?", (now,))
         database.execute("DELETE FROM revoked_before WHERE expires <= ?", (now,))
-        self._next_purge_at = now + _PURGE_INTERVAL_S
+        self._next_revocation_purge_at = now + _REVOCATION_PURGE_INTERVAL_S
         # Build new dicts, because `is_revoked` may be reading the old dicts on another thread.
-        self._revoked_tokens = {
-            jti: expires for jti, expires in self._revoked_tokens.items() if expires > now
+        self._revoked_token_expiry_by_id = {
+            jti: expires for jti, expires in self._revoked_token_expiry_by_id.items() if expires > now
         }
-        self._revoked_before = {
-            client: entry for client, entry in self._revoked_before.items() if entry[1] > now
+        self._token_revocation_cutoff_by_client = {
+            client: entry
+            for client, entry in self._token_revocation_cutoff_by_client.items()
+            if entry[1] > now
         }
 
     @contextmanager
@@ -247,7 +255,7 @@ def _open_database(path: Path, lock_timeout_s: float) -> sqlite3.Connection:
         database.execute("BEGIN EXCLUSIVE")
         database.execute("COMMIT")
         (version,) = database.execute("PRAGMA user_version").fetchone()
-        _check_version(path, version)
+        _check_schema_version(path, version)
         if version < _SCHEMA_VERSION:
             database.executescript(f"BEGIN;{_SCHEMA}COMMIT;")
     except BaseException:
@@ -256,7 +264,7 @@ def _open_database(path: Path, lock_timeout_s: float) -> sqlite3.Connection:
     return database
 
 
-def _check_version(path: Path, version: int) -> None:
+def _check_schema_version(path: Path, version: int) -> None:
     if version > _SCHEMA_VERSION:
         raise ConfigError(
             f"security.directory: {path} is of version {version}, written by a newer broker; this one"

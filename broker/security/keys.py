@@ -50,19 +50,19 @@ _log = logging.getLogger("triplewire.broker.security")
 
 _MAX_ACTIVE_KEYS = 16  # so that repeated rotation cannot fill the disk or bloat the JWK Set
 _MIN_RELOAD_INTERVAL_S = 1.0  # unknown key IDs cause a reload of the folder at most this often
-_ROTATION_RETRY_S = 60.0  # delay after a new key could not be written
+_ROTATION_RETRY_DELAY_S = 60.0  # delay after a new key could not be written
 _KEY_FILE_PATTERN = re.compile(r"([0-9]{1,15})-([A-Za-z0-9_-]{43})\.pem")
 
 
 @dataclass(frozen=True, slots=True)
 class SigningKey:
-    """A key pair for signing tokens. `kid` is its thumbprint (RFC 7638), and `created` is in seconds since the epoch."""
+    """A key pair for signing tokens. `kid` is its thumbprint (RFC 7638), and `created_at` is in seconds since the epoch."""
 
     kid: str
     algorithm: str
-    created: float
-    private: PrivateKey = field(repr=False)
-    public: PublicKey = field(repr=False)
+    created_at: float
+    private_key: PrivateKey = field(repr=False)
+    public_key: PublicKey = field(repr=False)
 
     @classmethod
     def generate(cls, algorithm: str, created: float) -> SigningKey:
@@ -93,16 +93,20 @@ class SigningKey:
             return cls(_thumbprint(private.public_key()), "ES256", created, private, private.public_key())
         raise ValueError(f"expected an RSA key of at least {_RSA_BITS} bits or one on the curve P-256")
 
-    def pem(self) -> bytes:
+    def private_key_pem(self) -> bytes:
         """Return the private key as unencrypted PKCS #8 PEM."""
-        return self.private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        return self.private_key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
     def jwk(self) -> dict[str, str]:
         """Return the public key as a JWK (RFC 7517), without any private members."""
-        return _public_members(self.public) | {"use": "sig", "alg": self.algorithm, "kid": self.kid}
+        return _build_public_jwk_fields(self.public_key) | {
+            "use": "sig",
+            "alg": self.algorithm,
+            "kid": self.kid,
+        }
 
 
-def _public_members(public: PublicKey) -> dict[str, str]:
+def _build_public_jwk_fields(public: PublicKey) -> dict[str, str]:
     if isinstance(public, rsa.RSAPublicKey):
         jwk = RSAAlgorithm.to_jwk(public, as_dict=True)
     else:
@@ -111,7 +115,7 @@ def _public_members(public: PublicKey) -> dict[str, str]:
 
 
 def _thumbprint(public: PublicKey) -> str:
-    text = json.dumps(_public_members(public), sort_keys=True, separators=(",", ":"))
+    text = json.dumps(_build_public_jwk_fields(public), sort_keys=True, separators=(",", ":"))
     return base64url_encode(hashlib.sha256(text.encode("ascii")).digest()).decode("ascii")
 
 
@@ -125,7 +129,7 @@ class SigningKeyStore:
             ConfigError: A file is not a valid key, or the folder is not writable.
         """
         self._config = config
-        self._now = now
+        self._wall_clock = now
         self._folder = directory / "keys"
         self._keys: tuple[SigningKey, ...] = ()  # oldest first; replaced as a whole
         self._keys_lock = threading.RLock()
@@ -143,24 +147,24 @@ class SigningKeyStore:
             raise ConfigError(f"security.directory: the keys can't be kept: {error}") from error
 
     @property
-    def current(self) -> SigningKey:
+    def current_signing_key(self) -> SigningKey:
         """The key that signs new tokens. It is rotated once it is older than `security.key_s`."""
-        newest, now = self._keys[-1], self._now()
-        if 0 < self._config.key_s <= now - newest.created and now >= self._retry_rotation_at:
-            self._rotate_expired(newest)
+        newest, now = self._keys[-1], self._wall_clock()
+        if 0 < self._config.key_s <= now - newest.created_at and now >= self._retry_rotation_at:
+            self._rotate_expired_key(newest)
         self._delete_expired_keys()
         return self._keys[-1]
 
     def find(self, kid: str) -> SigningKey | None:
         """Return the key with ID `kid`, or None if it is unknown or all its tokens have expired."""
-        key = self._find_active(kid)
-        if key is None and not 0 <= self._now() - self._last_reload_at < _MIN_RELOAD_INTERVAL_S:
+        key = self._find_active_key(kid)
+        if key is None and not 0 <= self._wall_clock() - self._last_reload_at < _MIN_RELOAD_INTERVAL_S:
             try:
                 with self._keys_lock:
                     self._reload_keys()
             except (OSError, ConfigError):
                 _log.exception("the signing keys could not be read again")
-            key = self._find_active(kid)
+            key = self._find_active_key(kid)
         return key
 
     def rotate(self) -> SigningKey:
@@ -184,20 +188,24 @@ class SigningKeyStore:
         self._delete_expired_keys()
         return {"keys": [key.jwk() for key in reversed(self._keys)]}
 
-    def sepa_jwk(self) -> dict[str, str]:
+    def public_jwk_for_registration(self) -> dict[str, str]:
         """Return the current public key as in SEPA's registration response: kty, kid, and e and n or crv, x and y."""
-        return {name: value for name, value in self.current.jwk().items() if name not in {"use", "alg"}}
+        return {
+            name: value
+            for name, value in self.current_signing_key.jwk().items()
+            if name not in {"use", "alg"}
+        }
 
-    def _find_active(self, kid: str) -> SigningKey | None:
+    def _find_active_key(self, kid: str) -> SigningKey | None:
         return next((key for key in self._active_keys() if key.kid == kid), None)
 
     def _active_keys(self) -> tuple[SigningKey, ...]:
         """Return the keys that may have signed tokens that are still valid."""
-        cutoff = self._now() - self._config.token_s
+        cutoff = self._wall_clock() - self._config.token_s
         pairs = itertools.pairwise(self._keys)
-        return (*(key for key, successor in pairs if successor.created > cutoff), *self._keys[-1:])
+        return (*(key for key, successor in pairs if successor.created_at > cutoff), *self._keys[-1:])
 
-    def _rotate_expired(self, expired_key: SigningKey) -> None:
+    def _rotate_expired_key(self, expired_key: SigningKey) -> None:
         try:
             with self._lock_folder():
                 self._reload_keys()
@@ -207,11 +215,11 @@ class SigningKeyStore:
                 ):  # unless another broker did
                     self._create_key()
         except (OSError, ConfigError):
-            self._retry_rotation_at = self._now() + _ROTATION_RETRY_S
+            self._retry_rotation_at = self._wall_clock() + _ROTATION_RETRY_DELAY_S
             _log.exception("cannot store a new signing key; the old key stays in use")
 
     def _reload_keys(self) -> None:
-        self._last_reload_at = self._now()
+        self._last_reload_at = self._wall_clock()
         loaded_keys = {key.kid: key for key in self._keys}
         keys = []
         for path in self._folder.iterdir():
@@ -222,14 +230,14 @@ class SigningKeyStore:
             except FileNotFoundError:  # another broker has just deleted it
                 continue
         if keys or not self._keys:  # keep signing if the folder was emptied
-            self._keys = tuple(sorted(keys, key=lambda key: key.created))
+            self._keys = tuple(sorted(keys, key=lambda key: key.created_at))
 
     def _create_key(self) -> SigningKey:
-        created = math.floor(self._now() * 1000)
+        created = math.floor(self._wall_clock() * 1000)
         if self._keys:  # the new key must sort last, even if the clock went back
-            created = max(created, round(self._keys[-1].created * 1000) + 1)
+            created = max(created, round(self._keys[-1].created_at * 1000) + 1)
         key = SigningKey.generate(self._config.algorithm, created / 1000)
-        write_atomically(self._folder / _key_file_name(key), key.pem(), private=True)
+        write_atomically(self._folder / _key_file_name(key), key.private_key_pem(), private=True)
         self._keys = (*self._keys, key)
         _log.info("created a new signing key: %s, %s", key.kid, key.algorithm)
         return key
@@ -263,23 +271,23 @@ class SigningKeyStore:
 
 
 def _key_file_name(key: SigningKey) -> str:
-    return f"{round(key.created * 1000)}-{key.kid}.pem"
+    return f"{round(key.created_at * 1000)}-{key.kid}.pem"
 
 
 def _ensure_private_folder(path: Path) -> None:
     """Create a folder that only its owner can access, or restrict an existing folder with a warning."""
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
-    _restrict_mode(path, 0o700)
+    _restrict_file_mode_to_owner(path, 0o700)
 
 
-def _restrict_mode(path: Path, mode: int) -> None:
+def _restrict_file_mode_to_owner(path: Path, mode: int) -> None:
     if path.stat().st_mode & 0o077:
         path.chmod(mode)
         _log.warning("%s was open to others; its permissions are now restricted", path)
 
 
 def _load_key(path: Path, created: float) -> SigningKey:
-    _restrict_mode(path, 0o600)
+    _restrict_file_mode_to_owner(path, 0o600)
     try:
         return SigningKey.from_pem(path.read_bytes(), created)
     except ValueError as error:

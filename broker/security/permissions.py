@@ -24,27 +24,29 @@ _log = logging.getLogger("triplewire.broker.security")
 ScopesAndRights: TypeAlias = tuple[frozenset[Scope], Rights]
 
 _NO_PERMISSIONS: ScopesAndRights = (frozenset(), NO_RIGHTS)
-_PERMISSIONS_WITHOUT_FILE: ScopesAndRights = (frozenset(Scope) - {Scope.ADMIN}, ALL_RIGHTS)
+_PERMISSIONS_IF_NO_FILE_CONFIGURED: ScopesAndRights = (frozenset(Scope) - {Scope.ADMIN}, ALL_RIGHTS)
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
-_PERMISSION_KEYS = ("scopes", "read", "append", "write", "publish", "follow")
-_MAX_CACHED_UNIONS = 10_000  # the cache lets clients with the same groups share one union
+_PERMISSION_TOML_KEYS = ("scopes", "read", "append", "write", "publish", "follow")
+_MAX_CACHED_MERGED_PERMISSIONS = 10_000  # the cache lets clients with the same groups share one union
 
 
 @dataclass(frozen=True, slots=True)
-class _ClientEntry:
+class _ClientPermissionEntry:
     own_permissions: ScopesAndRights
     groups: frozenset[str]
-    is_provider_client: bool
+    is_from_identity_provider: bool
 
 
 @dataclass(frozen=True, slots=True)
 class _PermissionTable:
     """The parsed contents of a permissions file."""
 
-    default: ScopesAndRights = _PERMISSIONS_WITHOUT_FILE
-    groups: Mapping[str, ScopesAndRights] = field(default_factory=dict)
-    clients: Mapping[str, _ClientEntry] = field(default_factory=dict)
-    cached_unions: dict[tuple[str | None, frozenset[str]], ScopesAndRights] = field(default_factory=dict)
+    default_permissions: ScopesAndRights = _PERMISSIONS_IF_NO_FILE_CONFIGURED
+    permissions_by_group: Mapping[str, ScopesAndRights] = field(default_factory=dict)
+    entries_by_client_id: Mapping[str, _ClientPermissionEntry] = field(default_factory=dict)
+    merged_permissions_cache: dict[tuple[str | None, frozenset[str]], ScopesAndRights] = field(
+        default_factory=dict
+    )
 
 
 class Permissions:
@@ -57,21 +59,25 @@ class Permissions:
             ConfigError: The file is unreadable or invalid. The message names the offending key.
         """
         self._path = path
-        self._table = _PermissionTable() if path is None else _load_file(path)
+        self._parsed_permissions = _PermissionTable() if path is None else _load_file(path)
 
     def reload(self) -> bool:
         """Reload the file and return whether that succeeded. On an error, log it and keep the old permissions."""
         if self._path is None:
             return True
         try:
-            self._table = _load_file(self._path)
+            self._parsed_permissions = _load_file(self._path)
         except ConfigError as error:
             _log.error("the permissions stay as they were: %s", error)
             return False
-        _log.info("loaded the permissions of %d clients from %s", len(self._table.clients), self._path)
+        _log.info(
+            "loaded the permissions of %d clients from %s",
+            len(self._parsed_permissions.entries_by_client_id),
+            self._path,
+        )
         return True
 
-    def for_client(
+    def get_client_scopes_and_rights(
         self, client_id: str, groups: Iterable[str] = (), *, provider: bool = False
     ) -> ScopesAndRights:
         """Return the scopes and rights of a client.
@@ -82,29 +88,33 @@ class Permissions:
             provider: Whether the provider authenticated the client. Entries with `provider = true` apply only
                 to such clients.
         """
-        table = self._table
-        client = table.clients.get(client_id)
-        if client is not None and client.is_provider_client and not provider:
+        table = self._parsed_permissions
+        client = table.entries_by_client_id.get(client_id)
+        if client is not None and client.is_from_identity_provider and not provider:
             client = None
-        client_groups = table.groups.keys() & (frozenset(groups) | (client.groups if client else frozenset()))
+        client_groups = table.permissions_by_group.keys() & (
+            frozenset(groups) | (client.groups if client else frozenset())
+        )
         if client is None and not client_groups:
-            return table.default
+            return table.default_permissions
         key = (client_id if client else None, frozenset(client_groups))
-        if (union := table.cached_unions.get(key)) is None:
+        if (union := table.merged_permissions_cache.get(key)) is None:
             own_permissions = client.own_permissions if client else _NO_PERMISSIONS
-            union = _union([own_permissions, *(table.groups[name] for name in sorted(client_groups))])
-            if len(table.cached_unions) >= _MAX_CACHED_UNIONS:
-                table.cached_unions.clear()
-            table.cached_unions[key] = union
+            union = _merge_permissions(
+                [own_permissions, *(table.permissions_by_group[name] for name in sorted(client_groups))]
+            )
+            if len(table.merged_permissions_cache) >= _MAX_CACHED_MERGED_PERMISSIONS:
+                table.merged_permissions_cache.clear()
+            table.merged_permissions_cache[key] = union
         return union
 
-    def is_listed(self, identity: str) -> bool:
+    def is_listed_for_registration(self, identity: str) -> bool:
         """Return whether the file has an entry for `identity` that lets it register with this broker."""
-        client = self._table.clients.get(identity)
-        return client is not None and not client.is_provider_client
+        client = self._parsed_permissions.entries_by_client_id.get(identity)
+        return client is not None and not client.is_from_identity_provider
 
 
-def _union(parts: list[ScopesAndRights]) -> ScopesAndRights:
+def _merge_permissions(parts: list[ScopesAndRights]) -> ScopesAndRights:
     scopes, rights = _NO_PERMISSIONS
     for part_scopes, part_rights in parts:
         scopes, rights = scopes | part_scopes, rights | part_rights
@@ -117,25 +127,25 @@ def _load_file(path: Path) -> _PermissionTable:
     except (OSError, ValueError) as error:
         raise ConfigError(f"{path}: {error}") from error
     try:
-        return _parse_document(document)
+        return _parse_permissions_document(document)
     except ConfigError as error:
         raise ConfigError(f"{path}: {error}") from error
 
 
-def _parse_document(document: dict[str, Any]) -> _PermissionTable:
-    _check_keys(document, "", ("default", "groups", "clients"))
+def _parse_permissions_document(document: dict[str, Any]) -> _PermissionTable:
+    _reject_unknown_toml_keys(document, "", ("default", "groups", "clients"))
     groups = {
-        name: _parse_permissions(table, f"groups.{name}", _PERMISSION_KEYS)
-        for name, table in _section_tables(document, "groups")
+        name: _parse_permissions(table, f"groups.{name}", _PERMISSION_TOML_KEYS)
+        for name, table in _get_toml_subtables(document, "groups")
     }
     clients = {
-        name: _parse_client(table, name, groups) for name, table in _section_tables(document, "clients")
+        name: _parse_client(table, name, groups) for name, table in _get_toml_subtables(document, "clients")
     }
     default = document.get("default", {})
-    return _PermissionTable(_parse_permissions(default, "default", _PERMISSION_KEYS), groups, clients)
+    return _PermissionTable(_parse_permissions(default, "default", _PERMISSION_TOML_KEYS), groups, clients)
 
 
-def _section_tables(document: dict[str, Any], section: str) -> Iterable[tuple[str, Any]]:
+def _get_toml_subtables(document: dict[str, Any], section: str) -> Iterable[tuple[str, Any]]:
     tables = document.get(section, {})
     if not isinstance(tables, dict):
         raise ConfigError(f"{section} must be a table of tables: [{section}.NAME]")
@@ -144,9 +154,9 @@ def _section_tables(document: dict[str, Any], section: str) -> Iterable[tuple[st
     return tables.items()
 
 
-def _parse_client(table: Any, name: str, groups: Mapping[str, ScopesAndRights]) -> _ClientEntry:
+def _parse_client(table: Any, name: str, groups: Mapping[str, ScopesAndRights]) -> _ClientPermissionEntry:
     path = f"clients.{name}"
-    own_permissions = _parse_permissions(table, path, (*_PERMISSION_KEYS, "groups", "provider"))
+    own_permissions = _parse_permissions(table, path, (*_PERMISSION_TOML_KEYS, "groups", "provider"))
     client_groups = _parse_string_list(table, "groups", path)
     for group in client_groups:
         if group not in groups:
@@ -154,13 +164,13 @@ def _parse_client(table: Any, name: str, groups: Mapping[str, ScopesAndRights]) 
     provider = table.get("provider", False)
     if not isinstance(provider, bool):
         raise ConfigError(f"{path}.provider must be true or false, not {provider!r}")
-    return _ClientEntry(own_permissions, frozenset(client_groups), provider)
+    return _ClientPermissionEntry(own_permissions, frozenset(client_groups), provider)
 
 
 def _parse_permissions(table: Any, path: str, keys: Collection[str]) -> ScopesAndRights:
     if not isinstance(table, dict):
         raise ConfigError(f"{path} must be a table: [{path}]")
-    _check_keys(table, path, keys)
+    _reject_unknown_toml_keys(table, path, keys)
     scopes = _parse_string_list(table, "scopes", path)
     for scope in scopes:
         if scope not in _SCOPES_BY_NAME:
@@ -168,16 +178,16 @@ def _parse_permissions(table: Any, path: str, keys: Collection[str]) -> ScopesAn
                 f"{path}.scopes: {scope!r} is not a scope; expected one of {', '.join(_SCOPES_BY_NAME)}"
             )
     rights = Rights(
-        _parse_graphs(table, "read", path),
-        _parse_graphs(table, "append", path),
-        _parse_graphs(table, "write", path),
-        _parse_streams(table, "publish", path, has_scope=Scope.PUBLISH.value in scopes),
-        _parse_streams(table, "follow", path, has_scope=Scope.SUBSCRIBE.value in scopes),
+        _parse_permitted_graphs(table, "read", path),
+        _parse_permitted_graphs(table, "append", path),
+        _parse_permitted_graphs(table, "write", path),
+        _parse_permitted_streams(table, "publish", path, has_scope=Scope.PUBLISH.value in scopes),
+        _parse_permitted_streams(table, "follow", path, has_scope=Scope.SUBSCRIBE.value in scopes),
     )
     return frozenset(_SCOPES_BY_NAME[scope] for scope in scopes), rights
 
 
-def _check_keys(table: dict[str, Any], path: str, keys: Collection[str]) -> None:
+def _reject_unknown_toml_keys(table: dict[str, Any], path: str, keys: Collection[str]) -> None:
     for key in table:
         if key not in keys:
             where = f"{path}.{key}" if path else key
@@ -191,7 +201,7 @@ def _parse_string_list(table: dict[str, Any], key: str, path: str) -> list[str]:
     return value
 
 
-def _parse_graphs(table: dict[str, Any], key: str, path: str) -> GraphSet:
+def _parse_permitted_graphs(table: dict[str, Any], key: str, path: str) -> GraphSet:
     names = _parse_string_list(table, key, path)
     if "*" in names:
         if len(names) > 1:
@@ -200,7 +210,7 @@ def _parse_graphs(table: dict[str, Any], key: str, path: str) -> GraphSet:
     return frozenset(_parse_graph_name(name, f"{path}.{key}") for name in names)
 
 
-def _parse_streams(table: dict[str, Any], key: str, path: str, *, has_scope: bool) -> StreamSet:
+def _parse_permitted_streams(table: dict[str, Any], key: str, path: str, *, has_scope: bool) -> StreamSet:
     """Parse a list of stream names, in which None means all streams.
 
     A missing list means all streams only if the entry grants the scope. Otherwise the entry would widen any union.

@@ -19,7 +19,7 @@ from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Overloaded
 from triplewire.broker.rights import Scope
 
-from .claims import TokenClaims, check_times, parse_scopes, require_string_claim, require_time_claim
+from .claims import TokenClaims, parse_scopes, require_string_claim, require_time_claim, validate_time_claims
 from .jws import ACCESS_TOKEN_TYPES, Jws, invalid_token_error
 
 _log = logging.getLogger("triplewire.broker.security")
@@ -28,12 +28,12 @@ _log = logging.getLogger("triplewire.broker.security")
 _ACCEPTED_TOKEN_TYPES = ACCESS_TOKEN_TYPES | {"jwt", ""}
 # Values of Keycloak's `typ` claim. Its header has JWT for all kinds of token.
 _NON_ACCESS_TOKEN_TYPES = frozenset({"ID", "Refresh", "Offline"})
-_CLIENT_CLAIMS = ("client_id", "azp", "sub")  # RFC 9068, 2.2; OpenID Connect Core, 2
-_SCOPE_CLAIMS = ("scope", "scp")  # RFC 8693, 4.2; some providers use scp
+_CLIENT_ID_CLAIM_NAMES = ("client_id", "azp", "sub")  # RFC 9068, 2.2; OpenID Connect Core, 2
+_SCOPE_CLAIM_NAMES = ("scope", "scp")  # RFC 8693, 4.2; some providers use scp
 
-_MAX_DOCUMENT_BYTES = 512 * 1024  # ten times the largest known JWK Sets, with certificates
+_MAX_PROVIDER_RESPONSE_BYTES = 512 * 1024  # ten times the largest known JWK Sets, with certificates
 _MAX_PROVIDER_KEYS = 100
-_MIN_FETCH_INTERVAL_S = 5.0
+_MIN_KEY_FETCH_INTERVAL_S = 5.0
 _STALE_KEYS_GRACE_S = 3600.0  # how long the keys of an unreachable provider stay in use
 _LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 _OPENID_METADATA_PATH = "/.well-known/openid-configuration"
@@ -60,14 +60,14 @@ class IdentityProvider:
         self,
         config: SecurityConfig,
         now: Callable[[], float] = time.time,
-        keys: ProviderKeys | None = None,
+        keys: IdentityProviderKeyCache | None = None,
     ) -> None:
         """Create the verifier. Invalid provider settings raise `ConfigError`."""
         self.issuer = config.provider
-        self.cache_s = config.provider_cache_s
+        self.cache_lifetime_s = config.provider_cache_s
         self._config = config
-        self._now = now
-        self._keys = keys or ProviderKeys(config)
+        self._wall_clock = now
+        self._public_key_cache = keys or IdentityProviderKeyCache(config)
         self._audience = config.provider_audience or config.audience
 
     async def verify_jws(self, jws: Jws) -> TokenClaims:
@@ -84,7 +84,7 @@ class IdentityProvider:
                 "the token is signed by an algorithm that is not accepted from the provider"
             )
         self._validate_claims(jws.claims)  # reject most invalid tokens before fetching a key
-        key = await self._keys.find(jws.kid, jws.algorithm)
+        key = await self._public_key_cache.find(jws.kid, jws.algorithm)
         if key is None:
             raise invalid_token_error("the token's key is not one of the provider's")
         jws.verify(key.key, jws.algorithm)
@@ -96,10 +96,10 @@ class IdentityProvider:
         if claims.get("token_use", "access") != "access" or claims.get("typ") in _NON_ACCESS_TOKEN_TYPES:
             raise invalid_token_error("the token is not an access token")
         # Amazon Cognito's access tokens have no audience, and name the client that they were issued to instead.
-        audiences = claims.get("client_id") if _is_cognito(claims) else claims.get("aud")
+        audiences = claims.get("client_id") if _is_amazon_cognito_token(claims) else claims.get("aud")
         if audiences != self._audience and not (isinstance(audiences, list) and self._audience in audiences):
             raise invalid_token_error("the token is for another audience")
-        expires = check_times(claims, self._now(), self._config.provider_leeway_s)
+        expires = validate_time_claims(claims, self._wall_clock(), self._config.provider_leeway_s)
         return TokenClaims(
             self.issuer,
             self._extract_client_id(claims),
@@ -116,17 +116,17 @@ class IdentityProvider:
             if not isinstance(name, str) or not name:
                 raise invalid_token_error("the token lacks the claim that names the client")
             return name
-        for claim in _CLIENT_CLAIMS:
+        for claim in _CLIENT_ID_CLAIM_NAMES:
             if claim in claims:
                 return require_string_claim(claims, claim)
         raise invalid_token_error("the token names no client: it has neither client_id nor azp nor sub")
 
     def _extract_groups(self, claims: Mapping[str, Any]) -> tuple[str, ...]:
         groups = _find_claim(claims, self._config.provider_groups_claim)
-        return () if groups is None else _parse_name_list(groups, "the claim of groups")
+        return () if groups is None else _parse_string_list_claim(groups, "the claim of groups")
 
 
-def _is_cognito(claims: Mapping[str, Any]) -> bool:
+def _is_amazon_cognito_token(claims: Mapping[str, Any]) -> bool:
     return "aud" not in claims and claims.get("token_use") == "access"
 
 
@@ -142,7 +142,7 @@ def _find_claim(claims: Mapping[str, Any], name: str) -> Any:
     return value
 
 
-def _parse_name_list(value: Any, claim_description: str) -> tuple[str, ...]:
+def _parse_string_list_claim(value: Any, claim_description: str) -> tuple[str, ...]:
     if isinstance(value, str):
         return tuple(value.split())
     if isinstance(value, list) and all(isinstance(part, str) for part in value):
@@ -154,9 +154,9 @@ def _extract_scopes(claims: Mapping[str, Any]) -> frozenset[Scope] | None:
     """Return the broker's scopes that the token names, or None if it names none, so that permissions alone decide."""
     names = [
         name
-        for claim in _SCOPE_CLAIMS
+        for claim in _SCOPE_CLAIM_NAMES
         if claim in claims
-        for name in _parse_name_list(claims[claim], "the claim of scopes")
+        for name in _parse_string_list_claim(claims[claim], "the claim of scopes")
     ]
     return parse_scopes(" ".join(names)) or None
 
@@ -165,7 +165,7 @@ class _InvalidProviderResponse(Exception):
     """Error raised when a response of the identity provider cannot be used."""
 
 
-class ProviderKeys:
+class IdentityProviderKeyCache:
     """Cache of the provider's public keys, found through OpenID Connect Discovery 1.0 and the provider's JWK Set.
 
     The keys are fetched for the first token, and refreshed in the background once they are older than
@@ -194,11 +194,11 @@ class ProviderKeys:
                     f"security.provider_algorithms: {algorithm!r} is not among {', '.join(_KEY_TYPE_BY_ALGORITHM)}"
                 )
         self._config = config
-        self._now = now
+        self._clock = now
         # Created once, since that takes longer than a fetch.
-        self._tls = _create_tls_context(config.provider_ca)
+        self._ssl_context = _create_tls_context(config.provider_ca)
         self._keys: list[dict[str, Any]] = []
-        self._last_success_at = self._last_attempt_at = self._last_refetch_at = -math.inf
+        self._last_successful_fetch_at = self._last_fetch_attempt_at = self._last_refetch_at = -math.inf
         self._fetch_task: asyncio.Task[None] | None = None
 
     async def find(self, kid: str | None, algorithm: str) -> PyJWK | None:
@@ -208,14 +208,14 @@ class ProviderKeys:
             Overloaded: The key is unknown, and the provider is unreachable.
         """
         key = self._find_cached(kid, algorithm)
-        age = self._now() - self._last_success_at
+        age = self._clock() - self._last_successful_fetch_at
         if key is not None and age <= self._config.provider_cache_s + _STALE_KEYS_GRACE_S:
             if age > self._config.provider_cache_s:
                 self._start_fetch()
             return key
         if (fetch_task := self._start_fetch(for_unknown_key=True)) is not None:
             await asyncio.shield(fetch_task)  # other requests wait for the same fetch
-        if self._last_success_at < self._last_attempt_at:
+        if self._last_successful_fetch_at < self._last_fetch_attempt_at:
             raise Overloaded("the identity provider that issued this token can't be reached")
         return self._find_cached(kid, algorithm)
 
@@ -240,20 +240,20 @@ class ProviderKeys:
         """
         if self._fetch_task is not None:
             return self._fetch_task
-        may_be_new_key = for_unknown_key and self._last_success_at == self._last_attempt_at
+        may_be_new_key = for_unknown_key and self._last_successful_fetch_at == self._last_fetch_attempt_at
         if (
-            self._now() - (self._last_refetch_at if may_be_new_key else self._last_attempt_at)
-            < _MIN_FETCH_INTERVAL_S
+            self._clock() - (self._last_refetch_at if may_be_new_key else self._last_fetch_attempt_at)
+            < _MIN_KEY_FETCH_INTERVAL_S
         ):
             return None
         if self._keys:
-            self._last_refetch_at = self._now()
+            self._last_refetch_at = self._clock()
         self._fetch_task = asyncio.get_running_loop().create_task(self._refresh())
         return self._fetch_task
 
     async def _refresh(self) -> None:
         """Fetch the keys into the cache. On failure, log the error and keep the old keys."""
-        started_at = self._now()
+        started_at = self._clock()
         try:
             async with asyncio.timeout(self._config.provider_timeout_s):
                 keys = await self._download_keys()
@@ -261,16 +261,18 @@ class ProviderKeys:
             _log.warning(
                 "the identity provider's keys could not be fetched: %s", str(error) or type(error).__name__
             )
-            self._last_attempt_at = self._now()
+            self._last_fetch_attempt_at = self._clock()
         else:
             self._keys = keys
-            self._last_success_at = self._last_attempt_at = started_at
+            self._last_successful_fetch_at = self._last_fetch_attempt_at = started_at
         finally:
             self._fetch_task = None
 
     async def _download_keys(self) -> list[dict[str, Any]]:
         # Use a new client for each fetch, since a connection would not survive the minutes between fetches.
-        async with httpx.AsyncClient(verify=self._tls, timeout=self._config.provider_timeout_s) as http:
+        async with httpx.AsyncClient(
+            verify=self._ssl_context, timeout=self._config.provider_timeout_s
+        ) as http:
             url = self._config.provider_jwks or await self._discover_jwks_url(http)
             keys = (await _fetch_json(http, url)).get("keys")
         if not isinstance(keys, list) or not all(isinstance(key, dict) for key in keys):
@@ -322,8 +324,8 @@ async def _fetch_json(http: httpx.AsyncClient, url: str, *, optional: bool = Fal
         content = bytearray()
         async for chunk in response.aiter_raw():
             content += chunk
-            if len(content) > _MAX_DOCUMENT_BYTES:
-                raise _InvalidProviderResponse(f"{url} has more than {_MAX_DOCUMENT_BYTES} bytes")
+            if len(content) > _MAX_PROVIDER_RESPONSE_BYTES:
+                raise _InvalidProviderResponse(f"{url} has more than {_MAX_PROVIDER_RESPONSE_BYTES} bytes")
     try:
         document = json.loads(content)
     except (ValueError, RecursionError):

@@ -15,7 +15,7 @@ from triplewire.broker.rights import Scope
 from .permissions import Permissions
 
 # SEPA's test client. Its secret equals its name, and is public.
-TEST_IDENTITY = "SEPATest"
+SEPA_TEST_CLIENT_ID = "SEPATest"
 _TEST_TOKEN_LIFETIME_S = 5.0
 MAX_IDENTITY_CHARS = 256
 
@@ -32,19 +32,19 @@ class RegistrationPolicy:
         Raises:
             ConfigError: `identity_pattern` is not a regular expression.
         """
-        self._policy = config.registration
+        self._registration_mode = config.registration
         self._allows_test_identity = config.test_identity
         self._token_lifetime_s = config.token_s
         self._permissions = permissions
         self.allows_reregistration = config.reregistration
         try:
-            self._pattern = re.compile(config.identity_pattern)
+            self._allowed_identity_pattern = re.compile(config.identity_pattern)
         except re.error as error:
             raise ConfigError(
                 f"security.identity_pattern {config.identity_pattern!r} is not a regular expression: {error}"
             ) from error
 
-    def check_identity(self, identity: str, *, local: bool) -> None:
+    def check_identity_may_register(self, identity: str, *, local: bool) -> None:
         """Check that the policy lets `identity` register, regardless of whether it is registered already.
 
         The first caller to register an identity gets it, so an administrator may register only from this
@@ -59,30 +59,30 @@ class RegistrationPolicy:
                 f"client_identity must be 1 to {MAX_IDENTITY_CHARS} characters that can be printed",
                 code="invalid_client_metadata",
             )
-        allowed = self._policy_allows(identity) and (
+        allowed = self._mode_allows_identity(identity) and (
             local or Scope.ADMIN not in self.allowed_scopes(identity)
         )
         if not self.is_test_client(identity) and not allowed:
             raise Unauthorized("the identity may not register", code="not_authorized_identity")
 
-    def _policy_allows(self, identity: str) -> bool:
-        match self._policy:
+    def _mode_allows_identity(self, identity: str) -> bool:
+        match self._registration_mode:
             case "open":
                 return True
             case "pattern":
-                return self._pattern.fullmatch(identity) is not None
+                return self._allowed_identity_pattern.fullmatch(identity) is not None
             case "listed":
-                return self._permissions.is_listed(identity)
+                return self._permissions.is_listed_for_registration(identity)
             case _:
                 return False
 
     def is_test_client(self, client_id: str) -> bool:
         """Return whether `client_id` is SEPA's public test client, and that client is enabled."""
-        return self._allows_test_identity and client_id == TEST_IDENTITY
+        return self._allows_test_identity and client_id == SEPA_TEST_CLIENT_ID
 
-    def is_test_secret(self, secret: str) -> bool:
+    def is_test_client_secret(self, secret: str) -> bool:
         """Return whether `secret` is the secret of SEPA's test client."""
-        return hmac.compare_digest(secret.encode("utf-8", "surrogatepass"), TEST_IDENTITY.encode())
+        return hmac.compare_digest(secret.encode("utf-8", "surrogatepass"), SEPA_TEST_CLIENT_ID.encode())
 
     def token_lifetime_s(self, client_id: str) -> float:
         """Return the lifetime of the client's tokens in seconds."""
@@ -94,5 +94,5 @@ class RegistrationPolicy:
 
     def allowed_scopes(self, client_id: str) -> frozenset[Scope]:
         """Return the scopes that the client's tokens may have. The test client never gets the admin scope."""
-        scopes, _ = self._permissions.for_client(client_id)
+        scopes, _ = self._permissions.get_client_scopes_and_rights(client_id)
         return scopes - {Scope.ADMIN} if self.is_test_client(client_id) else scopes

@@ -24,34 +24,36 @@ from triplewire.broker.errors import ConfigError, TooManyRequests
 from .sites import rate_limit_key
 
 _SECRET_BYTES = 32
-_DEFAULT_CACHE_SIZE = 10_000
+_DEFAULT_VERIFIED_SECRET_CACHE_SIZE = 10_000
 # RFC 9106, 3.1: at least 8 KiB of memory for each lane, and at least one round.
-_MIN_MEMORY_KIB, _MAX_MEMORY_KIB = 8, 4 * 1024 * 1024
+_MIN_ARGON2_MEMORY_KIB, _MAX_ARGON2_MEMORY_KIB = 8, 4 * 1024 * 1024
 _MAX_HASH_ROUNDS = 1000
-FAILURE_WINDOW_S = 60.0
+FAILED_ATTEMPT_WINDOW_S = 60.0
 _MAX_TRACKED_ADDRESSES = 10_000
 
 
 class SecretHasher:
     """Thread-safe generator, hasher and verifier of client secrets. Keep `hash` and `matches` off the event loop."""
 
-    def __init__(self, memory_kib: int, rounds: int, cache_size: int = _DEFAULT_CACHE_SIZE) -> None:
+    def __init__(
+        self, memory_kib: int, rounds: int, cache_size: int = _DEFAULT_VERIFIED_SECRET_CACHE_SIZE
+    ) -> None:
         """Set the Argon2 cost of one verification, and the number of clients whose verified secret is cached.
 
         Raises:
             ConfigError: The cost is too low for Argon2, or too high for a machine.
         """
-        if not _MIN_MEMORY_KIB <= memory_kib <= _MAX_MEMORY_KIB:
+        if not _MIN_ARGON2_MEMORY_KIB <= memory_kib <= _MAX_ARGON2_MEMORY_KIB:
             raise ConfigError(
-                f"security.secret_kib must be {_MIN_MEMORY_KIB} to {_MAX_MEMORY_KIB}, not {memory_kib}"
+                f"security.secret_kib must be {_MIN_ARGON2_MEMORY_KIB} to {_MAX_ARGON2_MEMORY_KIB}, not {memory_kib}"
             )
         if not 1 <= rounds <= _MAX_HASH_ROUNDS:
             raise ConfigError(f"security.secret_rounds must be 1 to {_MAX_HASH_ROUNDS}, not {rounds}")
         self._argon2 = PasswordHasher(time_cost=rounds, memory_cost=memory_kib, parallelism=1)
         self._dummy_hash = self._argon2.hash(self.generate_secret())
-        self._hmac_key = secrets.token_bytes(32)
-        self._verified_digests: OrderedDict[str, bytes] = OrderedDict()
-        self._cache_size = cache_size
+        self._cache_digest_hmac_key = secrets.token_bytes(32)
+        self._verified_secret_digests_by_client: OrderedDict[str, bytes] = OrderedDict()
+        self._max_cached_verifications = cache_size
         self._lock = Lock()
 
     @staticmethod
@@ -73,29 +75,31 @@ class SecretHasher:
             return False
         return is_match and hashed is not None
 
-    def matches_cached(self, client_id: str, hashed: str, secret: str) -> bool:
+    def matches_cached_verification(self, client_id: str, hashed: str, secret: str) -> bool:
         """Return whether the cache shows that `secret` matches the hash. This takes about a microsecond."""
-        cached_digest = self._verified_digests.get(client_id)
-        return cached_digest is not None and hmac.compare_digest(cached_digest, self._digest(hashed, secret))
+        cached_digest = self._verified_secret_digests_by_client.get(client_id)
+        return cached_digest is not None and hmac.compare_digest(
+            cached_digest, self._compute_cache_digest(hashed, secret)
+        )
 
-    def cache_match(self, client_id: str, hashed: str, secret: str) -> None:
+    def cache_successful_verification(self, client_id: str, hashed: str, secret: str) -> None:
         """Cache that `secret` matches the hash, evicting the oldest entry if the cache is full."""
         with self._lock:
-            self._verified_digests[client_id] = self._digest(hashed, secret)
-            self._verified_digests.move_to_end(client_id)
-            while len(self._verified_digests) > self._cache_size:
-                self._verified_digests.popitem(last=False)
+            self._verified_secret_digests_by_client[client_id] = self._compute_cache_digest(hashed, secret)
+            self._verified_secret_digests_by_client.move_to_end(client_id)
+            while len(self._verified_secret_digests_by_client) > self._max_cached_verifications:
+                self._verified_secret_digests_by_client.popitem(last=False)
 
-    def evict(self, client_id: str) -> None:
+    def evict_cached_verification(self, client_id: str) -> None:
         """Remove a client's entry from the cache of verified secrets."""
         with self._lock:
-            self._verified_digests.pop(client_id, None)
+            self._verified_secret_digests_by_client.pop(client_id, None)
 
-    def _digest(self, hashed: str, secret: str) -> bytes:
+    def _compute_cache_digest(self, hashed: str, secret: str) -> bytes:
         # Include the hash, so that an entry cannot outlive it: a verification may finish after the client got a new
         # secret.
         return hmac.new(
-            self._hmac_key, f"{hashed}\0{secret}".encode("utf-8", "surrogatepass"), sha256
+            self._cache_digest_hmac_key, f"{hashed}\0{secret}".encode("utf-8", "surrogatepass"), sha256
         ).digest()
 
 
@@ -104,27 +108,27 @@ class FailedAttemptLimiter:
 
     def __init__(self, limit: int, now: Callable[[], float] = time.monotonic) -> None:
         """Create a limiter that blocks an address after `limit` failures. A limit of 0 disables it."""
-        self._limit = limit
-        self._now = now
-        self._failures: OrderedDict[str, deque[float]] = OrderedDict()
+        self._max_failures_per_minute = limit
+        self._clock = now
+        self._failure_times_by_address: OrderedDict[str, deque[float]] = OrderedDict()
 
     def __len__(self) -> int:
         """Return the number of tracked addresses."""
-        return len(self._failures)
+        return len(self._failure_times_by_address)
 
-    def check(self, address: str) -> None:
+    def check_address_not_blocked(self, address: str) -> None:
         """Check that `address` may make another attempt.
 
         Raises:
             TooManyRequests: The address has failed too often. `retry_after_s` says when to retry.
         """
-        failures = self._failures.get(rate_limit_key(address))
-        if failures is None or len(failures) < self._limit:
+        failures = self._failure_times_by_address.get(rate_limit_key(address))
+        if failures is None or len(failures) < self._max_failures_per_minute:
             return
-        wait_s = failures[0] + FAILURE_WINDOW_S - self._now()
+        wait_s = failures[0] + FAILED_ATTEMPT_WINDOW_S - self._clock()
         if wait_s > 0:
             error = TooManyRequests(
-                f"{self._limit} wrong secrets or registrations from this address within a minute"
+                f"{self._max_failures_per_minute} wrong secrets or registrations from this address within a minute"
                 " (security.attempts_per_minute)"
             )
             error.retry_after_s = math.ceil(wait_s)
@@ -132,11 +136,13 @@ class FailedAttemptLimiter:
 
     def record_failure(self, address: str) -> None:
         """Count a failed attempt of `address`, evicting the least recent address if too many are tracked."""
-        if not self._limit:
+        if not self._max_failures_per_minute:
             return
         site = rate_limit_key(address)
-        failures = self._failures.setdefault(site, deque(maxlen=self._limit))
-        failures.append(self._now())
-        self._failures.move_to_end(site)
-        while len(self._failures) > _MAX_TRACKED_ADDRESSES:
-            self._failures.popitem(last=False)
+        failures = self._failure_times_by_address.setdefault(
+            site, deque(maxlen=self._max_failures_per_minute)
+        )
+        failures.append(self._clock())
+        self._failure_times_by_address.move_to_end(site)
+        while len(self._failure_times_by_address) > _MAX_TRACKED_ADDRESSES:
+            self._failure_times_by_address.popitem(last=False)

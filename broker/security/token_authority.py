@@ -2,7 +2,7 @@
 
 A token is verified once, and its claims are cached. Its access is computed from the claims, the permissions and the
 revocations. A generation counter increases when permissions or revocations change, which makes the access be
-recomputed. So `cached_access`, which runs for every request, costs one hash, one lookup and two comparisons.
+recomputed. So `get_cached_token_access`, which runs for every request, costs one hash, one lookup and two comparisons.
 """
 
 from __future__ import annotations
@@ -38,10 +38,10 @@ class TokenAccess(Access):
 
 @dataclass(slots=True)
 class _CachedToken:
-    access: Access
+    granted_access: Access
     claims: TokenClaims
     valid_until: float  # when the token must be verified again, in seconds since the epoch
-    generation: int
+    permissions_version: int
 
 
 class TokenAuthority:
@@ -69,17 +69,17 @@ class TokenAuthority:
             raise ConfigError("security.provider: required, because this broker issues no tokens")
         if provider is not None and tokens is not None and provider.issuer == tokens.issuer:
             raise ConfigError("security.issuer and security.provider must differ")
-        self._tokens = tokens
+        self._local_token_issuer = tokens
         self._permissions = permissions
         self._revocations = revocations
-        self._provider = provider
+        self._identity_provider = provider
         self._max_cached_tokens = max_cached_tokens
-        self._now = now
-        self._generation = 0
+        self._wall_clock = now
+        self._permissions_version = 0
         self._token_cache: OrderedDict[bytes, _CachedToken] = OrderedDict()
-        self._notifier = ChangeNotifier("permissions and revocations")
+        self._permission_change_notifier = ChangeNotifier("permissions and revocations")
 
-    def cached_access(self, token: str) -> Access | None:
+    def get_cached_token_access(self, token: str) -> Access | None:
         """Return the access of a cached token that is still valid, or None."""
         if len(token) > MAX_TOKEN_CHARS:
             return None
@@ -87,15 +87,17 @@ class TokenAuthority:
         entry = self._token_cache.get(key)
         if entry is None:
             return None
-        if entry.valid_until <= self._now():
+        if entry.valid_until <= self._wall_clock():
             del self._token_cache[key]
             return None
-        if entry.generation != self._generation and not self._refresh_entry(key, entry):
+        if entry.permissions_version != self._permissions_version and not self._recompute_cached_access(
+            key, entry
+        ):
             return None
         self._token_cache.move_to_end(key)
-        return entry.access
+        return entry.granted_access
 
-    async def access(self, token: str | None) -> Access:
+    async def verify_token(self, token: str | None) -> Access:
         """Verify a token, cache it, and return its access.
 
         Raises:
@@ -105,49 +107,54 @@ class TokenAuthority:
         if not token:
             description = "no token: send Authorization: Bearer"
             raise Unauthorized(description, code="invalid_request", challenge=_BEARER_CHALLENGE)
-        if (cached := self.cached_access(token)) is not None:
+        if (cached := self.get_cached_token_access(token)) is not None:
             return cached
         jws = Jws.parse(token)
         # The unverified claim only selects the verifier, and each verifier checks the issuer itself.
-        if self._provider is not None and jws.claims.get("iss") == self._provider.issuer:
-            claims = await self._provider.verify_jws(jws)
-            valid_until = min(claims.expires, self._now() + self._provider.cache_s)
-        elif self._tokens is not None:
-            claims = self._tokens.verify_jws(jws)
-            valid_until = claims.expires
+        if self._identity_provider is not None and jws.claims.get("iss") == self._identity_provider.issuer:
+            claims = await self._identity_provider.verify_jws(jws)
+            valid_until = min(
+                claims.expires_at, self._wall_clock() + self._identity_provider.cache_lifetime_s
+            )
+        elif self._local_token_issuer is not None:
+            claims = self._local_token_issuer.verify_jws(jws)
+            valid_until = claims.expires_at
         else:
             raise invalid_token_error("the token is another issuer's")
         return self._cache_token(token, claims, valid_until)
 
-    def revalidate(self, access: Access) -> Access | None:
+    def revalidate_access(self, access: Access) -> Access | None:
         """Recompute `access`, or return None if its token expired, was revoked, or was not verified by this class."""
         if not isinstance(access, TokenAccess) or access.claims is None:
             return None
-        if access.expires_at <= self._now() or self._is_revoked(access.claims):
+        if access.expires_at <= self._wall_clock() or self._is_revoked(access.claims):
             return None
         return self._compute_access(access.claims)
 
-    def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
+    def add_permission_change_listener(self, changed: Callable[[], None]) -> Callable[[], None]:
         """Register a callback for revocations and permission changes, and return a function that unregisters it."""
-        return self._notifier.listen(changed)
+        return self._permission_change_notifier.add_listener(changed)
 
-    def notify_changed(self) -> None:
+    def notify_permissions_changed(self) -> None:
         """Invalidate all cached access and notify the listeners, after a revocation or a change of permissions."""
-        self._generation += 1
-        self._notifier.notify()
+        self._permissions_version += 1
+        self._permission_change_notifier.notify()
 
     def reload_permissions(self) -> bool:
         """Reload the permissions file, and return whether that succeeded."""
         if not self._permissions.reload():
             return False
-        self.notify_changed()
+        self.notify_permissions_changed()
         return True
 
-    def _refresh_entry(self, key: bytes, entry: _CachedToken) -> bool:
+    def _recompute_cached_access(self, key: bytes, entry: _CachedToken) -> bool:
         if self._is_revoked(entry.claims):
             del self._token_cache[key]
             return False
-        entry.access, entry.generation = self._compute_access(entry.claims), self._generation
+        entry.granted_access, entry.permissions_version = (
+            self._compute_access(entry.claims),
+            self._permissions_version,
+        )
         return True
 
     def _cache_token(self, token: str, claims: TokenClaims, valid_until: float) -> Access:
@@ -155,18 +162,24 @@ class TokenAuthority:
             raise invalid_token_error("the token was revoked")
         access = self._compute_access(claims)
         if self._max_cached_tokens:
-            self._token_cache[hash_token(token)] = _CachedToken(access, claims, valid_until, self._generation)
+            self._token_cache[hash_token(token)] = _CachedToken(
+                access, claims, valid_until, self._permissions_version
+            )
             if len(self._token_cache) > self._max_cached_tokens:
                 self._token_cache.popitem(last=False)
         return access
 
     def _is_revoked(self, claims: TokenClaims) -> bool:
-        return self._revocations.is_revoked(claims.client, claims.jti, claims.issued_at)
+        return self._revocations.is_revoked(claims.client_id, claims.jti, claims.issued_at)
 
     def _compute_access(self, claims: TokenClaims) -> TokenAccess:
-        is_from_provider = self._tokens is None or claims.issuer != self._tokens.issuer
-        allowed_scopes, rights = self._permissions.for_client(
-            claims.client, claims.groups, provider=is_from_provider
+        is_from_provider = (
+            self._local_token_issuer is None or claims.issuer != self._local_token_issuer.issuer
+        )
+        allowed_scopes, rights = self._permissions.get_client_scopes_and_rights(
+            claims.client_id, claims.groups, provider=is_from_provider
         )
         scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
-        return TokenAccess(claims.client, scopes, rights, claims.expires, claims.issuer, claims.jti, claims)
+        return TokenAccess(
+            claims.client_id, scopes, rights, claims.expires_at, claims.issuer, claims.jti, claims
+        )

@@ -18,7 +18,7 @@ from triplewire.broker.rights import Scope
 from triplewire.broker.telemetry import metrics
 
 from .authority import RevocationList
-from .claims import TokenClaims, check_times, parse_scopes, require_string_claim, require_time_claim
+from .claims import TokenClaims, parse_scopes, require_string_claim, require_time_claim, validate_time_claims
 from .jws import ACCESS_TOKEN_TYPES, Jws, invalid_token_error
 from .keys import SigningKeyStore
 from .registration import RegistrationPolicy
@@ -26,11 +26,11 @@ from .registration import RegistrationPolicy
 
 @dataclass(frozen=True, slots=True)
 class IssuedToken:
-    """A newly issued access token. `expires` is in seconds since the epoch."""
+    """A newly issued access token. `expires_at` is in seconds since the epoch."""
 
     token: str = field(repr=False)
     jti: str
-    expires: float
+    expires_at: float
     lifetime_s: float
     scopes: frozenset[Scope]
 
@@ -42,15 +42,15 @@ class TokenIssuer:
         self, keys: SigningKeyStore, issuer: str, audience: str, now: Callable[[], float] = time.time
     ) -> None:
         self.issuer = issuer
-        self._keys = keys
+        self._signing_key_store = keys
         self._audience = audience
-        self._now = now
+        self._wall_clock = now
 
     def issue(self, client_id: str, scopes: frozenset[Scope], lifetime_s: float) -> IssuedToken:
         """Issue a signed token for a client. A token that outlives `security.token_s` may outlive its signing key."""
         # Use fractions of a second, which RFC 7519, 2 allows. Whole seconds would shorten a 5 s token by up to a
         # fifth, and leave open whether a token was issued before a revocation in the same second.
-        now = math.floor(self._now() * 1000) / 1000
+        now = math.floor(self._wall_clock() * 1000) / 1000
         expires = round(now + lifetime_s, 3)
         jti = secrets.token_urlsafe(16)
         claims = {
@@ -64,9 +64,9 @@ class TokenIssuer:
             "jti": jti,
             "scope": " ".join(sorted(scope.value for scope in scopes)),
         }
-        key = self._keys.current
+        key = self._signing_key_store.current_signing_key
         token = jwt.encode(
-            claims, key.private, algorithm=key.algorithm, headers={"kid": key.kid, "typ": "at+jwt"}
+            claims, key.private_key, algorithm=key.algorithm, headers={"kid": key.kid, "typ": "at+jwt"}
         )
         return IssuedToken(token, jti, expires, lifetime_s, scopes)
 
@@ -82,10 +82,10 @@ class TokenIssuer:
         """Verify a token that is already parsed, as `verify` does, and return its claims."""
         if jws.header.get("typ") not in ACCESS_TOKEN_TYPES:  # RFC 9068, 4
             raise invalid_token_error("the token is not an access token")
-        key = self._keys.find(jws.kid or "")
+        key = self._signing_key_store.find(jws.kid or "")
         if key is None:
             raise invalid_token_error("the token's key is not known, or not any more")
-        jws.verify(key.public, key.algorithm)
+        jws.verify(key.public_key, key.algorithm)
         return self._validate_claims(jws.claims)
 
     def _validate_claims(self, claims: dict[str, Any]) -> TokenClaims:
@@ -93,7 +93,7 @@ class TokenIssuer:
             raise invalid_token_error("the token is another issuer's")
         if require_string_claim(claims, "aud") != self._audience:
             raise invalid_token_error("the token is for another audience")
-        expires = check_times(claims, self._now())
+        expires = validate_time_claims(claims, self._wall_clock())
         client = require_string_claim(claims, "client_id")
         if require_string_claim(claims, "sub") != client:  # RFC 9068, 2.2: equal if no user is involved
             raise invalid_token_error("the token's claims sub and client_id differ")
@@ -119,7 +119,7 @@ class TokenIssuer:
 class TokenGrantResult:
     """A granted token and its remaining lifetime in whole seconds (RFC 6749, 5.1)."""
 
-    issued: IssuedToken
+    issued_token: IssuedToken
     expires_in: int
 
 
@@ -138,12 +138,12 @@ class TokenGranter:
         now: Callable[[], float] = time.time,
     ) -> None:
         """Read the settings `token_while_valid` and `tokens_known`. `now` returns seconds since the epoch."""
-        self._policy_while_valid = config.token_while_valid
-        self._max_tracked_clients = config.tokens_known
-        self._registration = registration
-        self._tokens = tokens
+        self._reissue_policy = config.token_while_valid
+        self._max_remembered_client_tokens = config.tokens_known
+        self._registration_policy = registration
+        self._token_issuer = tokens
         self._revocations = revocations
-        self._now = now
+        self._wall_clock = now
         self._last_token_by_client: OrderedDict[str, IssuedToken] = OrderedDict()
 
     def grant(self, client_id: str, requested_scopes: frozenset[Scope] | None = None) -> TokenGrantResult:
@@ -153,40 +153,42 @@ class TokenGranter:
             RequestError: No requested scope is allowed (`invalid_scope`), or the client still has a valid
                 token (`invalid_grant`).
         """
-        permitted = self._registration.allowed_scopes(client_id)
+        permitted = self._registration_policy.allowed_scopes(client_id)
         scopes = permitted if requested_scopes is None else permitted & requested_scopes
         if not scopes:
             raise RequestError("the client may have none of these scopes", code="invalid_scope")
-        last_token = None if self._policy_while_valid == "new" else self._find_valid_token(client_id)
+        last_token = (
+            None if self._reissue_policy == "new" else self._find_still_valid_previous_token(client_id)
+        )
         if last_token is not None:
-            if self._policy_while_valid == "refuse":
+            if self._reissue_policy == "refuse":
                 raise RequestError(
                     "the client has a token that is still valid (security.token_while_valid)",
                     code="invalid_grant",
                 )
             if last_token.scopes == scopes:
-                return TokenGrantResult(last_token, int(last_token.expires - self._now()))
+                return TokenGrantResult(last_token, int(last_token.expires_at - self._wall_clock()))
         return self._issue_new_token(client_id, scopes)
 
     def _issue_new_token(self, client_id: str, scopes: frozenset[Scope]) -> TokenGrantResult:
-        lifetime_s = self._registration.token_lifetime_s(client_id)
-        issued = self._tokens.issue(client_id, scopes, lifetime_s)
+        lifetime_s = self._registration_policy.token_lifetime_s(client_id)
+        issued = self._token_issuer.issue(client_id, scopes, lifetime_s)
         metrics.TOKENS_ISSUED.inc()
-        if self._policy_while_valid != "new":
+        if self._reissue_policy != "new":
             self._last_token_by_client[client_id] = issued
             self._last_token_by_client.move_to_end(client_id)
-            while len(self._last_token_by_client) > self._max_tracked_clients:
+            while len(self._last_token_by_client) > self._max_remembered_client_tokens:
                 self._last_token_by_client.popitem(last=False)
         return TokenGrantResult(issued, int(lifetime_s))
 
-    def _find_valid_token(self, client_id: str) -> IssuedToken | None:
+    def _find_still_valid_previous_token(self, client_id: str) -> IssuedToken | None:
         """Return the client's previous token if it is valid for at least another second, or else None."""
         last_token = self._last_token_by_client.get(client_id)
         if last_token is None:
             return None
-        issued_at = last_token.expires - last_token.lifetime_s
+        issued_at = last_token.expires_at - last_token.lifetime_s
         revoked = self._revocations.is_revoked(client_id, last_token.jti, issued_at)
-        if not revoked and last_token.expires - self._now() >= 1:
+        if not revoked and last_token.expires_at - self._wall_clock() >= 1:
             return last_token
         del self._last_token_by_client[client_id]
         return None

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from triplewire.broker.security.authority import Authority, OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority, Authority
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -17,13 +17,13 @@ class AccessControl:
     """The security components of a broker. The defaults allow everything.
 
     Attributes:
-        authority: Validates tokens.
-        routes: The routes of the authorization server.
-        open_paths: The paths that need no token.
-        reload: Reloads the permissions file, and returns whether that succeeded.
+        token_authority: Validates tokens.
+        oauth_routes: The routes of the authorization server.
+        unauthenticated_paths: The paths that need no token.
+        reload_permissions: Reloads the permissions file, and returns whether that succeeded.
     """
 
-    authority: Authority = field(default_factory=OpenAuthority)
-    routes: tuple[APIRouter, ...] = ()
-    open_paths: frozenset[str] = frozenset()
-    reload: Callable[[], bool] = lambda: True
+    token_authority: Authority = field(default_factory=AllowAllAuthority)
+    oauth_routes: tuple[APIRouter, ...] = ()
+    unauthenticated_paths: frozenset[str] = frozenset()
+    reload_permissions: Callable[[], bool] = lambda: True

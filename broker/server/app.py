@@ -16,17 +16,17 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.repair import repair as repair_journal
-from triplewire.broker.readers.launchers import DiskLauncher, ForkLauncher
-from triplewire.broker.readers.pool import ReaderPool
+from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
+from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.broker.store.evaluator import BudgetedEvaluator
+from triplewire.broker.store.evaluator import TimeLimitedQueryEvaluator
 from triplewire.broker.store.protocol import Store
 from triplewire.gates.tls import ServerCertificate
 from triplewire.gates.websocket.server import WebSocketGate
 
 from . import programs
 from .ports import ListeningAddresses, open_http_ports, open_websocket_ports
-from .status import format_banner
+from .status import format_startup_banner
 from .wiring import Broker, open_access_control
 
 if TYPE_CHECKING:
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("triplewire.broker.app")
 
-_MAX_ENDPOINT_WAIT_S = 0.5  # after this time, a subscription is evaluated in the background
+_MAX_REMOTE_ENDPOINT_WAIT_S = 0.5  # after this time, a subscription is evaluated in the background
 
-_MAINTENANCE_INTERVAL_S = 0.25  # how often to check whether a snapshot or a compaction is due
+_STORE_MAINTENANCE_INTERVAL_S = 0.25  # how often to check whether a snapshot or a compaction is due
 _HEALTH_CHECK_INTERVAL_S = 1.0
 
 
@@ -50,37 +50,43 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
     if config.store.query_endpoint:
         from triplewire.broker.remote_store.store import EndpointStore  # noqa: PLC0415 - avoids loading an HTTP client
 
-        return EndpointStore(config.store, config.sparql, config.limits, _MAX_ENDPOINT_WAIT_S)
+        return EndpointStore(config.store, config.sparql, config.limits, _MAX_REMOTE_ENDPOINT_WAIT_S)
     dataset = open_dataset(config.store, config.journal)
     scheduler, limits = config.scheduler, config.limits
-    readers = open_readers(dataset, scheduler, limits)
+    readers = open_query_process_pool(dataset, scheduler, limits)
     evaluators = None
     if readers is not None:
         # One process is for the core. Background evaluations reserve their own.
-        pool = _create_reader_processes(dataset, 1, scheduler, limits)
-        evaluators = BudgetedEvaluator(dataset, pool, limits, scheduler.evaluation_s)
+        pool = _create_query_process_pool(dataset, 1, scheduler, limits)
+        evaluators = TimeLimitedQueryEvaluator(dataset, pool, limits, scheduler.evaluation_s)
     return EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
 
 
-def open_readers(dataset: Dataset, config: SchedulerConfig, limits: LimitsConfig) -> ReaderPool | None:
+def open_query_process_pool(
+    dataset: Dataset, config: SchedulerConfig, limits: LimitsConfig
+) -> ReaderProcessPool | None:
     """Create the reader processes for a dataset, or return None if the settings run queries in threads."""
     if config.reader_isolation != "process":
         return None
-    dataset.has_forked_readers = not dataset.is_on_disk
-    return _create_reader_processes(dataset, config.readers, config, limits)
+    dataset.has_forked_reader_processes = not dataset.is_on_disk
+    return _create_query_process_pool(dataset, config.readers, config, limits)
 
 
-def _create_reader_processes(
+def _create_query_process_pool(
     dataset: Dataset, count: int, config: SchedulerConfig, limits: LimitsConfig
-) -> ReaderPool:
-    source: ForkLauncher | DiskLauncher = ForkLauncher(dataset.store_lock, lambda: dataset.store)
+) -> ReaderProcessPool:
+    source: ForkedReaderProcessLauncher | DiskStoreReaderProcessLauncher = ForkedReaderProcessLauncher(
+        dataset.store_lock, lambda: dataset.store
+    )
     if dataset.is_on_disk:
-        assert dataset.storage is not None
-        source = DiskLauncher(dataset.storage.directory / "store", dataset.store_lock, lambda: dataset.store)
-    processes = ReaderPool(
+        assert dataset.persistent_storage is not None
+        source = DiskStoreReaderProcessLauncher(
+            dataset.persistent_storage.directory / "store", dataset.store_lock, lambda: dataset.store
+        )
+    processes = ReaderProcessPool(
         source, count, limits.query_bytes, config.reader_idle_s, config.reader_pending_quads
     )
-    dataset.add_listener(processes.record_write, processes.retire_all)
+    dataset.add_change_listener(processes.add_delta_to_backlogs, processes.retire_all_processes)
     return processes
 
 
@@ -89,7 +95,7 @@ class RunningServer:
     """A broker that is serving: its addresses, and the function that reloads its certificate and permissions."""
 
     addresses: ListeningAddresses
-    reload: Callable[[], None]
+    reload_certificate_and_permissions: Callable[[], None]
 
 
 @contextlib.asynccontextmanager
@@ -111,17 +117,17 @@ async def serve_broker(config: Config) -> AsyncIterator[RunningServer]:
             broker.scheduler,
             config.paths,
             config.limits,
-            access_control.authority,
+            access_control.token_authority,
             broker.quotas,
             config.security.renew_s,
             config.security.stranger_s,
-            broker.watch.connections,
+            broker.operations_monitor.subscriber_connections,
         )
 
         def reload() -> None:
             if tls is not None:
                 tls.reload()
-            access_control.reload()
+            access_control.reload_permissions()
 
         async with (
             broker.follow_leader(),  # first, so that no port opens before the dataset is loaded
@@ -130,12 +136,16 @@ async def serve_broker(config: Config) -> AsyncIterator[RunningServer]:
             open_http_ports(config, broker.create_router(), websockets, tls, broker.quotas) as http_addresses,
         ):
             addresses = replace(http_addresses, **stream_addresses._asdict())
-            if broker.replica is not None:
+            if broker.kafka_replica is not None:
                 own_url = f"https://{addresses.https}" if addresses.https else f"http://{addresses.http}"
-                broker.replica.join_election(config.journal.url or own_url)
+                broker.kafka_replica.join_writer_election(config.journal.url or own_url)
             async with (
-                broker.watch.running(),
-                run_periodic_tasks(store, config.journal.fsync_s, broker.status.health_monitor.problems),
+                broker.operations_monitor.running(),
+                run_periodic_tasks(
+                    store,
+                    config.journal.fsync_s,
+                    broker.status_reporter.health_monitor.poll_component_failures,
+                ),
                 broker.connectors.running(),
             ):
                 yield RunningServer(addresses, reload)
@@ -156,7 +166,9 @@ async def run_periodic_tasks(
         # Half the interval, because a write that arrives as one sync starts must wait for the next.
         asyncio.create_task(_repeat_periodically(fsync_s / 2, store.sync, store.is_sync_due, pool)),
         asyncio.create_task(
-            _repeat_periodically(_MAINTENANCE_INTERVAL_S, store.maintain, store.is_maintenance_due, pool)
+            _repeat_periodically(
+                _STORE_MAINTENANCE_INTERVAL_S, store.run_maintenance, store.is_maintenance_due, pool
+            )
         ),
         asyncio.create_task(_repeat_periodically(_HEALTH_CHECK_INTERVAL_S, check_health)),
     ]
@@ -200,8 +212,8 @@ def run(config: Config, *, repair: bool = False) -> None:
         JournalDamaged: The stored data is damaged, and `repair` is false.
         OSError: A port cannot be opened.
     """
-    programs.prepare_process(config.log)
+    programs.configure_server_process(config.log)
     if repair and config.store.data:
         for finding in repair_journal(Path(config.store.data)).findings:
             log.warning("repair: %s", finding)
-    programs.run(serve_broker(config), lambda broker: format_banner(config, broker.addresses))
+    programs.run(serve_broker(config), lambda broker: format_startup_banner(config, broker.addresses))

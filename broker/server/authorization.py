@@ -10,7 +10,7 @@ from pathlib import Path
 from fastapi import APIRouter
 
 from triplewire.broker.config import Config
-from triplewire.broker.security.clients import ClientDatabase
+from triplewire.broker.security.clients import OAuthClientDatabase
 from triplewire.broker.security.keys import SigningKeyStore
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.provider import IdentityProvider
@@ -28,7 +28,7 @@ _WELL_KNOWN_PREFIX = "/.well-known/"
 
 
 @contextlib.contextmanager
-def open_authorization(config: Config) -> Iterator[AccessControl]:
+def open_token_access_control(config: Config) -> Iterator[AccessControl]:
     """Set up the access control of a broker with security enabled, for the duration of the block.
 
     Raises:
@@ -48,7 +48,9 @@ def _build_access_control(
 ) -> AccessControl:
     security = config.security
     permissions = Permissions(Path(security.permissions) if security.permissions else None)
-    clients = ClientDatabase(directory, max_token_lifetime_s=security.token_s, max_clients=security.clients)
+    clients = OAuthClientDatabase(
+        directory, max_token_lifetime_s=security.token_s, max_clients=security.clients
+    )
     stack.callback(clients.close)
     keys = SigningKeyStore(directory, security)
     tokens = TokenIssuer(
@@ -59,18 +61,18 @@ def _build_access_control(
         tokens, permissions, clients, provider, max_cached_tokens=security.tokens_known
     )
     if not issues_tokens:
-        return AccessControl(authority, reload=authority.reload_permissions)
+        return AccessControl(authority, reload_permissions=authority.reload_permissions)
     registration = RegistrationPolicy(security, permissions)
     server = AuthorizationServer(
         AuthorizationComponents(
-            clients=clients,
-            secrets=SecretHasher(security.secret_kib, security.secret_rounds),
-            registration=registration,
-            attempts=FailedAttemptLimiter(security.attempts_per_minute),
-            grants=TokenGranter(security, registration, tokens, clients),
-            tokens=tokens,
-            keys=keys,
-            on_revocation=authority.notify_changed,
+            client_database=clients,
+            secret_hasher=SecretHasher(security.secret_kib, security.secret_rounds),
+            registration_policy=registration,
+            failed_attempt_limiter=FailedAttemptLimiter(security.attempts_per_minute),
+            token_granter=TokenGranter(security, registration, tokens, clients),
+            token_issuer=tokens,
+            signing_key_store=keys,
+            on_revocation=authority.notify_permissions_changed,
             issuer=tokens.issuer,
             max_token_lifetime_s=security.token_s,
             body_timeout_s=config.http.body_timeout_s,
@@ -79,11 +81,11 @@ def _build_access_control(
     stack.callback(server.close)
     routes = create_oauth_routes(server, config.paths)
     return AccessControl(
-        authority, (routes,), _collect_open_paths(config, routes), authority.reload_permissions
+        authority, (routes,), _collect_unauthenticated_paths(config, routes), authority.reload_permissions
     )
 
 
-def _collect_open_paths(config: Config, routes: APIRouter) -> frozenset[str]:
+def _collect_unauthenticated_paths(config: Config, routes: APIRouter) -> frozenset[str]:
     """Return the paths that need no token: the OAuth endpoints and their metadata."""
     paths = config.paths
     endpoint_paths = {paths.register, paths.token, paths.revoke, paths.keys}

@@ -15,10 +15,10 @@ from triplewire.gates.bearer import parse_bearer_token
 from triplewire.gates.identity import create_token_source
 from triplewire.gates.tls import ServerCertificate
 
-_JSON_TYPE = "application/json"
+_JSON_MEDIA_TYPE = "application/json"
 
 
-class StreamAddresses(NamedTuple):
+class StreamPortAddresses(NamedTuple):
     """The addresses of the stream ports as host:port, and the URL of the link port. Each is "" if the port is not open."""
 
     stream: str
@@ -26,7 +26,7 @@ class StreamAddresses(NamedTuple):
     links: str = ""
 
 
-class OverlayNode:
+class MonitoredRelayNode:
     """The overlay node of this process, with the /health and /metrics pages of its port.
 
     `get_health` returns the content of the pages. Its key `status` is "ok" unless there is a problem.
@@ -44,11 +44,11 @@ class OverlayNode:
         from triplewire.gates.relay.node.node import RelayNode  # noqa: PLC0415
         from triplewire.gates.web.metrics import BrokerMetrics  # noqa: PLC0415
 
-        self._authority = authority
+        self._token_authority = authority
         self._get_health = get_health
         self._metrics = BrokerMetrics(get_health, metrics.ALL_METRICS)
         try:
-            self.node = RelayNode(
+            self.relay_node = RelayNode(
                 config.relay,
                 tls=tls.context if tls is not None else None,
                 tokens=create_token_source(config.relay.login, config.relay, config.paths),
@@ -63,8 +63,8 @@ class OverlayNode:
         Raises:
             OSError: The port cannot be opened.
         """
-        await self.node.start(streams_url)
-        return self.node.links_at
+        await self.relay_node.start(streams_url)
+        return self.relay_node.link_url
 
     async def _serve_health(self, authorization: str | None) -> tuple[str, bytes]:
         """Return the /health page: all details for administrators, and only the status for other clients."""
@@ -76,7 +76,7 @@ class OverlayNode:
         visible_health = (
             health if access is not None and Scope.ADMIN in access.scopes else {"status": health["status"]}
         )
-        return _JSON_TYPE, json.dumps(visible_health).encode()
+        return _JSON_MEDIA_TYPE, json.dumps(visible_health).encode()
 
     async def _serve_metrics(self, authorization: str | None) -> tuple[str, bytes]:
         """Return the /metrics page for Prometheus.
@@ -90,4 +90,4 @@ class OverlayNode:
         return media_type, body
 
     async def _authenticate(self, authorization: str | None) -> Access:
-        return await authenticate(self._authority, parse_bearer_token(authorization))
+        return await authenticate(self._token_authority, parse_bearer_token(authorization))

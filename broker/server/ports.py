@@ -18,9 +18,9 @@ import uvicorn
 from websockets.asyncio.server import Server
 
 from triplewire.broker.config import Config
-from triplewire.gates.http.body_budget import SharedBodyBudget
+from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection, HttpServer
-from triplewire.gates.http.fast_path import FastPath, FastPathConnection
+from triplewire.gates.http.fast_path import FastPathConnection, HttpFastPathState
 from triplewire.gates.http.forwarded import ProxyHeadersMiddleware
 from triplewire.gates.http.prepared import FastPathApplication
 from triplewire.gates.http.router import Router
@@ -62,7 +62,9 @@ async def open_websocket_ports(
     async with contextlib.AsyncExitStack() as stack:
         servers: list[Server] = []
         for certificate in (None,) if tls is None else (None, tls):
-            server = await listen(gate.handle, config.websocket, config.limits.message_bytes, certificate)
+            server = await listen(
+                gate.serve_connection, config.websocket, config.limits.message_bytes, certificate
+            )
             stack.push_async_callback(_close_websocket_server, server, config.websocket.close_timeout_s)
             servers += [server]
         yield servers
@@ -98,7 +100,7 @@ async def open_http_ports(
         )
         settings = _build_uvicorn_config(config, application, quotas, application, create_websocket)
         async with _create_http_server(settings, tls, tls_socket).running([plain_socket]):
-            yield _collect_addresses(
+            yield _collect_listening_addresses(
                 config, [plain_socket, *([tls_socket] if tls_socket else [])], websockets
             )
 
@@ -137,12 +139,12 @@ def _build_uvicorn_config(
     create_websocket: Any = "none",
 ) -> uvicorn.Config:
     """Build uvicorn's settings. `fast_path_app` enables the fast path, and `create_websocket` handles upgrades."""
-    body_budget = SharedBodyBudget(config.limits.bodies_bytes)
+    body_budget = RequestBodyMemoryBudget(config.limits.bodies_bytes)
     limits = ConnectionLimits(config.http.header_timeout_s, config.limits.sockets, body_budget, quotas)
     create_connection: Any = (
         partial(HttpConnection, limits)
         if fast_path_app is None
-        else partial(FastPathConnection, FastPath(fast_path_app), limits)
+        else partial(FastPathConnection, HttpFastPathState(fast_path_app), limits)
     )
     return uvicorn.Config(
         application,
@@ -206,7 +208,7 @@ def _bind_socket(host: str, port: int) -> socket.socket:
     return socket.create_server((host, port), backlog=_LISTEN_BACKLOG, family=family)
 
 
-def _collect_addresses(
+def _collect_listening_addresses(
     config: Config, http_sockets: list[socket.socket], websockets: list[Server]
 ) -> ListeningAddresses:
     addresses = [_format_socket_address(config.http.host, http_sockets[0])]

@@ -14,12 +14,12 @@ from typing import Any, Protocol, TypeVar
 
 from triplewire.broker.config import LogConfig
 from triplewire.broker.runtime.gc import tune_allocator, tune_garbage_collector
-from triplewire.broker.telemetry.logs import configure
+from triplewire.broker.telemetry.logs import configure_logging
 
 log = logging.getLogger("triplewire.broker.programs")
 
 # These libraries log every request, which the broker's own log already does.
-_VERBOSE_LOGGERS = ("uvicorn", "httpx", "httpcore", "urllib3")
+_NOISY_LIBRARY_LOGGERS = ("uvicorn", "httpx", "httpcore", "urllib3")
 # A request passes through several threads, and each may wait this long for the GIL while the core is busy.
 _GIL_SWITCH_INTERVAL_S = 0.0005
 
@@ -28,17 +28,17 @@ class RunningProgram(Protocol):
     """A server program that has started."""
 
     @property
-    def reload(self) -> Callable[[], None]:
+    def reload_certificate_and_permissions(self) -> Callable[[], None]:
         """The function that reloads the program's certificate and permissions."""
 
 
 _Program = TypeVar("_Program", bound=RunningProgram)
 
 
-def prepare_process(log: LogConfig) -> None:
+def configure_server_process(log: LogConfig) -> None:
     """Configure logging, raise the limit on open files to its maximum, and shorten the GIL's switch interval."""
-    configure(log.level, log.format)
-    for name in _VERBOSE_LOGGERS:
+    configure_logging(log.level, log.format)
+    for name in _NOISY_LIBRARY_LOGGERS:
         logging.getLogger(name).setLevel(logging.WARNING)
     sys.setswitchinterval(_GIL_SWITCH_INTERVAL_S)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -79,7 +79,7 @@ async def _run_until_stopped(
     async with program as running:  # if the start fails, the runner cancels `cancel_task`
         cancel_task.cancel()
         tune_garbage_collector()
-        loop.add_signal_handler(signal.SIGHUP, running.reload)
+        loop.add_signal_handler(signal.SIGHUP, running.reload_certificate_and_permissions)
         for line in format_banner(running):
             print(line, flush=True)  # noqa: T201 - other programs read these lines
         await stop.wait()

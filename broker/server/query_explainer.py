@@ -14,13 +14,13 @@ from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Query, Term
-from triplewire.broker.sparql.guard import check_query
+from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.now import format_now_literal
-from triplewire.broker.wire.media import JSON
+from triplewire.broker.wire.media import JSON_RESULTS_FORMAT
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.deadlines import comparison_deadlines
+from triplewire.spu.deadlines import now_comparison_deadlines
 from triplewire.spu.explanation import explain_query
-from triplewire.spu.query_clock import QueryClock, next_timestamp_queries
+from triplewire.spu.query_clock import QueryClock, build_next_due_timestamp_queries
 
 
 class QueryExplainer:
@@ -32,7 +32,7 @@ class QueryExplainer:
         """Use `analyze` to analyze queries. If it is None, every query is explained as fully evaluated after each update."""
         self._config = config
         self._scheduler = scheduler
-        self._analyze = analyze
+        self._analyze_query = analyze
 
     async def explain(self, query: Query) -> dict[str, Any]:
         """Return a description of the evaluation, the query's patterns, and `next`, when time alone may change its results.
@@ -40,17 +40,23 @@ class QueryExplainer:
         Raises:
             BrokerError: The query is too long or too complex.
         """
-        check_query(query.sparql, self._config.limits)
+        check_query_limits(query.sparql, self._config.limits)
         revisit_s = self._config.scheduler.revisit_s
-        description = asdict(await asyncio.to_thread(explain_query, query, self._analyze, revisit_s))
-        next_change = None if self._analyze is None else await self._find_next_change(query, self._analyze)
+        description = asdict(await asyncio.to_thread(explain_query, query, self._analyze_query, revisit_s))
+        next_change = (
+            None
+            if self._analyze_query is None
+            else await self._find_next_time_driven_change_ns(query, self._analyze_query)
+        )
         return (
             description
             if next_change is None
             else {**description, "next": f"{format_now_literal(next_change)[1:20]}Z"}
         )
 
-    async def _find_next_change(self, query: Query, analyze: Callable[[Query], QueryAnalysis]) -> int | None:
+    async def _find_next_time_driven_change_ns(
+        self, query: Query, analyze: Callable[[Query], QueryAnalysis]
+    ) -> int | None:
         """Return the next time, in nanoseconds, at which the results may change without an update, or None if unknown."""
         timing = analyze(query).time_dependence
         if timing is None:
@@ -59,19 +65,19 @@ class QueryExplainer:
         clock_dependence = QueryClock(timing, analyze, self._config.scheduler.revisit_s, lambda _: None)
         clock_dependence.set_time(now)
         candidates = [] if clock_dependence.next_deadline_ns is None else [clock_dependence.next_deadline_ns]
-        for offset, sparql in next_timestamp_queries(timing, now):
+        for offset, sparql in build_next_due_timestamp_queries(timing, now):
             try:
-                earliest = await self._select_first_value(replace(query, sparql=sparql))
+                earliest = await self._query_first_result_value(replace(query, sparql=sparql))
             except BrokerError:  # too expensive; the explanation is useful without `next`
                 return None
             if earliest is not None:
                 candidates += [
-                    timestamp for timestamp in comparison_deadlines(earliest, [offset]) if timestamp > now
+                    timestamp for timestamp in now_comparison_deadlines(earliest, [offset]) if timestamp > now
                 ]
         return min(candidates, default=None)
 
-    async def _select_first_value(self, query: Query) -> Term | None:
-        results = await self._scheduler.query(query, lambda _: JSON)
+    async def _query_first_result_value(self, query: Query) -> Term | None:
+        results = await self._scheduler.query(query, lambda _: JSON_RESULTS_FORMAT)
         try:
             data = b"".join([chunk async for chunk in results.chunks()])
         finally:

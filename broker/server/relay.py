@@ -16,11 +16,11 @@ from triplewire.broker.config import Config
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.relay.replication import OverlayFeed, replicate_stream
+from triplewire.gates.relay.replication import ReplicatedStreamFeed, replicate_stream
 from triplewire.gates.relay.tracker.access import create_tracker_security
 from triplewire.gates.stream.stream import (
     Stream,
-    configured_heartbeat_s,
+    configured_heartbeat_interval_s,
     ensure_stream_folder,
     open_stream,
     sum_stream_counts,
@@ -28,8 +28,8 @@ from triplewire.gates.stream.stream import (
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs
-from .overlay_node import OverlayNode, StreamAddresses
-from .stream_port import StreamPort
+from .overlay_node import MonitoredRelayNode, StreamPortAddresses
+from .stream_port import EventStreamPort
 
 _MAX_STREAMS_IN_BANNER = 8
 
@@ -44,9 +44,11 @@ class RelayServer:
         self._tls = tls
         self._started_at = time.time()
         self._streams: dict[str, Stream] = {}
-        self._feeds: dict[str, OverlayFeed] = {}
-        self._overlay = OverlayNode(config, tls, authority, self.health)
-        self._port = StreamPort(config, self._feeds, authority, Quotas(config.limits))
+        self._replicated_feeds_by_stream: dict[str, ReplicatedStreamFeed] = {}
+        self._overlay_node = MonitoredRelayNode(config, tls, authority, self.health)
+        self._stream_port_server = EventStreamPort(
+            config, self._replicated_feeds_by_stream, authority, Quotas(config.limits)
+        )
 
     @property
     def stream_names(self) -> list[str]:
@@ -56,10 +58,10 @@ class RelayServer:
     @property
     def node_name(self) -> str:
         """The name of this relay in the overlay."""
-        return self._overlay.node.node
+        return self._overlay_node.relay_node.node_id
 
     @contextlib.asynccontextmanager
-    async def serve(self) -> AsyncIterator[StreamAddresses]:
+    async def serve(self) -> AsyncIterator[StreamPortAddresses]:
         """Open the streams and ports, and yield their addresses.
 
         When the block ends, published events are still forwarded, and consumers move to other relays.
@@ -71,10 +73,10 @@ class RelayServer:
         """
         try:
             self._open_streams()
-            async with self._port.serve(self._tls) as (plain_address, tls_address):
-                links_url = await self._overlay.start(self._port.public_url)
-                yield StreamAddresses(plain_address, tls_address, links_url)
-                self._port.stop_accepting()
+            async with self._stream_port_server.serve(self._tls) as (plain_address, tls_address):
+                links_url = await self._overlay_node.start(self._stream_port_server.public_url)
+                yield StreamPortAddresses(plain_address, tls_address, links_url)
+                self._stream_port_server.stop_accepting()
                 await self._close_streams()
         finally:
             await self._close_streams()
@@ -83,23 +85,27 @@ class RelayServer:
         """Return the status and counters of the relay, for /health."""
         streams = {
             **sum_stream_counts(self._streams.values()),
-            "not_kept": sum(bool(stream.history.last_error) for stream in self._streams.values()),
+            "not_kept": sum(bool(stream.history.last_persistence_error) for stream in self._streams.values()),
             "of": {
                 name: {
                     "followers": feed.consumer_count,
-                    "not_carried": feed.unsent_count,
-                    **asdict(feed.counts),
+                    "not_carried": feed.unsent_event_count,
+                    **asdict(feed.event_counts),
                 }
-                | ({"not_kept": history_error} if (history_error := feed.history.last_error) else {})
-                for name, feed in self._feeds.items()
+                | (
+                    {"not_kept": history_error}
+                    if (history_error := feed.history.last_persistence_error)
+                    else {}
+                )
+                for name, feed in self._replicated_feeds_by_stream.items()
             },
         }
-        relay = self._overlay.node.health()
+        relay = self._overlay_node.relay_node.health()
         is_healthy = not (streams["not_kept"] or relay["tracker_trouble"])
         return {
             "status": "ok" if is_healthy else "degraded",
             "uptime_s": round(time.time() - self._started_at, 1),
-            "streams": streams | self._port.health(),
+            "streams": streams | self._stream_port_server.health(),
             "relay": relay,
         }
 
@@ -109,17 +115,17 @@ class RelayServer:
             config = self._config.streams[name]
             folder, heartbeat_s = (
                 ensure_stream_folder(self._config, config),
-                configured_heartbeat_s(self._config, config),
+                configured_heartbeat_interval_s(self._config, config),
             )
             stream = open_stream(name, config, loop, folder=folder, heartbeat_after_s=heartbeat_s)
             self._streams[name] = stream
-            self._feeds[name] = replicate_stream(
-                stream, stream, self._overlay.node, self._config.relay, folder
+            self._replicated_feeds_by_stream[name] = replicate_stream(
+                stream, stream, self._overlay_node.relay_node, self._config.relay, folder
             )
 
     async def _close_streams(self) -> None:
-        await asyncio.gather(*(feed.close() for feed in self._feeds.values()))
-        await self._overlay.node.close()
+        await asyncio.gather(*(feed.close() for feed in self._replicated_feeds_by_stream.values()))
+        await self._overlay_node.relay_node.close()
         for stream in self._streams.values():
             stream.close()
 
@@ -140,10 +146,10 @@ def check_relay_config(config: Config) -> None:
 class RunningRelayServer:
     """A relay that is serving: its addresses, name and streams, and the function that reloads its files."""
 
-    addresses: StreamAddresses
+    addresses: StreamPortAddresses
     node_name: str
     stream_names: list[str]
-    reload: Callable[[], None]
+    reload_certificate_and_permissions: Callable[[], None]
 
 
 @contextlib.asynccontextmanager
@@ -162,14 +168,14 @@ async def serve_relay(config: Config) -> AsyncIterator[RunningRelayServer]:
     def reload() -> None:
         if tls is not None:
             tls.reload()
-        access_control.reread()
+        access_control.reload_permissions()
 
-    relay = RelayServer(config, tls, access_control.authority)
+    relay = RelayServer(config, tls, access_control.token_authority)
     async with relay.serve() as addresses:
         yield RunningRelayServer(addresses, relay.node_name, relay.stream_names, reload)
 
 
-def format_banner(config: Config, relay: RunningRelayServer) -> list[str]:
+def format_startup_banner(config: Config, relay: RunningRelayServer) -> list[str]:
     """Return the lines to print at the start: one for each URL, then `ready`."""
     names = relay.stream_names[:_MAX_STREAMS_IN_BANNER]
     if len(relay.stream_names) > _MAX_STREAMS_IN_BANNER:
@@ -186,5 +192,5 @@ def format_banner(config: Config, relay: RunningRelayServer) -> list[str]:
 
 def run(config: Config) -> None:
     """Set up the process and run a relay until it is stopped. The errors are those of `serve_relay`."""
-    programs.prepare_process(config.log)
-    programs.run(serve_relay(config), lambda relay: format_banner(config, relay))
+    programs.configure_server_process(config.log)
+    programs.run(serve_relay(config), lambda relay: format_startup_banner(config, relay))

@@ -14,10 +14,10 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.health import HealthMonitor, check_file_descriptors
 from triplewire.gates.connectors.connectors import Connectors
-from triplewire.gates.journal_feed import JournalGate
+from triplewire.gates.journal_feed import JournalReplicationGate
 
 from .ports import ListeningAddresses
-from .streams import BrokerStreams
+from .streams import BrokerEventStreams
 
 if TYPE_CHECKING:
     from triplewire.broker.remote_store.store import EndpointStore
@@ -26,8 +26,10 @@ if TYPE_CHECKING:
     from triplewire.gates.web.metrics import BrokerMetrics
 
 _MAX_STREAMS_IN_BANNER = 8
-_URL_CREDENTIALS = re.compile(r"//[^/?#]*@")
-_MAX_HEALTHY_LAG_S = 5.0  # a follower that lags further behind its leader is reported as a problem
+_URL_CREDENTIALS_PATTERN = re.compile(r"//[^/?#]*@")
+_MAX_HEALTHY_REPLICATION_LAG_S = (
+    5.0  # a follower that lags further behind its leader is reported as a problem
+)
 
 
 class BrokerParts(Protocol):
@@ -37,9 +39,9 @@ class BrokerParts(Protocol):
     store: EmbeddedStore | EndpointStore
     scheduler: Scheduler
     subscriptions: SubscriptionRegistry
-    streams: BrokerStreams
+    streams: BrokerEventStreams
     connectors: Connectors
-    journal: JournalGate | None
+    journal_replication_gate: JournalReplicationGate | None
     follower: Follower | KafkaReplica | None
 
 
@@ -49,8 +51,8 @@ class BrokerStatus:
     def __init__(self, broker: BrokerParts) -> None:
         self._broker = broker
         self._started_at = time.time()
-        self._clock = ClockJumpDetector()
-        self.health_monitor = HealthMonitor(self._find_problems)
+        self._clock_jump_detector = ClockJumpDetector()
+        self.health_monitor = HealthMonitor(self._find_component_problems)
 
     def health(self) -> dict[str, Any]:
         """Return the status and counters of the broker, for /health."""
@@ -61,24 +63,24 @@ class BrokerStatus:
             "uptime_s": round(time.time() - self._started_at, 1),
             "subscriptions": len(broker.subscriptions) - scheduler.lost_connections.subscription_count,
             "away": scheduler.lost_connections.subscription_count,
-            "units": broker.subscriptions.group_count,
-            "kinds": broker.subscriptions.count_by_kind(),
+            "units": broker.subscriptions.query_group_count,
+            "kinds": broker.subscriptions.count_by_strategy_and_query_form(),
             "sockets": scheduler.subscriber_count,
             "waiting": scheduler.pending_request_count,
             "queue_size": broker.config.scheduler.queue_size,
             "reading": scheduler.pending_query_count,
-            "busy_s": round(scheduler.core_busy_seconds(), 3),
-            "updates": statistics.updates,
-            "queries": statistics.queries,
-            "subscribes": statistics.subscribes,
-            "notifications": statistics.notifications,
-            "refused": statistics.refused,
-            "failed": statistics.failed,
+            "busy_s": round(scheduler.current_request_seconds(), 3),
+            "updates": statistics.update_count,
+            "queries": statistics.query_count,
+            "subscribes": statistics.subscribe_count,
+            "notifications": statistics.notification_count,
+            "refused": statistics.refused_request_count,
+            "failed": statistics.failed_request_count,
         }
         health |= broker.store.health() | broker.connectors.health()
-        if broker.journal is not None and "journal" in health:
-            health["journal"]["followers"] = broker.journal.follower_count
-            health["journal"]["followers_behind"] = broker.journal.max_follower_lag
+        if broker.journal_replication_gate is not None and "journal" in health:
+            health["journal"]["followers"] = broker.journal_replication_gate.follower_count
+            health["journal"]["followers_behind"] = broker.journal_replication_gate.max_follower_lag_records
         if broker.follower is not None:
             health["following"] = broker.follower.health()
         health["streams"] = broker.streams.health()
@@ -93,38 +95,50 @@ class BrokerStatus:
         scheduler = self._broker.scheduler
         return BrokerMetrics(
             self.health,
-            (scheduler.wait_seconds, scheduler.work_seconds, scheduler.update_seconds, *metrics.ALL_METRICS),
+            (
+                scheduler.queue_wait_histogram,
+                scheduler.work_duration_histogram,
+                scheduler.update_latency_histogram,
+                *metrics.ALL_METRICS,
+            ),
         )
 
-    def _find_problems(self) -> dict[str, str]:
+    def _find_component_problems(self) -> dict[str, str]:
         """Return a description of the current problem of each part that has one."""
         broker = self._broker
         scheduler, timeout_s = broker.scheduler, broker.config.scheduler.timeout_s
         problems = {
-            "clock": self._clock.describe_jump(),
+            "clock": self._clock_jump_detector.describe_jump(),
             "files": check_file_descriptors(),
-            "streams": broker.streams.describe_problem(),
+            "streams": broker.streams.describe_first_stream_error(),
         }
         if isinstance(broker.store, EmbeddedStore):
-            problems |= broker.store.dataset.problems()
+            problems |= broker.store.dataset.health_problems()
             problems["queries"] = (
                 broker.store.reader_pool.last_start_error if broker.store.reader_pool is not None else ""
             )
         else:
             problems["endpoint"] = broker.store.last_error
-        if scheduler.core_busy_seconds() > timeout_s:
-            problems["core"] = f"one request has occupied the core for {scheduler.core_busy_seconds():.0f} s"
-        elif scheduler.stalled_seconds() > timeout_s:
-            problems["core"] = f"nothing has been answered for {scheduler.stalled_seconds():.0f} s"
-        if broker.follower is not None and (lag_s := broker.follower.state.lag_s) > _MAX_HEALTHY_LAG_S:
+        if scheduler.current_request_seconds() > timeout_s:
+            problems["core"] = (
+                f"one request has occupied the core for {scheduler.current_request_seconds():.0f} s"
+            )
+        elif scheduler.write_queue_stalled_seconds() > timeout_s:
+            problems["core"] = (
+                f"nothing has been answered for {scheduler.write_queue_stalled_seconds():.0f} s"
+            )
+        if (
+            broker.follower is not None
+            and (lag_s := broker.follower.replication_state.lag_s) > _MAX_HEALTHY_REPLICATION_LAG_S
+        ):
             problems["leader"] = f"the local data is {lag_s:.0f} s old: {broker.follower.last_error}"
         if (relay_health := broker.streams.relay_health()) is not None:
             problems["trackers"] = relay_health["tracker_trouble"]
-        problems |= broker.connectors.problems()
+        problems |= broker.connectors.describe_failing_connectors()
         return {part: reason for part, reason in problems.items() if reason}
 
 
-def format_banner(config: Config, addresses: ListeningAddresses) -> list[str]:
+def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list[str]:
     """Return the lines to print at the start: one for each URL, one for the location of the data, then `ready`."""
     paths, http = config.paths, addresses.http
     lines = [
@@ -152,7 +166,7 @@ def format_banner(config: Config, addresses: ListeningAddresses) -> list[str]:
 
 def _describe_data_location(config: Config) -> str:
     if config.store.query_endpoint:
-        return f"at {_URL_CREDENTIALS.sub('//', config.store.query_endpoint)}"
+        return f"at {_URL_CREDENTIALS_PATTERN.sub('//', config.store.query_endpoint)}"
     if config.follow.url:
         return f"at {config.follow.url}, which this broker follows"
     if config.journal.kafka:

@@ -13,7 +13,7 @@ from triplewire.broker.rights import Access
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import LocalQuotaAccounts
-from triplewire.gates.stream.directory import StreamDirectory
+from triplewire.gates.stream.directory import StreamListRenderer
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
 from triplewire.gates.stream.port.server import StreamServer
@@ -25,31 +25,31 @@ from .ports import open_stream_ports
 _WILDCARD_HOSTS = frozenset({"0.0.0.0", "[::]", ""})  # noqa: S104 - nothing is bound here
 
 
-class StreamPort:
+class EventStreamPort:
     """The port that serves `feeds`, a mapping that may change over time. Create it on the event loop."""
 
     def __init__(
         self, config: Config, feeds: Mapping[str, Feed], authority: Authority, quotas: Quotas
     ) -> None:
         self._config = config
-        self.directory = StreamDirectory(feeds, trackers=config.relay.trackers)
-        self._selections = FilteredFeedCache(config.stream, config.limits)
-        self._plain_address = self._tls_address = ""
+        self.stream_directory = StreamListRenderer(feeds, trackers=config.relay.trackers)
+        self._filtered_feed_cache = FilteredFeedCache(config.stream, config.limits)
+        self._non_tls_address = self._tls_address = ""
         limits, settings = config.limits, config.stream
         self._server = StreamServer(
             feeds,
             authority,
             limits,
             settings,
-            select=self._selections.get_feed,
-            prepare=self._selections.prepare,
-            directory=self._render_directory,
+            select=self._filtered_feed_cache.get_feed,
+            prepare=self._filtered_feed_cache.create_and_backfill_feed,
+            directory=self._render_stream_listing,
             accounts=LocalQuotaAccounts(quotas, limits),
         )
-        self._workers: StreamWorkerPool | None = None
+        self._worker_process_pool: StreamWorkerPool | None = None
         if settings.workers:
             log = config.log
-            self._workers = StreamWorkerPool(
+            self._worker_process_pool = StreamWorkerPool(
                 feeds, authority, limits, settings, log.level, quotas, log.format, config.relay.trackers
             )
 
@@ -61,20 +61,20 @@ class StreamPort:
             OSError: A port cannot be opened.
             EngineError: A worker process exited during its start.
         """
-        async with open_stream_ports(self._config, self._server, self._workers, tls) as addresses:
-            self._plain_address, self._tls_address = addresses
+        async with open_stream_ports(self._config, self._server, self._worker_process_pool, tls) as addresses:
+            self._non_tls_address, self._tls_address = addresses
             yield addresses
 
-    def refresh_feeds(self) -> None:
+    def sync_stream_list_to_workers(self) -> None:
         """Inform the worker processes that feeds were added or removed."""
-        if self._workers is not None:
-            self._workers.sync_streams()
+        if self._worker_process_pool is not None:
+            self._worker_process_pool.sync_stream_list_to_workers()
 
     def stop_accepting(self) -> None:
         """Reject all further clients."""
-        self._server.refuse_clients()
-        if self._workers is not None:
-            self._workers.refuse_clients()
+        self._server.refuse_new_clients()
+        if self._worker_process_pool is not None:
+            self._worker_process_pool.refuse_new_clients()
 
     @property
     def public_url(self) -> str:
@@ -82,9 +82,9 @@ class StreamPort:
 
         If the port listens on all addresses, the URL contains this machine's host name.
         """
-        return self.get_origin(socket.gethostname(), "https" if self._tls_address else "http")
+        return self.get_url_origin(socket.gethostname(), "https" if self._tls_address else "http")
 
-    def get_origin(self, hostname: str | None, scheme: str) -> str:
+    def get_url_origin(self, hostname: str | None, scheme: str) -> str:
         """Return the origin of the stream port, such as `http://localhost:8001`, for a client that used `hostname`.
 
         A client that used `https` gets the TLS port, because browsers block plain requests from secure pages.
@@ -92,25 +92,29 @@ class StreamPort:
         if self._config.stream.url:
             return self._config.stream.url.rstrip("/")
         uses_tls = scheme == "https" and self._tls_address != ""
-        host, _, port = (self._tls_address if uses_tls else self._plain_address).rpartition(":")
+        host, _, port = (self._tls_address if uses_tls else self._non_tls_address).rpartition(":")
         if host in _WILDCARD_HOSTS and hostname:
             host = f"[{hostname}]" if ":" in hostname else hostname
         return f"{'https' if uses_tls else 'http'}://{host}:{port}"
 
     def health(self) -> dict[str, Any]:
         """Return the counters of consumers, for /health. Those from worker processes may be a second old."""
-        workers = self._workers
+        workers = self._worker_process_pool
         servers = [server for server in (self._server, workers) if server is not None]
         return {
             "consumers": sum(server.consumer_count for server in servers),
-            "shed": sum(server.rejected_count for server in servers),
-            "skipped": sum(server.skipped_count for server in servers),
-            "lanes": sum(server.output_count for server in servers),
-            "selections": len(self._selections),
+            "shed": sum(server.rejected_client_count for server in servers),
+            "skipped": sum(server.slow_consumer_skip_count for server in servers),
+            "lanes": sum(server.active_format_count for server in servers),
+            "selections": len(self._filtered_feed_cache),
             "workers": len(workers.pids) if workers is not None else 0,
-            "replaced": workers.replaced_count if workers is not None else 0,
+            "replaced": workers.replaced_worker_count if workers is not None else 0,
         }
 
-    def _render_directory(self, host: str, scheme: str, accept: str, access: Access) -> tuple[bytes, str]:
+    def _render_stream_listing(
+        self, host: str, scheme: str, accept: str, access: Access
+    ) -> tuple[bytes, str]:
         """Return the body and media type of the stream directory."""
-        return self.directory.render(self.get_origin(urlsplit(f"//{host}").hostname, scheme), accept, access)
+        return self.stream_directory.render(
+            self.get_url_origin(urlsplit(f"//{host}").hostname, scheme), accept, access
+        )

@@ -11,21 +11,21 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.sparql.update import WriteExecutor
-from triplewire.gates.stream.directory import DIRECTORY_PATH
+from triplewire.gates.stream.directory import STREAM_LIST_URL_PATH
 from triplewire.gates.stream.hub import StreamHub
 from triplewire.gates.tls import ServerCertificate
 
-from .overlay_node import OverlayNode, StreamAddresses
-from .stream_port import StreamPort
+from .overlay_node import MonitoredRelayNode, StreamPortAddresses
+from .stream_port import EventStreamPort
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
 
 
-class BrokerStreams:
+class BrokerEventStreams:
     """The streams of a broker and the components that serve them. Create it on the event loop."""
 
-    DIRECTORY_PATH: Final = DIRECTORY_PATH  # the directory checks the client's rights itself
+    STREAM_LISTING_URL_PATH: Final = STREAM_LIST_URL_PATH  # the directory checks the client's rights itself
 
     def __init__(
         self,
@@ -40,14 +40,16 @@ class BrokerStreams:
         `quotas` are shared with the other ports. By default, the stream port has its own.
         """
         self._config = config
-        self._authority = authority
-        self._hub = StreamHub(config, scheduler, writes)
-        self._port = StreamPort(config, self._hub.feeds, authority, quotas or Quotas(config.limits))
-        self._hub.add_change_listener(self._port.refresh_feeds)
-        self._overlay: OverlayNode | None = None
+        self._token_authority = authority
+        self._stream_hub = StreamHub(config, scheduler, writes)
+        self._stream_port_server = EventStreamPort(
+            config, self._stream_hub.feeds_by_stream_name, authority, quotas or Quotas(config.limits)
+        )
+        self._stream_hub.add_change_listener(self._stream_port_server.sync_stream_list_to_workers)
+        self._overlay_node: MonitoredRelayNode | None = None
 
     @contextlib.asynccontextmanager
-    async def serve(self, tls: ServerCertificate | None) -> AsyncIterator[StreamAddresses]:
+    async def serve(self, tls: ServerCertificate | None) -> AsyncIterator[StreamPortAddresses]:
         """Open the streams and their ports, and yield the addresses of the ports.
 
         Raises:
@@ -57,51 +59,65 @@ class BrokerStreams:
             EngineError: A worker process exited during its start.
         """
         if self._config.relay.trackers:
-            self._overlay = OverlayNode(self._config, tls, self._authority, self._get_link_port_health)
+            self._overlay_node = MonitoredRelayNode(
+                self._config, tls, self._token_authority, self._get_health_for_relay_port
+            )
         try:
-            self._hub.open(self._overlay.node if self._overlay is not None else None)
-            async with self._port.serve(tls) as (plain_address, tls_address):
-                links_url = "" if self._overlay is None else await self._overlay.start(self._port.public_url)
-                yield StreamAddresses(plain_address, tls_address, links_url)
+            self._stream_hub.open_configured_streams(
+                self._overlay_node.relay_node if self._overlay_node is not None else None
+            )
+            async with self._stream_port_server.serve(tls) as (plain_address, tls_address):
+                links_url = (
+                    ""
+                    if self._overlay_node is None
+                    else await self._overlay_node.start(self._stream_port_server.public_url)
+                )
+                yield StreamPortAddresses(plain_address, tls_address, links_url)
         finally:
             await self._close_streams()
 
     async def close(self) -> None:
         """Close all streams, after sending and storing their pending events."""
-        self._port.stop_accepting()
+        self._stream_port_server.stop_accepting()
         await self._close_streams()
 
     async def _close_streams(self) -> None:
-        if self._overlay is not None:
+        if self._overlay_node is not None:
             # Leave the overlay first, so that no new consumers are sent here while the current ones move away.
-            await self._hub.leave_overlays()
-            await self._overlay.node.close()
-        await self._hub.close()
+            await self._stream_hub.disconnect_from_relays()
+            await self._overlay_node.relay_node.close()
+        await self._stream_hub.close()
 
     def create_routes(self) -> APIRouter:
         """Create the routes on the HTTP port: the stream directory, and the administration of streams."""
         from triplewire.gates.stream.administration import StreamAdministration  # noqa: PLC0415 - avoids loading FastAPI at the start
 
-        return StreamAdministration(self._hub, self._port.directory, self._port.get_origin).router()
+        return StreamAdministration(
+            self._stream_hub,
+            self._stream_port_server.stream_directory,
+            self._stream_port_server.get_url_origin,
+        ).build_router()
 
-    def get_origin(self, hostname: str | None, scheme: str) -> str:
+    def get_stream_port_url_origin(self, hostname: str | None, scheme: str) -> str:
         """Return the origin of the stream port for a client that used `hostname` and `scheme`."""
-        return self._port.get_origin(hostname, scheme)
+        return self._stream_port_server.get_url_origin(hostname, scheme)
 
     def health(self) -> dict[str, Any]:
         """Return the counters of streams and consumers, for /health. Those from worker processes may be a second old."""
-        return self._hub.health() | self._port.health()
+        return self._stream_hub.health() | self._stream_port_server.health()
 
-    def describe_problem(self) -> str:
+    def describe_first_stream_error(self) -> str:
         """Describe the first stream that has a problem, or return "" if none has."""
-        return self._hub.first_error()
+        return self._stream_hub.describe_first_failing_stream()
 
-    def _get_link_port_health(self) -> dict[str, Any]:
-        """Return the health for the link port, which, unlike that of the HTTP port, covers only streams and relaying."""
+    def _get_health_for_relay_port(self) -> dict[str, Any]:
+        """Return the /health content for the port to which other relays connect: only streams and relaying."""
         relay_health = self.relay_health()
-        is_healthy = not (self.describe_problem() or (relay_health and relay_health["tracker_trouble"]))
+        is_healthy = not (
+            self.describe_first_stream_error() or (relay_health and relay_health["tracker_trouble"])
+        )
         return {"status": "ok" if is_healthy else "degraded", "streams": self.health(), "relay": relay_health}
 
     def relay_health(self) -> dict[str, Any] | None:
         """Return the state of this process's overlay node, or None if it is not part of an overlay."""
-        return self._overlay.node.health() if self._overlay is not None else None
+        return self._overlay_node.relay_node.health() if self._overlay_node is not None else None

@@ -10,11 +10,11 @@ from pathlib import Path
 
 from triplewire.broker.config import Config
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.relay.protocol.tickets import TrackerKey
-from triplewire.gates.relay.tracker.access import TrackerAccess, create_tracker_security
+from triplewire.gates.relay.protocol.tickets import TrackerSigningKey
+from triplewire.gates.relay.tracker.access import TrackerAccessControl, create_tracker_security
 from triplewire.gates.relay.tracker.app import TrackerApp
 from triplewire.gates.relay.tracker.registry import StreamRegistry
-from triplewire.gates.relay.tracker.routes import build_page_router
+from triplewire.gates.relay.tracker.routes import build_web_page_router
 from triplewire.gates.relay.tracker.state import TrackerState
 from triplewire.gates.tls import ServerCertificate
 
@@ -27,7 +27,7 @@ class RunningTrackerServer:
     """A tracker that is serving: its base URL, and the function that reloads its certificate and permissions."""
 
     url: str
-    reload: Callable[[], None]
+    reload_certificate_and_permissions: Callable[[], None]
 
 
 @contextlib.asynccontextmanager
@@ -44,18 +44,20 @@ async def serve_tracker(
     tls = ServerCertificate(config.tls) if config.tls.certificate else None
     access_control = create_tracker_security(config.security)
     registry = StreamRegistry(settings, config.paths)
-    access = TrackerAccess(access_control.authority, registry)
-    key = TrackerKey.load_or_create(Path(settings.data) if settings.data else None)
+    access = TrackerAccessControl(access_control.token_authority, registry)
+    key = TrackerSigningKey.load_or_create(Path(settings.data) if settings.data else None)
     quotas = Quotas(config.limits, clock)
 
     def reload() -> None:
         if tls is not None:
             tls.reload()
-        access_control.reread()
+        access_control.reload_permissions()
 
-    async with registry.subscribed():
+    async with registry.keep_subscribed():
         # The initial period, in which nodes only report their existing links, starts now that they can connect.
-        tracking = TrackerState(settings, key, now=clock(), policy=access, get_degree=registry.get_degree)
+        tracking = TrackerState(
+            settings, key, now=clock(), policy=access, get_degree=registry.get_neighbors_per_node
+        )
         tracker = TrackerApp(
             config,
             tracking,
@@ -63,11 +65,11 @@ async def serve_tracker(
             access=access,
             registry=registry,
             quotas=quotas,
-            routers=(build_page_router(),),
+            routers=(build_web_page_router(),),
             clock=clock,
         )
         async with (
-            tracker.running(),
+            tracker.run_background_tasks(),
             open_tracker_port(config, tracker.app, tls, quotas) as url,
         ):
             try:
@@ -76,7 +78,7 @@ async def serve_tracker(
                 tracker.close()
 
 
-def format_banner(config: Config, url: str) -> list[str]:
+def format_startup_banner(config: Config, url: str) -> list[str]:
     """Return the lines to print at the start: the tracker's URL, the location of its key, then `ready`."""
     data_directory = config.tracker.data
     key_location = (
@@ -97,5 +99,5 @@ def run(config: Config) -> None:
         ConfigError: A setting is invalid.
         OSError: The port cannot be opened.
     """
-    programs.prepare_process(config.log)
-    programs.run(serve_tracker(config), lambda tracker: format_banner(config, tracker.url))
+    programs.configure_server_process(config.log)
+    programs.run(serve_tracker(config), lambda tracker: format_startup_banner(config, tracker.url))

@@ -9,11 +9,11 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config, TracingConfig
-from triplewire.broker.engine.background import BackgroundEvaluation
+from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
-from triplewire.broker.engine.timetable import Timetable
+from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Query
 from triplewire.broker.rights import Scope
@@ -22,32 +22,32 @@ from triplewire.gates import journal_feed
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.http import echo
 from triplewire.gates.http.asgi import AsgiApplication
-from triplewire.gates.http.router import Gate, LazyApplication, Router, TracedGate
-from triplewire.gates.journal_feed import JournalGate
+from triplewire.gates.http.router import HttpPathHandler, LazyApplication, Router, TracedGate
+from triplewire.gates.journal_feed import JournalReplicationGate
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.sparql import endpoint, explain, graph_store, query, update
 from triplewire.gates.sse import gate as sse
 from triplewire.gates.web.assets import public_paths
 from triplewire.gates.web.monitor import OperationsMonitor
 from triplewire.spu.analysis.analysis import QueryAnalysis, analyze_query
-from triplewire.spu.analysis.remote import analyze_remote
+from triplewire.spu.analysis.remote import analyze_query_for_remote_store
 
 from .access_control import AccessControl
 from .query_explainer import QueryExplainer
 from .status import BrokerStatus
-from .streams import BrokerStreams
+from .streams import BrokerEventStreams
 
 if TYPE_CHECKING:
     from triplewire.broker.remote_store.store import EndpointStore
     from triplewire.broker.replication.follower import Follower
     from triplewire.broker.replication.forwarder import UpdateForwarder
     from triplewire.broker.replication.replica import KafkaReplica
-    from triplewire.broker.replication.shared_writes import SharedWriteRouter
+    from triplewire.broker.replication.shared_writes import ElectedWriterRouter
     from triplewire.broker.telemetry.trace_export import Tracer
 
 
-_MAX_LISTED_QUERIES = 100  # subscribed queries shown in the web interface
-_MAX_ENDPOINT_OUTAGE_S = 600.0  # subscriptions survive a shorter outage of a remote endpoint
+_MAX_QUERIES_IN_WEB_INTERFACE = 100  # subscribed queries shown in the web interface
+_MAX_REMOTE_ENDPOINT_OUTAGE_S = 600.0  # subscriptions survive a shorter outage of a remote endpoint
 
 
 @contextlib.contextmanager
@@ -60,9 +60,9 @@ def open_access_control(config: Config) -> Iterator[AccessControl]:
     if not config.security.enabled:
         yield AccessControl()
         return
-    from .authorization import open_authorization  # noqa: PLC0415 - needed only if security is enabled
+    from .authorization import open_token_access_control  # noqa: PLC0415 - needed only if security is enabled
 
-    with open_authorization(config) as access_control:
+    with open_token_access_control(config) as access_control:
         yield access_control
 
 
@@ -76,62 +76,62 @@ class Broker:
         self.store = store
         self.access_control = access_control
         self.quotas = Quotas(config.limits)
-        timetable = Timetable(poll_interval_s=config.scheduler.revisit_s)
+        timetable = QueryDeadlineSchedule(poll_interval_s=config.scheduler.revisit_s)
         background, max_concurrent = None, config.scheduler.evaluators
         if isinstance(store, EmbeddedStore):
             self.subscriptions = SubscriptionRegistry(
-                config.limits, analyze=self._choose_analyzer(), timetable=timetable
+                config.limits, analyze=self._choose_query_analyzer(), timetable=timetable
             )
-            if store.evaluator is not None:
-                background = BackgroundEvaluation(
+            if store.query_evaluator is not None:
+                background = BackgroundQueryCoordinator(
                     store, self.subscriptions, config.limits.query_s, max_concurrent
                 )
         else:
-            from triplewire.broker.remote_store.background import EndpointSpu  # noqa: PLC0415 - avoids loading an HTTP client
+            from triplewire.broker.remote_store.background import EndpointSubscriptionUnit  # noqa: PLC0415 - avoids loading an HTTP client
 
             self.subscriptions = SubscriptionRegistry(
                 config.limits,
-                EndpointSpu,
-                self._choose_analyzer(),
+                EndpointSubscriptionUnit,
+                self._choose_query_analyzer(),
                 has_exact_deltas=False,
                 timetable=timetable,
             )
-            store.set_affected_query_finder(self.subscriptions.find_affected_groups)
-            background = BackgroundEvaluation(
-                store, self.subscriptions, _MAX_ENDPOINT_OUTAGE_S, max_concurrent
+            store.set_affected_query_finder(self.subscriptions.find_affected_query_groups)
+            background = BackgroundQueryCoordinator(
+                store, self.subscriptions, _MAX_REMOTE_ENDPOINT_OUTAGE_S, max_concurrent
             )
         core = Core(store, self.subscriptions, background)
         self.scheduler = Scheduler(core, store, config.scheduler, config.limits)
-        self.status = BrokerStatus(self)
-        self.watch = OperationsMonitor(self.status.create_metrics)
+        self.status_reporter = BrokerStatus(self)
+        self.operations_monitor = OperationsMonitor(self.status_reporter.create_metrics)
         self.tracer = _create_tracer(config.tracing)
-        self.journal: JournalGate | None = None
+        self.journal_replication_gate: JournalReplicationGate | None = None
         self.follower: Follower | KafkaReplica | None = None
-        self.forwarder: UpdateForwarder | SharedWriteRouter
-        self.replica: KafkaReplica | None = None  # set if brokers share a journal in Kafka
+        self.update_forwarder: UpdateForwarder | ElectedWriterRouter
+        self.kafka_replica: KafkaReplica | None = None  # set if brokers share a journal in Kafka
         if config.follow.url and isinstance(store, EmbeddedStore):
             from triplewire.broker.replication.follower import Follower  # noqa: PLC0415 - needed only by followers
             from triplewire.broker.replication.forwarder import UpdateForwarder  # noqa: PLC0415 - needed only by followers
 
             self.follower = Follower(config.follow, config.paths, store.dataset)
-            self.forwarder = UpdateForwarder(
-                config.follow, config.paths, self.follower.auth, self.follower.applied_records
+            self.update_forwarder = UpdateForwarder(
+                config.follow, config.paths, self.follower.auth, self.follower.applied_record_tracker
             )
         if config.journal.kafka and isinstance(store, EmbeddedStore):
-            self.follower = self.replica = _create_replica(config, store, self.scheduler)
-            self.forwarder = self.replica.writes
-        self.streams = BrokerStreams(
-            config, self.scheduler, self.write_executor, access_control.authority, self.quotas
+            self.follower = self.kafka_replica = _create_kafka_replica(config, store, self.scheduler)
+            self.update_forwarder = self.kafka_replica.write_router
+        self.streams = BrokerEventStreams(
+            config, self.scheduler, self.write_executor, access_control.token_authority, self.quotas
         )
         self.connectors = Connectors(config, self.scheduler, self.write_executor)
 
-    def _choose_analyzer(self) -> Callable[[Query], QueryAnalysis] | None:
+    def _choose_query_analyzer(self) -> Callable[[Query], QueryAnalysis] | None:
         """Return the function that analyzes queries, or None if every query must be evaluated after each update."""
         sparql, store = self.config.sparql, self.config.store
         if isinstance(self.store, EmbeddedStore):
             analyze = partial(analyze_query, union_default_graph=sparql.union_default_graph)
         elif store.endpoint_routing:
-            analyze = partial(analyze_remote, separate_graphs=store.endpoint_graphs_apart)
+            analyze = partial(analyze_query_for_remote_store, separate_graphs=store.endpoint_graphs_apart)
         else:
             return None
         return partial(analyze, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
@@ -139,13 +139,13 @@ class Broker:
     @property
     def write_executor(self) -> update.WriteExecutor:
         """The component that applies writes: the local scheduler, or the forwarder to another broker."""
-        return self.scheduler if self.follower is None else self.forwarder
+        return self.scheduler if self.follower is None else self.update_forwarder
 
     async def close(self) -> None:
         """Finish the accepted requests, and reject new ones."""
         await self.streams.close()
-        if self.journal is not None:
-            self.journal.close()
+        if self.journal_replication_gate is not None:
+            self.journal_replication_gate.close()
         await self.scheduler.close()
         if self.tracer is not None:
             await asyncio.to_thread(self.tracer.close)
@@ -153,9 +153,13 @@ class Broker:
     def create_router(self) -> Router:
         """Create the ASGI application of the HTTP port."""
         config, paths = self.config, self.config.paths
-        access_control, authority = self.access_control, self.access_control.authority
+        access_control, authority = self.access_control, self.access_control.token_authority
         # The stream directory is not only for administrators, and checks the client's rights itself.
-        unprotected_paths = public_paths() | access_control.open_paths | {BrokerStreams.DIRECTORY_PATH}
+        unprotected_paths = (
+            public_paths()
+            | access_control.unauthenticated_paths
+            | {BrokerEventStreams.STREAM_LISTING_URL_PATH}
+        )
         pages = LazyApplication(self._create_web_application)
         router = Router(config.http, config.limits, authority, pages, unprotected_paths, self.quotas)
         query_gate = query.QueryGate(self.scheduler, config.limits)
@@ -169,52 +173,66 @@ class Broker:
             union_default_graph=union_default_graph,
         )
         events_gate = sse.ServerSentEventsGate(
-            self.scheduler, config.limits, authority, config.http.event_ping_s, self.watch.connections
+            self.scheduler,
+            config.limits,
+            authority,
+            config.http.event_ping_s,
+            self.operations_monitor.subscriber_connections,
         )
         # A scope of None means that the gate checks the scope of each operation.
         traced = self._wrap_with_tracing
-        router.add(paths.graph_store, traced(graph_store_gate), graph_store.METHODS, None, with_subpaths=True)
-        router.add(paths.subscribe, events_gate, sse.METHODS, Scope.SUBSCRIBE)
+        router.add_route(
+            paths.graph_store, traced(graph_store_gate), graph_store.METHODS, None, with_subpaths=True
+        )
+        router.add_route(paths.subscribe, events_gate, sse.METHODS, Scope.SUBSCRIBE)
         if isinstance(self.store, EmbeddedStore):
-            self.journal = JournalGate(self.store.dataset, config.journal, authority)
-            router.add(paths.journal, self.journal, journal_feed.METHODS, Scope.ADMIN)
-            router.add(f"{paths.journal}/snapshot", self.journal, journal_feed.METHODS, Scope.ADMIN)
+            self.journal_replication_gate = JournalReplicationGate(
+                self.store.dataset, config.journal, authority
+            )
+            router.add_route(paths.journal, self.journal_replication_gate, journal_feed.METHODS, Scope.ADMIN)
+            router.add_route(
+                f"{paths.journal}/snapshot", self.journal_replication_gate, journal_feed.METHODS, Scope.ADMIN
+            )
         if (
-            self.replica is not None
+            self.kafka_replica is not None
         ):  # for writes that other replicas forward, which must not be forwarded again
             local_update_gate = update.UpdateGate(self.scheduler)
-            router.add(f"{paths.journal}/update", local_update_gate, update.METHODS, Scope.ADMIN)
+            router.add_route(f"{paths.journal}/update", local_update_gate, update.METHODS, Scope.ADMIN)
             local_graphs_path = f"{paths.journal}/graphs"
             local_graph_store_gate = graph_store.GraphStoreGate(
                 self.scheduler, self.scheduler, query_gate, local_graphs_path
             )
-            router.add(local_graphs_path, local_graph_store_gate, graph_store.METHODS, Scope.ADMIN)
-        explainer = QueryExplainer(config, self.scheduler, self._choose_analyzer())
-        router.add(explain.PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE)
-        router.add(echo.PATH, echo.EchoGate(), echo.METHODS, None)
-        router.add(paths.query, query_gate, query.METHODS, Scope.QUERY)
-        router.add(paths.update, traced(update_gate), update.METHODS, Scope.UPDATE)
-        endpoint_gate = traced(endpoint.EndpointGate(query_gate, update_gate))
-        router.add(paths.sparql, endpoint_gate, endpoint.METHODS, None)
+            router.add_route(local_graphs_path, local_graph_store_gate, graph_store.METHODS, Scope.ADMIN)
+        explainer = QueryExplainer(config, self.scheduler, self._choose_query_analyzer())
+        router.add_route(
+            explain.EXPLAIN_URL_PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE
+        )
+        router.add_route(echo.ECHO_URL_PATH, echo.EchoGate(), echo.METHODS, None)
+        router.add_route(paths.query, query_gate, query.METHODS, Scope.QUERY)
+        router.add_route(paths.update, traced(update_gate), update.METHODS, Scope.UPDATE)
+        endpoint_gate = traced(endpoint.QueryAndUpdateGate(query_gate, update_gate))
+        router.add_route(paths.sparql, endpoint_gate, endpoint.METHODS, None)
         if paths.query == paths.update:
-            router.add(paths.query, endpoint_gate, endpoint.METHODS, None)
+            router.add_route(paths.query, endpoint_gate, endpoint.METHODS, None)
         return router
 
     def _create_web_application(self) -> AsgiApplication:
         """Create the FastAPI application. This happens at its first request, because it would double the startup time."""
-        from triplewire.gates.web.app import create_application, operation_routes  # noqa: PLC0415 - FastAPI is slow to import
+        from triplewire.gates.web.app import create_application, create_monitoring_routes  # noqa: PLC0415 - FastAPI is slow to import
 
-        operations = operation_routes(self.watch, self.subscriptions.count_for_subscriber)
+        operations = create_monitoring_routes(
+            self.operations_monitor, self.subscriptions.count_for_subscriber
+        )
         return create_application(
             self.config.paths,
-            self.status.health,
-            self.status.create_metrics(),
-            units=partial(self.subscriptions.describe_largest_groups, _MAX_LISTED_QUERIES),
-            streams=self.streams.get_origin,
-            routers=(*self.access_control.routes, self.streams.create_routes(), operations),
+            self.status_reporter.health,
+            self.status_reporter.create_metrics(),
+            units=partial(self.subscriptions.describe_largest_query_groups, _MAX_QUERIES_IN_WEB_INTERFACE),
+            streams=self.streams.get_stream_port_url_origin,
+            routers=(*self.access_control.oauth_routes, self.streams.create_routes(), operations),
         )
 
-    def _wrap_with_tracing(self, gate: Gate) -> Gate:
+    def _wrap_with_tracing(self, gate: HttpPathHandler) -> HttpPathHandler:
         return gate if self.tracer is None else TracedGate(gate, self.tracer)
 
     @contextlib.asynccontextmanager
@@ -236,11 +254,11 @@ class Broker:
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
         finally:
-            await self.forwarder.close()
+            await self.update_forwarder.close()
             await self.follower.close()
 
 
-def _create_replica(config: Config, store: EmbeddedStore, scheduler: Scheduler) -> KafkaReplica:
+def _create_kafka_replica(config: Config, store: EmbeddedStore, scheduler: Scheduler) -> KafkaReplica:
     try:
         from triplewire.broker.replication.replica import KafkaReplica  # noqa: PLC0415 - needs the optional Kafka client
     except ModuleNotFoundError as error:

@@ -14,62 +14,64 @@ import time
 from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
-from .shapes import split_unchecked
+from .shapes import split_without_lexer_check
 from .sorting import may_have_order_by
 
 # A join over this many solutions takes a few milliseconds.
-_LOG_MAX_JOIN_STEPS = math.log(30_000)
+_LOGARITHM_OF_MAX_JOIN_STEPS = math.log(30_000)
 # A query may run on the core thread again if it took at most this fraction of the budget.
-_FAST_FRACTION = 0.2
+_FAST_QUERY_BUDGET_FRACTION = 0.2
 # A timing stays valid until the number of written quads exceeds both this count and this fraction of the dataset.
-_MIN_STALE_QUADS = 50
-_STALE_FRACTION = 0.25
-_MAX_TIMINGS = 10_000
+_TIMING_EXPIRY_MIN_WRITTEN_QUADS = 50
+_TIMING_EXPIRY_DATASET_FRACTION = 0.25
+_MAX_STORED_QUERY_TIMINGS = 10_000
 _MAX_FINGERPRINT_CHARS = 4 * 1024
-_PREFIXED_NAME = re.compile(r"[\w.-]*+:[\w.:%-]*+")
+_PREFIXED_NAME_PATTERN = re.compile(r"[\w.-]*+:[\w.:%-]*+")
 
 
 class _QueryTiming(NamedTuple):
     seconds: float
-    valid_until_quads: float  # the count of written quads at which the timing becomes stale
+    expires_at_written_quad_count: float  # the count of written quads at which the timing becomes stale
 
 
-class EvaluationBudget:
+class QueryTimeBudget:
     """A record of recent query durations that predicts which queries are fast enough for the core thread. Not thread-safe."""
 
     def __init__(self, seconds: float) -> None:
         """Create a budget that allows one evaluation to occupy the core thread for `seconds`."""
-        self.seconds = seconds
-        self._written_quads = 0
-        self._timings: dict[Hashable, _QueryTiming] = {}
-        self._possibly_slow: set[Hashable] = set()
+        self.limit_s = seconds
+        self._written_quad_count = 0
+        self._timings_by_query_fingerprint: dict[Hashable, _QueryTiming] = {}
+        self._possibly_slow_queries: set[Hashable] = set()
 
-    def record_write(self, quads: int) -> None:
+    def count_written_quads(self, quads: int) -> None:
         """Count written quads, which make earlier timings stale."""
-        self._written_quads += quads
+        self._written_quad_count += quads
 
-    def allows(self, fingerprint: Hashable, sparql: str, key_count: int | None, quad_count: int) -> bool:
+    def is_query_known_fast(
+        self, fingerprint: Hashable, sparql: str, key_count: int | None, quad_count: int
+    ) -> bool:
         """Return whether a query is known to be fast, from the timing of its fingerprint or because the dataset is small.
 
         `key_count` is the number of rows that the query is restricted to, or None if it is unrestricted.
         """
         if may_have_order_by(sparql):  # even a fast sort can abort the process
             return False
-        timing = self._timings.get((fingerprint, key_count is None))
-        if timing is not None and self._written_quads <= timing.valid_until_quads:
-            return timing.seconds * (key_count or 1) <= self.seconds * _FAST_FRACTION
+        timing = self._timings_by_query_fingerprint.get((fingerprint, key_count is None))
+        if timing is not None and self._written_quad_count <= timing.expires_at_written_quad_count:
+            return timing.seconds * (key_count or 1) <= self.limit_s * _FAST_QUERY_BUDGET_FRACTION
         return (
             quad_count <= 1
-            or sum(map(sparql.count, "{.;,/*+[")) * math.log(quad_count) <= _LOG_MAX_JOIN_STEPS
+            or sum(map(sparql.count, "{.;,/*+[")) * math.log(quad_count) <= _LOGARITHM_OF_MAX_JOIN_STEPS
         )
 
-    def choose_clock(self, fingerprint: Hashable) -> Callable[[], float]:
+    def choose_timing_clock(self, fingerprint: Hashable) -> Callable[[], float]:
         """Return the clock with which to time a query on the core thread.
 
         Wall-clock time overestimates on a busy machine. But reading the thread's CPU time costs as much as a
         small query, so that clock is used only for queries that seemed slow.
         """
-        return time.thread_time if fingerprint in self._possibly_slow else time.perf_counter
+        return time.thread_time if fingerprint in self._possibly_slow_queries else time.perf_counter
 
     def record_duration(
         self,
@@ -81,52 +83,66 @@ class EvaluationBudget:
         certain: bool = True,
     ) -> None:
         """Record the duration of a query. Unless `certain` is set, the duration may include waiting for the processor."""
-        if not certain and seconds > self.seconds * _FAST_FRACTION * (key_count or 1):
-            if len(self._possibly_slow) >= _MAX_TIMINGS:
-                self._possibly_slow.clear()
-            self._possibly_slow.add(fingerprint)
+        if not certain and seconds > self.limit_s * _FAST_QUERY_BUDGET_FRACTION * (key_count or 1):
+            if len(self._possibly_slow_queries) >= _MAX_STORED_QUERY_TIMINGS:
+                self._possibly_slow_queries.clear()
+            self._possibly_slow_queries.add(fingerprint)
             return
-        self._possibly_slow.discard(fingerprint)
-        if len(self._timings) >= _MAX_TIMINGS:
-            self._timings.pop(next(iter(self._timings)))
-        valid_until_quads = self._written_quads + max(_MIN_STALE_QUADS, quad_count * _STALE_FRACTION)
-        self._timings[fingerprint, key_count is None] = _QueryTiming(
+        self._possibly_slow_queries.discard(fingerprint)
+        if len(self._timings_by_query_fingerprint) >= _MAX_STORED_QUERY_TIMINGS:
+            self._timings_by_query_fingerprint.pop(next(iter(self._timings_by_query_fingerprint)))
+        valid_until_quads = self._written_quad_count + max(
+            _TIMING_EXPIRY_MIN_WRITTEN_QUADS, quad_count * _TIMING_EXPIRY_DATASET_FRACTION
+        )
+        self._timings_by_query_fingerprint[fingerprint, key_count is None] = _QueryTiming(
             seconds / (key_count or 1), valid_until_quads
         )
 
 
-class Cooldowns:
-    """The fingerprints of texts that recently exceeded the budget. Each is skipped a number of times before the next attempt."""
+class SlowQueryCooldowns:
+    """A record of queries and updates that were too slow for a fast path, which they then skip for a while.
 
-    _MAX_FINGERPRINTS, _SKIPS_PER_COOLDOWN = 500, 50
+    Texts are identified by `query_fingerprint`. Each is skipped a fixed number of times before the next attempt.
+    """
+
+    _MAX_TRACKED_QUERIES, _SKIPPED_ATTEMPTS_PER_COOLDOWN = 500, 50
 
     def __init__(self) -> None:
-        self._remaining_skips: dict[Hashable, int] = {}
+        self._remaining_skips_by_query: dict[Hashable, int] = {}
 
     def __bool__(self) -> bool:
-        return bool(self._remaining_skips)
+        return bool(self._remaining_skips_by_query)
 
-    def should_skip(self, fingerprint: Hashable) -> bool:
-        """Return whether the fingerprint is in its cooldown, and count this call as one skipped attempt."""
-        remaining = self._remaining_skips.get(fingerprint, 0)
+    def should_skip_attempt(self, fingerprint: Hashable) -> bool:
+        """Return whether a query must skip the fast path because it was recently slow, and count the skip."""
+        remaining = self._remaining_skips_by_query.get(fingerprint, 0)
         if remaining:
-            self._remaining_skips[fingerprint] = remaining - 1
+            self._remaining_skips_by_query[fingerprint] = remaining - 1
         return remaining > 0
 
     def start(self, fingerprint: Hashable, *, certain: bool = True) -> None:
-        """Start the cooldown of a fingerprint. Unless `certain` is set, it starts only at the second consecutive call."""
-        if len(self._remaining_skips) >= self._MAX_FINGERPRINTS:
-            self._remaining_skips.clear()
-        self._remaining_skips[fingerprint] = (
-            self._SKIPS_PER_COOLDOWN if certain or fingerprint in self._remaining_skips else 0
+        """Make queries with this fingerprint skip the fast path for a number of attempts, because one was slow.
+
+        Unless `certain` is set, the cooldown starts only at the second consecutive call.
+        """
+        if len(self._remaining_skips_by_query) >= self._MAX_TRACKED_QUERIES:
+            self._remaining_skips_by_query.clear()
+        self._remaining_skips_by_query[fingerprint] = (
+            self._SKIPPED_ATTEMPTS_PER_COOLDOWN
+            if certain or fingerprint in self._remaining_skips_by_query
+            else 0
         )
 
     def clear(self, fingerprint: Hashable) -> None:
-        """End the cooldown of a fingerprint after a fast evaluation."""
-        self._remaining_skips.pop(fingerprint, None)
+        """Let queries with this fingerprint try the fast path again, because one of them was fast."""
+        self._remaining_skips_by_query.pop(fingerprint, None)
 
 
 def query_fingerprint(sparql: str) -> str:
     """Return a key that is equal for queries that differ only in constants. For a long query, return the start of its text."""
-    split = split_unchecked(sparql)
-    return sparql[:_MAX_FINGERPRINT_CHARS] if split is None else _PREFIXED_NAME.sub(":", split[0].skeleton)
+    split = split_without_lexer_check(sparql)
+    return (
+        sparql[:_MAX_FINGERPRINT_CHARS]
+        if split is None
+        else _PREFIXED_NAME_PATTERN.sub(":", split[0].text_without_constants)
+    )

@@ -3,96 +3,102 @@
 from __future__ import annotations
 
 from .diagnosis import syntax_error
-from .parser import Parsed, Rewriter
+from .parser import ParsedSparql, SparqlTextRewriter
 from .tree import (
     AGGREGATES,
     VOLATILE_FUNCTIONS,
-    Call,
     Expression,
+    FunctionCall,
     Select,
     Variable,
     variables_in_scope,
     walk,
 )
 
-_MAX_INLINED_CHARS = 20_000  # columns that each use the one before twice would double in length each time
+_MAX_INLINED_EXPRESSION_CHARS = (
+    20_000  # columns that each use the one before twice would double in length each time
+)
 
 
-def star_columns(parsed: Parsed[Select]) -> list[str]:
+def select_star_columns(parsed: ParsedSparql[Select]) -> list[str]:
     """List the variables that `*` stands for in the outermost query, in order of first appearance."""
-    in_scope = variables_in_scope(parsed.root.where)
-    return [name for name in parsed.variable_names(parsed.root.head_span[1]) if name in in_scope]
+    in_scope = variables_in_scope(parsed.syntax_tree.where)
+    return [
+        name
+        for name in parsed.variable_names(parsed.syntax_tree.form_keyword_and_template_span[1])
+        if name in in_scope
+    ]
 
 
-def spell_out_star(parsed: Parsed[Select], rewriter: Rewriter) -> None:
+def expand_select_star(parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter) -> None:
     """Replace the outermost `SELECT *` by its variables.
 
     Oxigraph sorts them by name. The W3C's tests and SEPA's users expect them as they appear in the text.
     """
-    select = parsed.root
+    select = parsed.syntax_tree
     if (
         select.form == "SELECT"
-        and select.star_span is not None
+        and select.star_text_span is not None
         and not select.is_aggregate
-        and (names := star_columns(parsed))
+        and (names := select_star_columns(parsed))
     ):
-        rewriter.replace(*select.star_span, " ".join(f"?{name}" for name in names))
+        rewriter.replace(*select.star_text_span, " ".join(f"?{name}" for name in names))
 
 
-class ColumnInliner:
+class SelectAliasInliner:
     """A rewriter that substitutes the expression of an earlier SELECT column where a later column uses its name.
 
     The standard allows `SELECT (COUNT(*) AS ?n) (?n + 1 AS ?m)`, but Oxigraph refuses it in a query with
-    aggregates. Call `visit` for each expression in the order of `tree.walk`, so that a column is complete before it
+    aggregates. Call `replace_alias_with_expression` for each expression in the order of `tree.walk`, so that a column is complete before it
     is copied.
     """
 
-    def __init__(self, parsed: Parsed[Select], rewriter: Rewriter) -> None:
-        self._text = parsed.text
+    def __init__(self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter) -> None:
+        self._query_text = parsed.text
         self._rewriter = rewriter
-        self._column_uses: dict[
+        self._definitions_by_alias_use: dict[
             Expression, tuple[str, Expression]
         ] = {}  # a variable or a BOUND: the name and its definition
-        for node in walk(parsed.root, services=False):
+        for node in walk(parsed.syntax_tree, services=False):
             if isinstance(node, Select) and node.is_aggregate:
                 earlier: dict[str, Expression] = {}
                 for item in node.columns:
                     if item.expression is not None:
-                        self._find_uses(item.expression, earlier)
+                        self._find_alias_uses(item.expression, earlier)
                         earlier[item.variable] = item.expression
 
-    def _find_uses(self, expression: Expression, earlier: dict[str, Expression]) -> None:
+    def _find_alias_uses(self, expression: Expression, earlier: dict[str, Expression]) -> None:
         match expression:
-            case Variable(name) | Call("BOUND", [Variable(name)]) if name in earlier:
-                self._column_uses[expression] = (name, earlier[name])
-            case Call(name) if name in AGGREGATES:
+            case Variable(name) | FunctionCall("BOUND", [Variable(name)]) if name in earlier:
+                self._definitions_by_alias_use[expression] = (name, earlier[name])
+            case FunctionCall(name) if name in AGGREGATES:
                 pass  # inside an aggregate, the name is a variable of the pattern
             case _:
                 for child in expression.children:
-                    self._find_uses(child, earlier)
+                    self._find_alias_uses(child, earlier)
 
-    def visit(self, expression: Expression) -> None:
+    def replace_alias_with_expression(self, expression: Expression) -> None:
         """Replace the expression if it uses an earlier column.
 
         Raises:
             SparqlSyntaxError: The column cannot be copied. The message says what to write instead.
         """
-        if expression not in self._column_uses:
+        if expression not in self._definitions_by_alias_use:
             return
-        name, definition = self._column_uses[expression]
-        text = f"( {self._rewriter.spelling(definition.start, definition.end)} )"
+        name, definition = self._definitions_by_alias_use[expression]
+        text = f"( {self._rewriter.text_between(definition.start_offset, definition.end_offset)} )"
         if (
-            definition.functions & VOLATILE_FUNCTIONS
-            or definition.exists_groups
-            or len(text) > _MAX_INLINED_CHARS
+            definition.called_function_names & VOLATILE_FUNCTIONS
+            or definition.exists_patterns
+            or len(text) > _MAX_INLINED_EXPRESSION_CHARS
         ):
             reason = (
                 f"this column cannot use ?{name} in a query with aggregates; compute ?{name} in a subquery: "
                 f"SELECT … {{ {{ SELECT (… AS ?{name}) WHERE {{ … }} GROUP BY … }} }}"
             )
-            raise syntax_error(self._text, expression.start, reason)
-        if isinstance(expression, Call):
+            raise syntax_error(self._query_text, expression.start_offset, reason)
+        if isinstance(expression, FunctionCall):
             text = (
                 f"COALESCE( IF( ISIRI{text} , true , true ) , false )"  # false exactly if evaluating it fails
             )
-        self._rewriter.replace(expression.start, expression.end, text)
+        self._rewriter.replace(expression.start_offset, expression.end_offset, text)

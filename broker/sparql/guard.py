@@ -17,31 +17,31 @@ from triplewire.broker.errors import QueryTooComplex, RequestTooLarge, Unsupport
 
 from .lexer import tokens
 from .long_texts import contains_any, count_occurrences
-from .shapes import Shape, split_shape
+from .shapes import SparqlTextShape, split_into_shape_and_constants
 
-_MAX_UNCHECKED_BRACES = 8
-_MAX_UNCHECKED_CHARS = 1000
+_MAX_BRACES_TO_SKIP_CHECK = 8
+_MAX_CHARS_TO_SKIP_CHECK = 1000
 
-_OPENERS = frozenset({"(", "{", "[", "<<", "<<(", "{|"})
-_CLOSERS = frozenset({")", "}", "]", ">>", ")>>", "|}"})
+_OPENING_BRACKETS = frozenset({"(", "{", "[", "<<", "<<(", "{|"})
+_CLOSING_BRACKETS = frozenset({")", "}", "]", ">>", ")>>", "|}"})
 _OPERATORS = frozenset({"&&", "||", "!", "+", "-", "*", "/", "|", "^", "=", "!=", "<", ">", "<=", ">="})
-_SEPARATORS = frozenset({".", ";", ",", "~"})
+_TRIPLE_SEPARATORS = frozenset({".", ";", ",", "~"})
 _PATH_OPERATORS = frozenset({"|", "/", "^", "!"})
-_SCOPE_KEYWORDS = frozenset({"OPTIONAL", "UNION", "MINUS", "EXISTS", "SERVICE", "LATERAL"})
-_OPERATOR_WORDS = _SCOPE_KEYWORDS | {"FILTER", "BIND", "AS", "NOT", "IN", "SELECT"}
+_NEW_JOIN_SCOPE_KEYWORDS = frozenset({"OPTIONAL", "UNION", "MINUS", "EXISTS", "SERVICE", "LATERAL"})
+_KEYWORDS_COUNTED_AS_OPERATORS = _NEW_JOIN_SCOPE_KEYWORDS | {"FILTER", "BIND", "AS", "NOT", "IN", "SELECT"}
 _CLAUSE_KEYWORDS = frozenset({"SELECT", "GROUP", "HAVING", "ORDER"})
-_DATA_WORDS = frozenset({"DATA", "INSERT", "DELETE", "CONSTRUCT", "VALUES"})
-_TERM_WORDS = frozenset({"TRUE", "FALSE", "A"})
+_DATA_BLOCK_KEYWORDS = frozenset({"DATA", "INSERT", "DELETE", "CONSTRUCT", "VALUES"})
+_RDF_TERM_KEYWORDS = frozenset({"TRUE", "FALSE", "A"})
 _IRI_TOKEN_KINDS = frozenset({"iri", "pname"})
-_JOINS_PER_LIST_ELEMENT = 2  # rdf:first and rdf:rest; an annotation also adds two triples
-_MAX_CLOSURE_DEPTH = 3  # in `((p*)*)*`, each level multiplies the time by the number of nodes
+_JOINS_PER_RDF_LIST_ELEMENT = 2  # rdf:first and rdf:rest; an annotation also adds two triples
+_MAX_PATH_REPETITION_DEPTH = 3  # in `((p*)*)*`, each level multiplies the time by the number of nodes
 _MAX_PLANNING_COST_FACTOR = 4  # in units of one group with limits.joins patterns: about 1 s
 _MIN_JOINS_FOR_COST_LIMIT = 32  # a lower limits.joins restricts each scope, not the sum of many small scopes
-_MAX_COPIED_FILTER_TOKENS = (
+_MAX_FILTER_TOKENS_ACROSS_UNIONS = (
     1_000_000  # filter tokens times the UNION branches that they are copied to: about 1 s
 )
-JENA_IRI_MARKERS = ("x-arq:", "/ARQ/")  # each IRI below contains one of these
-_JENA_IRI_ADVICE = {
+JENA_EXTENSION_IRI_SUBSTRINGS = ("x-arq:", "/ARQ/")  # each IRI below contains one of these
+_ERROR_ADVICE_BY_JENA_IRI = {
     "urn:x-arq:UnionGraph": "sparql.union_default_graph has queries without GRAPH see all graphs",
     "urn:x-arq:DefaultGraph": "the default graph is that of patterns outside of GRAPH",
     "http://jena.apache.org/ARQ/property#": "there are no property functions",
@@ -49,7 +49,7 @@ _JENA_IRI_ADVICE = {
 }
 
 
-def check_query(sparql: str, limits: LimitsConfig) -> None:
+def check_query_limits(sparql: str, limits: LimitsConfig) -> None:
     """Reject a query that is too long or too complex.
 
     Raises:
@@ -63,7 +63,7 @@ def check_query(sparql: str, limits: LimitsConfig) -> None:
     _check_complexity(sparql, limits)
 
 
-def check_update(sparql: str, limits: LimitsConfig) -> None:
+def check_update_limits(sparql: str, limits: LimitsConfig) -> None:
     """Reject an update that is too complex. Its length is already limited by the size of the request body.
 
     Raises:
@@ -77,54 +77,62 @@ def check_update(sparql: str, limits: LimitsConfig) -> None:
 def _check_complexity(sparql: str, limits: LimitsConfig) -> None:
     # Counting characters is cheap, and proves that many short texts cannot exceed any limit.
     if (
-        len(sparql) <= min(_MAX_UNCHECKED_CHARS, limits.operators)
-        and sparql.count("{") <= min(_MAX_UNCHECKED_BRACES, limits.nesting)
+        len(sparql) <= min(_MAX_CHARS_TO_SKIP_CHECK, limits.operators)
+        and sparql.count("{") <= min(_MAX_BRACES_TO_SKIP_CHECK, limits.nesting)
         and sum(map(sparql.count, ".;,/[")) <= limits.joins
         and not ("(" in sparql or "|" in sparql or "~" in sparql or "<<" in sparql)
     ):
         return
-    shaped = split_shape(sparql)
+    shaped = split_into_shape_and_constants(sparql)
     if shaped is None:
-        ComplexityMeter(limits).measure(sparql)
+        ComplexityMeter(limits).measure_and_check_limits(sparql)
     else:
-        _check_shape(shaped[0], limits)
+        _check_query_shape_complexity(shaped[0], limits)
 
 
 @lru_cache(maxsize=512)  # applications send the same few texts again and again, with other constants
-def _check_shape(shape: Shape, limits: LimitsConfig) -> None:
-    """Check the limits for all texts of a shape."""
-    ComplexityMeter(limits).measure(shape.example())
+def _check_query_shape_complexity(shape: SparqlTextShape, limits: LimitsConfig) -> None:
+    """Check the complexity limits once for all texts that differ only in their constants."""
+    ComplexityMeter(limits).measure_and_check_limits(shape.build_example_text())
 
 
 @dataclass(slots=True)
-class _JoinScope:
-    """Size counters for a set of patterns that the planner reorders together. All but `joins` include nested OPTIONALs."""
+class _JoinScopeCounters:
+    """Size counters for a set of patterns that the planner reorders together. All but `join_count` include nested OPTIONALs."""
 
-    select_depth: int = 0  # number of enclosing sub-SELECTs
+    sub_select_depth: int = 0  # number of enclosing sub-SELECTs
     is_optional: bool = False
-    joins: int = 0
-    weight: int = 0  # joins plus OPTIONALs, which the planner turns into joins if it can
-    nodes: int = 0  # patterns and operators, including those of nested scopes
-    terms: int = 0  # values of VALUES and the cost of path steps, including those of nested scopes
+    join_count: int = 0
+    join_and_optional_count: int = 0  # joins plus OPTIONALs, which the planner turns into joins if it can
+    pattern_and_operator_count: int = 0  # patterns and operators, including those of nested scopes
+    values_and_path_cost: int = (
+        0  # values of VALUES and the cost of path steps, including those of nested scopes
+    )
 
     def planning_cost(self) -> int:
         """Estimate the planner's work for this scope. For k plain patterns, it is the fourth power of k."""
-        if not self.weight:
+        if not self.join_and_optional_count:
             return 0
-        joins, terms = self.weight**2 * self.nodes**2, self.weight**2 * (self.weight + 16) * self.terms // 16
-        return (joins + terms + 64) << self.select_depth
+        joins, terms = (
+            self.join_and_optional_count**2 * self.pattern_and_operator_count**2,
+            self.join_and_optional_count**2
+            * (self.join_and_optional_count + 16)
+            * self.values_and_path_cost
+            // 16,
+        )
+        return (joins + terms + 64) << self.sub_select_depth
 
 
 @dataclass(slots=True)
 class _OpenBracket:
     """An open bracket: its symbol, the scope that its joins count toward, and the kind of its content."""
 
-    kind: str
-    scope: _JoinScope
-    is_data: bool = False  # a DATA block, a template, the rows of VALUES: nothing is joined
+    symbol: str
+    join_scope: _JoinScopeCounters
+    is_data_block: bool = False  # a DATA block, a template, the rows of VALUES: nothing is joined
     is_expression: bool = False  # a FILTER's, BIND's or function's brackets: no triples
-    is_copied_to_unions: bool = False  # an expression, or a pattern in its EXISTS
-    closure_depth: int = 0  # the deepest nesting of `*` or `+` in a path inside the bracket
+    is_copied_into_union_branches: bool = False  # an expression, or a pattern in its EXISTS
+    path_repetition_depth: int = 0  # the deepest nesting of `*` or `+` in a path inside the bracket
 
 
 @dataclass(slots=True)
@@ -143,50 +151,56 @@ class ComplexityMeter:
 
     limits: LimitsConfig
     operator_count: int = 0
-    copied_tokens: int = 0
+    filter_token_count: int = 0
     union_count: int = 0
     planning_cost: int = 0
-    open_brackets: list[_OpenBracket] = field(default_factory=lambda: [_OpenBracket("", _JoinScope())])
-    scope_keyword: str = ""  # the keyword that makes the next group a new scope
-    next_group_is_data: bool = False  # the next group holds data
-    clause: str = ""  # in SELECT, GROUP BY, HAVING or ORDER BY: round brackets are expressions
-    expects_constraint: bool = False  # FILTER or BIND has been read: the next round bracket is an expression
-    last_closure_depth: int = 0  # in the bracket that was closed last
-    path_steps: int = 0  # of the present path
-    path_branches: bool = False  # the present path has brackets or alternatives
-    last_text: str = ""
-    last_kind: str = ""
+    open_brackets: list[_OpenBracket] = field(
+        default_factory=lambda: [_OpenBracket("", _JoinScopeCounters())]
+    )
+    pending_scope_keyword: str = ""  # the keyword that makes the next group a new scope
+    next_braces_hold_data: bool = False  # the next group holds data
+    current_clause_keyword: str = (
+        ""  # in SELECT, GROUP BY, HAVING or ORDER BY: round brackets are expressions
+    )
+    is_after_filter_or_bind: bool = (
+        False  # FILTER or BIND has been read: the next round bracket is an expression
+    )
+    last_path_repetition_depth: int = 0  # in the bracket that was closed last
+    property_path_step_count: int = 0  # of the present path
+    property_path_has_branches: bool = False  # the present path has brackets or alternatives
+    previous_text: str = ""
+    previous_kind: str = ""
     in_prefix_declaration: bool = False  # PREFIX has been read: a name and an IRI follow
 
-    def measure(self, sparql: str) -> None:
+    def measure_and_check_limits(self, sparql: str) -> None:
         """Scan the tokens of a text and check its complexity against the limits.
 
         Raises:
             QueryTooComplex: The text exceeds the limits on nesting, operators or joins.
         """
         for kind, text, _, _ in tokens(sparql):
-            self.copied_tokens += self.open_brackets[-1].is_copied_to_unions
+            self.filter_token_count += self.open_brackets[-1].is_copied_into_union_branches
             if kind == "symbol":
                 self._visit_symbol(text)
             elif kind == "word":
                 self._visit_keyword(text.upper())
             else:
                 self._visit_term(kind)
-            self.last_text, self.last_kind = text, kind
-        self._finish_operation()
+            self.previous_text, self.previous_kind = text, kind
+        self._finish_query_or_operation()
 
     def _visit_symbol(self, symbol: str) -> None:
-        if symbol in _OPENERS:
+        if symbol in _OPENING_BRACKETS:
             self._open_bracket(symbol)
-        elif symbol in _CLOSERS:
+        elif symbol in _CLOSING_BRACKETS:
             self._close_bracket(symbol)
-        elif symbol in _SEPARATORS:
-            self._finish_path()
+        elif symbol in _TRIPLE_SEPARATORS:
+            self._finish_property_path()
             if symbol == ";" and len(self.open_brackets) == 1:
-                self._finish_operation()
+                self._finish_query_or_operation()
             else:
                 self._count_joins(1)
-        elif symbol in _OPERATORS and not (top := self.open_brackets[-1]).is_data:
+        elif symbol in _OPERATORS and not (top := self.open_brackets[-1]).is_data_block:
             self._count_operator()
             if not top.is_expression:
                 self._visit_path_operator(symbol)
@@ -194,16 +208,26 @@ class ComplexityMeter:
     def _open_bracket(self, symbol: str) -> None:
         outer = self.open_brackets[-1]
         bracket = _OpenBracket(
-            symbol, outer.scope, outer.is_data, is_copied_to_unions=outer.is_copied_to_unions
+            symbol,
+            outer.join_scope,
+            outer.is_data_block,
+            is_copied_into_union_branches=outer.is_copied_into_union_branches,
         )
         if symbol == "{":
-            bracket.is_data = outer.is_data or self.next_group_is_data
-            bracket.is_copied_to_unions = outer.is_copied_to_unions or self.scope_keyword == "EXISTS"
-            if self.scope_keyword:
-                bracket.scope = _JoinScope(
-                    outer.scope.select_depth, is_optional=self.scope_keyword == "OPTIONAL"
+            bracket.is_data_block = outer.is_data_block or self.next_braces_hold_data
+            bracket.is_copied_into_union_branches = (
+                outer.is_copied_into_union_branches or self.pending_scope_keyword == "EXISTS"
+            )
+            if self.pending_scope_keyword:
+                bracket.join_scope = _JoinScopeCounters(
+                    outer.join_scope.sub_select_depth, is_optional=self.pending_scope_keyword == "OPTIONAL"
                 )
-            self.scope_keyword, self.clause, self.next_group_is_data, self.expects_constraint = (
+            (
+                self.pending_scope_keyword,
+                self.current_clause_keyword,
+                self.next_braces_hold_data,
+                self.is_after_filter_or_bind,
+            ) = (
                 "",
                 "",
                 False,
@@ -211,20 +235,24 @@ class ComplexityMeter:
             )
         elif symbol == "(":
             # After the predicate `a`, a parenthesis opens a list and not arguments.
-            is_call = self.last_kind == "word" and self.last_text.upper() not in _TERM_WORDS
+            is_call = self.previous_kind == "word" and self.previous_text.upper() not in _RDF_TERM_KEYWORDS
             bracket.is_expression = bool(
-                outer.is_expression or self.clause or self.expects_constraint or is_call
+                outer.is_expression or self.current_clause_keyword or self.is_after_filter_or_bind or is_call
             )
-            bracket.is_copied_to_unions = outer.is_copied_to_unions or bracket.is_expression
-            if self.clause not in {"", "SELECT"} and not outer.is_expression:
+            bracket.is_copied_into_union_branches = (
+                outer.is_copied_into_union_branches or bracket.is_expression
+            )
+            if self.current_clause_keyword not in {"", "SELECT"} and not outer.is_expression:
                 self._count_operator()
-            self.path_branches = self.path_branches or not bracket.is_expression
-            self.expects_constraint = False
+            self.property_path_has_branches = self.property_path_has_branches or not bracket.is_expression
+            self.is_after_filter_or_bind = False
         if symbol != "(":
-            self._finish_path()
+            self._finish_property_path()
         self.open_brackets.append(bracket)
         if not bracket.is_expression and not outer.is_expression:
-            self._count_joins(_JOINS_PER_LIST_ELEMENT if outer.kind == "(" or symbol in {"{|", "<<"} else 1)
+            self._count_joins(
+                _JOINS_PER_RDF_LIST_ELEMENT if outer.symbol == "(" or symbol in {"{|", "<<"} else 1
+            )
         if len(self.open_brackets) > self.limits.nesting:
             raise QueryTooComplex(
                 f"brackets are nested more than {self.limits.nesting} deep (limits.nesting)"
@@ -232,43 +260,45 @@ class ComplexityMeter:
 
     def _close_bracket(self, symbol: str) -> None:
         if symbol != ")":
-            self._finish_path()
+            self._finish_property_path()
         if symbol == "}":
-            self.clause = ""
+            self.current_clause_keyword = ""
         if len(self.open_brackets) == 1:
             return
         closed, outer = self.open_brackets.pop(), self.open_brackets[-1]
-        self.last_closure_depth = closed.closure_depth
-        outer.closure_depth = max(outer.closure_depth, closed.closure_depth)
-        if closed.scope is not outer.scope:
-            self._finish_scope(closed.scope, outer.scope)
+        self.last_path_repetition_depth = closed.path_repetition_depth
+        outer.path_repetition_depth = max(outer.path_repetition_depth, closed.path_repetition_depth)
+        if closed.join_scope is not outer.join_scope:
+            self._finish_join_scope(closed.join_scope, outer.join_scope)
 
-    def _finish_scope(self, scope: _JoinScope, outer: _JoinScope) -> None:
-        outer.nodes += scope.nodes
-        outer.terms += scope.terms
+    def _finish_join_scope(self, scope: _JoinScopeCounters, outer: _JoinScopeCounters) -> None:
+        outer.pattern_and_operator_count += scope.pattern_and_operator_count
+        outer.values_and_path_cost += scope.values_and_path_cost
         if scope.is_optional:
-            outer.weight += scope.weight + 1
+            outer.join_and_optional_count += scope.join_and_optional_count + 1
         else:
             self._add_planning_cost(scope)
 
     def _visit_keyword(self, word: str) -> None:
         self.in_prefix_declaration = word == "PREFIX"
-        if word in _OPERATOR_WORDS:
+        if word in _KEYWORDS_COUNTED_AS_OPERATORS:
             self._count_operator()
-            self.open_brackets[-1].scope.nodes += 1
-        if word in _SCOPE_KEYWORDS:
-            self.scope_keyword = word
+            self.open_brackets[-1].join_scope.pattern_and_operator_count += 1
+        if word in _NEW_JOIN_SCOPE_KEYWORDS:
+            self.pending_scope_keyword = word
         if word in _CLAUSE_KEYWORDS:
-            self.clause = word
+            self.current_clause_keyword = word
         if word == "SELECT" and len(self.open_brackets) > 1:
-            self.open_brackets[-1].scope = _JoinScope(self.open_brackets[-1].scope.select_depth + 1)
+            self.open_brackets[-1].join_scope = _JoinScopeCounters(
+                self.open_brackets[-1].join_scope.sub_select_depth + 1
+            )
         elif word in {"FILTER", "BIND"}:
-            self.expects_constraint = True
-        elif word in _DATA_WORDS:
-            self.next_group_is_data = True
+            self.is_after_filter_or_bind = True
+        elif word in _DATA_BLOCK_KEYWORDS:
+            self.next_braces_hold_data = True
         elif word == "WHERE":  # DELETE WHERE and CONSTRUCT WHERE are patterns
-            self.next_group_is_data, self.clause = False, ""
-        elif word in _TERM_WORDS:
+            self.next_braces_hold_data, self.current_clause_keyword = False, ""
+        elif word in _RDF_TERM_KEYWORDS:
             self._visit_term("word")
         if word in {"VALUES", "SERVICE"}:
             self._count_joins(1)
@@ -276,50 +306,61 @@ class ComplexityMeter:
 
     def _visit_term(self, kind: str) -> None:
         top = self.open_brackets[-1]
-        if top.is_data:
-            top.scope.terms += 1
-        elif top.kind == "(":
-            if self.last_text not in _PATH_OPERATORS:
-                self._count_joins(_JOINS_PER_LIST_ELEMENT)
-        elif top.kind == "{":
-            if self.last_text in {"}", ")"}:  # triples after a FILTER or an OPTIONAL need no dot before them
+        if top.is_data_block:
+            top.join_scope.values_and_path_cost += 1
+        elif top.symbol == "(":
+            if self.previous_text not in _PATH_OPERATORS:
+                self._count_joins(_JOINS_PER_RDF_LIST_ELEMENT)
+        elif top.symbol == "{":
+            if self.previous_text in {
+                "}",
+                ")",
+            }:  # triples after a FILTER or an OPTIONAL need no dot before them
                 self._count_joins(1)
-        elif kind in _IRI_TOKEN_KINDS and self.last_kind in _IRI_TOKEN_KINDS and len(self.open_brackets) == 1:
+        elif (
+            kind in _IRI_TOKEN_KINDS
+            and self.previous_kind in _IRI_TOKEN_KINDS
+            and len(self.open_brackets) == 1
+        ):
             if not self.in_prefix_declaration:
                 self._count_operator()  # DESCRIBE <a> <b>: one join each
             self.in_prefix_declaration = False
 
     def _visit_path_operator(self, symbol: str) -> None:
         if symbol == "/":
-            self.path_steps += 1
+            self.property_path_step_count += 1
             self._count_joins(1)
         elif symbol == "|":
-            self.path_branches = True
+            self.property_path_has_branches = True
         elif symbol in {"*", "+"}:
             top = self.open_brackets[-1]
-            level = self.last_closure_depth + 1 if self.last_text == ")" else 1
-            top.closure_depth = max(top.closure_depth, level)
-            if level > _MAX_CLOSURE_DEPTH:
-                raise QueryTooComplex(f"the * and + of a path are nested more than {_MAX_CLOSURE_DEPTH} deep")
+            level = self.last_path_repetition_depth + 1 if self.previous_text == ")" else 1
+            top.path_repetition_depth = max(top.path_repetition_depth, level)
+            if level > _MAX_PATH_REPETITION_DEPTH:
+                raise QueryTooComplex(
+                    f"the * and + of a path are nested more than {_MAX_PATH_REPETITION_DEPTH} deep"
+                )
 
-    def _finish_path(self) -> None:
-        if self.path_branches and self.path_steps:
-            self.open_brackets[-1].scope.terms += 8 << min(self.path_steps, 64)
-        self.path_steps, self.path_branches = 0, False
+    def _finish_property_path(self) -> None:
+        if self.property_path_has_branches and self.property_path_step_count:
+            self.open_brackets[-1].join_scope.values_and_path_cost += 8 << min(
+                self.property_path_step_count, 64
+            )
+        self.property_path_step_count, self.property_path_has_branches = 0, False
 
-    def _finish_operation(self) -> None:
-        self._finish_path()
-        if self.copied_tokens * (self.union_count + 1) > _MAX_COPIED_FILTER_TOKENS:
+    def _finish_query_or_operation(self) -> None:
+        self._finish_property_path()
+        if self.filter_token_count * (self.union_count + 1) > _MAX_FILTER_TOKENS_ACROSS_UNIONS:
             raise QueryTooComplex("a filter is too large to be copied into every branch of UNION")
-        self._add_planning_cost(self.open_brackets[0].scope)
-        self.operator_count, self.copied_tokens, self.union_count, self.open_brackets = (
+        self._add_planning_cost(self.open_brackets[0].join_scope)
+        self.operator_count, self.filter_token_count, self.union_count, self.open_brackets = (
             0,
             0,
             0,
-            [_OpenBracket("", _JoinScope())],
+            [_OpenBracket("", _JoinScopeCounters())],
         )
 
-    def _add_planning_cost(self, scope: _JoinScope) -> None:
+    def _add_planning_cost(self, scope: _JoinScopeCounters) -> None:
         self.planning_cost += scope.planning_cost()
         if (
             self.planning_cost
@@ -338,13 +379,13 @@ class ComplexityMeter:
 
     def _count_joins(self, count: int) -> None:
         top = self.open_brackets[-1]
-        if top.is_data or top.is_expression:
+        if top.is_data_block or top.is_expression:
             return
-        scope = top.scope
-        scope.joins += count
-        scope.weight += count
-        scope.nodes += count
-        if scope.joins > self.limits.joins:
+        scope = top.join_scope
+        scope.join_count += count
+        scope.join_and_optional_count += count
+        scope.pattern_and_operator_count += count
+        if scope.join_count > self.limits.joins:
             raise QueryTooComplex(
                 f"one group joins more than about {self.limits.joins} triple patterns (limits.joins)"
             )
@@ -355,8 +396,8 @@ def reject_jena_extensions(sparql: str) -> None:
 
     Oxigraph treats these as ordinary IRIs, so the results would silently be empty.
     """
-    if not count_occurrences(sparql, *JENA_IRI_MARKERS):
+    if not count_occurrences(sparql, *JENA_EXTENSION_IRI_SUBSTRINGS):
         return
-    for name, advice in _JENA_IRI_ADVICE.items():
+    for name, advice in _ERROR_ADVICE_BY_JENA_IRI.items():
         if f"<{name}" in sparql:
             raise UnsupportedOperation(f"<{name}> means something to Jena only: {advice}")

@@ -14,22 +14,26 @@ class TermBinding(Enum):
 
 
 # A subject has few quads and a predicate has many. A constant object may be a class, which many subjects have.
-_SUBJECT_SCORE, _PREDICATE_SCORE = 8, 2
-_OBJECT_SCORES = {TermBinding.FREE: 0, TermBinding.BOUND: 4, TermBinding.CONSTANT: 3}
+_BOUND_SUBJECT_SELECTIVITY, _BOUND_PREDICATE_SELECTIVITY = 8, 2
+_OBJECT_SELECTIVITY_BY_BINDING = {TermBinding.FREE: 0, TermBinding.BOUND: 4, TermBinding.CONSTANT: 3}
 # A path that repeats or branches from one known end comes after a look-up by subject or by a bound object.
-_HALF_BOUND_PATH_SCORE = 5.5
+_ONE_END_BOUND_PATH_SELECTIVITY = 5.5
 
 
-def pattern_score(subject: TermBinding, predicate: TermBinding, object_: TermBinding) -> int:
+def pattern_selectivity(subject: TermBinding, predicate: TermBinding, object_: TermBinding) -> int:
     """Score a triple pattern. The pattern with the highest score should be joined next."""
     return (
-        _SUBJECT_SCORE * (subject is not TermBinding.FREE)
-        + _PREDICATE_SCORE * (predicate is not TermBinding.FREE)
-        + _OBJECT_SCORES[object_]
+        _BOUND_SUBJECT_SELECTIVITY * (subject is not TermBinding.FREE)
+        + _BOUND_PREDICATE_SELECTIVITY * (predicate is not TermBinding.FREE)
+        + _OBJECT_SELECTIVITY_BY_BINDING[object_]
     )
 
 
-def path_score(subject: TermBinding, object_: TermBinding) -> float:
-    """Score a path that repeats or branches, on the scale of `pattern_score`."""
+def path_selectivity(subject: TermBinding, object_: TermBinding) -> float:
+    """Score a path that repeats or branches, on the scale of `pattern_selectivity`."""
     known_ends = (subject is not TermBinding.FREE) + (object_ is not TermBinding.FREE)
-    return (0, _HALF_BOUND_PATH_SCORE, _SUBJECT_SCORE + _OBJECT_SCORES[TermBinding.BOUND])[known_ends]
+    return (
+        0,
+        _ONE_END_BOUND_PATH_SELECTIVITY,
+        _BOUND_SUBJECT_SELECTIVITY + _OBJECT_SELECTIVITY_BY_BINDING[TermBinding.BOUND],
+    )[known_ends]

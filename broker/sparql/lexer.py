@@ -27,14 +27,14 @@ _PN_BASE = (
 _PN_CHARS_U = f"{_PN_BASE}_"
 _PN_CHARS = f"{_PN_CHARS_U}\\-0-9\u00b7\u0300-\u036f\u203f-\u2040"
 _VARNAME = f"[{_PN_CHARS_U}0-9][{_PN_CHARS_U}0-9\u00b7\u0300-\u036f\u203f-\u2040]*"
-_PLX = r"%[0-9A-Fa-f]{2}|\\[_~.\-!$&'()*+,;=/?#@%]"
+_LOCAL_NAME_ESCAPE_REGEX = r"%[0-9A-Fa-f]{2}|\\[_~.\-!$&'()*+,;=/?#@%]"
 _PN_PREFIX = f"[{_PN_BASE}](?:[{_PN_CHARS}.]*[{_PN_CHARS}]|)"  # `|)` is `)?`, and faster
-_PN_LOCAL = f"(?:[{_PN_CHARS_U}0-9:]|{_PLX})(?:(?:[{_PN_CHARS}.:]|{_PLX})*(?:[{_PN_CHARS}:]|{_PLX}))?"
-_NUMBER = r"(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)[eE][+-]?[0-9]+|[0-9]*\.[0-9]+|[0-9]+"
+_PN_LOCAL = f"(?:[{_PN_CHARS_U}0-9:]|{_LOCAL_NAME_ESCAPE_REGEX})(?:(?:[{_PN_CHARS}.:]|{_LOCAL_NAME_ESCAPE_REGEX})*(?:[{_PN_CHARS}:]|{_LOCAL_NAME_ESCAPE_REGEX}))?"
+_NUMBER_REGEX = r"(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)[eE][+-]?[0-9]+|[0-9]*\.[0-9]+|[0-9]+"
 
 # The content of a string, by its quotes: a run of plain characters, an escape, or a quote that does not end the
 # string.
-_STRING_CONTENT = {
+_STRING_CONTENT_REGEX_BY_QUOTES = {
     quotes: inner
     for quote in "\"'"
     for quotes, inner in (
@@ -43,37 +43,43 @@ _STRING_CONTENT = {
     )
 }
 # Possessive, because otherwise a backtracking point would be stored for each character of a long literal.
-STRINGS = {quotes: f"{quotes}(?:{inner})*+{quotes}" for quotes, inner in _STRING_CONTENT.items()}
-STRING = "|".join(STRINGS.values())
+STRING_REGEX_BY_QUOTES = {
+    quotes: f"{quotes}(?:{inner})*+{quotes}" for quotes, inner in _STRING_CONTENT_REGEX_BY_QUOTES.items()
+}
+STRING_REGEX = "|".join(STRING_REGEX_BY_QUOTES.values())
 # A regular expression holds the GIL until it returns, so a long string is scanned in chunks.
 _STRING_CHUNK_PATTERNS = {
-    quotes: re.compile(f"(?:{inner}){{0,64}}+", re.DOTALL) for quotes, inner in _STRING_CONTENT.items()
+    quotes: re.compile(f"(?:{inner}){{0,64}}+", re.DOTALL)
+    for quotes, inner in _STRING_CONTENT_REGEX_BY_QUOTES.items()
 }
-_SHORT_STRING = "|".join(
+_SHORT_STRING_REGEX = "|".join(
     f"{quote}(?!{quote * 2}){_STRING_CHUNK_PATTERNS[quote].pattern}{quote}" for quote in "\"'"
 )
-IRI = r'<[^<>"{}|^`\\\x00-\x20]*+(?:\\[uU][^<>"{}|^`\\\x00-\x20]*+)*+>'
+IRI_REGEX = r'<[^<>"{}|^`\\\x00-\x20]*+(?:\\[uU][^<>"{}|^`\\\x00-\x20]*+)*+>'
 
 # The longest match of a term that is neither a variable nor a blank node, as in VALUES.
-CONSTANT_TERM = (
-    rf"(?>{IRI}|(?:{STRING})(?:@[A-Za-z]++(?:-{{1,2}}[A-Za-z0-9]++)*+|\^\^{IRI})?+|[+-]?+(?:{_NUMBER})"
+CONSTANT_TERM_REGEX = (
+    rf"(?>{IRI_REGEX}|(?:{STRING_REGEX})(?:@[A-Za-z]++(?:-{{1,2}}[A-Za-z0-9]++)*+|\^\^{IRI_REGEX})?+|[+-]?+(?:{_NUMBER_REGEX})"
     r"|(?:(?ai:UNDEF)|true|false)(?![A-Za-z0-9_:\-])"
     rf"|(?:{_PN_PREFIX})?:(?:{_PN_LOCAL})?)"
 )
 
 _TERMINALS = (
     ("space", r"[ \t\r\n]+|#[^\r\n]*"),  # comments, too
-    ("string", _SHORT_STRING),
+    ("string", _SHORT_STRING_REGEX),
     ("quotes", "[\"']"),  # of any other string
-    ("iri", IRI),
+    ("iri", IRI_REGEX),
     ("variable", f"[?$]{_VARNAME}"),
     ("lang", r"@[A-Za-z]+(?:-[A-Za-z0-9]+)*(?:--[A-Za-z]+)?"),
-    ("number", _NUMBER),
+    ("number", _NUMBER_REGEX),
     ("symbol", r"<<\(|\)>>|<<|>>|\{\||\|\}|\^\^|&&|\|\||!=|<=|>=|[{}()\[\].;,*/|^!=<>+\-?@&~]"),
     # Last, because names are the slowest terminals to rule out.
     ("bnode", f"_:[{_PN_CHARS_U}0-9](?:[{_PN_CHARS}.]*[{_PN_CHARS}])?"),
     ("pname", f"(?:{_PN_PREFIX}|):(?:{_PN_LOCAL}|)"),
-    ("word", f"{_PN_PREFIX}|_[A-Za-z0-9_]*"),  # anything that could be a prefix; see `_WORD_PARTS`
+    (
+        "word",
+        f"{_PN_PREFIX}|_[A-Za-z0-9_]*",
+    ),  # anything that could be a prefix; see `_JOINED_KEYWORDS_PATTERN`
     ("other", "."),
 )
 _KEYWORD_TEXT = """
@@ -88,40 +94,40 @@ _KEYWORD_TEXT = """
 """
 KEYWORDS = frozenset(_KEYWORD_TEXT.split())
 # Splits a word that turned out not to be a prefix. Keywords come first, longer ones before shorter ones.
-_WORD_PARTS = re.compile(
+_JOINED_KEYWORDS_PATTERN = re.compile(
     f"(?P<word>(?=[A-Za-z_][A-Za-z0-9_])(?ai:{'|'.join(sorted(KEYWORDS, key=len, reverse=True))})|[A-Za-z_][A-Za-z0-9_]*)"
-    f"|(?P<number>{_NUMBER})|(?P<symbol>[.-])|(?P<other>.)"
+    f"|(?P<number>{_NUMBER_REGEX})|(?P<symbol>[.-])|(?P<other>.)"
 )
 # An empty group after each terminal identifies its kind. With a group around the terminal, Python would enter each
 # alternative instead of skipping those that begin with another character. Trailing whitespace is consumed in the
 # same call.
-_SCANNER = re.compile(
+_TOKEN_PATTERN = re.compile(
     "(?:" + "|".join(f"(?:{pattern})(?P<{kind}>)" for kind, pattern in _TERMINALS) + r")[ \t\r\n]*+",
     re.DOTALL,
 )
 # Finds prefixed names (the group `pname`) in text without strings and IRIs. The other groups consume lookalikes.
-NAMES = re.compile(
+PREFIXED_NAME_SEARCH_PATTERN = re.compile(
     "|".join(
         f"(?P<{kind}>{pattern})"
         for kind, pattern in _TERMINALS
         if kind in {"variable", "bnode", "lang", "number", "pname"}
     )
 )
-_VARNAME_ONLY = re.compile(_VARNAME)
+_VARIABLE_NAME_PATTERN = re.compile(_VARNAME)
 
 # What a round bracket would open at the current position. Plain integers, because an enum is slower in the lexer's loop.
-_IN_PATTERN = 0  # a collection, a path or a row of VALUES
-_IN_CONSTRAINT = 1  # one expression: after FILTER or BIND
-_IN_CLAUSE = 2  # any number of expressions: in SELECT, GROUP BY, HAVING or ORDER BY
-_IN_EXPRESSION = 3  # a part of the expression that is open
-_CONTEXT_AFTER = {
-    "FILTER": _IN_CONSTRAINT,
-    "BIND": _IN_CONSTRAINT,
-    "VALUES": _IN_PATTERN,
-    **dict.fromkeys(("SELECT", "GROUP", "HAVING", "ORDER"), _IN_CLAUSE),
+_CONTEXT_GRAPH_PATTERN = 0  # a collection, a path or a row of VALUES
+_CONTEXT_FILTER_OR_BIND = 1  # one expression: after FILTER or BIND
+_CONTEXT_SELECT_OR_MODIFIER = 2  # any number of expressions: in SELECT, GROUP BY, HAVING or ORDER BY
+_CONTEXT_EXPRESSION = 3  # a part of the expression that is open
+_CONTEXT_AFTER_KEYWORD = {
+    "FILTER": _CONTEXT_FILTER_OR_BIND,
+    "BIND": _CONTEXT_FILTER_OR_BIND,
+    "VALUES": _CONTEXT_GRAPH_PATTERN,
+    **dict.fromkeys(("SELECT", "GROUP", "HAVING", "ORDER"), _CONTEXT_SELECT_OR_MODIFIER),
 }
-_OPENERS = frozenset({"(", "{", "<<("})
-_CLOSERS = frozenset({")", "}", ")>>"})
+_OPENING_BRACKETS = frozenset({"(", "{", "<<("})
+_CLOSING_BRACKETS = frozenset({")", "}", ")>>"})
 
 
 class Token(NamedTuple):
@@ -129,34 +135,40 @@ class Token(NamedTuple):
 
     kind: str
     text: str
-    start: int
-    end: int
+    start_offset: int
+    end_offset: int
 
-    def is_word(self, *words: str) -> bool:
+    def is_keyword(self, *words: str) -> bool:
         """Check whether the token is one of these keywords, given in upper case. SPARQL ignores their case."""
         return self.kind == "word" and self.text.upper() in words
 
 
 def tokens(text: str, start: int = 0) -> Iterator[Token]:
     """Yield the tokens of `text`, without white space and comments. `start` must lie outside any expression."""
-    context, outer_contexts = _IN_PATTERN, []
+    context, outer_contexts = _CONTEXT_GRAPH_PATTERN, []
     previous = Token("symbol", "", start, start)
     while True:
-        for token in _longest_matches(text, start):
+        for token in _iter_longest_match_tokens(text, start):
             kind, lexeme = token[0], token[1]
-            if context == _IN_EXPRESSION and lexeme[0] == "<" and _ends_operand(previous):
+            if context == _CONTEXT_EXPRESSION and lexeme[0] == "<" and _is_end_of_operand(previous):
                 operator = "<=" if lexeme.startswith("<=") else "<"
                 if lexeme != operator:
-                    start = token.start + len(operator)
-                    previous = Token("symbol", operator, token.start, start)
+                    start = token.start_offset + len(operator)
+                    previous = Token("symbol", operator, token.start_offset, start)
                     yield previous
                     break
             elif kind == "word":
-                context = _CONTEXT_AFTER.get(lexeme.upper(), context)
-            elif lexeme in _OPENERS:
-                outer_contexts.append(_IN_PATTERN if context == _IN_CONSTRAINT else context)
-                context = _IN_EXPRESSION if lexeme == "(" and context != _IN_PATTERN else _IN_PATTERN
-            elif lexeme in _CLOSERS and outer_contexts:
+                context = _CONTEXT_AFTER_KEYWORD.get(lexeme.upper(), context)
+            elif lexeme in _OPENING_BRACKETS:
+                outer_contexts.append(
+                    _CONTEXT_GRAPH_PATTERN if context == _CONTEXT_FILTER_OR_BIND else context
+                )
+                context = (
+                    _CONTEXT_EXPRESSION
+                    if lexeme == "(" and context != _CONTEXT_GRAPH_PATTERN
+                    else _CONTEXT_GRAPH_PATTERN
+                )
+            elif lexeme in _CLOSING_BRACKETS and outer_contexts:
                 context = outer_contexts.pop()
             previous = token
             yield token
@@ -164,17 +176,17 @@ def tokens(text: str, start: int = 0) -> Iterator[Token]:
             return
 
 
-def _ends_operand(token: Token) -> bool:
+def _is_end_of_operand(token: Token) -> bool:
     if token.kind == "symbol":
-        return token.text in _CLOSERS
-    return token.kind != "word" or token.is_word("TRUE", "FALSE")
+        return token.text in _CLOSING_BRACKETS
+    return token.kind != "word" or token.is_keyword("TRUE", "FALSE")
 
 
-def _longest_matches(text: str, start: int) -> Iterator[Token]:
+def _iter_longest_match_tokens(text: str, start: int) -> Iterator[Token]:
     """Yield tokens without regard to their context."""
     new = tuple.__new__  # `Token(...)` calls a Python function, which takes as long as the scan
     while True:
-        for match in _SCANNER.finditer(text, start):
+        for match in _TOKEN_PATTERN.finditer(text, start):
             kind: str = match.lastgroup  # type: ignore[assignment]  # each terminal has a group
             if kind == "space":
                 continue
@@ -182,13 +194,13 @@ def _longest_matches(text: str, start: int) -> Iterator[Token]:
             if kind == "quotes":
                 string = _scan_string(text, start)
                 yield string
-                start = string.end
+                start = string.end_offset
                 break
             lexeme = text[start:end]
             if kind != "word" or (lexeme.upper() in KEYWORDS and lexeme.isascii()):
                 yield new(Token, (kind, lexeme, start, end))
             else:
-                for part in _WORD_PARTS.finditer(text, start, end):
+                for part in _JOINED_KEYWORDS_PATTERN.finditer(text, start, end):
                     yield new(Token, (part.lastgroup, part.group(), *part.span()))
         else:
             return
@@ -209,10 +221,10 @@ def _scan_string(text: str, start: int) -> Token:
 
 def is_variable_name(name: str) -> bool:
     """Check whether `name` can follow the question mark of a variable (VARNAME)."""
-    return _VARNAME_ONLY.fullmatch(name) is not None
+    return _VARIABLE_NAME_PATTERN.fullmatch(name) is not None
 
 
-def splice(text: str, changes: list[tuple[int, int, str]]) -> str:
+def replace_text_spans(text: str, changes: list[tuple[int, int, str]]) -> str:
     """Apply changes `(start, end, replacement)` to `text`. The changes must be in order and must not overlap."""
     parts: list[str] = []
     position = 0

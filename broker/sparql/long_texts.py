@@ -10,10 +10,10 @@ import io
 from collections.abc import Iterable, Iterator
 
 CHUNK_CHARS = 64 * 1024
-_OVERLAP_CHARS = 64  # longer than any search word
+_CHUNK_OVERLAP_CHARS = 64  # longer than any search word
 
 
-def iter_chunks(text: str, overlap: int = _OVERLAP_CHARS) -> Iterable[str]:
+def iter_chunks(text: str, overlap: int = _CHUNK_OVERLAP_CHARS) -> Iterable[str]:
     """Split a text into overlapping chunks, so that any substring of up to `overlap` characters lies within one chunk."""
     if len(text) <= CHUNK_CHARS:
         return (text,)
@@ -47,12 +47,12 @@ def join_in_chunks(texts: Iterable[str]) -> str:
     if isinstance(texts, list) and (len(texts) == 1 or sum(map(len, texts)) <= CHUNK_CHARS):
         return "".join(texts)  # copies little or nothing
     result = ""
-    for chunk in _regroup_chunks(texts):
+    for chunk in _regroup_into_growing_chunks(texts):
         result += chunk
     return result
 
 
-def _regroup_chunks(texts: Iterable[str]) -> Iterator[str]:
+def _regroup_into_growing_chunks(texts: Iterable[str]) -> Iterator[str]:
     """Regroup texts into chunks that grow with the total size, so that there are few even if each append copies the result."""
     pending: list[str] = []
     size = next_yield_size = 0

@@ -13,66 +13,71 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from . import placeholders
-from .lexer import CONSTANT_TERM, tokens
+from .lexer import CONSTANT_TERM_REGEX, tokens
 from .long_texts import CHUNK_CHARS, contains_any
 from .prologue import end_of_declarations
 
-_MIN_SPLIT_CHARS = 256 * 1024  # shorter texts are parsed unchanged
+_MIN_UPDATE_CHARS_FOR_BATCHING = 256 * 1024  # shorter texts are parsed unchanged
 _ROWS_PER_BATCH = 5_000
-_SPACE = r"[ \t\r\n]*+"
-_ROW = rf"(?:\({_SPACE}(?:{CONSTANT_TERM}{_SPACE})++\)|{CONSTANT_TERM}){_SPACE}"
+_WHITESPACE_REGEX = r"[ \t\r\n]*+"
+_VALUES_ROW_REGEX = rf"(?:\({_WHITESPACE_REGEX}(?:{CONSTANT_TERM_REGEX}{_WHITESPACE_REGEX})++\)|{CONSTANT_TERM_REGEX}){_WHITESPACE_REGEX}"
 _VALUES_KEYWORD = re.compile("(?ai:VALUES)")
-_VALUES_HEADER = re.compile(rf"{_SPACE}(?:\([^(){{}}]*+\)|[?$]\w++){_SPACE}\{{{_SPACE}")
-_SEVERAL_ROWS = re.compile(rf"(?:{_ROW}){{1,200}}", re.DOTALL)
-_SINGLE_ROW = re.compile(_ROW, re.DOTALL)
-_TERM = re.compile(CONSTANT_TERM, re.DOTALL)
-_ROWS_PLACEHOLDER = f"<{placeholders.NAMESPACE}rows>"
+_VALUES_HEADER_PATTERN = re.compile(
+    rf"{_WHITESPACE_REGEX}(?:\([^(){{}}]*+\)|[?$]\w++){_WHITESPACE_REGEX}\{{{_WHITESPACE_REGEX}"
+)
+_SEVERAL_ROWS_PATTERN = re.compile(rf"(?:{_VALUES_ROW_REGEX}){{1,200}}", re.DOTALL)
+_SINGLE_ROW_PATTERN = re.compile(_VALUES_ROW_REGEX, re.DOTALL)
+_CONSTANT_TERM_PATTERN = re.compile(CONSTANT_TERM_REGEX, re.DOTALL)
+_ROWS_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}rows>"
 # NOW and SELECT apply to all rows at once. A later declaration would change the meaning of names in the rows.
-_PREVENTS_SPLITTING = ("NOW", "SELECT", "BASE", "PREFIX")
+_KEYWORDS_PREVENTING_BATCHING = ("NOW", "SELECT", "BASE", "PREFIX")
 
 
-class LongValues(NamedTuple):
+class LargeValuesBlock(NamedTuple):
     """The rows that were cut out of a large VALUES block, and the placeholder row that replaces them in the text."""
 
-    rows: str
-    placeholder: str
+    rows_text: str
+    placeholder_row: str
 
-    def batched_patterns(self, where: str) -> Iterator[str]:
+    def iter_where_clause_batches(self, where: str) -> Iterator[str]:
         """Yield the WHERE pattern once for each batch of rows. Yield it once, unchanged, if it lacks the placeholder."""
-        if self.placeholder not in where:
+        if self.placeholder_row not in where:
             yield where
             return
-        before, _, after = where.partition(self.placeholder)
+        before, _, after = where.partition(self.placeholder_row)
         start, count = 0, 0
-        for row in _SINGLE_ROW.finditer(self.rows):
+        for row in _SINGLE_ROW_PATTERN.finditer(self.rows_text):
             count += 1
             if count == _ROWS_PER_BATCH:
-                yield f"{before}{self.rows[start : row.end()]}{after}"
+                yield f"{before}{self.rows_text[start : row.end()]}{after}"
                 start, count = row.end(), 0
         if count:
-            yield f"{before}{self.rows[start:]}{after}"
+            yield f"{before}{self.rows_text[start:]}{after}"
 
 
-def extract_long_values(sparql: str) -> tuple[str, LongValues] | None:
+def extract_large_values_block(sparql: str) -> tuple[str, LargeValuesBlock] | None:
     """Replace the rows of an update's large VALUES block by a placeholder row.
 
     Returns:
         The shortened text and the extracted rows, or None if the update must be evaluated unchanged.
     """
-    if len(sparql) < _MIN_SPLIT_CHARS or not contains_any(sparql, "WHERE"):
+    if len(sparql) < _MIN_UPDATE_CHARS_FOR_BATCHING or not contains_any(sparql, "WHERE"):
         return None
     start, end = next(
-        (span for span in _find_row_spans(sparql) if span[1] - span[0] > _MIN_SPLIT_CHARS // 2), (0, 0)
+        (span for span in _find_row_spans(sparql) if span[1] - span[0] > _MIN_UPDATE_CHARS_FOR_BATCHING // 2),
+        (0, 0),
     )
     if not end:
         return None
-    first_row = _SINGLE_ROW.match(sparql, start)
+    first_row = _SINGLE_ROW_PATTERN.match(sparql, start)
     assert first_row is not None, "there are rows"
     placeholder = _ROWS_PLACEHOLDER
     if first_row.group().startswith("("):
-        placeholder = f"( {_ROWS_PLACEHOLDER}{' UNDEF' * (len(_TERM.findall(first_row.group())) - 1)} )"  # in normal spelling
+        placeholder = f"( {_ROWS_PLACEHOLDER}{' UNDEF' * (len(_CONSTANT_TERM_PATTERN.findall(first_row.group())) - 1)} )"  # in normal spelling
     text = f"{sparql[:start]}{placeholder}{sparql[end:]}"
-    return (text, LongValues(sparql[start:end], placeholder)) if _can_evaluate_in_batches(text) else None
+    return (
+        (text, LargeValuesBlock(sparql[start:end], placeholder)) if _can_evaluate_in_batches(text) else None
+    )
 
 
 def _find_row_spans(sparql: str) -> Iterator[tuple[int, int]]:
@@ -82,9 +87,9 @@ def _find_row_spans(sparql: str) -> Iterator[tuple[int, int]]:
         for keyword in _VALUES_KEYWORD.finditer(
             sparql, max(offset, end), offset + CHUNK_CHARS + len("VALUES") - 1
         ):
-            if keyword.start() >= end and (header := _VALUES_HEADER.match(sparql, keyword.end())):
+            if keyword.start() >= end and (header := _VALUES_HEADER_PATTERN.match(sparql, keyword.end())):
                 end = header.end()
-                while rows := _SEVERAL_ROWS.match(sparql, end):
+                while rows := _SEVERAL_ROWS_PATTERN.match(sparql, end):
                     end = rows.end()
                 if sparql.startswith("}", end):
                     yield header.end(), end
@@ -94,7 +99,7 @@ def _can_evaluate_in_batches(text: str) -> bool:
     """Return whether the placeholder is directly in a WHERE clause, and nothing in the text depends on all rows together."""
     depth, placeholder_depth = 0, None
     for token in tokens(text, end_of_declarations(text)):
-        if token.is_word(*_PREVENTS_SPLITTING):
+        if token.is_keyword(*_KEYWORDS_PREVENTING_BATCHING):
             return False
         if token.text == _ROWS_PLACEHOLDER:
             placeholder_depth = depth

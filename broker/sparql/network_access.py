@@ -13,14 +13,16 @@ from urllib.parse import urlsplit
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.errors import UnsupportedOperation
 
-from .diagnosis import refuse_file_name
-from .lexer import Token, splice, tokens
+from .diagnosis import raise_if_text_is_file_name
+from .lexer import Token, replace_text_spans, tokens
 from .long_texts import contains_any
 from .prologue import has_scheme
 
 # Oxigraph reads `SERVICEex:a {` and `LOADex:a` as a keyword and a name, where the standard reads one name.
-_GLUED_SERVICE = re.compile(r"(?:[^:]*[.0-9])?(?:A|TRUE|FALSE){0,4}SERVICE(?:SILENT)?.*:", re.IGNORECASE)
-_GLUED_LOAD = re.compile(r"LOAD(?:SILENT)?.*:", re.IGNORECASE)
+_SERVICE_WITHOUT_SPACE_PATTERN = re.compile(
+    r"(?:[^:]*[.0-9])?(?:A|TRUE|FALSE){0,4}SERVICE(?:SILENT)?.*:", re.IGNORECASE
+)
+_LOAD_WITHOUT_SPACE_PATTERN = re.compile(r"LOAD(?:SILENT)?.*:", re.IGNORECASE)
 
 
 def restrict_remote_access(sparql: str, config: SparqlConfig) -> str:
@@ -33,69 +35,74 @@ def restrict_remote_access(sparql: str, config: SparqlConfig) -> str:
     """
     if not contains_any(sparql, "SERVICE", "LOAD"):
         return sparql
-    refuse_file_name(sparql)  # such as load_rooms.ru
+    raise_if_text_is_file_name(sparql)  # such as load_rooms.ru
     all_tokens = list(tokens(sparql))
     changes: list[tuple[int, int, str]] = []
     for index, token in enumerate(all_tokens):
-        if token.is_word("SERVICE"):
-            _check_service(_find_target(all_tokens, index), config.service_hosts)
-        elif token.is_word("LOAD"):
-            changes += _check_load(all_tokens, index, config.load_hosts)
+        if token.is_keyword("SERVICE"):
+            _check_service_host(_find_service_or_load_target(all_tokens, index), config.service_hosts)
+        elif token.is_keyword("LOAD"):
+            changes += _check_load_host(all_tokens, index, config.load_hosts)
         elif token.kind == "pname":
-            if _is_glued_service(all_tokens, index):
-                _check_service(token, config.service_hosts)
-            elif _is_glued_load(all_tokens, index) and not _is_host_allowed(token, config.load_hosts):
-                raise _build_load_error(token)
-    return splice(sparql, changes)
+            if _is_service_keyword_without_space(all_tokens, index):
+                _check_service_host(token, config.service_hosts)
+            elif _is_load_keyword_without_space(all_tokens, index) and not _is_host_allowed(
+                token, config.load_hosts
+            ):
+                raise _build_forbidden_load_error(token)
+    return replace_text_spans(sparql, changes)
 
 
-def _check_service(target: Token | None, hosts: Iterable[str]) -> None:
+def _check_service_host(target: Token | None, hosts: Iterable[str]) -> None:
     if not _is_host_allowed(target, hosts):
         raise UnsupportedOperation(
             f"SERVICE {target.text if target else ''} is not allowed here (sparql.service_hosts)"
         )
 
 
-def _find_target(all_tokens: list[Token], index: int) -> Token | None:
+def _find_service_or_load_target(all_tokens: list[Token], index: int) -> Token | None:
     for token in all_tokens[index + 1 : index + 3]:
-        if not token.is_word("SILENT"):
+        if not token.is_keyword("SILENT"):
             return token
     return None
 
 
-def _is_glued_service(all_tokens: list[Token], index: int) -> bool:
+def _is_service_keyword_without_space(all_tokens: list[Token], index: int) -> bool:
     """Return whether Oxigraph could read a prefixed name as SERVICE plus a name: it precedes a brace and does not follow GRAPH."""
     return (
-        _GLUED_SERVICE.match(all_tokens[index].text) is not None
+        _SERVICE_WITHOUT_SPACE_PATTERN.match(all_tokens[index].text) is not None
         and index + 1 < len(all_tokens)
         and all_tokens[index + 1].text == "{"
-        and not all_tokens[index - 1].is_word("GRAPH")
+        and not all_tokens[index - 1].is_keyword("GRAPH")
     )
 
 
-def _is_glued_load(all_tokens: list[Token], index: int) -> bool:
+def _is_load_keyword_without_space(all_tokens: list[Token], index: int) -> bool:
     """Return whether Oxigraph could read a prefixed name as LOAD plus a name, because it is at the start of an operation."""
-    if _GLUED_LOAD.match(all_tokens[index].text) is None:
+    if _LOAD_WITHOUT_SPACE_PATTERN.match(all_tokens[index].text) is None:
         return False
     if index == 0 or all_tokens[index - 1].text == ";" or all_tokens[index - 1].kind == "string":
         return True
     follows_declaration = index > 1 and (
-        all_tokens[index - 2].is_word("BASE") or all_tokens[index - 2].text.endswith(":")
+        all_tokens[index - 2].is_keyword("BASE") or all_tokens[index - 2].text.endswith(":")
     )
     return all_tokens[index - 1].kind == "iri" and follows_declaration
 
 
-def _check_load(all_tokens: list[Token], index: int, hosts: Iterable[str]) -> list[tuple[int, int, str]]:
-    target = _find_target(all_tokens, index)
+def _check_load_host(all_tokens: list[Token], index: int, hosts: Iterable[str]) -> list[tuple[int, int, str]]:
+    target = _find_service_or_load_target(all_tokens, index)
     if _is_host_allowed(target, hosts):
         return []
-    if index + 1 < len(all_tokens) and all_tokens[index + 1].is_word("SILENT"):
-        end = next((token.start for token in all_tokens[index:] if token.text == ";"), all_tokens[-1].end)
-        return [(all_tokens[index].start, end, "INSERT DATA {} ")]
-    raise _build_load_error(target)
+    if index + 1 < len(all_tokens) and all_tokens[index + 1].is_keyword("SILENT"):
+        end = next(
+            (token.start_offset for token in all_tokens[index:] if token.text == ";"),
+            all_tokens[-1].end_offset,
+        )
+        return [(all_tokens[index].start_offset, end, "INSERT DATA {} ")]
+    raise _build_forbidden_load_error(target)
 
 
-def _build_load_error(target: Token | None) -> UnsupportedOperation:
+def _build_forbidden_load_error(target: Token | None) -> UnsupportedOperation:
     return UnsupportedOperation(
         f"LOAD {target.text if target else ''} is not allowed here (sparql.load_hosts)"
     )

@@ -4,7 +4,7 @@ It is a recursive descent parser in layers, each a subclass of the one before: t
 (`triple_parser`), expressions (`expression_parser`), patterns and queries (`query_parser`), updates (`update_parser`).
 
 Besides the tree, parsing yields the *normal spelling* of every token: absolute IRIs instead of prefixed names, `?` for `$`,
-keywords in upper case, no comments, and one space between tokens. `Rewriter` edits and joins these. Oxigraph reads a few
+keywords in upper case, no comments, and one space between tokens. `SparqlTextRewriter` edits and joins these. Oxigraph reads a few
 valid spellings wrongly and refuses others, so it is only given the normal one.
 
 The parser checks the grammar. Oxigraph checks the rest, such as the scopes of variables and the insides of IRIs and strings;
@@ -21,38 +21,42 @@ from typing import Generic, TypeVar
 
 from triplewire.broker.errors import QueryTooComplex, SparqlSyntaxError
 
-from .diagnosis import refuse_file_name
+from .diagnosis import raise_if_text_is_file_name
 from .lexer import Token
 from .prologue import Prologue
-from .term_parser import UndeclaredPrefix
-from .tree import Constant, Feature, Group, ModifyUpdate, Select, UpdateOperation
+from .term_parser import UndeclaredPrefixPolicy
+from .tree import Constant, GroupGraphPattern, ModifyUpdate, Select, SyntaxExtension, UpdateOperation
 from .update_parser import UpdateParser
 
-_MAX_RETRIED_CHARS = 1_000_000  # to parse a longer text twice would delay its error by seconds
-_Root = TypeVar("_Root")
-_Root_co = TypeVar("_Root_co", covariant=True)
+_MAX_CHARS_FOR_PARSE_RETRY = 1_000_000  # to parse a longer text twice would delay its error by seconds
+_TreeRootT = TypeVar("_TreeRootT")
+_TreeRootT_co = TypeVar("_TreeRootT_co", covariant=True)
 
 
 @dataclass(frozen=True, slots=True)
-class Parsed(Generic[_Root_co]):
+class ParsedSparql(Generic[_TreeRootT_co]):
     """A parsed text: its tree, and facts that the parser collected on the way."""
 
     text: str
-    root: _Root_co
+    syntax_tree: _TreeRootT_co
     prologue: Prologue  # as it is at the end of the text
-    variables: list[Token]  # every occurrence, in order, except in the templates of updates
+    variable_tokens: list[Token]  # every occurrence, in order, except in the templates of updates
     graph_names: list[str | Constant]  # each variable and IRI that follows GRAPH, once
-    features: set[Feature]
-    token_starts: list[int]
-    token_spellings: list[str]
+    syntax_extensions: set[SyntaxExtension]
+    token_start_offsets: list[int]
+    normalized_token_texts: list[str]
 
     def variable_names(self, start: int = 0, end: int | None = None) -> list[str]:
         """List the variables between two offsets, in order of first appearance."""
         end = len(self.text) if end is None else end
-        return list(dict.fromkeys(token.text[1:] for token in self.variables if start <= token.start < end))
+        return list(
+            dict.fromkeys(
+                token.text[1:] for token in self.variable_tokens if start <= token.start_offset < end
+            )
+        )
 
 
-def unused_names(stem: str, used_names: Iterable[str]) -> Iterator[str]:
+def unused_variable_names(stem: str, used_names: Iterable[str]) -> Iterator[str]:
     """Yield variable names that begin with `stem` and are not in `used_names`."""
     excluded = set(used_names)
     return (name for number in count() if (name := f"{stem}{number}") not in excluded)
@@ -60,7 +64,7 @@ def unused_names(stem: str, used_names: Iterable[str]) -> Iterator[str]:
 
 def parse_query(
     text: str, defaults: Prologue | None = None, slots: Mapping[int, int] | None = None
-) -> Parsed[Select]:
+) -> ParsedSparql[Select]:
     """Parse a query.
 
     Args:
@@ -78,23 +82,25 @@ def parse_query(
 
 def parse_update(
     text: str, defaults: Prologue | None = None, slots: Mapping[int, int] | None = None
-) -> Parsed[list[UpdateOperation]]:
+) -> ParsedSparql[list[UpdateOperation]]:
     """Parse an update request. The arguments and errors are those of `parse_query`."""
     return _parse(text, defaults, slots, UpdateParser.read_update)
 
 
-def parse_pattern(text: str) -> Parsed[Group]:
+def parse_group_pattern(text: str) -> ParsedSparql[GroupGraphPattern]:
     """Parse a group graph pattern in normal spelling, such as the WHERE clause of an update."""
-    return _parse(text, None, None, UpdateParser.read_group)
+    return _parse(text, None, None, UpdateParser.read_group_pattern)
 
 
-def parse_roots(text: str, defaults: Prologue | None = None, *, update: bool) -> list[Select | Group]:
+def parse_query_or_where_clauses(
+    text: str, defaults: Prologue | None = None, *, update: bool
+) -> list[Select | GroupGraphPattern]:
     """Parse a text, and return the query or the WHERE clauses of the update. The errors are those of `parse_query`."""
     if not update:
-        return [parse_query(text, defaults).root]
+        return [parse_query(text, defaults).syntax_tree]
     return [
         operation.where
-        for operation in parse_update(text, defaults).root
+        for operation in parse_update(text, defaults).syntax_tree
         if isinstance(operation, ModifyUpdate)
     ]
 
@@ -103,70 +109,78 @@ def _parse(
     text: str,
     defaults: Prologue | None,
     slots: Mapping[int, int] | None,
-    rule: Callable[[UpdateParser], _Root],
-) -> Parsed[_Root]:
-    def try_parse(undeclared: UndeclaredPrefix) -> Parsed[_Root]:
+    rule: Callable[[UpdateParser], _TreeRootT],
+) -> ParsedSparql[_TreeRootT]:
+    def try_parse(undeclared: UndeclaredPrefixPolicy) -> ParsedSparql[_TreeRootT]:
         parser = UpdateParser(text, defaults or Prologue(), slots or {}, undeclared)
         try:
             root = rule(parser)
         except RecursionError:
             raise QueryTooComplex("the text is nested too deeply to be parsed (limits.nesting)") from None
         graph_names = list(parser.graph_names.values())
-        return Parsed(
+        return ParsedSparql(
             text,
             root,
             parser.prologue,
-            parser.variables,
+            parser.variable_tokens,
             graph_names,
-            parser.features,
-            parser.token_starts,
-            parser.token_spellings,
+            parser.syntax_extensions,
+            parser.token_start_offsets,
+            parser.normalized_token_texts,
         )
 
-    refuse_file_name(text)
+    raise_if_text_is_file_name(text)
     try:
-        return try_parse(UndeclaredPrefix.KEEP if defaults is None else UndeclaredPrefix.REFUSE)
+        return try_parse(
+            UndeclaredPrefixPolicy.KEEP_UNEXPANDED if defaults is None else UndeclaredPrefixPolicy.REFUSE
+        )
     except SparqlSyntaxError as error:
-        if len(text) > _MAX_RETRIED_CHARS:
+        if len(text) > _MAX_CHARS_FOR_PARSE_RETRY:
             raise
         # Oxigraph reads `a:Room` as `a :Room`, and applications rely on it.
         try:
-            return try_parse(UndeclaredPrefix.SPLIT)
+            return try_parse(UndeclaredPrefixPolicy.SPLIT_OFF_KEYWORD)
         except SparqlSyntaxError:
             raise error from None
 
 
-class Rewriter:
-    """The normal spelling of a parsed text, with edits. All offsets refer to the original text.
+class SparqlTextRewriter:
+    """An editor of a parsed SPARQL text in normalized form, with full IRIs and without comments.
 
-    An edit that covers earlier edits replaces them. To keep them, build its text with `spelling`, and edit from the inside out.
+    All offsets refer to the original text.
+
+    An edit that covers earlier edits replaces them. To keep them, build its text with `text_between`, and edit from the inside out.
     """
 
-    def __init__(self, parsed: Parsed[object]) -> None:
-        self._starts = parsed.token_starts
-        self._pieces = list(parsed.token_spellings)
+    def __init__(self, parsed: ParsedSparql[object]) -> None:
+        self._token_start_offsets = parsed.token_start_offsets
+        self._token_texts = list(parsed.normalized_token_texts)
         self._base_declaration = parsed.prologue.base_declaration
 
-    def spelling(self, start: int, end: int) -> str:
+    def text_between(self, start: int, end: int) -> str:
         """Return the current text of the tokens between two offsets."""
-        return " ".join(filter(None, self._pieces[self._token_index(start) : self._token_index(end)]))
+        return " ".join(
+            filter(
+                None, self._token_texts[self._token_index_at_offset(start) : self._token_index_at_offset(end)]
+            )
+        )
 
     def replace(self, start: int, end: int, text: str) -> None:
         """Replace the tokens that begin between two offsets. There must be at least one."""
-        first, last = self._token_index(start), self._token_index(end)
-        self._pieces[first:last] = [text, *[""] * (last - first - 1)]
+        first, last = self._token_index_at_offset(start), self._token_index_at_offset(end)
+        self._token_texts[first:last] = [text, *[""] * (last - first - 1)]
 
     def insert_before(self, offset: int, text: str) -> None:
         """Insert text before the token that begins at `offset`."""
-        self.replace(offset, offset + 1, f"{text} {self.spelling(offset, offset + 1)}")
+        self.replace(offset, offset + 1, f"{text} {self.text_between(offset, offset + 1)}")
 
     def insert_after(self, offset: int, text: str) -> None:
         """Insert text after the token that begins at `offset`."""
-        self.replace(offset, offset + 1, f"{self.spelling(offset, offset + 1)} {text}")
+        self.replace(offset, offset + 1, f"{self.text_between(offset, offset + 1)} {text}")
 
     def text(self) -> str:
         """Return the whole edited text. It needs no prefixes."""
-        return " ".join(filter(None, [self._base_declaration, *self._pieces]))
+        return " ".join(filter(None, [self._base_declaration, *self._token_texts]))
 
-    def _token_index(self, offset: int) -> int:
-        return bisect_left(self._starts, offset)
+    def _token_index_at_offset(self, offset: int) -> int:
+        return bisect_left(self._token_start_offsets, offset)

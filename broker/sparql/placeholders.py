@@ -11,40 +11,42 @@ import secrets
 from collections.abc import Sequence
 from typing import TypeAlias
 
-NAMESPACE = f"urn:x-triplewire:{secrets.token_hex(16)}:"
-VARIABLE = f"{NAMESPACE}variable:"  # followed by the variable's name
-CONSTANT = f"{NAMESPACE}constant:"  # followed by the constant's number in its shape
-NUMBER_DATATYPE = f"{NAMESPACE}number"
+IRI_NAMESPACE = f"urn:x-triplewire:{secrets.token_hex(16)}:"
+VARIABLE_IRI_PREFIX = f"{IRI_NAMESPACE}variable:"  # followed by the variable's name
+CONSTANT_IRI_PREFIX = f"{IRI_NAMESPACE}constant:"  # followed by the constant's number in its shape
+NUMBER_DATATYPE = f"{IRI_NAMESPACE}number"
 
 # Pieces of text, and between them the numbers of the constants that belong there.
-TextParts: TypeAlias = tuple[str | int, ...]
+TextsAndConstantIndexes: TypeAlias = tuple[str | int, ...]
 
-_CONSTANT_PLACEHOLDER = re.compile(f'<{CONSTANT}([0-9]+)>|"{CONSTANT}([0-9]+)"(?:\\^\\^<{NUMBER_DATATYPE}>)?')
+_CONSTANT_PLACEHOLDER_PATTERN = re.compile(
+    f'<{CONSTANT_IRI_PREFIX}([0-9]+)>|"{CONSTANT_IRI_PREFIX}([0-9]+)"(?:\\^\\^<{NUMBER_DATATYPE}>)?'
+)
 
 
 def for_variable(name: str) -> str:
     """Write a variable as an IRI, for Oxigraph's TriG reader."""
-    return f"<{VARIABLE}{name}>"
+    return f"<{VARIABLE_IRI_PREFIX}{name}>"
 
 
 def for_constant(kind: str, number: int) -> str:
     """Write the placeholder for an IRI, a string or a number. It is valid wherever the constant is a term."""
     if kind == "iri":
-        return f"<{CONSTANT}{number}>"
-    string = f'"{CONSTANT}{number}"'
+        return f"<{CONSTANT_IRI_PREFIX}{number}>"
+    string = f'"{CONSTANT_IRI_PREFIX}{number}"'
     return string if kind == "string" else f"{string}^^<{NUMBER_DATATYPE}>"
 
 
-def split_at_constants(text: str) -> TextParts:
+def split_at_constants(text: str) -> TextsAndConstantIndexes:
     """Split a text at the placeholders of its constants."""
     parts: list[str | int] = []
     position = 0
-    for match in _CONSTANT_PLACEHOLDER.finditer(text):
+    for match in _CONSTANT_PLACEHOLDER_PATTERN.finditer(text):
         parts += (text[position : match.start()], int(match[1] or match[2]))
         position = match.end()
     return (*parts, text[position:])
 
 
-def fill(parts: TextParts, constants: Sequence[str]) -> str:
+def fill_in_constants(parts: TextsAndConstantIndexes, constants: Sequence[str]) -> str:
     """Join the parts of a text, with these constants between them."""
     return "".join([part if isinstance(part, str) else constants[part] for part in parts])

@@ -11,7 +11,7 @@ import pyoxigraph
 
 from triplewire.broker.namespaces import STANDARD_PREFIXES
 
-from .lexer import IRI, tokens
+from .lexer import IRI_REGEX, tokens
 
 WELL_KNOWN_PREFIXES = {
     **STANDARD_PREFIXES,
@@ -23,17 +23,19 @@ WELL_KNOWN_PREFIXES = {
 }
 
 _SPACE_OR_COMMENTS = r"(?:[ \t\r\n]++|\#[^\r\n]*+)*+"
-# The prefix is checked by `_is_prefix`: the standard's character classes take long to compile.
-_DECLARATION_SYNTAX = (
+# The prefix is checked by `_is_valid_prefix_name`: the standard's character classes take long to compile.
+_DECLARATION_REGEX_TEMPLATE = (
     rf"(?ai:PREFIX){_SPACE_OR_COMMENTS}({{}}[^:<>{{{{}}}}()\"'#\\ \t\r\n]*+):{_SPACE_OR_COMMENTS}({{}}{{iri}})"
     rf"|(?ai:BASE){_SPACE_OR_COMMENTS}({{}}{{iri}})"
     rf"""|(?ai:VERSION){_SPACE_OR_COMMENTS}(?:"[^"\\\r\n]*+"|'[^'\\\r\n]*+')"""
 )
-_DECLARATION = re.compile(f"{_SPACE_OR_COMMENTS}({_DECLARATION_SYNTAX.format('', '', '', iri=IRI)})")
+_DECLARATION_PATTERN = re.compile(
+    f"{_SPACE_OR_COMMENTS}({_DECLARATION_REGEX_TEMPLATE.format('', '', '', iri=IRI_REGEX)})"
+)
 # A regular expression without groups for all declarations at the start of a text, and the space around them.
-DECLARATIONS = f"(?:{_SPACE_OR_COMMENTS}(?:{_DECLARATION_SYNTAX.format('?:', '?:', '?:', iri=IRI)}))*+{_SPACE_OR_COMMENTS}"
-_PLAIN_PREFIX = re.compile(r"(?:[A-Za-z][A-Za-z0-9_-]*)?")
-_SCHEME = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")
+LEADING_DECLARATIONS_REGEX = f"(?:{_SPACE_OR_COMMENTS}(?:{_DECLARATION_REGEX_TEMPLATE.format('?:', '?:', '?:', iri=IRI_REGEX)}))*+{_SPACE_OR_COMMENTS}"
+_ASCII_PREFIX_PATTERN = re.compile(r"(?:[A-Za-z][A-Za-z0-9_-]*)?")
+_IRI_SCHEME_PATTERN = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")
 
 
 class Declaration(NamedTuple):
@@ -41,24 +43,26 @@ class Declaration(NamedTuple):
 
     prefix: str | None  # without its colon
     iri: str | None  # as written, with its angle brackets
-    end: int
+    end_offset: int
 
 
 def read_declarations(text: str, start: int = 0) -> Iterator[Declaration]:
     """Yield the well-formed declarations that follow each other from `start` on."""
-    while (match := _DECLARATION.match(text, start)) and (match[2] is None or _is_prefix(match[2])):
+    while (match := _DECLARATION_PATTERN.match(text, start)) and (
+        match[2] is None or _is_valid_prefix_name(match[2])
+    ):
         start = match.end()
         yield Declaration(match[2], match[3] or match[4], start)
 
 
 def end_of_declarations(text: str) -> int:
     """Return the offset after the declarations at the start of `text`."""
-    return max((declaration.end for declaration in read_declarations(text)), default=0)
+    return max((declaration.end_offset for declaration in read_declarations(text)), default=0)
 
 
 def has_scheme(iri: str) -> bool:
     """Check whether an IRI in angle brackets is absolute."""
-    return _SCHEME.match(iri) is not None
+    return _IRI_SCHEME_PATTERN.match(iri) is not None
 
 
 def is_iri_reference(iri: str) -> bool:
@@ -66,11 +70,11 @@ def is_iri_reference(iri: str) -> bool:
     try:
         pyoxigraph.NamedNode(iri[1:-1])  # the usual case, and much faster than the Turtle reader
     except ValueError:
-        return _resolve(iri, "http://localhost/") is not None
+        return _resolve_relative_iri(iri, "http://localhost/") is not None
     return True
 
 
-def _resolve(iri: str, base_iri: str) -> str | None:
+def _resolve_relative_iri(iri: str, base_iri: str) -> str | None:
     # Python's urljoin loses an empty fragment, but <r#> must stay a namespace.
     try:
         (quad,) = pyoxigraph.parse(
@@ -81,8 +85,8 @@ def _resolve(iri: str, base_iri: str) -> str | None:
     return str(quad.object)
 
 
-def _is_prefix(name: str) -> bool:
-    if _PLAIN_PREFIX.fullmatch(name):
+def _is_valid_prefix_name(name: str) -> bool:
+    if _ASCII_PREFIX_PATTERN.fullmatch(name):
         return True
     return [token[:2] for token in tokens(f"{name}:")] == [("pname", f"{name}:")]
 
@@ -99,34 +103,34 @@ class Prologue:
         self.declares_base = False
 
     @staticmethod
-    def shared(base_iri: str | None = None, prefixes: Mapping[str, str] | None = None) -> Prologue:
+    def get_cached(base_iri: str | None = None, prefixes: Mapping[str, str] | None = None) -> Prologue:
         """Return the one instance for these defaults. The caller must not change it."""
-        return _shared_prologue(base_iri, tuple((prefixes or {}).items()))
+        return _get_cached_prologue(base_iri, tuple((prefixes or {}).items()))
 
     def copy(self) -> Prologue:
         """Return a prologue with the same defaults, to which a text's own declarations can be added."""
         return Prologue(self.base_iri, self.prefixes)
 
-    def read(self, text: str, start: int = 0) -> int:
+    def apply_declarations(self, text: str, start: int = 0) -> int:
         """Apply the declarations at `start`, and return the offset after them."""
         for declaration in read_declarations(text, start):
-            start = declaration.end
+            start = declaration.end_offset
             if declaration.iri is None:
                 continue
-            iri = self.resolve(declaration.iri)[1:-1]
+            iri = self.resolve_iri(declaration.iri)[1:-1]
             if declaration.prefix is None:
                 self.base_iri, self.declares_base = iri, True
             else:
                 self.prefixes[declaration.prefix] = iri
         return start
 
-    def resolve(self, iri: str) -> str:
+    def resolve_iri(self, iri: str) -> str:
         """Resolve an IRI in angle brackets against the base. An invalid IRI is returned unchanged."""
         if self.base_iri is None or has_scheme(iri):
             return iri
-        return _resolve(iri, self.base_iri) or iri
+        return _resolve_relative_iri(iri, self.base_iri) or iri
 
-    def expand(self, name: str) -> str | None:
+    def expand_prefixed_name(self, name: str) -> str | None:
         """Write a prefixed name as an IRI in angle brackets. Return None if its prefix is not declared."""
         prefix, _, local = name.partition(":")
         namespace = self.prefixes.get(prefix)
@@ -139,7 +143,7 @@ class Prologue:
 
 
 @lru_cache(maxsize=64)
-def _shared_prologue(base_iri: str | None, prefixes: tuple[tuple[str, str], ...]) -> Prologue:
+def _get_cached_prologue(base_iri: str | None, prefixes: tuple[tuple[str, str], ...]) -> Prologue:
     return Prologue(base_iri, dict(prefixes))
 
 

@@ -2,37 +2,37 @@
 
 from __future__ import annotations
 
-from .expression_parser import CONSTRAINT_STARTS, ExpressionParser
-from .term_parser import IRI_STARTS, LITERAL_STARTS
+from .expression_parser import CONSTRAINT_START_TOKENS, ExpressionParser
+from .term_parser import IRI_START_TOKENS, LITERAL_START_TOKENS
 from .tree import (
     Bind,
     Column,
     Constant,
-    Element,
     Expression,
-    Feature,
     Filter,
-    Group,
-    InGraph,
+    GroupElement,
+    GroupGraphPattern,
     Lateral,
     Minus,
-    Optional,
+    NamedGraphPattern,
+    OptionalPattern,
     Select,
     Service,
     SortKey,
     SubSelect,
-    Triples,
-    Union,
+    SyntaxExtension,
+    TriplesBlock,
+    UnionPattern,
     Values,
 )
-from .triple_parser import NODE_STARTS
+from .triple_parser import SUBJECT_OR_OBJECT_START_TOKENS
 
 QUERY_KEYWORDS = frozenset({"SELECT", "ASK", "CONSTRUCT", "DESCRIBE"})
 UPDATE_KEYWORDS = frozenset(
     {"INSERT", "DELETE", "LOAD", "CLEAR", "DROP", "CREATE", "COPY", "MOVE", "ADD", "WITH"}
 )
-_CONDITION_STARTS = CONSTRAINT_STARTS | {"variable"}
-_MODIFIER_KEYWORDS = frozenset({"GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET"})
+_GROUP_OR_ORDER_KEY_START_TOKENS = CONSTRAINT_START_TOKENS | {"variable"}
+_SOLUTION_MODIFIER_KEYWORDS = frozenset({"GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET"})
 
 
 class QueryParser(ExpressionParser):
@@ -41,13 +41,13 @@ class QueryParser(ExpressionParser):
     def read_query(self) -> Select:
         """Read a whole query."""
         if self.lookahead in UPDATE_KEYWORDS:
-            self.raise_syntax_error(self.token.start, "this is an update, where a query is expected")
+            self.raise_syntax_error(self.token.start_offset, "this is an update, where a query is expected")
         if self.lookahead not in QUERY_KEYWORDS:
             self.raise_expected("a query: SELECT, ASK, CONSTRUCT or DESCRIBE")
         select = self._read_query_form(is_nested=False)
-        if self.lookahead in _MODIFIER_KEYWORDS:
+        if self.lookahead in _SOLUTION_MODIFIER_KEYWORDS:
             self.raise_syntax_error(
-                self.token.start,
+                self.token.start_offset,
                 "the order of clauses is GROUP BY, HAVING, ORDER BY, LIMIT and OFFSET, each once",
             )
         if self.lookahead != "end":
@@ -56,65 +56,72 @@ class QueryParser(ExpressionParser):
 
     # --- graph patterns ---------------------------------------------------------------------------------------------
 
-    def read_group(self) -> Group:
+    def read_group_pattern(self) -> GroupGraphPattern:
         """Read a group graph pattern, with its braces."""
-        group = Group(start=self.expect("{").start)
+        group = GroupGraphPattern(start_offset=self.expect("{").start_offset)
         if self.lookahead == "SELECT":
             group.elements.append(SubSelect(self._read_query_form(is_nested=True)))
         else:
             while self.lookahead != "}":
-                if self.lookahead in NODE_STARTS:
+                if self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
                     group.elements.append(self.read_triples())
                 else:
                     group.elements.append(self._read_group_element(group))
                     self.accept(".")
-        group.end = self.expect("}").end
+        group.end_offset = self.expect("}").end_offset
         return group
 
-    def _read_group_element(self, group: Group) -> Element:
-        start = self.token.start
+    def _read_group_element(self, group: GroupGraphPattern) -> GroupElement:
+        start = self.token.start_offset
         if self.lookahead == "FILTER":
             return self._read_filter(group)
         if self.accept("BIND"):
-            return Bind(*self._read_assignment())
+            return Bind(*self._read_expression_as_variable())
         if self.accept("OPTIONAL"):
-            return Optional(self.read_group(), start)
+            return OptionalPattern(self.read_group_pattern(), start)
         if self.accept("MINUS"):
-            return Minus(self.read_group())
+            return Minus(self.read_group_pattern())
         if self.accept("LATERAL"):
-            self.features.add(Feature.LATERAL)
-            return Lateral(self.read_group())
+            self.syntax_extensions.add(SyntaxExtension.LATERAL)
+            return Lateral(self.read_group_pattern())
         if self.accept("GRAPH"):
-            return InGraph(self.read_graph_name(), self.read_group(), start)
+            return NamedGraphPattern(self.read_graph_name(), self.read_group_pattern(), start)
         if self.accept("SERVICE"):
             return self._read_service()
         if self.accept("VALUES"):
             return self._read_values_block()
         return self._read_union()
 
-    def _read_union(self) -> Union:
+    def _read_union(self) -> UnionPattern:
         if self.lookahead == "SELECT":
-            self.raise_syntax_error(self.token.start, "a nested SELECT needs braces of its own: { SELECT … }")
-        if self.lookahead in _MODIFIER_KEYWORDS and self.token.text.isupper():
-            self.raise_syntax_error(self.token.start, f"{self.lookahead} belongs after the closing }}")
+            self.raise_syntax_error(
+                self.token.start_offset, "a nested SELECT needs braces of its own: { SELECT … }"
+            )
+        if self.lookahead in _SOLUTION_MODIFIER_KEYWORDS and self.token.text.isupper():
+            self.raise_syntax_error(self.token.start_offset, f"{self.lookahead} belongs after the closing }}")
         if self.lookahead != "{":
             self.raise_expected("a variable or an IRI to begin a triple, a keyword such as FILTER, or }")
-        groups = [self.read_group()]
+        groups = [self.read_group_pattern()]
         while self.accept("UNION"):
-            groups.append(self.read_group())
-        return Union(groups)
+            groups.append(self.read_group_pattern())
+        return UnionPattern(groups)
 
-    def _read_filter(self, group: Group) -> Filter:
+    def _read_filter(self, group: GroupGraphPattern) -> Filter:
         after_triples = (
-            bool(group.elements) and isinstance(group.elements[-1], Triples) and self.previous.text != "."
+            bool(group.elements)
+            and isinstance(group.elements[-1], TriplesBlock)
+            and self.previous_token.text != "."
         )
-        start = self.consume().start
+        start = self.consume().start_offset
         expression = self.read_constraint()
         return Filter(
-            expression, start, self.token.end if self.lookahead == "." else self.previous.end, after_triples
+            expression,
+            start,
+            self.token.end_offset if self.lookahead == "." else self.previous_token.end_offset,
+            after_triples,
         )
 
-    def _read_assignment(self) -> tuple[Expression, str]:
+    def _read_expression_as_variable(self) -> tuple[Expression, str]:
         """Read `(expression AS ?variable)`."""
         self.expect("(")
         expression = self.read_expression()
@@ -125,13 +132,13 @@ class QueryParser(ExpressionParser):
 
     def _read_service(self) -> Service:
         self.accept("SILENT")
-        first_variable = len(self.variables)
+        first_variable = len(self.variable_tokens)
         if self.lookahead == "variable":
             self.read_variable()
         else:
             self.read_iri()
-        group = self.read_group()
-        return Service(frozenset(token.text[1:] for token in self.variables[first_variable:]), group)
+        group = self.read_group_pattern()
+        return Service(frozenset(token.text[1:] for token in self.variable_tokens[first_variable:]), group)
 
     def _read_values_block(self) -> Values:
         """Read the variables and rows after the keyword VALUES."""
@@ -142,25 +149,25 @@ class QueryParser(ExpressionParser):
         always_bound = set(names)
         self.expect("{")
         while not self.accept("}"):
-            row_start = self.expect("(", "( or }").start if has_rows else 0
+            row_start = self.expect("(", "( or }").start_offset if has_rows else 0
             for name in names:
                 if self.lookahead == ")" and has_rows:
                     self.raise_syntax_error(
                         row_start, f"this row has fewer values than the {len(names)} variables of VALUES"
                     )
-                if not self._read_data_value():
+                if not self._read_values_block_entry():
                     always_bound.discard(name)
             if has_rows:
                 self.expect(")", f") after the row's {len(names)} value{'s' * (len(names) != 1)}")
         return Values(frozenset(names), frozenset(always_bound))
 
-    def _read_data_value(self) -> bool:
+    def _read_values_block_entry(self) -> bool:
         """Read one value of VALUES. Return False for UNDEF."""
         if self.accept("UNDEF"):
             return False
-        if self.lookahead in IRI_STARTS:
+        if self.lookahead in IRI_START_TOKENS:
             self.read_iri()
-        elif self.lookahead in LITERAL_STARTS:
+        elif self.lookahead in LITERAL_START_TOKENS:
             self.read_literal()
         elif self.lookahead == "<<(":
             self.read_triple_term()
@@ -171,56 +178,65 @@ class QueryParser(ExpressionParser):
     # --- query forms ------------------------------------------------------------------------------------------------
 
     def _read_query_form(self, *, is_nested: bool) -> Select:
-        select = Select(form=self.lookahead, head_span=(self.token.start, self.token.end))
+        select = Select(
+            form=self.lookahead,
+            form_keyword_and_template_span=(self.token.start_offset, self.token.end_offset),
+        )
         self.consume()
         if select.form == "SELECT":
-            self._read_columns(select)
+            self._read_select_columns(select)
         elif select.form == "DESCRIBE":
             self._read_describe_targets(select)
         elif select.form == "CONSTRUCT" and self.lookahead == "{":
-            select.template = self._read_construct_template()
-            select.head_span = (select.head_span[0], self.previous.end)
+            select.construct_template = self._read_construct_template()
+            select.form_keyword_and_template_span = (
+                select.form_keyword_and_template_span[0],
+                self.previous_token.end_offset,
+            )
         while not is_nested and self.accept("FROM"):
             graphs = select.named_graphs if self.accept("NAMED") else select.default_graphs
             graphs.append(self.read_iri())
         self._read_where_clause(select)
         self._read_group_by_and_having(select)
-        self._read_order_and_slice(select)
+        self._read_order_limit_and_offset(select)
         if self.accept("VALUES"):
             # Joined with the whole, so that the filters of the WHERE clause do not see it.
-            select.where = Group([Union([select.where]), self._read_values_block()])
+            select.where = GroupGraphPattern([UnionPattern([select.where]), self._read_values_block()])
             select.has_trailing_values = True
         return select
 
     def _read_where_clause(self, select: Select) -> None:
-        if select.form == "CONSTRUCT" and select.template is None:
+        if select.form == "CONSTRUCT" and select.construct_template is None:
             self.expect("WHERE", "a template in braces, or WHERE")
-            select.where = select.template = self._read_construct_template()
+            select.where = select.construct_template = self._read_construct_template()
         elif self.accept("WHERE") or self.lookahead == "{":
-            select.where = self.read_group()
+            select.where = self.read_group_pattern()
         elif select.form == "DESCRIBE":
             return
         else:
             self.raise_expected("WHERE and a pattern in braces")
-        select.where_open, select.where_end = select.where.start + 1, select.where.end
+        select.where_body_start_offset, select.where_end_offset = (
+            select.where.start_offset + 1,
+            select.where.end_offset,
+        )
 
-    def _read_columns(self, select: Select) -> None:
+    def _read_select_columns(self, select: Select) -> None:
         select.distinct = self.accept("DISTINCT")
         select.reduced = not select.distinct and self.accept("REDUCED")
         if self.accept("*"):
-            select.star_span = (self.previous.start, self.previous.end)
+            select.star_text_span = (self.previous_token.start_offset, self.previous_token.end_offset)
             return
         while self.lookahead in {"variable", "("}:
-            start = self.token.start
+            start = self.token.start_offset
             expression, name = (
-                self._read_assignment() if self.lookahead == "(" else (None, self.read_variable())
+                self._read_expression_as_variable() if self.lookahead == "(" else (None, self.read_variable())
             )
-            select.columns.append(Column(name, expression, start, self.previous.end))
+            select.columns.append(Column(name, expression, start, self.previous_token.end_offset))
         if self.lookahead == ",":
-            self.raise_syntax_error(self.token.start, "columns are separated by spaces, not commas")
-        if self.lookahead in CONSTRAINT_STARTS and self.text.startswith("(", self.token.end):
+            self.raise_syntax_error(self.token.start_offset, "columns are separated by spaces, not commas")
+        if self.lookahead in CONSTRAINT_START_TOKENS and self.text.startswith("(", self.token.end_offset):
             self.raise_syntax_error(
-                self.token.start,
+                self.token.start_offset,
                 f"a computed column needs brackets and a name: ({self.token.text:.40}(…) AS ?name)",
             )
         if not select.columns:
@@ -228,24 +244,26 @@ class QueryParser(ExpressionParser):
 
     def _read_describe_targets(self, select: Select) -> None:
         if self.accept("*"):
-            select.star_span = (self.previous.start, self.previous.end)
+            select.star_text_span = (self.previous_token.start_offset, self.previous_token.end_offset)
             return
-        while not select.describe_targets or self.lookahead == "variable" or self.lookahead in IRI_STARTS:
+        while (
+            not select.describe_targets or self.lookahead == "variable" or self.lookahead in IRI_START_TOKENS
+        ):
             select.describe_targets.append(
                 self.read_variable() if self.lookahead == "variable" else self.read_iri()
             )
 
-    def _read_construct_template(self) -> Group:
-        template = Group(start=self.expect("{").start)
-        self.in_template = True
-        if self.lookahead in NODE_STARTS:
+    def _read_construct_template(self) -> GroupGraphPattern:
+        template = GroupGraphPattern(start_offset=self.expect("{").start_offset)
+        self.is_in_template_or_data = True
+        if self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
             template.elements.append(self.read_triples())
         else:
             self.accept(".")
-        self.in_template = False
-        template.end = self.expect(
+        self.is_in_template_or_data = False
+        template.end_offset = self.expect(
             "}", "a variable or an IRI to begin a triple, or } (a template has only triples)"
-        ).end
+        ).end_offset
         return template
 
     # --- solution modifiers -----------------------------------------------------------------------------------------
@@ -253,33 +271,35 @@ class QueryParser(ExpressionParser):
     def _read_group_by_and_having(self, select: Select) -> None:
         if self.accept("GROUP"):
             self.expect("BY")
-            while not select.group_by or self.lookahead in _CONDITION_STARTS:
-                select.group_by.append(self._read_group_key())
-            select.group_end = self.previous.end
+            while not select.group_by or self.lookahead in _GROUP_OR_ORDER_KEY_START_TOKENS:
+                select.group_by.append(self._read_group_by_key())
+            select.group_by_end_offset = self.previous_token.end_offset
         if self.accept("HAVING"):
-            while not select.having or self.lookahead in CONSTRAINT_STARTS:
+            while not select.having or self.lookahead in CONSTRAINT_START_TOKENS:
                 select.having.append(self.read_constraint())
 
-    def _read_group_key(self) -> Column | Expression:
-        start = self.token.start
+    def _read_group_by_key(self) -> Column | Expression:
+        start = self.token.start_offset
         if self.lookahead == "variable":
-            return Column(self.read_variable(), None, start, self.previous.end)
+            return Column(self.read_variable(), None, start, self.previous_token.end_offset)
         if not self.accept("("):
             return self.read_constraint()
         expression = self.read_expression()
         name = self.read_variable() if self.accept("AS") else None
-        end = self.expect(")", "an operator, AS or )").end
+        end = self.expect(")", "an operator, AS or )").end_offset
         return expression if name is None else Column(name, expression, start, end)
 
-    def _read_order_and_slice(self, select: Select) -> None:
+    def _read_order_limit_and_offset(self, select: Select) -> None:
         if self.lookahead == "ORDER":
-            start = self.consume().start
+            start = self.consume().start_offset
             self.expect("BY")
             while (
-                not select.order or self.lookahead in _CONDITION_STARTS or self.lookahead in {"ASC", "DESC"}
+                not select.order_by
+                or self.lookahead in _GROUP_OR_ORDER_KEY_START_TOKENS
+                or self.lookahead in {"ASC", "DESC"}
             ):
-                select.order.append(self._read_sort_key())
-            select.order_span = (start, self.previous.end)
+                select.order_by.append(self._read_sort_key())
+            select.order_by_text_span = (start, self.previous_token.end_offset)
         for _ in range(2):
             if select.limit is None and self.accept("LIMIT"):
                 select.limit = self._read_unsigned_integer()
@@ -287,14 +307,14 @@ class QueryParser(ExpressionParser):
                 select.offset = self._read_unsigned_integer()
 
     def _read_sort_key(self) -> SortKey:
-        start, descending = self.token.start, self.lookahead == "DESC"
+        start, descending = self.token.start_offset, self.lookahead == "DESC"
         if self.accept("ASC") or self.accept("DESC"):
             if self.lookahead != "(":
                 self.raise_syntax_error(
-                    start, f"write {self.previous.text}(?variable), with the variable in brackets"
+                    start, f"write {self.previous_token.text}(?variable), with the variable in brackets"
                 )
         elif self.lookahead == "variable":
-            return SortKey(self.read_variable_expression(), descending=False, start=start)
+            return SortKey(self.read_variable_expression(), descending=False, start_offset=start)
         return SortKey(self.read_constraint(), descending, start)
 
     def _read_unsigned_integer(self) -> Constant:

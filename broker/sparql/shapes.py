@@ -16,75 +16,80 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import NamedTuple
 
-from .lexer import IRI, NAMES, STRINGS, tokens
-from .prologue import DECLARATIONS, Prologue
+from .lexer import IRI_REGEX, PREFIXED_NAME_SEARCH_PATTERN, STRING_REGEX_BY_QUOTES, tokens
+from .prologue import LEADING_DECLARATIONS_REGEX, Prologue
 from .tree import RDF_TYPE
 
 # Longer texts are rarely sent again, and caches must stay small.
-MAX_SHAPED_CHARS = 4096
-_DECLARATIONS = re.compile(DECLARATIONS)
+MAX_CACHEABLE_TEXT_CHARS = 4096
+_LEADING_DECLARATIONS_PATTERN = re.compile(LEADING_DECLARATIONS_REGEX)
 # The leading character class lets Python skip ahead quickly; each alternative then looks back at the character it found.
 # A number counts only where nothing else can be meant: after a space, a comma or a bracket, and before the like.
-_CONSTANT = re.compile(
+_CONSTANT_TERM_PATTERN = re.compile(
     r"""(["'<#^\-.0-9](?:"""
-    + "|".join(f"(?<={quote})(?:{STRINGS[quote * 3][1:]}|{STRINGS[quote][1:]})" for quote in "\"'")
+    + "|".join(
+        f"(?<={quote})(?:{STRING_REGEX_BY_QUOTES[quote * 3][1:]}|{STRING_REGEX_BY_QUOTES[quote][1:]})"
+        for quote in "\"'"
+    )
     + r"""|(?<=["']).*"""  # an unterminated string takes the rest, so that nothing is scanned twice
-    rf"|(?<=<){IRI[1:]}"
+    rf"|(?<=<){IRI_REGEX[1:]}"
     r"|(?<=\#)[^\r\n]*"
-    rf"|(?<=\^)\^{IRI}"
+    rf"|(?<=\^)\^{IRI_REGEX}"
     r"|(?:(?<=[ \t\r\n,(][0-9])[0-9]*(?:\.[0-9]+)?|(?<=[ \t\r\n,(]\.)[0-9]+|(?<=[ \t\r\n,(]-)(?:[0-9]*\.)?[0-9]+)"
     r"(?:[eE][+-]?[0-9]+)?(?=[ \t\r\n,;)}\]]|\.[ \t\r\n}])))",
     re.DOTALL,
 )
-_KIND_BY_FIRST_CHARACTER = {
+_CONSTANT_KIND_BY_FIRST_CHARACTER = {
     "'": '"',
     **dict.fromkeys("0123456789.", "0"),
     **{first: first for first in '"<#-'},
 }
-_EXAMPLE_BY_KIND = {'"': '""', "<": "<urn:x>", "0": "0", "-": "-0", "#": " "}
+_EXAMPLE_CONSTANT_BY_KIND = {'"': '""', "<": "<urn:x>", "0": "0", "-": "-0", "#": " "}
 _first_character = itemgetter(0)
 
 
-class Shape(NamedTuple):
+class SparqlTextShape(NamedTuple):
     """A SPARQL text without its constants. The leading declarations are preserved.
 
-    `skeleton` is the rest of the text, with a NUL for each constant. `constant_kinds` has one item for each:
+    `text_without_constants` is the rest of the text, with a NUL for each constant. `constant_kinds` has one item for each:
     `"`, `<`, `0`, `-` (a negative number) or `#`. A datatype is not a constant: its item is its own text, `^^<iri>`.
     """
 
-    declarations: str
-    skeleton: str
+    prologue_text: str
+    text_without_constants: str
     constant_kinds: tuple[str, ...]
 
     @classmethod
-    def without_constants(cls, text: str) -> Shape:
+    def from_fixed_text(cls, text: str) -> SparqlTextShape:
         """Make a shape that treats the whole text as fixed, so that no other text shares the shape."""
         return cls(text, "", ())
 
-    def fill(self, constants: Iterable[str]) -> str:
+    def fill_in_constants(self, constants: Iterable[str]) -> str:
         """Build the text of this shape with the given constants, one for each of `constant_kinds`."""
-        fragments = iter(self.skeleton.split("\0"))
-        parts = [self.declarations, next(fragments)]
+        fragments = iter(self.text_without_constants.split("\0"))
+        parts = [self.prologue_text, next(fragments)]
         for constant, part in zip(constants, fragments, strict=True):
             parts += (constant, part)
         return "".join(parts)
 
-    def example(self) -> str:
+    def build_example_text(self) -> str:
         """Build a text of this shape, which can be parsed in place of all others."""
-        return self.fill(_EXAMPLE_BY_KIND.get(kind, kind) for kind in self.constant_kinds)
+        return self.fill_in_constants(
+            _EXAMPLE_CONSTANT_BY_KIND.get(kind, kind) for kind in self.constant_kinds
+        )
 
     def constant_spans(self) -> Iterator[tuple[int, int, int]]:
         """Yield the start, the end and the number of each constant in the example."""
-        start = len(self.declarations)
+        start = len(self.prologue_text)
         for number, (part, kind) in enumerate(
-            zip(self.skeleton.split("\0"), self.constant_kinds, strict=False)
+            zip(self.text_without_constants.split("\0"), self.constant_kinds, strict=False)
         ):
             start += len(part)
-            end = start + len(_EXAMPLE_BY_KIND.get(kind, kind))
+            end = start + len(_EXAMPLE_CONSTANT_BY_KIND.get(kind, kind))
             yield start, end, number
             start = end
 
-    def slots(self) -> dict[int, int]:
+    def constant_indexes_by_offset(self) -> dict[int, int]:
         """Map the offset of each IRI, string and number in the example to the constant's number."""
         return {
             start: number
@@ -93,31 +98,37 @@ class Shape(NamedTuple):
         }
 
 
-def split_shape(text: str, prologue: Prologue | None = None) -> tuple[Shape, tuple[str, ...]] | None:
-    """Split a text into its shape and its constants. Return None if it is long or not fully recognized.
+def split_into_shape_and_constants(
+    text: str, prologue: Prologue | None = None
+) -> tuple[SparqlTextShape, tuple[str, ...]] | None:
+    """Split a SPARQL text into its constants and the rest, its shape, which can serve as a cache key.
+
+    Return None if the text is long or not fully recognized.
 
     With the shared `prologue` of default prefixes, prefixed names are written in full first, and so become constants.
     """
-    split = split_unchecked(text)
-    if split is not None and prologue is not None and ":" in split[0].skeleton:
+    split = split_without_lexer_check(text)
+    if split is not None and prologue is not None and ":" in split[0].text_without_constants:
         draft, constants = split
-        skeleton = _expand_names(draft.skeleton, draft.declarations, prologue)
+        skeleton = _expand_prefixed_names(draft.text_without_constants, draft.prologue_text, prologue)
         if skeleton is None:
             return None
-        split = split_unchecked(Shape(draft.declarations, skeleton, draft.constant_kinds).fill(constants))
-    return split if split is not None and _agrees_with_lexer(split[0]) else None
+        split = split_without_lexer_check(
+            SparqlTextShape(draft.prologue_text, skeleton, draft.constant_kinds).fill_in_constants(constants)
+        )
+    return split if split is not None and _constants_match_lexer_tokens(split[0]) else None
 
 
-def split_unchecked(text: str) -> tuple[Shape, tuple[str, ...]] | None:
-    """Split a text like `split_shape`, without the check against the lexer. The result is fit for cost estimates only."""
-    return _split_constants(text) if len(text) <= MAX_SHAPED_CHARS else None
+def split_without_lexer_check(text: str) -> tuple[SparqlTextShape, tuple[str, ...]] | None:
+    """Split a text like `split_into_shape_and_constants`, without the check against the lexer. The result is fit for cost estimates only."""
+    return _split_constants(text) if len(text) <= MAX_CACHEABLE_TEXT_CHARS else None
 
 
 @lru_cache(maxsize=256)  # the guard and the planner ask for the same text
-def _split_constants(text: str) -> tuple[Shape, tuple[str, ...]] | None:
-    declarations_match = _DECLARATIONS.match(text)
+def _split_constants(text: str) -> tuple[SparqlTextShape, tuple[str, ...]] | None:
+    declarations_match = _LEADING_DECLARATIONS_PATTERN.match(text)
     assert declarations_match is not None, "the pattern matches the empty string"
-    parts = _CONSTANT.split(text[declarations_match.end() :])
+    parts = _CONSTANT_TERM_PATTERN.split(text[declarations_match.end() :])
     constants = tuple(parts[1::2])
     skeleton = "\0".join(parts[::2])
     # An escape in a prefixed name can hide a quote or a `#`.
@@ -125,53 +136,53 @@ def _split_constants(text: str) -> tuple[Shape, tuple[str, ...]] | None:
         return None
     if constants and not parts[-1] and constants[-1][0] in "\"'":
         return None  # an unterminated string; no valid text ends with a string
-    kinds = tuple(map(_KIND_BY_FIRST_CHARACTER.get, map(_first_character, constants), constants))
-    return Shape(declarations_match.group(), skeleton, kinds), constants
+    kinds = tuple(map(_CONSTANT_KIND_BY_FIRST_CHARACTER.get, map(_first_character, constants), constants))
+    return SparqlTextShape(declarations_match.group(), skeleton, kinds), constants
 
 
 @lru_cache(maxsize=2048)
-def _agrees_with_lexer(candidate: Shape) -> bool:
+def _constants_match_lexer_tokens(candidate: SparqlTextShape) -> bool:
     """Check that each constant is a whole token, and that none is a datatype or part of a declaration."""
     ends = {
         start: end
         for start, end, number in candidate.constant_spans()
         if candidate.constant_kinds[number] != "#"
     }
-    example = candidate.example()
+    example = candidate.build_example_text()
     previous = ""
     expected_end = None
-    for token in tokens(example, len(candidate.declarations)):
-        if token.is_word("BASE", "PREFIX", "VERSION"):
+    for token in tokens(example, len(candidate.prologue_text)):
+        if token.is_keyword("BASE", "PREFIX", "VERSION"):
             return False
-        if token.start in ends:
+        if token.start_offset in ends:
             if previous == "^^":
                 return False
-            expected_end = ends.pop(token.start)
+            expected_end = ends.pop(token.start_offset)
             if token.text in {"-", "^^"}:  # the constant goes on in the next token
                 previous = ""
                 continue
-        if expected_end not in {None, token.end}:
+        if expected_end not in {None, token.end_offset}:
             return False
         previous, expected_end = token.text, None
     return not ends
 
 
 @lru_cache(maxsize=1024)
-def _expand_names(skeleton: str, declarations: str, defaults: Prologue) -> str | None:
+def _expand_prefixed_names(skeleton: str, declarations: str, defaults: Prologue) -> str | None:
     """Write prefixed names in full. Return None if the text becomes too long to have a shape."""
-    prologue = _prologue_after(declarations, defaults)
+    prologue = _prologue_after_declarations(declarations, defaults)
 
     def expand(match: re.Match[str]) -> str:
-        iri = prologue.expand(match.group()) if match.lastgroup == "pname" else None
+        iri = prologue.expand_prefixed_name(match.group()) if match.lastgroup == "pname" else None
         # rdf:type stays, so that the analysis knows it in every query of the shape.
         return match.group() if iri is None or iri == RDF_TYPE else iri
 
-    expanded = NAMES.sub(expand, skeleton)
-    return expanded if len(expanded) <= MAX_SHAPED_CHARS else None
+    expanded = PREFIXED_NAME_SEARCH_PATTERN.sub(expand, skeleton)
+    return expanded if len(expanded) <= MAX_CACHEABLE_TEXT_CHARS else None
 
 
 @lru_cache(maxsize=256)
-def _prologue_after(declarations: str, defaults: Prologue) -> Prologue:
+def _prologue_after_declarations(declarations: str, defaults: Prologue) -> Prologue:
     prologue = defaults.copy()
-    prologue.read(declarations)
+    prologue.apply_declarations(declarations)
     return prologue

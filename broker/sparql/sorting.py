@@ -8,12 +8,12 @@ slower, and because it separates dates from the times between them.
 
 from __future__ import annotations
 
-from .lexer import splice
-from .parser import parse_roots
+from .lexer import replace_text_spans
+from .parser import parse_query_or_where_clauses
 from .texts import is_update
 from .tree import Select, walk
 
-_VALUE_KIND_EXPRESSION = (
+_VALUE_TYPE_SORT_EXPRESSION = (
     'IF(!isLiteral({0}), "", IF(isNumeric({0}) && {0} = {0}, "0", '
     'CONCAT(STR(DATATYPE({0})), LANG({0}), COALESCE(STR(TZ({0}) = ""), ""))))'
 )
@@ -24,18 +24,18 @@ def may_have_order_by(translated: str) -> bool:
     return "ORDER BY" in translated
 
 
-def sort_by_kind_first(translated: str) -> str:
+def rewrite_to_sort_by_type_first(translated: str) -> str:
     """Put another sort key before each key of ORDER BY, so that only values of one kind are compared."""
-    roots = parse_roots(translated, update=is_update(translated))
-    keys = [key for root in roots for node in walk(root) if isinstance(node, Select) for key in node.order]
+    roots = parse_query_or_where_clauses(translated, update=is_update(translated))
+    keys = [key for root in roots for node in walk(root) if isinstance(node, Select) for key in node.order_by]
     changes = []
-    for key in sorted(keys, key=lambda key: key.start):
-        value = translated[key.expression.start : key.expression.end]
+    for key in sorted(keys, key=lambda key: key.start_offset):
+        value = translated[key.expression.start_offset : key.expression.end_offset]
         changes.append(
             (
-                key.start,
-                key.start,
-                f" {'DESC' if key.descending else 'ASC'}({_VALUE_KIND_EXPRESSION.format(value)}) ",
+                key.start_offset,
+                key.start_offset,
+                f" {'DESC' if key.descending else 'ASC'}({_VALUE_TYPE_SORT_EXPRESSION.format(value)}) ",
             )
         )
-    return splice(translated, changes)
+    return replace_text_spans(translated, changes)

@@ -13,76 +13,80 @@ from triplewire.broker.namespaces import XSD
 from . import diagnosis, placeholders
 from .lexer import KEYWORDS, Token, tokens
 from .prologue import Prologue, is_iri_reference, read_declarations
-from .tree import Constant, Feature, TermKind
+from .tree import Constant, SyntaxExtension, TermKind
 
-IRI_STARTS = frozenset({"iri", "pname"})
-LITERAL_STARTS = frozenset({"string", "number", "TRUE", "FALSE", "+", "-"})
-_NUMBER_START = re.compile(r"\.?[0-9]")
-_MAX_JOINED_KEYWORD_CHARS = 32
+IRI_START_TOKENS = frozenset({"iri", "pname"})
+LITERAL_START_TOKENS = frozenset({"string", "number", "TRUE", "FALSE", "+", "-"})
+_NUMBER_START_PATTERN = re.compile(r"\.?[0-9]")
+_MAX_KEYWORD_CHARS_BEFORE_PREFIX = 32
 # Prefixed names are written in full. A long namespace that is used often must not fill the memory.
-_MAX_GROWTH, _FREE_GROWTH_CHARS = 64, 1_000_000
+_MAX_PREFIX_EXPANSION_FACTOR, _BASE_PREFIX_EXPANSION_CHARS = 64, 1_000_000
 
 
-class UndeclaredPrefix(Enum):
+class UndeclaredPrefixPolicy(Enum):
     """What the parser does with a prefixed name whose prefix is not declared."""
 
     REFUSE = auto()
-    KEEP = auto()  # another component, such as a remote endpoint, knows the prefix
+    KEEP_UNEXPANDED = auto()  # another component, such as a remote endpoint, knows the prefix
     # Read `a:Room` as `a :Room` and `GRAPHex:g` as `GRAPH ex:g`, if that helps; otherwise refuse.
-    SPLIT = auto()
+    SPLIT_OFF_KEYWORD = auto()
 
 
 class TermParser:
     """The lowest parser layer, which reads tokens with one token of lookahead and records the normal spelling of each."""
 
     def __init__(
-        self, text: str, defaults: Prologue, slots: Mapping[int, int], undeclared: UndeclaredPrefix
+        self, text: str, defaults: Prologue, slots: Mapping[int, int], undeclared: UndeclaredPrefixPolicy
     ) -> None:
         """Start at the first token after the declarations. `slots` are those of `Shape.slots`."""
         self.text = text
         self.prologue = defaults.copy()
-        self.token_starts: list[int] = []  # the offset of each token that was taken
-        self.token_spellings: list[
+        self.token_start_offsets: list[int] = []  # the offset of each token that was taken
+        self.normalized_token_texts: list[
             str
         ] = []  # its normal spelling; empty if it was merged into an earlier piece
-        self.variables: list[Token] = []  # every occurrence, outside the quad blocks of updates
+        self.variable_tokens: list[Token] = []  # every occurrence, outside the quad blocks of updates
         self.graph_names: dict[str, str | Constant] = {}  # what follows the keyword GRAPH
-        self.features: set[Feature] = set()
-        self.previous = self.token = Token("end", "", 0, 0)
+        self.syntax_extensions: set[SyntaxExtension] = set()
+        self.previous_token = self.token = Token("end", "", 0, 0)
         self.lookahead = "end"  # of `token`: a keyword in upper case, a symbol, or else the token's kind
-        self._slots = slots
+        self._constant_indexes_by_offset = slots
         self._undeclared_prefix_policy = undeclared
-        self._remaining_growth_chars = _MAX_GROWTH * len(text) + _FREE_GROWTH_CHARS
-        self._stream: Iterator[Token] = iter(())
-        self._pushed_back: list[Token] = []  # the next one last
+        self._remaining_prefix_expansion_chars = (
+            _MAX_PREFIX_EXPANSION_FACTOR * len(text) + _BASE_PREFIX_EXPANSION_CHARS
+        )
+        self._token_stream: Iterator[Token] = iter(())
+        self._pushed_back_tokens: list[Token] = []  # the next one last
         self.read_prologue()
 
     # --- the token stream -------------------------------------------------------------------------------------------
 
     def read_prologue(self) -> None:
         """Read any declarations at the current token."""
-        if self._undeclared_prefix_policy is not UndeclaredPrefix.KEEP:
+        if self._undeclared_prefix_policy is not UndeclaredPrefixPolicy.KEEP_UNEXPANDED:
             self._check_declared_iris()
-        self.seek(self.prologue.read(self.text, self.token.start))
+        self.seek(self.prologue.apply_declarations(self.text, self.token.start_offset))
         if self.lookahead in {"PREFIX", "BASE", "VERSION"}:
             form = {"PREFIX": "PREFIX name: <IRI>", "BASE": "BASE <IRI>", "VERSION": 'VERSION "1.2"'}[
                 self.lookahead
             ]
-            self.raise_syntax_error(self.token.start, f"this declaration is malformed; write {form}")
+            self.raise_syntax_error(self.token.start_offset, f"this declaration is malformed; write {form}")
 
     def _check_declared_iris(self) -> None:
         # Oxigraph does not see these. After an invalid BASE, relative IRIs would silently get the default base.
-        for declaration in read_declarations(self.text, self.token.start):
+        for declaration in read_declarations(self.text, self.token.start_offset):
             if declaration.iri is not None and not is_iri_reference(declaration.iri):
-                self.raise_syntax_error(declaration.end - len(declaration.iri), "this IRI is not valid")
+                self.raise_syntax_error(
+                    declaration.end_offset - len(declaration.iri), "this IRI is not valid"
+                )
 
     def seek(self, offset: int) -> None:
         """Continue with the token at `offset`, which must lie outside any expression."""
-        self._stream, self._pushed_back = tokens(self.text, offset), []
+        self._token_stream, self._pushed_back_tokens = tokens(self.text, offset), []
         self._advance()
 
     def _advance(self) -> None:
-        token = self._pushed_back.pop() if self._pushed_back else next(self._stream, None)
+        token = self._pushed_back_tokens.pop() if self._pushed_back_tokens else next(self._token_stream, None)
         token = token or Token("end", "", len(self.text), len(self.text))
         kind = token.kind
         if kind == "symbol":
@@ -91,8 +95,8 @@ class TermParser:
             self.lookahead = "a" if token.text == "a" else token.text.upper()
         elif (
             kind == "pname"
-            and self._undeclared_prefix_policy is UndeclaredPrefix.SPLIT
-            and self._split_name(token)
+            and self._undeclared_prefix_policy is UndeclaredPrefixPolicy.SPLIT_OFF_KEYWORD
+            and self._split_keywords_from_prefixed_name(token)
         ):
             self._advance()
             return
@@ -100,35 +104,49 @@ class TermParser:
             self.lookahead = kind
         self.token = token
 
-    def _split_name(self, token: Token) -> bool:
-        """Put a name back on the stream as keywords and a shorter name, if only that has a declared prefix."""
+    def _split_keywords_from_prefixed_name(self, token: Token) -> bool:
+        """Split a prefixed name such as `GRAPHex:g` into keywords and a shorter name, and push those back.
+
+        Do so only if the whole prefix is undeclared and the shorter one is declared.
+        """
         prefix = token.text.partition(":")[0]
         if prefix in self.prologue.prefixes:
             return False
-        for length in range(1, min(len(prefix), _MAX_JOINED_KEYWORD_CHARS) + 1):
+        for length in range(1, min(len(prefix), _MAX_KEYWORD_CHARS_BEFORE_PREFIX) + 1):
             words = list(tokens(prefix[:length]))
             if prefix[length:] in self.prologue.prefixes and all(
                 word.text.upper() in KEYWORDS for word in words
             ):
                 moved = [
-                    word._replace(start=token.start + word.start, end=token.start + word.end)
+                    word._replace(
+                        start_offset=token.start_offset + word.start_offset,
+                        end_offset=token.start_offset + word.end_offset,
+                    )
                     for word in words
                 ]
-                name = Token("pname", token.text[length:], token.start + length, token.end)
-                self._pushed_back += [name, *reversed(moved)]
+                name = Token("pname", token.text[length:], token.start_offset + length, token.end_offset)
+                self._pushed_back_tokens += [name, *reversed(moved)]
                 return True
         return False
 
     def consume(self) -> Token:
         """Consume the current token, and return it."""
-        token = self.previous = self.token
-        self.token_starts.append(token.start)
-        if self._slots and token.start in self._slots:
-            self.token_spellings.append(placeholders.for_constant(token.kind, self._slots[token.start]))
-        elif self._slots and token.kind == "number" and token.start - 1 in self._slots:
-            self.token_spellings.append("")  # the placeholder of the minus sign stands for the whole number
+        token = self.previous_token = self.token
+        self.token_start_offsets.append(token.start_offset)
+        if self._constant_indexes_by_offset and token.start_offset in self._constant_indexes_by_offset:
+            self.normalized_token_texts.append(
+                placeholders.for_constant(token.kind, self._constant_indexes_by_offset[token.start_offset])
+            )
+        elif (
+            self._constant_indexes_by_offset
+            and token.kind == "number"
+            and token.start_offset - 1 in self._constant_indexes_by_offset
+        ):
+            self.normalized_token_texts.append(
+                ""
+            )  # the placeholder of the minus sign stands for the whole number
         else:
-            self.token_spellings.append(self.lookahead if token.kind == "word" else token.text)
+            self.normalized_token_texts.append(self.lookahead if token.kind == "word" else token.text)
         self._advance()
         return token
 
@@ -145,19 +163,19 @@ class TermParser:
             self.raise_expected(expected or key)
         return self.consume()
 
-    def merge_spellings(self, count: int) -> str:
-        """Join the spellings of the last `count` tokens without spaces, and return the result."""
-        merged = "".join(self.token_spellings[-count:])
-        self.token_spellings[-count:] = [merged, *[""] * (count - 1)]
+    def merge_last_token_texts(self, count: int) -> str:
+        """Join the normalized texts of the last `count` tokens without spaces, and return the result."""
+        merged = "".join(self.normalized_token_texts[-count:])
+        self.normalized_token_texts[-count:] = [merged, *[""] * (count - 1)]
         return merged
 
-    def spelling_since(self, index: int) -> str:
+    def normalized_text_since(self, index: int) -> str:
         """Return the normal spelling of the consumed tokens from `index` on."""
-        return " ".join(filter(None, self.token_spellings[index:]))
+        return " ".join(filter(None, self.normalized_token_texts[index:]))
 
     def raise_expected(self, expected: str) -> NoReturn:
         """Raise SparqlSyntaxError for the current token."""
-        raise diagnosis.unexpected_token(self.text, self.token, expected)
+        raise diagnosis.unexpected_token_error(self.text, self.token, expected)
 
     def raise_syntax_error(self, offset: int, reason: str) -> NoReturn:
         """Raise SparqlSyntaxError for a mistake that the parser has identified."""
@@ -168,32 +186,36 @@ class TermParser:
     def read_variable(self) -> str:
         """Read a variable, and return its name."""
         token = self.expect("variable", "a variable")
-        self.variables.append(token)
+        self.variable_tokens.append(token)
         name = token.text[1:]
-        self.token_spellings[-1] = f"?{name}"
+        self.normalized_token_texts[-1] = f"?{name}"
         return name
 
     def read_iri(self) -> Constant:
         """Read an IRI or a prefixed name."""
-        if self.lookahead not in IRI_STARTS:
+        if self.lookahead not in IRI_START_TOKENS:
             self.raise_expected("an IRI")
         token = self.consume()
-        slot = self._slots.get(token.start)
+        slot = self._constant_indexes_by_offset.get(token.start_offset)
         if slot is None:
             iri = (
-                self.prologue.resolve(token.text) if token.kind == "iri" else self.prologue.expand(token.text)
+                self.prologue.resolve_iri(token.text)
+                if token.kind == "iri"
+                else self.prologue.expand_prefixed_name(token.text)
             )
-            if iri is None and self._undeclared_prefix_policy is not UndeclaredPrefix.KEEP:
-                raise diagnosis.undeclared_prefix(self.text, token)
-            self.token_spellings[-1] = iri or token.text
-            self._remaining_growth_chars -= len(self.token_spellings[-1])
-            if self._remaining_growth_chars < 0:
+            if iri is None and self._undeclared_prefix_policy is not UndeclaredPrefixPolicy.KEEP_UNEXPANDED:
+                raise diagnosis.undeclared_prefix_error(self.text, token)
+            self.normalized_token_texts[-1] = iri or token.text
+            self._remaining_prefix_expansion_chars -= len(self.normalized_token_texts[-1])
+            if self._remaining_prefix_expansion_chars < 0:
                 raise QueryTooComplex("the text is too long when its prefixed names are written in full")
-        return Constant(TermKind.IRI, self.token_spellings[-1], token.start, token.end, slot)
+        return Constant(
+            TermKind.IRI, self.normalized_token_texts[-1], token.start_offset, token.end_offset, slot
+        )
 
     def read_graph_name(self) -> str | Constant:
         """Read the variable or the IRI after GRAPH."""
-        if self.lookahead != "variable" and self.lookahead not in IRI_STARTS:
+        if self.lookahead != "variable" and self.lookahead not in IRI_START_TOKENS:
             self.raise_expected("a variable or an IRI")
         name = self.read_variable() if self.lookahead == "variable" else self.read_iri()
         self.graph_names[name if isinstance(name, str) else name.text] = name
@@ -201,39 +223,46 @@ class TermParser:
 
     def at_signed_number(self) -> bool:
         """Check whether the current token is a sign that belongs to the number after it."""
-        return self.lookahead in {"+", "-"} and _NUMBER_START.match(self.text, self.token.end) is not None
+        return (
+            self.lookahead in {"+", "-"}
+            and _NUMBER_START_PATTERN.match(self.text, self.token.end_offset) is not None
+        )
 
     def read_literal(self) -> Constant:
         """Read a string, a number or a boolean."""
-        start, slot = self.token.start, self._slots.get(self.token.start)
+        start, slot = self.token.start_offset, self._constant_indexes_by_offset.get(self.token.start_offset)
         if self.lookahead == "string":
             self.consume()
-            suffix = self._read_string_suffix()
+            suffix = self._read_language_tag_or_datatype()
             return Constant(
                 TermKind.STRING,
-                self.merge_spellings(len(suffix) + 1),
+                self.merge_last_token_texts(len(suffix) + 1),
                 start,
-                self.previous.end,
+                self.previous_token.end_offset,
                 slot,
                 "".join(suffix),
             )
         if self.lookahead in {"TRUE", "FALSE"}:
             self.consume()
-            self.token_spellings[-1] = self.token_spellings[-1].lower()  # Oxigraph refuses upper case
-            return Constant(TermKind.BOOLEAN, self.token_spellings[-1], start, self.previous.end)
+            self.normalized_token_texts[-1] = self.normalized_token_texts[
+                -1
+            ].lower()  # Oxigraph refuses upper case
+            return Constant(
+                TermKind.BOOLEAN, self.normalized_token_texts[-1], start, self.previous_token.end_offset
+            )
         if self.at_signed_number():
             self.consume()
             self.consume()
-            text = self.merge_spellings(2)
+            text = self.merge_last_token_texts(2)
             if text.startswith("+"):  # Oxigraph reads `:p +5` as the path `:p+` and 5
                 datatype = "double" if "e" in text.lower() else "decimal" if "." in text else "integer"
-                text = self.token_spellings[-2] = f'"{text}"^^<{XSD}{datatype}>'
+                text = self.normalized_token_texts[-2] = f'"{text}"^^<{XSD}{datatype}>'
         else:
             self.expect("number", "a variable, an IRI or a literal")
-            text = self.token_spellings[-1]
-        return Constant(TermKind.NUMBER, text, start, self.previous.end, slot)
+            text = self.normalized_token_texts[-1]
+        return Constant(TermKind.NUMBER, text, start, self.previous_token.end_offset, slot)
 
-    def _read_string_suffix(self) -> list[str]:
+    def _read_language_tag_or_datatype(self) -> list[str]:
         """Read a language tag or a datatype, and return its pieces."""
         if self.lookahead == "lang":
             return [self.consume().text]

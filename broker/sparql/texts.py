@@ -16,7 +16,7 @@ from .query_parser import UPDATE_KEYWORDS
 from .tree import Constant
 
 
-def first_word(sparql: str) -> str:
+def first_keyword(sparql: str) -> str:
     """Return the first keyword after the declarations, in upper case; or an empty string."""
     token = next(tokens(sparql, end_of_declarations(sparql)), None)
     if token is None or token.kind not in {"word", "pname"}:
@@ -27,13 +27,13 @@ def first_word(sparql: str) -> str:
 
 def is_update(sparql: str) -> bool:
     """Check whether the text begins like an update."""
-    return first_word(sparql) in UPDATE_KEYWORDS
+    return first_keyword(sparql) in UPDATE_KEYWORDS
 
 
 def query_form(sparql: str) -> QueryForm | None:
     """Return the form of a query by its first keyword, or None if it begins with none of the four."""
     try:
-        return QueryForm(first_word(sparql))
+        return QueryForm(first_keyword(sparql))
     except ValueError:
         return None
 
@@ -46,11 +46,11 @@ def read_dataset_clauses(sparql: str, defaults: Prologue) -> tuple[tuple[str, ..
     """
     if "FROM" not in sparql.upper():
         return (), ()
-    select = parse_query(sparql, defaults).root
-    return iris_of(select.default_graphs), iris_of(select.named_graphs)
+    select = parse_query(sparql, defaults).syntax_tree
+    return constants_to_iris(select.default_graphs), constants_to_iris(select.named_graphs)
 
 
-def iris_of(constants: Iterable[Constant]) -> tuple[str, ...]:
+def constants_to_iris(constants: Iterable[Constant]) -> tuple[str, ...]:
     """Return the IRIs that constants stand for, leaving out invalid ones."""
     iris = []
     for constant in constants:

@@ -9,7 +9,7 @@ Subtraction keeps its order, so a sum that may involve a time is written without
     duration + time      time - -(duration)
     ?a + ?b              IF(isNumeric(?a), ?a + ?b, COALESCE(?a - -(?b), ?b - -(?a)))
 
-The last form repeats its operands, which would grow exponentially in a long sum. So repetition stops at `_MAX_COPIES`, and the
+The last form repeats its operands, which would grow exponentially in a long sum. So repetition stops at `_MAX_OPERAND_COPIES`, and the
 rest of the sum assumes that the time comes first. Only a sum that has more than three stored durations before its time is
 affected; it has no value.
 """
@@ -21,10 +21,19 @@ from typing import NamedTuple
 
 from triplewire.broker.namespaces import XSD
 
-from .parser import Rewriter
-from .tree import VOLATILE_FUNCTIONS, Call, Exists, Expression, Operation, Term, Unary, Variable
+from .parser import SparqlTextRewriter
+from .tree import (
+    VOLATILE_FUNCTIONS,
+    BinaryOperationChain,
+    Exists,
+    Expression,
+    FunctionCall,
+    Term,
+    UnaryOperation,
+    Variable,
+)
 
-_MAX_COPIES = 8
+_MAX_OPERAND_COPIES = 8
 
 
 class _StaticType(Enum):
@@ -36,7 +45,7 @@ class _StaticType(Enum):
     UNKNOWN = auto()
 
 
-_TYPE_BY_NAME = {
+_TYPE_BY_FUNCTION_OR_DATATYPE = {
     **{f"<{XSD}{name}>": _StaticType.TIME for name in ("dateTime", "dateTimeStamp", "date", "time")},
     **{
         f"<{XSD}{name}>": _StaticType.DURATION
@@ -47,84 +56,92 @@ _TYPE_BY_NAME = {
     **dict.fromkeys(("STRDT", "OBJECT"), _StaticType.UNKNOWN),
 }
 # Functions whose result has the type of their arguments (for IF, of the last two).
-_TYPE_PRESERVING = frozenset({"IF", "COALESCE", "MIN", "MAX", "SAMPLE", "SUM", "AVG"})
+_TYPE_PRESERVING_FUNCTIONS = frozenset({"IF", "COALESCE", "MIN", "MAX", "SAMPLE", "SUM", "AVG"})
 
 
 class _Operand(NamedTuple):
-    text: str
-    type: _StaticType
-    copies: int  # how often `text` repeats the part of the original that it repeats most
+    sparql_text: str
+    static_type: _StaticType
+    duplication_count: int  # how often `text` repeats the part of the original that it repeats most
 
 
-class SumRewriter:
-    """A rewriter of sums that may involve times. Call `visit` for each expression, operands first, as `tree.walk` yields them."""
+class DateTimeSumRewriter:
+    """A rewriter of sums that may involve times. Call `rewrite_if_time_sum` for each expression, operands first, as `tree.walk` yields them."""
 
-    def __init__(self, rewriter: Rewriter) -> None:
-        self._rewriter = rewriter
-        self._types: dict[Expression, _StaticType] = {}
-        self._copy_counts: dict[Expression, int] = {}
+    def __init__(self, rewriter: SparqlTextRewriter) -> None:
+        self._text_rewriter = rewriter
+        self._static_types_by_expression: dict[Expression, _StaticType] = {}
+        self._duplication_counts_by_expression: dict[Expression, int] = {}
 
-    def visit(self, expression: Expression) -> None:
+    def rewrite_if_time_sum(self, expression: Expression) -> None:
         """Rewrite the expression if it is a sum that may involve a time."""
-        copies = max((self._copy_counts[child] for child in expression.children), default=1)
+        copies = max(
+            (self._duplication_counts_by_expression[child] for child in expression.children), default=1
+        )
         if isinstance(expression, Exists) or (
-            isinstance(expression, Call) and expression.name in VOLATILE_FUNCTIONS
+            isinstance(expression, FunctionCall) and expression.name in VOLATILE_FUNCTIONS
         ):
-            copies = _MAX_COPIES  # a copy would repeat blank node labels, or have another value
-        self._copy_counts[expression] = copies
-        self._types[expression] = self._infer_type(expression)
+            copies = _MAX_OPERAND_COPIES  # a copy would repeat blank node labels, or have another value
+        self._duplication_counts_by_expression[expression] = copies
+        self._static_types_by_expression[expression] = self._infer_type(expression)
         if (
-            isinstance(expression, Operation)
+            isinstance(expression, BinaryOperationChain)
             and "+" in expression.operators
-            and self._types[expression] is not _StaticType.OTHER
+            and self._static_types_by_expression[expression] is not _StaticType.OTHER
         ):
-            self._rewrite(expression)
+            self._rewrite_sum_as_subtraction(expression)
 
-    def _rewrite(self, sum_: Operation) -> None:
+    def _rewrite_sum_as_subtraction(self, sum_: BinaryOperationChain) -> None:
         operands = [
             _Operand(
-                self._rewriter.spelling(operand.start, operand.end),
-                self._types[operand],
-                self._copy_counts[operand],
+                self._text_rewriter.text_between(operand.start_offset, operand.end_offset),
+                self._static_types_by_expression[operand],
+                self._duplication_counts_by_expression[operand],
             )
             for operand in sum_.operands
         ]
         result = operands[0]
         for operator, operand in zip(sum_.operators, operands[1:], strict=True):
-            result = _add(result, operand) if operator == "+" else _subtract(result, operand)
-        text, copies = result.text, result.copies
-        if self._copy_counts[sum_] < _MAX_COPIES and all(
-            operand.type is _StaticType.UNKNOWN for operand in operands
+            result = (
+                _build_order_independent_addition(result, operand)
+                if operator == "+"
+                else _build_subtraction(result, operand)
+            )
+        text, copies = result.sparql_text, result.duplication_count
+        if self._duplication_counts_by_expression[sum_] < _MAX_OPERAND_COPIES and all(
+            operand.static_type is _StaticType.UNKNOWN for operand in operands
         ):
             # Numbers keep their own sum: negation differs for the smallest integer and for zero.
-            original = self._rewriter.spelling(sum_.start, sum_.end)
-            text = f"IF( ISNUMERIC( {operands[0].text} ) , {original} , {text} )"
-            copies += 2 * self._copy_counts[sum_]
-        self._rewriter.replace(sum_.start, sum_.end, f"( {text} )")
-        self._copy_counts[sum_] = copies
+            original = self._text_rewriter.text_between(sum_.start_offset, sum_.end_offset)
+            text = f"IF( ISNUMERIC( {operands[0].sparql_text} ) , {original} , {text} )"
+            copies += 2 * self._duplication_counts_by_expression[sum_]
+        self._text_rewriter.replace(sum_.start_offset, sum_.end_offset, f"( {text} )")
+        self._duplication_counts_by_expression[sum_] = copies
 
     def _infer_type(self, expression: Expression) -> _StaticType:
-        types = [self._types[child] for child in expression.children]
+        types = [self._static_types_by_expression[child] for child in expression.children]
         match expression:
             case Variable():
                 return _StaticType.UNKNOWN
             case Term(constant):
-                return _TYPE_BY_NAME.get(constant.suffix.removeprefix("^^"), _StaticType.OTHER)
-            case Unary("+" | "-"):
+                return _TYPE_BY_FUNCTION_OR_DATATYPE.get(
+                    constant.language_or_datatype_suffix.removeprefix("^^"), _StaticType.OTHER
+                )
+            case UnaryOperation("+" | "-"):
                 return types[0]
-            case Operation(operators) if operators[0] in {"+", "-"}:
+            case BinaryOperationChain(operators) if operators[0] in {"+", "-"}:
                 result = types[0]
                 for operator, operand_type in zip(operators, types[1:], strict=True):
                     result = _result_type(result, operator, operand_type)
                 return result
-            case Call(name) if name in _TYPE_PRESERVING:
+            case FunctionCall(name) if name in _TYPE_PRESERVING_FUNCTIONS:
                 choices = set(types[1:] if name == "IF" else types)
                 return choices.pop() if len(choices) == 1 else _StaticType.UNKNOWN
-            case Call(name):
+            case FunctionCall(name):
                 return (
                     _StaticType.UNKNOWN
-                    if expression.is_extension
-                    else _TYPE_BY_NAME.get(name, _StaticType.OTHER)
+                    if expression.is_extension_function
+                    else _TYPE_BY_FUNCTION_OR_DATATYPE.get(name, _StaticType.OTHER)
                 )
         return _StaticType.OTHER
 
@@ -139,21 +156,27 @@ def _result_type(left: _StaticType, operator: str, right: _StaticType) -> _Stati
     return left if right is _StaticType.DURATION else _StaticType.UNKNOWN
 
 
-def _subtract(left: _Operand, right: _Operand) -> _Operand:
+def _build_subtraction(left: _Operand, right: _Operand) -> _Operand:
     return _Operand(
-        f"{left.text} - {right.text}",
-        _result_type(left.type, "-", right.type),
-        max(left.copies, right.copies),
+        f"{left.sparql_text} - {right.sparql_text}",
+        _result_type(left.static_type, "-", right.static_type),
+        max(left.duplication_count, right.duplication_count),
     )
 
 
-def _add(left: _Operand, right: _Operand) -> _Operand:
-    result_type, copies = _result_type(left.type, "+", right.type), max(left.copies, right.copies)
-    time_first, time_second = f"{left.text} - -( {right.text} )", f"{right.text} - -( {left.text} )"
-    if left.type is _StaticType.TIME or right.type is _StaticType.DURATION:
+def _build_order_independent_addition(left: _Operand, right: _Operand) -> _Operand:
+    result_type, copies = (
+        _result_type(left.static_type, "+", right.static_type),
+        max(left.duplication_count, right.duplication_count),
+    )
+    time_first, time_second = (
+        f"{left.sparql_text} - -( {right.sparql_text} )",
+        f"{right.sparql_text} - -( {left.sparql_text} )",
+    )
+    if left.static_type is _StaticType.TIME or right.static_type is _StaticType.DURATION:
         return _Operand(time_first, result_type, copies)
-    if right.type is _StaticType.TIME or left.type is _StaticType.DURATION:
+    if right.static_type is _StaticType.TIME or left.static_type is _StaticType.DURATION:
         return _Operand(time_second, result_type, copies)
-    if 2 * copies > _MAX_COPIES:
+    if 2 * copies > _MAX_OPERAND_COPIES:
         return _Operand(time_first, result_type, copies)
     return _Operand(f"COALESCE( {time_first} , {time_second} )", result_type, 2 * copies)

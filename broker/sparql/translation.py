@@ -16,101 +16,111 @@ from functools import lru_cache
 from triplewire.broker.errors import SparqlSyntaxError
 
 from . import placeholders
-from .columns import ColumnInliner, spell_out_star
+from .columns import SelectAliasInliner, expand_select_star
 from .now import format_now_literal
 from .ordering import order_exists_patterns
-from .parser import Parsed, Rewriter, parse_query
+from .parser import ParsedSparql, SparqlTextRewriter, parse_query
 from .prologue import Prologue
-from .shapes import Shape, split_shape
-from .time_arithmetic import SumRewriter
-from .tree import Call, Expression, Select, walk
+from .shapes import SparqlTextShape, split_into_shape_and_constants
+from .time_arithmetic import DateTimeSumRewriter
+from .tree import Expression, FunctionCall, Select, walk
 
-_NOW_PLACEHOLDER = f"<{placeholders.NAMESPACE}now>"
-_VALUES_PLACEHOLDER = f"<{placeholders.NAMESPACE}values>"
+_NOW_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}now>"
+_VALUES_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}values>"
 
 
 @dataclass(frozen=True, slots=True)
 class TranslatedQuery:
     """A query translated for Oxigraph, with placeholders for the current time and for a VALUES block."""
 
-    template: str
+    text_with_placeholders: str
 
     @property
-    def reads_clock(self) -> bool:
+    def calls_now_function(self) -> bool:
         """Whether the query calls NOW()."""
-        return _NOW_PLACEHOLDER in self.template
+        return _NOW_PLACEHOLDER in self.text_with_placeholders
 
-    def text(self, now: int = 0, values: str = "") -> str:
+    def build_text(self, now: int = 0, values: str = "") -> str:
         """Build the text to evaluate.
 
         Args:
             now: The value of NOW(), in nanoseconds since 1970. With 0, Oxigraph reads the clock.
             values: A VALUES block to put at the start of the WHERE clause.
         """
-        text = self.template
+        text = self.text_with_placeholders
         if _NOW_PLACEHOLDER in text:
             text = text.replace(_NOW_PLACEHOLDER, format_now_literal(now) if now else "NOW()")
         return text.replace(_VALUES_PLACEHOLDER, values)
 
 
-def translate_query(sparql: str, defaults: Prologue) -> TranslatedQuery:
+def translate_query_for_oxigraph(sparql: str, defaults: Prologue) -> TranslatedQuery:
     """Translate a query that has passed the guard. `defaults` must come from `Prologue.shared`.
 
     Raises:
         SparqlSyntaxError: The text is not a query.
         QueryTooComplex: See `parse_query`.
     """
-    shaped = split_shape(sparql, defaults)
-    parts = None if shaped is None else _translate_shape(shaped[0], defaults)
+    shaped = split_into_shape_and_constants(sparql, defaults)
+    parts = None if shaped is None else _translate_query_shape(shaped[0], defaults)
     if shaped is None or parts is None:
-        return TranslatedQuery(_translate(parse_query(sparql, defaults)))
-    return TranslatedQuery(placeholders.fill(parts, shaped[1]))
+        return TranslatedQuery(_apply_oxigraph_workarounds(parse_query(sparql, defaults)))
+    return TranslatedQuery(placeholders.fill_in_constants(parts, shaped[1]))
 
 
-def translate_pattern(pattern: str) -> str:
+def translate_pattern_for_oxigraph(pattern: str) -> str:
     """Translate a group graph pattern in normal spelling, such as the WHERE clause of an update."""
-    return translate_query(f"ASK {pattern}", Prologue.shared()).text().removeprefix("ASK ")
+    return (
+        translate_query_for_oxigraph(f"ASK {pattern}", Prologue.get_cached())
+        .build_text()
+        .removeprefix("ASK ")
+    )
 
 
 @lru_cache(maxsize=1024)
-def _translate_shape(query_shape: Shape, defaults: Prologue) -> placeholders.TextParts | None:
+def _translate_query_shape(
+    query_shape: SparqlTextShape, defaults: Prologue
+) -> placeholders.TextsAndConstantIndexes | None:
     """Translate all queries of a shape. Return None for an error, which must be located in the client's own text."""
     try:
         return placeholders.split_at_constants(
-            _translate(parse_query(query_shape.example(), defaults, query_shape.slots()))
+            _apply_oxigraph_workarounds(
+                parse_query(
+                    query_shape.build_example_text(), defaults, query_shape.constant_indexes_by_offset()
+                )
+            )
         )
     except SparqlSyntaxError:
         return None
 
 
-def _translate(parsed: Parsed[Select]) -> str:
-    rewriter = Rewriter(parsed)
+def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select]) -> str:
+    rewriter = SparqlTextRewriter(parsed)
     order_exists_patterns(parsed, rewriter)
-    spell_out_star(parsed, rewriter)
-    for node in walk(parsed.root):
-        if isinstance(node, Call) and node.name == "NOW":
-            rewriter.replace(node.start, node.end, f"( {_NOW_PLACEHOLDER} )")
-    columns, sums = ColumnInliner(parsed, rewriter), SumRewriter(rewriter)
+    expand_select_star(parsed, rewriter)
+    for node in walk(parsed.syntax_tree):
+        if isinstance(node, FunctionCall) and node.name == "NOW":
+            rewriter.replace(node.start_offset, node.end_offset, f"( {_NOW_PLACEHOLDER} )")
+    columns, sums = SelectAliasInliner(parsed, rewriter), DateTimeSumRewriter(rewriter)
     for node in walk(
-        parsed.root, services=False
+        parsed.syntax_tree, services=False
     ):  # another endpoint evaluates those, and needs no workarounds
         if isinstance(node, Expression):
-            columns.visit(node)
-            sums.visit(node)
-            _fix_empty_list(node, rewriter)
-    if parsed.root.where_open:
-        rewriter.insert_after(parsed.root.where_open - 1, _VALUES_PLACEHOLDER)
+            columns.replace_alias_with_expression(node)
+            sums.rewrite_if_time_sum(node)
+            _rewrite_empty_in_list(node, rewriter)
+    if parsed.syntax_tree.where_body_start_offset:
+        rewriter.insert_after(parsed.syntax_tree.where_body_start_offset - 1, _VALUES_PLACEHOLDER)
     return rewriter.text()
 
 
-def _fix_empty_list(expression: Expression, rewriter: Rewriter) -> None:
+def _rewrite_empty_in_list(expression: Expression, rewriter: SparqlTextRewriter) -> None:
     """Make `x IN ()` false and `x NOT IN ()` true (SPARQL 1.1 Query, 17.4.1.9).
 
     Oxigraph gives an error unless x has a boolean value.
     """
     match expression:
-        case Call("IN" | "NOT IN" as name, [operand]):
+        case FunctionCall("IN" | "NOT IN" as name, [operand]):
             # The operand stays, because an aggregate in it makes the query group its solutions.
-            text = rewriter.spelling(operand.start, operand.end)
+            text = rewriter.text_between(operand.start_offset, operand.end_offset)
             constant = "false &&" if name == "IN" else "true ||"
-            rewriter.replace(expression.start, expression.end, f"( {constant} {text} )")
+            rewriter.replace(expression.start_offset, expression.end_offset, f"( {constant} {text} )")

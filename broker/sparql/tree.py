@@ -21,7 +21,7 @@ VOLATILE_FUNCTIONS = frozenset({"RAND", "UUID", "STRUUID", "BNODE"})
 MIRRORED_OPERATORS = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "=": "="}
 
 
-class Feature(Enum):
+class SyntaxExtension(Enum):
     """Syntax beyond SPARQL 1.1, which not every analysis supports."""
 
     LATERAL = auto()
@@ -46,16 +46,16 @@ class TermKind(Enum):
 class Constant:
     """An RDF term. `text` is its normal spelling, with absolute IRIs.
 
-    If a shape was parsed and the term is one of its constants, `slot` is the constant's number, and `text` has a placeholder.
+    If a shape was parsed and the term is one of its constants, `placeholder_index` is the constant's number, and `text` has a placeholder.
     Terms that the syntax implies, such as the `rdf:first` of a collection, have the offsets -1.
     """
 
     kind: TermKind
     text: str
-    start: int = -1
-    end: int = -1
-    slot: int | None = None
-    suffix: str = ""  # of a string: `@language` or `^^<datatype>`
+    start_offset: int = -1
+    end_offset: int = -1
+    placeholder_index: int | None = None
+    language_or_datatype_suffix: str = ""  # of a string: `@language` or `^^<datatype>`
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,105 +65,107 @@ class TripleTerm:
     variables: frozenset[str]
 
 
-Node: TypeAlias = str | Constant | TripleTerm
+SubjectOrObject: TypeAlias = str | Constant | TripleTerm
 
 
 @dataclass(frozen=True, slots=True)
-class Link:
+class PredicatePath:
     """One predicate: a constant or a variable."""
 
     predicate: str | Constant
 
 
 @dataclass(frozen=True, slots=True)
-class Inverse:
+class InversePath:
     """The path `^path`."""
 
-    path: Path
+    path: PropertyPath
 
 
 @dataclass(frozen=True, slots=True)
-class Sequence:
+class SequencePath:
     """The path `path/path`."""
 
-    steps: tuple[Path, ...]
+    steps: tuple[PropertyPath, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Alternative:
+class AlternativePath:
     """The path `path|path`."""
 
-    paths: tuple[Path, ...]
+    paths: tuple[PropertyPath, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Closure:
+class RepeatedPath:
     """One of the paths `path*`, `path+` and `path?`."""
 
-    path: Path
+    path: PropertyPath
     allows_zero_length: bool
 
 
 @dataclass(frozen=True, slots=True)
-class Negated:
+class NegatedPropertySet:
     """A negated property set, `!(p|^q)`, and the directions in which it matches other predicates."""
 
-    forward: bool
-    backward: bool
+    has_forward_predicates: bool
+    has_inverse_predicates: bool
 
 
-Path: TypeAlias = Link | Inverse | Sequence | Alternative | Closure | Negated
-Triple: TypeAlias = tuple[Node, Path, Node]
+PropertyPath: TypeAlias = (
+    PredicatePath | InversePath | SequencePath | AlternativePath | RepeatedPath | NegatedPropertySet
+)
+Triple: TypeAlias = tuple[SubjectOrObject, PropertyPath, SubjectOrObject]
 
 
-def is_sequence(path: Path) -> bool:
+def is_predicate_chain(path: PropertyPath) -> bool:
     """Check whether a path only chains predicates, in either direction, and so equals a join of triple patterns."""
     match path:
-        case Link():
+        case PredicatePath():
             return True
-        case Inverse(inner):
-            return is_sequence(inner)
-        case Sequence(parts):
-            return all(map(is_sequence, parts))
+        case InversePath(inner):
+            return is_predicate_chain(inner)
+        case SequencePath(parts):
+            return all(map(is_predicate_chain, parts))
     return False
 
 
-def needs_quad(path: Path) -> bool:
+def path_always_matches_quad(path: PropertyPath) -> bool:
     """Check whether every match of a path uses at least one quad."""
     match path:
-        case Closure(inner, zero):
-            return not zero and needs_quad(inner)
-        case Inverse(inner):
-            return needs_quad(inner)
-        case Sequence(parts):
-            return any(map(needs_quad, parts))
-        case Alternative(parts):
-            return all(map(needs_quad, parts))
+        case RepeatedPath(inner, zero):
+            return not zero and path_always_matches_quad(inner)
+        case InversePath(inner):
+            return path_always_matches_quad(inner)
+        case SequencePath(parts):
+            return any(map(path_always_matches_quad, parts))
+        case AlternativePath(parts):
+            return all(map(path_always_matches_quad, parts))
     return True
 
 
-def has_binding_dependent_count(path: Path) -> bool:
+def match_count_depends_on_bindings(path: PropertyPath) -> bool:
     """Check whether Oxigraph yields a path's pair of ends once if both are bound, but once for each route otherwise."""
     match path:
-        case Negated():
+        case NegatedPropertySet():
             return True
-        case Inverse(inner):
-            return has_binding_dependent_count(inner)
-        case Sequence(parts):
-            return any(map(has_binding_dependent_count, parts))
+        case InversePath(inner):
+            return match_count_depends_on_bindings(inner)
+        case SequencePath(parts):
+            return any(map(match_count_depends_on_bindings, parts))
     return False
 
 
-def is_plain_triple(triple: Triple) -> bool:
+def is_plain_triple_pattern(triple: Triple) -> bool:
     """Check that a triple pattern has neither a property path nor a triple term with variables."""
-    return isinstance(triple[1], Link) and not any(isinstance(node, TripleTerm) for node in triple)
+    return isinstance(triple[1], PredicatePath) and not any(isinstance(node, TripleTerm) for node in triple)
 
 
-def variables_of(triple: Triple) -> set[str]:
+def variables_of_triple(triple: Triple) -> set[str]:
     """Collect the variables and blank nodes of a triple pattern."""
     subject, path, object_ = triple
     names: set[str] = set()
-    for node in (subject, object_, path.predicate if isinstance(path, Link) else subject):
+    for node in (subject, object_, path.predicate if isinstance(path, PredicatePath) else subject):
         if isinstance(node, str):
             names.add(node)
         elif isinstance(node, TripleTerm):
@@ -178,8 +180,8 @@ def variables_of(triple: Triple) -> set[str]:
 class Expression:
     """The base class of expressions. The offsets include any round brackets around the expression."""
 
-    start: int = field(kw_only=True, default=-1)
-    end: int = field(kw_only=True, default=-1)
+    start_offset: int = field(kw_only=True, default=-1)
+    end_offset: int = field(kw_only=True, default=-1)
 
     @property
     def children(self) -> tuple[Expression, ...]:
@@ -198,18 +200,18 @@ class Expression:
         return {part.name for part in self.subexpressions() if isinstance(part, Variable)}
 
     @property
-    def functions(self) -> set[str]:
+    def called_function_names(self) -> set[str]:
         """The names of the functions and aggregates that the expression calls, outside EXISTS."""
-        return {part.name for part in self.subexpressions() if isinstance(part, Call)}
+        return {part.name for part in self.subexpressions() if isinstance(part, FunctionCall)}
 
     @property
-    def exists_groups(self) -> list[Group]:
+    def exists_patterns(self) -> list[GroupGraphPattern]:
         """The patterns of the expression's EXISTS and NOT EXISTS."""
-        return [part.group for part in self.subexpressions() if isinstance(part, Exists)]
+        return [part.group_pattern for part in self.subexpressions() if isinstance(part, Exists)]
 
     def conjuncts(self) -> Iterator[Expression]:
         """Yield the operands of `&&`, however they are bracketed; or the expression itself."""
-        if isinstance(self, Operation) and self.operators[0] == "&&":
+        if isinstance(self, BinaryOperationChain) and self.operators[0] == "&&":
             for operand in self.operands:
                 yield from operand.conjuncts()
         else:
@@ -231,7 +233,7 @@ class Term(Expression):
 
 
 @dataclass(slots=True, eq=False)
-class Unary(Expression):
+class UnaryOperation(Expression):
     """An operand after `!`, `+` or `-`."""
 
     operator: str
@@ -244,7 +246,7 @@ class Unary(Expression):
 
 
 @dataclass(slots=True, eq=False)
-class Operation(Expression):
+class BinaryOperationChain(Expression):
     """Operands joined by binary operators of one precedence, which apply from left to right."""
 
     operators: tuple[str, ...]
@@ -257,7 +259,7 @@ class Operation(Expression):
 
 
 @dataclass(slots=True, eq=False)
-class Call(Expression):
+class FunctionCall(Expression):
     """A call of a function or an aggregate. The name is a keyword in upper case, or an IRI in angle brackets.
 
     `IN`, `NOT IN` and triple terms (`TRIPLE`) are calls too. `COUNT(*)` has no arguments.
@@ -273,7 +275,7 @@ class Call(Expression):
         return self.arguments
 
     @property
-    def is_extension(self) -> bool:
+    def is_extension_function(self) -> bool:
         """Whether the function is named by an IRI, other than a cast to an XML Schema datatype."""
         return ":" in self.name and not self.name.startswith(f"<{XSD}")
 
@@ -282,35 +284,35 @@ class Call(Expression):
 class Exists(Expression):
     """EXISTS or NOT EXISTS."""
 
-    group: Group
+    group_pattern: GroupGraphPattern
 
 
 # --- graph patterns ---------------------------------------------------------------------------------------------------
 
 
 @dataclass(slots=True)
-class Triples:
-    """Consecutive triple patterns. `verbs` has the normal spelling of each pattern's predicate or path."""
+class TriplesBlock:
+    """Consecutive triple patterns. `predicate_texts` has the normal spelling of each pattern's predicate or path."""
 
-    items: list[Triple] = field(default_factory=list)
-    verbs: list[str] = field(default_factory=list)
-    start: int = 0
-    end: int = 0
+    triple_patterns: list[Triple] = field(default_factory=list)
+    predicate_texts: list[str] = field(default_factory=list)
+    start_offset: int = 0
+    end_offset: int = 0
 
-    def add(self, subject: Node, path: Path, object_: Node, verb: str) -> None:
+    def add(self, subject: SubjectOrObject, path: PropertyPath, object_: SubjectOrObject, verb: str) -> None:
         """Append a triple pattern."""
-        self.items.append((subject, path, object_))
-        self.verbs.append(verb)
+        self.triple_patterns.append((subject, path, object_))
+        self.predicate_texts.append(verb)
 
 
 @dataclass(slots=True)
 class Filter:
-    """A FILTER, with the dot that may follow it. `after_triples` says that no dot ends the triples before it."""
+    """A FILTER, with the dot that may follow it. `follows_triples_without_dot` says that no dot ends the triples before it."""
 
     expression: Expression
-    start: int = 0
-    end: int = 0
-    after_triples: bool = False
+    start_offset: int = 0
+    end_offset: int = 0
+    follows_triples_without_dot: bool = False
 
 
 @dataclass(slots=True)
@@ -322,41 +324,41 @@ class Bind:
 
 
 @dataclass(slots=True)
-class Optional:
-    """An OPTIONAL. `start` is the offset of the keyword."""
+class OptionalPattern:
+    """An OPTIONAL. `keyword_offset` is the offset of the keyword."""
 
-    group: Group
-    start: int
+    group_pattern: GroupGraphPattern
+    keyword_offset: int
 
 
 @dataclass(slots=True)
 class Minus:
     """A `MINUS { ... }` element of a group."""
 
-    group: Group
+    group_pattern: GroupGraphPattern
 
 
 @dataclass(slots=True)
 class Lateral:
     """A LATERAL, Oxigraph's extension that evaluates a group once for each solution before it."""
 
-    group: Group
+    group_pattern: GroupGraphPattern
 
 
 @dataclass(slots=True)
-class Union:
+class UnionPattern:
     """Groups joined by UNION, or a single nested group."""
 
-    groups: list[Group]
+    branches: list[GroupGraphPattern]
 
 
 @dataclass(slots=True)
-class InGraph:
-    """A GRAPH pattern. `start` is the offset of the keyword."""
+class NamedGraphPattern:
+    """A GRAPH pattern. `keyword_offset` is the offset of the keyword."""
 
-    name: str | Constant
-    group: Group
-    start: int
+    graph_name: str | Constant
+    group_pattern: GroupGraphPattern
+    keyword_offset: int
 
 
 @dataclass(slots=True)
@@ -364,7 +366,7 @@ class Service:
     """A SERVICE pattern, which another endpoint evaluates. `variables` are all that it mentions."""
 
     variables: frozenset[str]
-    group: Group
+    group_pattern: GroupGraphPattern
 
 
 @dataclass(slots=True)
@@ -372,7 +374,7 @@ class Values:
     """A VALUES block: its variables, and those that have a value in every row."""
 
     variables: frozenset[str]
-    always_bound: frozenset[str]
+    always_bound_variables: frozenset[str]
 
 
 @dataclass(slots=True)
@@ -382,18 +384,28 @@ class SubSelect:
     select: Select
 
 
-Element: TypeAlias = (
-    Triples | Filter | Bind | Optional | Minus | Lateral | Union | InGraph | Service | Values | SubSelect
+GroupElement: TypeAlias = (
+    TriplesBlock
+    | Filter
+    | Bind
+    | OptionalPattern
+    | Minus
+    | Lateral
+    | UnionPattern
+    | NamedGraphPattern
+    | Service
+    | Values
+    | SubSelect
 )
 
 
 @dataclass(slots=True)
-class Group:
+class GroupGraphPattern:
     """A group graph pattern. The offsets include its braces."""
 
-    elements: list[Element] = field(default_factory=list)
-    start: int = 0
-    end: int = 0
+    elements: list[GroupElement] = field(default_factory=list)
+    start_offset: int = 0
+    end_offset: int = 0
 
 
 # --- queries ----------------------------------------------------------------------------------------------------------
@@ -405,17 +417,17 @@ class Column:
 
     variable: str
     expression: Expression | None
-    start: int
-    end: int
+    start_offset: int
+    end_offset: int
 
 
 @dataclass(slots=True)
 class SortKey:
-    """One condition of ORDER BY. `start` is the offset of ASC or DESC, if there is one."""
+    """One condition of ORDER BY. `start_offset` is the offset of ASC or DESC, if there is one."""
 
     expression: Expression
     descending: bool
-    start: int
+    start_offset: int
 
 
 @dataclass(slots=True)
@@ -425,21 +437,23 @@ class Select:
     form: str = "SELECT"
     distinct: bool = False
     reduced: bool = False
-    star_span: tuple[int, int] | None = None
+    star_text_span: tuple[int, int] | None = None
     columns: list[Column] = field(default_factory=list)
-    head_span: tuple[int, int] = (0, 0)  # the first keyword, and CONSTRUCT's template
-    template: Group | None = None  # of CONSTRUCT; for CONSTRUCT WHERE it is the pattern
+    form_keyword_and_template_span: tuple[int, int] = (0, 0)  # the first keyword, and CONSTRUCT's template
+    construct_template: GroupGraphPattern | None = None  # of CONSTRUCT; for CONSTRUCT WHERE it is the pattern
     describe_targets: list[str | Constant] = field(default_factory=list)
     default_graphs: list[Constant] = field(default_factory=list)
     named_graphs: list[Constant] = field(default_factory=list)
-    where: Group = field(default_factory=Group)  # a trailing VALUES is joined with the WHERE clause here
-    where_open: int = 0  # after the `{` of the WHERE clause
-    where_end: int = 0  # after its `}`; 0 for a DESCRIBE that has none
+    where: GroupGraphPattern = field(
+        default_factory=GroupGraphPattern
+    )  # a trailing VALUES is joined with the WHERE clause here
+    where_body_start_offset: int = 0  # after the `{` of the WHERE clause
+    where_end_offset: int = 0  # after its `}`; 0 for a DESCRIBE that has none
     group_by: list[Column | Expression] = field(default_factory=list)
-    group_end: int = 0
+    group_by_end_offset: int = 0
     having: list[Expression] = field(default_factory=list)
-    order: list[SortKey] = field(default_factory=list)
-    order_span: tuple[int, int] | None = None
+    order_by: list[SortKey] = field(default_factory=list)
+    order_by_text_span: tuple[int, int] | None = None
     limit: Constant | None = None
     offset: Constant | None = None
     has_trailing_values: bool = False
@@ -452,7 +466,10 @@ class Select:
     @property
     def is_construct_where(self) -> bool:
         """Whether the query is the short form of CONSTRUCT, whose pattern is also its template."""
-        return self.template is not None and self.template.end == self.where_end
+        return (
+            self.construct_template is not None
+            and self.construct_template.end_offset == self.where_end_offset
+        )
 
     @property
     def has_limit_or_offset(self) -> bool:
@@ -460,30 +477,32 @@ class Select:
         return self.limit is not None or self.offset is not None
 
     @property
-    def expressions(self) -> list[Expression]:
+    def expressions_outside_where(self) -> list[Expression]:
         """The expressions outside the WHERE clause."""
         keys = [key if isinstance(key, Expression) else key.expression for key in self.group_by]
         columns = [item.expression for item in self.columns]
-        candidates = [*columns, *keys, *self.having, *(key.expression for key in self.order)]
+        candidates = [*columns, *keys, *self.having, *(key.expression for key in self.order_by)]
         return [expression for expression in candidates if expression is not None]
 
     @property
-    def functions(self) -> set[str]:
+    def functions_outside_where(self) -> set[str]:
         """The functions and aggregates that the query calls outside the WHERE clause."""
-        return set().union(*(expression.functions for expression in self.expressions))
+        return set().union(
+            *(expression.called_function_names for expression in self.expressions_outside_where)
+        )
 
     @property
     def is_aggregate(self) -> bool:
         """Whether the query's rows are groups of solutions."""
-        return bool(self.has_group_by or self.having or self.functions & AGGREGATES)
+        return bool(self.has_group_by or self.having or self.functions_outside_where & AGGREGATES)
 
     @property
-    def named_columns(self) -> list[Column]:
+    def columns_and_named_group_keys(self) -> list[Column]:
         """The query's columns, and the keys of GROUP BY that have a name."""
         return [*self.columns, *(key for key in self.group_by if isinstance(key, Column))]
 
     @property
-    def group_keys(self) -> tuple[str, ...]:
+    def group_by_variables(self) -> tuple[str, ...]:
         """The plain variables of GROUP BY."""
         return tuple(key.variable for key in self.group_by if isinstance(key, Column) and not key.expression)
 
@@ -498,14 +517,14 @@ class QuadBlock:
     A block can have millions of quads, so it has no tree. Oxigraph's TriG reader builds its terms.
     """
 
-    chunks: tuple[str, ...]
+    trig_chunks: tuple[str, ...]
 
 
 @dataclass(slots=True)
 class DataUpdate:
     """INSERT DATA or DELETE DATA."""
 
-    insert: bool
+    is_insert: bool
     data: QuadBlock
 
 
@@ -513,23 +532,23 @@ class DataUpdate:
 class ModifyUpdate:
     """DELETE and INSERT with a WHERE clause, or DELETE WHERE."""
 
-    delete: QuadBlock | None
-    insert: QuadBlock | None
-    where: Group
+    delete_template: QuadBlock | None
+    insert_template: QuadBlock | None
+    where: GroupGraphPattern
     base_declaration: str  # IRI() resolves against it
     with_graph: Constant | None = None
-    using: list[Constant] = field(default_factory=list)
-    using_named: list[Constant] = field(default_factory=list)
+    using_graphs: list[Constant] = field(default_factory=list)
+    using_named_graphs: list[Constant] = field(default_factory=list)
 
 
 @dataclass(slots=True)
 class GraphUpdate:
     """LOAD, CLEAR, DROP, CREATE, ADD, COPY or MOVE. A graph is an IRI or one of the keywords DEFAULT, NAMED and ALL."""
 
-    keyword: str
+    operation_keyword: str
     silent: bool
-    target: Constant | str
-    source: Constant | str | None = None
+    target_graph: Constant | str
+    source_graph: Constant | str | None = None
 
 
 UpdateOperation: TypeAlias = DataUpdate | ModifyUpdate | GraphUpdate
@@ -537,22 +556,22 @@ UpdateOperation: TypeAlias = DataUpdate | ModifyUpdate | GraphUpdate
 
 # --- traversal --------------------------------------------------------------------------------------------------------
 
-TreeNode: TypeAlias = Select | Group | Element | Expression
+TreeNode: TypeAlias = Select | GroupGraphPattern | GroupElement | Expression
 
 
 def children_of(node: TreeNode) -> list[TreeNode]:
     """List the parts of a node that are patterns, queries or expressions."""
     match node:
-        case Group(elements):
+        case GroupGraphPattern(elements):
             return [*elements]
         case Select():
-            return [node.where, *node.expressions]
-        case Union(groups):
+            return [node.where, *node.expressions_outside_where]
+        case UnionPattern(groups):
             return [*groups]
         case Filter() | Bind():
             return [node.expression]
-        case Optional() | Minus() | Lateral() | InGraph() | Service() | Exists():
-            return [node.group]
+        case OptionalPattern() | Minus() | Lateral() | NamedGraphPattern() | Service() | Exists():
+            return [node.group_pattern]
         case SubSelect(select):
             return [select]
         case Expression():
@@ -578,17 +597,19 @@ def walk(root: TreeNode, *, services: bool = True) -> Iterator[TreeNode]:
 def variables_in_scope(node: TreeNode) -> set[str]:
     """Collect the variables that a pattern can bind (SPARQL 1.1 Query, 18.2.1). Blank nodes are included."""
     match node:
-        case Triples(items):
-            return set().union(*map(variables_of, items))
+        case TriplesBlock(items):
+            return set().union(*map(variables_of_triple, items))
         case Bind(_, variable):
             return {variable}
         case Values(variables):
             return set(variables)
-        case InGraph(str(name), group):
+        case NamedGraphPattern(str(name), group):
             return {name} | variables_in_scope(group)
         case Select():
             return (
-                variables_in_scope(node.where) if node.star_span else {item.variable for item in node.columns}
+                variables_in_scope(node.where)
+                if node.star_text_span
+                else {item.variable for item in node.columns}
             )
         case Filter() | Minus():
             return set()

@@ -10,47 +10,47 @@ from dataclasses import dataclass, field
 
 from . import placeholders
 from .query_parser import QUERY_KEYWORDS, UPDATE_KEYWORDS, QueryParser
-from .term_parser import LITERAL_STARTS
+from .term_parser import LITERAL_START_TOKENS
 from .tree import (
     Constant,
     DataUpdate,
     GraphUpdate,
     ModifyUpdate,
-    Node,
-    Path,
+    PropertyPath,
     QuadBlock,
-    Triples,
+    SubjectOrObject,
+    TriplesBlock,
     UpdateOperation,
 )
-from .triple_parser import NODE_STARTS
+from .triple_parser import SUBJECT_OR_OBJECT_START_TOKENS
 
-_PIECES_PER_CHUNK = 4096
+_TOKENS_PER_TRIG_CHUNK = 4096
 
 
 @dataclass(slots=True)
-class _OpenBlock:
+class _OpenQuadBlock:
     """The state of the quad block that is being read."""
 
-    clause: str  # INSERT DATA, DELETE DATA, INSERT or DELETE
+    clause_keywords: str  # INSERT DATA, DELETE DATA, INSERT or DELETE
     first_token_index: int
-    chunks: list[str] = field(default_factory=list)
+    trig_chunks: list[str] = field(default_factory=list)
     blank_node_labels: set[str] = field(default_factory=set)
 
 
 class UpdateParser(QueryParser):
     """The top parser layer, which reads update requests."""
 
-    _block: _OpenBlock | None = None
-    _earlier_labels: set[str]  # of blank nodes in the request's INSERT DATA operations so far
+    _open_quad_block: _OpenQuadBlock | None = None
+    _earlier_blank_node_labels: set[str]  # of blank nodes in the request's INSERT DATA operations so far
 
     def read_update(self) -> list[UpdateOperation]:
         """Read a whole request. Declarations may stand between its operations."""
         operations: list[UpdateOperation] = []
-        self._earlier_labels = set()
+        self._earlier_blank_node_labels = set()
         if (
             self.accept(";") and self.lookahead != "end"
         ):  # Oxigraph accepts a request that is only a semicolon
-            self.raise_syntax_error(self.previous.start, "there is no operation before this ;")
+            self.raise_syntax_error(self.previous_token.start_offset, "there is no operation before this ;")
         while self.lookahead != "end":
             operations.append(self._read_operation())
             if self.lookahead != "end":
@@ -59,7 +59,7 @@ class UpdateParser(QueryParser):
         return operations
 
     def _read_operation(self) -> UpdateOperation:
-        keyword, start = self.lookahead, self.token.start
+        keyword, start = self.lookahead, self.token.start_offset
         if keyword in QUERY_KEYWORDS:
             self.raise_syntax_error(start, "this is a query, where an update is expected")
         if keyword not in UPDATE_KEYWORDS:
@@ -67,25 +67,27 @@ class UpdateParser(QueryParser):
         self.consume()
         if keyword == "WITH":
             graph = self.read_iri()
-            keyword, start = self.lookahead, self.token.start
+            keyword, start = self.lookahead, self.token.start_offset
             if not (self.accept("DELETE") or self.accept("INSERT")):
                 self.raise_expected("DELETE or INSERT")
-            return self._read_modify(keyword, start, graph)
+            return self._read_delete_insert_where(keyword, start, graph)
         if keyword not in {"INSERT", "DELETE"}:
             return self._read_graph_update(keyword)
         if self.accept("DATA"):
             return DataUpdate(keyword == "INSERT", self._read_quad_block(f"{keyword} DATA"))
         if self.lookahead not in {"{", "WHERE"}:
             self.raise_expected("DATA or a template in braces")
-        return self._read_modify(keyword, start, None)
+        return self._read_delete_insert_where(keyword, start, None)
 
-    def _read_modify(self, keyword: str, start: int, with_graph: Constant | None) -> ModifyUpdate:
+    def _read_delete_insert_where(
+        self, keyword: str, start: int, with_graph: Constant | None
+    ) -> ModifyUpdate:
         base = self.prologue.base_declaration
         if keyword == "DELETE" and self.accept("WHERE"):
-            pattern_start = self.token.start
+            pattern_start = self.token.start_offset
             template = self._read_quad_block("DELETE")
             self.seek(pattern_start)  # the template is also the pattern
-            return ModifyUpdate(template, None, self.read_group(), base, with_graph)
+            return ModifyUpdate(template, None, self.read_group_pattern(), base, with_graph)
         delete = self._read_quad_block("DELETE") if keyword == "DELETE" else None
         insert = self._read_quad_block("INSERT") if keyword == "INSERT" or self.accept("INSERT") else None
         using: list[Constant] = []
@@ -99,7 +101,7 @@ class UpdateParser(QueryParser):
                 start, f"{keyword} {{ … }} needs a pattern: add WHERE {{ … }}{alternative}"
             )
         self.expect("WHERE")
-        return ModifyUpdate(delete, insert, self.read_group(), base, with_graph, using, using_named)
+        return ModifyUpdate(delete, insert, self.read_group_pattern(), base, with_graph, using, using_named)
 
     def _read_graph_update(self, keyword: str) -> GraphUpdate:
         silent = self.accept("SILENT")
@@ -145,74 +147,95 @@ class UpdateParser(QueryParser):
     # --- data blocks and templates ----------------------------------------------------------------------------------
 
     def _read_quad_block(self, clause: str) -> QuadBlock:
-        first_piece = len(self.token_spellings)
+        first_piece = len(self.normalized_token_texts)
         self.expect("{")
-        self.token_spellings[-1] = ""
-        block = self._block = _OpenBlock(clause, first_piece)
-        self.in_template = True
-        self._read_statements()
+        self.normalized_token_texts[-1] = ""
+        block = self._open_quad_block = _OpenQuadBlock(clause, first_piece)
+        self.is_in_template_or_data = True
+        self._read_quad_block_triples()
         while self.accept("GRAPH"):
             self.read_graph_name()
             self.expect("{")
-            self._read_statements()
-            self._close_block()
+            self._read_quad_block_triples()
+            self._expect_closing_brace()
             if self.accept("."):
-                self.token_spellings[-1] = ""  # TriG has no dot after a graph
-            self._read_statements()
-        self._close_block()
-        self.token_spellings[-1] = ""
-        self._write_chunk(block)
-        self._block, self.in_template = None, False
-        self._earlier_labels |= block.blank_node_labels
-        return QuadBlock(tuple(block.chunks))
+                self.normalized_token_texts[-1] = ""  # TriG has no dot after a graph
+            self._read_quad_block_triples()
+        self._expect_closing_brace()
+        self.normalized_token_texts[-1] = ""
+        self._flush_tokens_to_trig_chunk(block)
+        self._open_quad_block, self.is_in_template_or_data = None, False
+        self._earlier_blank_node_labels |= block.blank_node_labels
+        return QuadBlock(tuple(block.trig_chunks))
 
-    def _close_block(self) -> None:
+    def _expect_closing_brace(self) -> None:
         self.expect("}", "an IRI to begin a triple, GRAPH, or } (data and templates have only triples)")
 
-    def _read_statements(self) -> None:
-        while self.lookahead in NODE_STARTS:
-            if self.lookahead in LITERAL_STARTS:
-                self.raise_syntax_error(self.token.start, "a literal cannot be the subject of a triple")
-            self.read_subject_triples(Triples())
+    def _read_quad_block_triples(self) -> None:
+        while self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
+            if self.lookahead in LITERAL_START_TOKENS:
+                self.raise_syntax_error(
+                    self.token.start_offset, "a literal cannot be the subject of a triple"
+                )
+            self.read_subject_triples(TriplesBlock())
             if not self.accept("."):
-                if self.lookahead in NODE_STARTS:
-                    self.raise_missing_dot()
-                self.token_starts.append(self.previous.end)
-                self.token_spellings.append(".")  # TriG requires it
+                if self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
+                    self.raise_missing_dot_error()
+                self.token_start_offsets.append(self.previous_token.end_offset)
+                self.normalized_token_texts.append(".")  # TriG requires it
 
-    def _write_chunk(self, block: _OpenBlock) -> None:
-        block.chunks.append(self.spelling_since(block.first_token_index) + " ")
-        del self.token_spellings[block.first_token_index :], self.token_starts[block.first_token_index :]
+    def _flush_tokens_to_trig_chunk(self, block: _OpenQuadBlock) -> None:
+        block.trig_chunks.append(self.normalized_text_since(block.first_token_index) + " ")
+        del (
+            self.normalized_token_texts[block.first_token_index :],
+            self.token_start_offsets[block.first_token_index :],
+        )
 
-    def add_triple(self, into: Triples, subject: Node, path: Path, object_: Node, verb: str) -> None:
+    def add_triple(
+        self,
+        into: TriplesBlock,
+        subject: SubjectOrObject,
+        path: PropertyPath,
+        object_: SubjectOrObject,
+        verb: str,
+    ) -> None:
         """Record a triple of a pattern. In a quad block, write out what has been read instead."""
-        if self._block is None:
+        if self._open_quad_block is None:
             super().add_triple(into, subject, path, object_, verb)
-        elif len(self.token_spellings) - self._block.first_token_index >= _PIECES_PER_CHUNK:
-            self._write_chunk(self._block)
+        elif (
+            len(self.normalized_token_texts) - self._open_quad_block.first_token_index
+            >= _TOKENS_PER_TRIG_CHUNK
+        ):
+            self._flush_tokens_to_trig_chunk(self._open_quad_block)
 
     def read_variable(self) -> str:
         """Read a variable. In a template, write it as a placeholder."""
-        if self._block is None:
+        if self._open_quad_block is None:
             return super().read_variable()
-        if self._block.clause.endswith("DATA"):
-            keyword = self._block.clause.split()[0]
-            reason = f"{self._block.clause} cannot have variables; write {keyword} {{ … }} WHERE {{ … }}"
-            self.raise_syntax_error(self.token.start, f"{reason}, or give {self.token.text:.40} a value")
+        if self._open_quad_block.clause_keywords.endswith("DATA"):
+            keyword = self._open_quad_block.clause_keywords.split()[0]
+            reason = f"{self._open_quad_block.clause_keywords} cannot have variables; write {keyword} {{ … }} WHERE {{ … }}"
+            self.raise_syntax_error(
+                self.token.start_offset, f"{reason}, or give {self.token.text:.40} a value"
+            )
         name = self.consume().text[1:]
-        self.token_spellings[-1] = placeholders.for_variable(name)
+        self.normalized_token_texts[-1] = placeholders.for_variable(name)
         return name
 
     def name_blank_node(self, label: str | None, offset: int) -> str:
         """Return the name of a blank node, and refuse it where the standard does (grammar notes 8 and 9)."""
-        if self._block is not None and self._block.clause.startswith("DELETE"):
+        if self._open_quad_block is not None and self._open_quad_block.clause_keywords.startswith("DELETE"):
             self.raise_syntax_error(
                 offset, "DELETE cannot name a blank node; match it with a variable in WHERE"
             )
-        if self._block is not None and self._block.clause == "INSERT DATA" and label is not None:
-            if label in self._earlier_labels:
+        if (
+            self._open_quad_block is not None
+            and self._open_quad_block.clause_keywords == "INSERT DATA"
+            and label is not None
+        ):
+            if label in self._earlier_blank_node_labels:
                 self.raise_syntax_error(
                     offset, f"the blank node {label:.40} is already used in an earlier operation"
                 )
-            self._block.blank_node_labels.add(label)
+            self._open_quad_block.blank_node_labels.add(label)
         return super().name_blank_node(label, offset)

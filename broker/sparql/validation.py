@@ -19,31 +19,33 @@ from triplewire.broker.errors import SparqlSyntaxError
 from . import placeholders
 from .diagnosis import syntax_error
 from .lexer import Token, tokens
-from .parser import Rewriter, parse_roots, parse_update
+from .parser import SparqlTextRewriter, parse_query_or_where_clauses, parse_update
 from .prologue import Prologue
-from .translation import translate_pattern, translate_query
+from .translation import translate_pattern_for_oxigraph, translate_query_for_oxigraph
 from .tree import (
     AGGREGATES,
     Bind,
-    Call,
     Column,
     Expression,
     Filter,
-    Group,
+    FunctionCall,
+    GroupGraphPattern,
     ModifyUpdate,
     Select,
     TreeNode,
-    Triples,
+    TriplesBlock,
     Variable,
     variables_in_scope,
     walk,
 )
 
 # Among the things that Oxigraph "expected" are a few whole sentences, such as "Duplicated variable name in SELECT".
-_SENTENCE = re.compile(r"(?:expected |of |, )([A-Z\\][A-Za-z]*(?: [A-Za-z\\*()]+){2,})(?=, |$)")
-_POSITION = re.compile(r"^Parser error[^:]*: | \(line \d+\)$")
-_PLACEHOLDER = re.compile(f"{placeholders.NAMESPACE}(?:variable:)?")
-_MAX_REASON_CHARS = 200
+_OXIGRAPH_ERROR_SENTENCE_PATTERN = re.compile(
+    r"(?:expected |of |, )([A-Z\\][A-Za-z]*(?: [A-Za-z\\*()]+){2,})(?=, |$)"
+)
+_OXIGRAPH_ERROR_POSITION_PATTERN = re.compile(r"^Parser error[^:]*: | \(line \d+\)$")
+_PLACEHOLDER_IRI_PATTERN = re.compile(f"{placeholders.IRI_NAMESPACE}(?:variable:)?")
+_MAX_ERROR_REASON_CHARS = 200
 
 
 def check_syntax(sparql: str, defaults: Prologue, *, update: bool) -> None:
@@ -54,37 +56,41 @@ def check_syntax(sparql: str, defaults: Prologue, *, update: bool) -> None:
     """
     try:
         if update:
-            _check_update(sparql, defaults)
+            _check_update_syntax(sparql, defaults)
         else:
-            _check_translated(translate_query(sparql, defaults).text(), defaults.base_iri)
+            _check_syntax_in_oxigraph(
+                translate_query_for_oxigraph(sparql, defaults).build_text(), defaults.base_iri
+            )
     except SyntaxError as error:
-        raise explain_refusal(sparql, defaults, str(error), update=update) from error
+        raise explain_oxigraph_syntax_error(sparql, defaults, str(error), update=update) from error
 
 
-def _check_update(sparql: str, defaults: Prologue) -> None:
+def _check_update_syntax(sparql: str, defaults: Prologue) -> None:
     parsed = parse_update(sparql, defaults)
-    rewriter = Rewriter(parsed)
-    for operation in parsed.root:
+    rewriter = SparqlTextRewriter(parsed)
+    for operation in parsed.syntax_tree:
         if isinstance(operation, ModifyUpdate):
-            pattern = translate_pattern(rewriter.spelling(operation.where.start, operation.where.end))
-            _check_translated(f"ASK {pattern}", defaults.base_iri)
+            pattern = translate_pattern_for_oxigraph(
+                rewriter.text_between(operation.where.start_offset, operation.where.end_offset)
+            )
+            _check_syntax_in_oxigraph(f"ASK {pattern}", defaults.base_iri)
     if mistake := next(_find_invalid_terms(sparql, defaults), None):
         raise syntax_error(sparql, *mistake)
 
 
-def _check_translated(query: str, base_iri: str | None) -> None:
+def _check_syntax_in_oxigraph(query: str, base_iri: str | None) -> None:
     # Oxigraph refuses a substitution for an unknown variable after it has parsed the query, and before it evaluates any of it.
     unknown = {pyoxigraph.Variable(uuid4().hex): pyoxigraph.Literal(0)}
     with suppress(RuntimeError, ValueError, OSError):
         pyoxigraph.Store().query(query, base_iri=base_iri, substitutions=unknown)  # type: ignore[arg-type]
 
 
-def explain_refusal(
+def explain_oxigraph_syntax_error(
     sparql: str, defaults: Prologue | None, message: str, *, update: bool
 ) -> SparqlSyntaxError:
     """Build the error for a text that Oxigraph has refused with `message`. See `parse_query` for `defaults`."""
     try:
-        roots = parse_roots(sparql, defaults, update=update)
+        roots = parse_query_or_where_clauses(sparql, defaults, update=update)
     except SparqlSyntaxError as error:
         return error
     mistakes = (mistake for root in roots for node in walk(root) for mistake in _find_misused_variables(node))
@@ -93,20 +99,25 @@ def explain_refusal(
         return syntax_error(sparql, *mistake)
     if message.startswith("error at"):
         reason = (
-            "; ".join(dict.fromkeys(_SENTENCE.findall(message))) or "the store does not support this syntax"
+            "; ".join(dict.fromkeys(_OXIGRAPH_ERROR_SENTENCE_PATTERN.findall(message)))
+            or "the store does not support this syntax"
         )
     else:
-        reason = _PLACEHOLDER.sub("?", _POSITION.sub("", message))
-    refusal = SparqlSyntaxError(f"Parsing failed: {reason:.{_MAX_REASON_CHARS}}")
-    refusal.reason = reason[:_MAX_REASON_CHARS]
+        reason = _PLACEHOLDER_IRI_PATTERN.sub("?", _OXIGRAPH_ERROR_POSITION_PATTERN.sub("", message))
+    refusal = SparqlSyntaxError(f"Parsing failed: {reason:.{_MAX_ERROR_REASON_CHARS}}")
+    refusal.reason = reason[:_MAX_ERROR_REASON_CHARS]
     return refusal
 
 
 def _find_invalid_terms(sparql: str, defaults: Prologue) -> Iterator[tuple[int, str]]:
     prologue, checked = defaults.copy(), set[str]()
-    body_start = prologue.read(sparql)
+    body_start = prologue.apply_declarations(sparql)
     for token in tokens(sparql):
-        term = _as_term(token, prologue) if token.kind != "pname" or token.start >= body_start else None
+        term = (
+            _token_to_term_text(token, prologue)
+            if token.kind != "pname" or token.start_offset >= body_start
+            else None
+        )
         if term is None or term in checked:
             continue
         checked.add(term)
@@ -119,18 +130,18 @@ def _find_invalid_terms(sparql: str, defaults: Prologue) -> Iterator[tuple[int, 
         except SyntaxError as error:
             term_kind = {"string": "string", "lang": "language tag"}.get(token.kind, "IRI")
             yield (
-                token.start,
-                f"this {term_kind} is not valid: {_POSITION.sub('', error.msg):.{_MAX_REASON_CHARS}}",
+                token.start_offset,
+                f"this {term_kind} is not valid: {_OXIGRAPH_ERROR_POSITION_PATTERN.sub('', error.msg):.{_MAX_ERROR_REASON_CHARS}}",
             )
 
 
-def _as_term(token: Token, prologue: Prologue) -> str | None:
+def _token_to_term_text(token: Token, prologue: Prologue) -> str | None:
     """Write a token as a term that Oxigraph can check. Return None if it cannot be invalid."""
     match token.kind:
         case "iri":
             return token.text
         case "pname":
-            return prologue.expand(token.text)
+            return prologue.expand_prefixed_name(token.text)
         case "lang":
             return f'""{token.text}'
         case "string" if "\\" in token.text:
@@ -145,11 +156,11 @@ def _find_reused_blank_nodes(root: TreeNode) -> Iterator[tuple[int, str]]:
     ] = []  # the offset of the triples, that of their basic graph pattern, and the label
     for node in walk(root):
         pattern_start = None
-        for element in node.elements if isinstance(node, Group) else ():
-            if isinstance(element, Triples):
-                pattern_start = element.start if pattern_start is None else pattern_start
+        for element in node.elements if isinstance(node, GroupGraphPattern) else ():
+            if isinstance(element, TriplesBlock):
+                pattern_start = element.start_offset if pattern_start is None else pattern_start
                 uses += [
-                    (element.start, pattern_start, name)
+                    (element.start_offset, pattern_start, name)
                     for name in variables_in_scope(element)
                     if name.startswith("_:")
                 ]
@@ -164,30 +175,33 @@ def _find_reused_blank_nodes(root: TreeNode) -> Iterator[tuple[int, str]]:
 def _find_misused_variables(node: TreeNode) -> Iterator[tuple[int, str]]:
     match node:
         case Select():
-            yield from _find_misused_columns(node)
+            yield from _find_invalid_select_columns(node)
         case Filter() | Bind():
             for part in node.expression.subexpressions():
-                if isinstance(part, Call) and part.name in AGGREGATES:
+                if isinstance(part, FunctionCall) and part.name in AGGREGATES:
                     yield (
-                        part.start,
+                        part.start_offset,
                         f"{part.name} can only stand in SELECT, HAVING or ORDER BY; to filter groups, use HAVING",
                     )
-        case Group(elements):
+        case GroupGraphPattern(elements):
             bound: set[str] = set()
             for element in elements:
                 if isinstance(element, Bind) and element.variable in bound:
                     yield (
-                        element.expression.start,
+                        element.expression.start_offset,
                         f"?{element.variable} is already bound before this BIND; use a new name",
                     )
                 bound |= variables_in_scope(element)
 
 
-def _find_misused_columns(select: Select) -> Iterator[tuple[int, str]]:
+def _find_invalid_select_columns(select: Select) -> Iterator[tuple[int, str]]:
     visible = variables_in_scope(select.where)
-    if select.has_group_by or select.functions & AGGREGATES:
-        if select.star_span is not None:
-            yield select.star_span[0], "SELECT * cannot be used with GROUP BY or aggregates; name the columns"
+    if select.has_group_by or select.functions_outside_where & AGGREGATES:
+        if select.star_text_span is not None:
+            yield (
+                select.star_text_span[0],
+                "SELECT * cannot be used with GROUP BY or aggregates; name the columns",
+            )
         visible = {
             key.variable if isinstance(key, Column) else key.name
             for key in select.group_by
@@ -202,21 +216,24 @@ def _find_misused_columns(select: Select) -> Iterator[tuple[int, str]]:
                     name != other.variable for other in select.columns if other.expression
                 ):
                     yield (
-                        item.start,
+                        item.start_offset,
                         f"?{name} is neither grouped nor aggregated; add it to GROUP BY, or use SAMPLE(?{name})",
                     )
     names: set[str] = set()
     for item in select.columns:
         if item.variable in names:
-            yield item.start, f"there are two columns named ?{item.variable}"
+            yield item.start_offset, f"there are two columns named ?{item.variable}"
         if item.expression is not None and item.variable in visible:
-            yield item.start, f"?{item.variable} is already bound in WHERE; give this column a new name"
+            yield (
+                item.start_offset,
+                f"?{item.variable} is already bound in WHERE; give this column a new name",
+            )
         names.add(item.variable)
 
 
 def _variables_outside_aggregates(expression: Expression) -> list[str]:
     if isinstance(expression, Variable):
         return [expression.name]
-    if isinstance(expression, Call) and expression.name in AGGREGATES:
+    if isinstance(expression, FunctionCall) and expression.name in AGGREGATES:
         return []
     return [name for child in expression.children for name in _variables_outside_aggregates(child)]

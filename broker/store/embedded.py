@@ -3,7 +3,7 @@
 An update goes through the planners (`broker/update/planners.py`), which compute its delta, and the dataset
 then writes that delta. Only the core writes, because concurrent updates of an on-disk store lose data.
 
-A query is validated and translated in `_validate_query` before Oxigraph sees it. Only `answer_by_lookup`
+A query is validated and translated in `_validate_query` before Oxigraph sees it. Only `answer_query_by_index_lookup`
 skips that step, because it evaluates its few patterns itself. Queries may run on any thread, and see a
 consistent snapshot.
 
@@ -24,42 +24,42 @@ from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.delta_writer import with_implied_graphs
+from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import (
     Bindings,
-    GraphWrite,
+    GraphStoreWrite,
+    JournalReplayRequest,
     QuadDelta,
     QuadMatcher,
     Query,
-    ReplayRequest,
     Update,
     VariableValues,
 )
 from triplewire.broker.readers.child import detect_query_form
 from triplewire.broker.readers.engine_errors import translate_query_errors
-from triplewire.broker.readers.pool import ReaderPool
-from triplewire.broker.readers.query import CancelCheck, FormatChooser, ValidatedQuery
-from triplewire.broker.rights import DEFAULT_GRAPH, visible_dataset
+from triplewire.broker.readers.pool import ReaderProcessPool
+from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery
+from triplewire.broker.rights import DEFAULT_GRAPH, resolve_readable_dataset
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.budget import query_fingerprint
-from triplewire.broker.sparql.guard import check_query, reject_jena_extensions
+from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
 from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import read_dataset_clauses
-from triplewire.broker.sparql.translation import translate_query
-from triplewire.broker.update.graph_writes import plan_graph_write
-from triplewire.broker.update.planners import build_planners
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.update.graph_writes import compute_graph_write_delta
+from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.validation import parse_absolute_iri
 
-from .evaluator import BudgetedEvaluator, FrozenDataset
+from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator
 from .idempotency import IdempotencyTracker
-from .prepared_queries import PreparedQueries
-from .protocol import BeforeWrite, CancelableSink, ignore_change, no_deadline
-from .rows import collect_bindings, evaluate_with_values
+from .prepared_queries import PreparedQueryCache
+from .protocol import BeforeWriteCallback, CancelableResultSink, ignore_before_write, never_cancel
+from .rows import collect_bindings, evaluate_with_variable_values
 
 _MAX_CACHED_QUERY_CHARS = 4096
-_LARGE_DELTA_QUADS = 20_000
+_LARGE_DELTA_MIN_QUAD_COUNT = 20_000
 
 
 class EmbeddedStore:
@@ -81,37 +81,40 @@ class EmbeddedStore:
         dataset: Dataset,
         sparql: SparqlConfig,
         limits: LimitsConfig,
-        readers: ReaderPool | None = None,
-        evaluators: BudgetedEvaluator | None = None,
+        readers: ReaderProcessPool | None = None,
+        evaluators: TimeLimitedQueryEvaluator | None = None,
         *,
         idempotency: IdempotencyConfig | None = None,
     ) -> None:
         self.dataset = dataset
         self.reader_pool = readers
-        self.evaluator = evaluators
+        self.query_evaluator = evaluators
         self.now_ns = 0
         self._sparql_config = sparql
         self._limits = limits
-        self._default_prologue = Prologue.shared(sparql.base_iri, sparql.prefixes)
+        self._default_prologue = Prologue.get_cached(sparql.base_iri, sparql.prefixes)
         self._validate_query_cached = lru_cache(maxsize=1024)(self._validate_query)
-        self._prepared_queries = PreparedQueries(sparql)
-        self.idempotency = IdempotencyTracker(dataset, idempotency or IdempotencyConfig())
-        self._planners = build_planners(sparql, limits, evaluators)
+        self._prepared_queries = PreparedQueryCache(sparql)
+        self.idempotency_tracker = IdempotencyTracker(dataset, idempotency or IdempotencyConfig())
+        self._update_planners = build_update_planners(sparql, limits, evaluators)
 
     @property
     def store_lock(self) -> FairLock:
         """The lock that the core holds while it uses the store. The core releases it while it waits for a reader process."""
         return self.dataset.store_lock
 
-    def set_inline_mode(self, *, enabled: bool) -> bool:
-        """Turn inline mode on or off. Return False for a dataset with a journal, whose writes may wait for the disk."""
+    def set_runs_on_event_loop(self, *, enabled: bool) -> bool:
+        """Set whether updates run directly on the event loop, and return whether the store supports that.
+
+        A dataset with a journal does not, because its writes may wait for the disk.
+        """
         if (
-            self.evaluator is None
-            or self.dataset.storage is not None
-            or self.dataset.shared_queue is not None
+            self.query_evaluator is None
+            or self.dataset.persistent_storage is not None
+            or self.dataset.shared_journal_queue is not None
         ):
             return False
-        self.evaluator.is_inline = enabled
+        self.query_evaluator.is_on_event_loop = enabled
         return True
 
     def evaluate(
@@ -124,18 +127,22 @@ class EmbeddedStore:
             StoreError: Oxigraph failed.
             OverBudget: The query takes too long for the core thread.
         """
-        validated = self._prepare_query_at_time(self.now_ns, query)
-        if self.evaluator is not None:
-            return self.evaluator.evaluate(validated, given, as_values)
-        return evaluate_with_values(validated, given, as_values, self._evaluate_on_this_thread)
+        validated = self._validate_query_with_now(self.now_ns, query)
+        if self.query_evaluator is not None:
+            return self.query_evaluator.evaluate(validated, given, as_values)
+        return evaluate_with_variable_values(validated, given, as_values, self._evaluate_on_this_thread)
 
     def _evaluate_on_this_thread(self, validated: ValidatedQuery) -> Bindings:
         with translate_query_errors(validated):
             result = self.dataset.store.query(validated.text, **validated.build_oxigraph_options())
             return collect_bindings(result, self._limits.answer_rows)
 
-    def copy(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> FrozenDataset:
-        """Return a frozen view of the dataset for background evaluation. Call this on the core thread.
+    def take_snapshot(
+        self, check_canceled: CancelCheck, undo: QuadDelta | None = None
+    ) -> PointInTimeDatasetView:
+        """Return a read-only view of the current dataset, which later updates do not change.
+
+        The view is for background evaluation. Call this on the core thread.
 
         Args:
             check_canceled: Called while the view waits for results. It raises to cancel the query.
@@ -144,37 +151,41 @@ class EmbeddedStore:
         Raises:
             StoreError: No reader process can be started.
         """
-        assert self.evaluator is not None
-        frozen_reader = self.evaluator.pool.reserve_frozen(undo)
-        return FrozenDataset(
-            partial(self._prepare_query_at_time, self.now_ns),
+        assert self.query_evaluator is not None
+        frozen_reader = self.query_evaluator.reader_pool.reserve_point_in_time_reader(undo)
+        return PointInTimeDatasetView(
+            partial(self._validate_query_with_now, self.now_ns),
             frozen_reader,
             self._limits,
             check_canceled,
             self.now_ns,
         )
 
-    def _prepare_query_at_time(self, now_ns: int, query: Query) -> ValidatedQuery:
-        validated = self._prepare_query(query)
-        reads_clock = validated.translated is not None and validated.translated.reads_clock
+    def _validate_query_with_now(self, now_ns: int, query: Query) -> ValidatedQuery:
+        validated = self._get_or_validate_query(query)
+        reads_clock = (
+            validated.oxigraph_translation is not None and validated.oxigraph_translation.calls_now_function
+        )
         return replace(validated, now_ns=now_ns) if reads_clock else validated
 
     @property
-    def match(self) -> QuadMatcher:
+    def match_quads(self) -> QuadMatcher:
         """A function that returns the quads that match a subject, predicate, object and graph."""
         return self.dataset.store.quads_for_pattern
 
-    def write_results(self, query: Query, choose_format: FormatChooser, sink: CancelableSink) -> None:
+    def write_query_results(
+        self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink
+    ) -> None:
         """Evaluate a query, and write its serialized results into `sink`. Exceptions of the sink propagate.
 
         Raises:
             RequestError: The query is invalid, or exceeds a limit.
             StoreError: Oxigraph failed.
         """
-        validated = self._prepare_query(query)
+        validated = self._get_or_validate_query(query)
         if self.reader_pool is not None:
             with translate_query_errors(validated):
-                self.reader_pool.run_query(validated, choose_format, sink, sink.check)
+                self.reader_pool.run_query(validated, choose_format, sink, sink.raise_if_canceled)
             return
         with translate_query_errors(validated):
             result = self.dataset.store.query(validated.text, **validated.build_oxigraph_options())
@@ -182,9 +193,9 @@ class EmbeddedStore:
         format_ = choose_format(form)
         sink.start(form, format_)
         with translate_query_errors(validated):
-            result.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
+            result.serialize(sink, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
 
-    def answer_by_lookup(self, query: Query) -> Bindings | None:
+    def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:
         """Return the results of a prepared query, or None if it is not one or the store is busy. Any thread may call this."""
         if (
             query.default_graphs
@@ -196,40 +207,44 @@ class EmbeddedStore:
         if not self.store_lock.acquire(timeout=0):
             return None
         try:
-            return self._prepared_queries.answer(query.sparql, self.dataset.store)
+            return self._prepared_queries.try_answer_query(query.sparql, self.dataset.store)
         finally:
             self.store_lock.release()
 
-    def apply(self, update: Update, before_write: BeforeWrite = ignore_change) -> QuadDelta:
+    def apply_update(
+        self, update: Update, before_write: BeforeWriteCallback = ignore_before_write
+    ) -> QuadDelta:
         """Apply an update and return its exact delta.
 
         Raises:
             RequestError, StoreError, AlreadyApplied: Nothing has changed.
         """
         self.dataset.ensure_writable()
-        if update.key:
-            self.idempotency.check_is_new(update)
-        delta = self._plan_update(update)
+        if update.idempotency_key:
+            self.idempotency_tracker.check_not_already_applied(update)
+        delta = self._compute_update_delta(update)
         self._write_delta(delta, before_write, update)
         return delta
 
-    def _plan_update(self, update: Update) -> QuadDelta:
+    def _compute_update_delta(self, update: Update) -> QuadDelta:
         store = self.dataset.store
-        for planner in self._planners:
-            delta = planner.plan(store, update)
+        for planner in self._update_planners:
+            delta = planner.compute_delta(store, update)
             if delta is not None:
                 return delta
         raise AssertionError("the last planner handles every update")
 
-    def write_graph(self, write: GraphWrite, before_write: BeforeWrite = ignore_change) -> bool:
+    def write_graph(
+        self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write
+    ) -> bool:
         """Apply a Graph Store write and return whether it created its graph.
 
         Raises:
             GraphNotFound, RequestError, StoreError, AlreadyApplied: Nothing has changed.
         """
         self.dataset.ensure_writable()
-        if write.key:
-            self.idempotency.check_is_new(write)
+        if write.idempotency_key:
+            self.idempotency_tracker.check_not_already_applied(write)
         # A client must not learn whether a graph exists that it may not read.
         creates_graph = (
             not write.is_whole_dataset
@@ -237,52 +252,63 @@ class EmbeddedStore:
             and write.rights.may_read(write.graph)
             and not self._contains_named_graph(write.graph)
         )
-        pause = None if self.evaluator is None else self.evaluator.pause
-        delta = plan_graph_write(self.dataset.store, write, self._sparql_config.base_iri, pause)
+        pause = None if self.query_evaluator is None else self.query_evaluator.release_store_lock_briefly
+        delta = compute_graph_write_delta(self.dataset.store, write, self._sparql_config.base_iri, pause)
         self._write_delta(delta, before_write, write, write.graph if creates_graph else None)
         return creates_graph
 
-    def replay(self, change: ReplayRequest, before_write: BeforeWrite = ignore_change) -> None:
+    def apply_replicated_delta(
+        self, change: JournalReplayRequest, before_write: BeforeWriteCallback = ignore_before_write
+    ) -> None:
         """Apply a delta from another broker's journal. Raise `StoreError` if it is out of order or can't be written."""
         # A record does not list the graphs that its first quads created.
-        delta = with_implied_graphs(self.dataset.store, change.delta)
-        self._announce_write(delta, before_write)
-        self.dataset.replay(delta, change.sequence, allow_gap=change.skips_records)
-        if change.client:
-            self.idempotency.replay_receipt(change)
+        delta = add_implicitly_created_graphs(self.dataset.store, change.delta)
+        self._call_before_write_hook(delta, before_write)
+        self.dataset.apply_replicated_delta(
+            delta, change.sequence_number, allow_gap=change.allows_sequence_gap
+        )
+        if change.origin_client_id:
+            self.idempotency_tracker.apply_replicated_receipt(change)
 
     @property
-    def sequence(self) -> int | None:
+    def last_sequence_number(self) -> int | None:
         """The sequence number of the journal's last record, or None if there is no journal."""
         dataset = self.dataset
-        return None if dataset.storage is None and dataset.shared_queue is None else dataset.sequence
+        return (
+            None
+            if dataset.persistent_storage is None and dataset.shared_journal_queue is None
+            else dataset.last_sequence_number
+        )
 
-    def _announce_write(self, delta: QuadDelta, before_write: BeforeWrite) -> None:
+    def _call_before_write_hook(self, delta: QuadDelta, before_write: BeforeWriteCallback) -> None:
         """Call `before_write`, and tell the evaluator whether the changed quads exist before and after the write."""
-        if self.evaluator is None:
+        if self.query_evaluator is None:
             before_write(delta)
             return
-        self.evaluator.changed_quads_exist = bool(delta.deleted)
+        self.query_evaluator.are_changed_quads_in_store = bool(delta.deleted)
         before_write(delta)
-        self.evaluator.changed_quads_exist = bool(delta.inserted)
+        self.query_evaluator.are_changed_quads_in_store = bool(delta.inserted)
 
     def _write_delta(
         self,
         delta: QuadDelta,
-        before_write: BeforeWrite,
-        request: Update | GraphWrite,
+        before_write: BeforeWriteCallback,
+        request: Update | GraphStoreWrite,
         created_graph: str | None = None,
     ) -> None:
-        self._announce_write(delta, before_write)
-        if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_QUADS:
+        self._call_before_write_hook(delta, before_write)
+        if (
+            self.reader_pool is not None
+            and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT
+        ):
             with contextlib.suppress(StoreError):
                 self.reader_pool.ensure_one_process()
-        if request.key:
-            self.idempotency.write_with_receipt(delta, request, created_graph)
+        if request.idempotency_key:
+            self.idempotency_tracker.write_with_receipt(delta, request, created_graph)
         elif delta:
-            self.dataset.write(delta)
+            self.dataset.write_delta(delta)
 
-    def has_graph(self, graph: str, check_canceled: CancelCheck = no_deadline) -> bool:
+    def has_graph(self, graph: str, check_canceled: CancelCheck = never_cancel) -> bool:
         """Return whether a named graph exists. A reader process looks it up, if the store has any."""
         if self.reader_pool is None:
             return self._contains_named_graph(graph)
@@ -294,9 +320,9 @@ class EmbeddedStore:
         return self.dataset.store.contains_named_graph(parse_absolute_iri(graph))
 
     @property
-    def _process_pools(self) -> list[ReaderPool]:
+    def _reader_process_pools(self) -> list[ReaderProcessPool]:
         pools = [] if self.reader_pool is None else [self.reader_pool]
-        return pools if self.evaluator is None else [*pools, self.evaluator.pool]
+        return pools if self.query_evaluator is None else [*pools, self.query_evaluator.reader_pool]
 
     def health(self) -> dict[str, Any]:
         """Return the store's sections of the health report."""
@@ -321,25 +347,25 @@ class EmbeddedStore:
     def is_maintenance_due(self) -> bool:
         """Return whether the reader processes, the dataset or the idempotency keys may need maintenance."""
         return (
-            any(pool.needs_maintenance for pool in self._process_pools)
+            any(pool.needs_maintenance for pool in self._reader_process_pools)
             or self.dataset.is_maintenance_due()
-            or self.idempotency.is_checkpoint_due()
+            or self.idempotency_tracker.is_checkpoint_due()
         )
 
-    def maintain(self) -> None:
+    def run_maintenance(self) -> None:
         """Retire idle reader processes, checkpoint the idempotency keys, and run the dataset's background tasks."""
-        for pool in self._process_pools:
-            pool.maintain(time.monotonic())
-        self.idempotency.checkpoint_if_due()
-        self.dataset.maintain()
+        for pool in self._reader_process_pools:
+            pool.run_maintenance(time.monotonic())
+        self.idempotency_tracker.checkpoint_if_due()
+        self.dataset.run_maintenance()
 
     def close(self) -> None:
         """Stop the reader processes and close the dataset. Raise `StoreError` if the disk fails."""
-        for pool in self._process_pools:
+        for pool in self._reader_process_pools:
             pool.close()
         self.dataset.close()
 
-    def _prepare_query(self, query: Query) -> ValidatedQuery:
+    def _get_or_validate_query(self, query: Query) -> ValidatedQuery:
         # SPUs repeat the same query with different variable values.
         is_short = len(query.sparql) <= _MAX_CACHED_QUERY_CHARS
         return self._validate_query_cached(query) if is_short else self._validate_query(query)
@@ -347,10 +373,10 @@ class EmbeddedStore:
     def _validate_query(self, query: Query) -> ValidatedQuery:
         """Validate a query and translate it for Oxigraph. Raise `RequestError` if it is rejected."""
         config = self._sparql_config
-        check_query(query.sparql, self._limits)
+        check_query_limits(query.sparql, self._limits)
         reject_jena_extensions(query.sparql)
-        translated = translate_query(query.sparql, self._default_prologue)
-        text = translated.text()
+        translated = translate_query_for_oxigraph(query.sparql, self._default_prologue)
+        text = translated.build_text()
         restrict_remote_access(text, config)
         default_graphs, named_graphs = self._resolve_query_dataset(query)
         return ValidatedQuery(
@@ -360,9 +386,9 @@ class EmbeddedStore:
             default_graphs,
             named_graphs,
             config.union_default_graph,
-            shape_key="" if self.evaluator is None else query_fingerprint(text),
-            translated=translated,
-            client_text=query.sparql,
+            query_fingerprint="" if self.query_evaluator is None else query_fingerprint(text),
+            oxigraph_translation=translated,
+            original_text=query.sparql,
         )
 
     def _resolve_query_dataset(
@@ -375,15 +401,15 @@ class EmbeddedStore:
         ]
         if query.readable_graphs is not None:
             from_clauses = read_dataset_clauses(query.sparql, self._default_prologue)
-            default, named = visible_dataset(
+            default, named = resolve_readable_dataset(
                 query.readable_graphs, requested, from_clauses, union=self._sparql_config.union_default_graph
             )
         elif any(requested):
             default, named = map(tuple, requested)
         else:
             return None, None
-        return tuple(map(_parse_graph_key, default)), tuple(map(NamedNode, named))
+        return tuple(map(_graph_name_to_term, default)), tuple(map(NamedNode, named))
 
 
-def _parse_graph_key(name: str) -> NamedNode | DefaultGraph:
+def _graph_name_to_term(name: str) -> NamedNode | DefaultGraph:
     return DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name)

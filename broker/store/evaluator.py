@@ -16,24 +16,24 @@ from typing import Any
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.errors import CannotRunInline, DeadlineExceeded, OverBudget, RequestTooLarge
+from triplewire.broker.errors import CannotRunInline, DeadlineExceeded, RequestTooLarge, TimeBudgetExceeded
 from triplewire.broker.model import Bindings, QuadMatcher, Query, Term, VariableValues
 from triplewire.broker.readers.dry_run import execute_dry_run
 from triplewire.broker.readers.engine_errors import translate_query_errors
-from triplewire.broker.readers.pool import ReaderPool
-from triplewire.broker.readers.process import FrozenReader
+from triplewire.broker.readers.pool import ReaderProcessPool
+from triplewire.broker.readers.process import PointInTimeReaderProcess
 from triplewire.broker.readers.query import CancelCheck, ValidatedQuery
-from triplewire.broker.sparql.budget import EvaluationBudget, query_fingerprint
-from triplewire.broker.update.plan import select_solutions
+from triplewire.broker.sparql.budget import QueryTimeBudget, query_fingerprint
+from triplewire.broker.update.plan import evaluate_select_query
 
-from .rows import RowCollector, collect_bindings, evaluate_with_values, limit_cpu_time
+from .rows import ResultRowCollector, collect_bindings, evaluate_with_variable_values, limit_cpu_time
 
-_MAX_CORE_RESULT_BYTES = 1024 * 1024
+_MAX_CORE_THREAD_RESULT_BYTES = 1024 * 1024
 # On a busy machine a process waits for a processor, so its wall time may be this multiple of its processor time.
-_WALL_TIME_FACTOR = 5
+_MAX_WALL_TO_CPU_TIME_RATIO = 5
 
 
-class BudgetedEvaluator:
+class TimeLimitedQueryEvaluator:
     """Evaluator that keeps slow queries off the core thread. Only the core thread uses it, with the store lock held.
 
     Args:
@@ -43,17 +43,19 @@ class BudgetedEvaluator:
         budget_s: The time that one evaluation may take on the core thread.
     """
 
-    def __init__(self, dataset: Dataset, pool: ReaderPool, limits: LimitsConfig, budget_s: float) -> None:
-        self.pool = pool
+    def __init__(
+        self, dataset: Dataset, pool: ReaderProcessPool, limits: LimitsConfig, budget_s: float
+    ) -> None:
+        self.reader_pool = pool
         self._dataset = dataset
         self._limits = limits
-        self._budget = EvaluationBudget(budget_s)
+        self._time_budget = QueryTimeBudget(budget_s)
         # Whether the changed quads that the next evaluations concern are in the store. If not, the results are
         # small, and their duration says nothing about other evaluations.
-        self.changed_quads_exist = True
+        self.are_changed_quads_in_store = True
         # Set while an update runs on the event loop. Only work that is known to be short may start then.
-        self.is_inline = False
-        dataset.add_listener(lambda delta: self._budget.record_write(len(delta.inserted)))
+        self.is_on_event_loop = False
+        dataset.add_change_listener(lambda delta: self._time_budget.count_written_quads(len(delta.inserted)))
 
     def evaluate(
         self, query: ValidatedQuery, given: Sequence[VariableValues] | None, as_values: bool
@@ -65,21 +67,28 @@ class BudgetedEvaluator:
             StoreError: Oxigraph failed.
             OverBudget: The query takes longer than the core's budget.
         """
-        budget, live_quads = self._budget, self._dataset.churn.live_quads
+        budget, live_quads = self._time_budget, self._dataset.deleted_quad_tracker.current_quad_count
         value_count = None if given is None else len(given)
-        cost_key = query.shape_key if given is None else (query.shape_key, self.changed_quads_exist)
-        is_short = budget.allows(cost_key, query.text, value_count, live_quads)
-        if self.is_inline and not is_short:
+        cost_key = (
+            query.query_fingerprint
+            if given is None
+            else (query.query_fingerprint, self.are_changed_quads_in_store)
+        )
+        is_short = budget.is_query_known_fast(cost_key, query.text, value_count, live_quads)
+        if self.is_on_event_loop and not is_short:
             raise CannotRunInline
-        clock = budget.choose_clock(cost_key) if is_short else time.perf_counter
+        clock = budget.choose_timing_clock(cost_key) if is_short else time.perf_counter
         started_at = clock()
         try:
             if is_short:
-                return evaluate_with_values(query, given, as_values, self._evaluate_on_core_thread)
-            limited_query = replace(query, max_cpu_s=budget.seconds)
-            deadline = started_at + _WALL_TIME_FACTOR * budget.seconds
-            return evaluate_with_values(
-                limited_query, given, as_values, lambda variant: self._evaluate_in_reader(variant, deadline)
+                return evaluate_with_variable_values(query, given, as_values, self._evaluate_on_core_thread)
+            limited_query = replace(query, max_cpu_s=budget.limit_s)
+            deadline = started_at + _MAX_WALL_TO_CPU_TIME_RATIO * budget.limit_s
+            return evaluate_with_variable_values(
+                limited_query,
+                given,
+                as_values,
+                lambda variant: self._evaluate_in_reader_process(variant, deadline),
             )
         finally:
             is_exact = clock is time.thread_time or not is_short
@@ -94,16 +103,16 @@ class BudgetedEvaluator:
         finally:
             self._dataset.store_lock.acquire()
 
-    def pause(self) -> None:
+    def release_store_lock_briefly(self) -> None:
         """Release the store lock briefly, so that a waiting thread can fork a reader process."""
         with self.release_store_lock():
             pass
 
-    def make_solver(self, update: str) -> Callable[..., Iterable[Iterable[Term | None]]]:
+    def make_where_clause_solver(self, update: str) -> Callable[..., Iterable[Iterable[Term | None]]]:
         """Return a function that evaluates the WHERE clauses of one update, all within `limits.update_s` from now."""
-        return partial(self._solve_where, update, time.perf_counter() + self._limits.update_s)
+        return partial(self._evaluate_where_clause, update, time.perf_counter() + self._limits.update_s)
 
-    def _solve_where(
+    def _evaluate_where_clause(
         self,
         update: str,
         deadline: float,
@@ -119,35 +128,37 @@ class BudgetedEvaluator:
             DeadlineExceeded: The update takes longer than `limits.update_s`.
             RequestTooLarge: The solutions exceed `limits.answer_bytes`.
         """
-        if self.is_inline:
+        if self.is_on_event_loop:
             raise CannotRunInline
         budget, live_quads, cost_key = (
-            self._budget,
-            self._dataset.churn.live_quads,
+            self._time_budget,
+            self._dataset.deleted_quad_tracker.current_quad_count,
             (query_fingerprint(update), is_dry_run),
         )
         started_at = time.perf_counter()
         try:
             # A dry run also scans the quads that it has written itself. Each of those takes at least two
             # characters.
-            if budget.allows(
+            if budget.is_query_known_fast(
                 cost_key, sparql, None, live_quads + len(update) // 2 if is_dry_run else live_quads
             ):
                 if is_dry_run:
                     return execute_dry_run(self._dataset.store, sparql, options)
                 return list(
                     limit_cpu_time(
-                        select_solutions(self._dataset.store, sparql, options), deadline - started_at
+                        evaluate_select_query(self._dataset.store, sparql, options), deadline - started_at
                     )
                 )
-            collector = RowCollector(self._limits.answer_bytes, "limits.answer_bytes")
-            self._run_in_reader(
-                ValidatedQuery(sparql, dataset_options=options, is_dry_run=is_dry_run), collector, deadline
+            collector = ResultRowCollector(self._limits.answer_bytes, "limits.answer_bytes")
+            self._run_in_reader_process(
+                ValidatedQuery(sparql, oxigraph_dataset_options=options, is_update_dry_run=is_dry_run),
+                collector,
+                deadline,
             )
             return (
                 collector.parse_dry_run_rows() if is_dry_run else collector.parse_bindings(sys.maxsize).rows
             )
-        except OverBudget as error:
+        except TimeBudgetExceeded as error:
             raise DeadlineExceeded(
                 f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): nothing has changed"
             ) from error
@@ -157,29 +168,31 @@ class BudgetedEvaluator:
     def _evaluate_on_core_thread(self, query: ValidatedQuery) -> Bindings:
         with translate_query_errors(query):
             result = self._dataset.store.query(query.text, **query.build_oxigraph_options())
-            return collect_bindings(result, self._limits.answer_rows, self._budget.seconds)
+            return collect_bindings(result, self._limits.answer_rows, self._time_budget.limit_s)
 
-    def _evaluate_in_reader(self, query: ValidatedQuery, deadline: float) -> Bindings:
-        collector = RowCollector(_MAX_CORE_RESULT_BYTES)
+    def _evaluate_in_reader_process(self, query: ValidatedQuery, deadline: float) -> Bindings:
+        collector = ResultRowCollector(_MAX_CORE_THREAD_RESULT_BYTES)
         try:
             with translate_query_errors(query):
-                self._run_in_reader(query, collector, deadline)
+                self._run_in_reader_process(query, collector, deadline)
         except RequestTooLarge as error:
-            raise OverBudget("the results are too large for the core thread") from error
+            raise TimeBudgetExceeded("the results are too large for the core thread") from error
         return collector.parse_bindings(self._limits.answer_rows)
 
-    def _run_in_reader(self, query: ValidatedQuery, collector: RowCollector, deadline: float) -> None:
+    def _run_in_reader_process(
+        self, query: ValidatedQuery, collector: ResultRowCollector, deadline: float
+    ) -> None:
         """Run a query in a reader process, and wait for it with the store lock released."""
 
         def check_deadline() -> None:
             if time.perf_counter() > deadline:
-                raise OverBudget("the query takes too long")
+                raise TimeBudgetExceeded("the query takes too long")
 
         with self.release_store_lock():
-            self.pool.run_query(query, collector.choose_format, collector, check_deadline)
+            self.reader_pool.run_query(query, collector.choose_format, collector, check_deadline)
 
 
-class FrozenDataset:
+class PointInTimeDatasetView:
     """The dataset at one point in time, held by a reader process for background evaluation.
 
     `check_canceled` is called while a query waits for its results, and raises to cancel the query.
@@ -188,20 +201,20 @@ class FrozenDataset:
     def __init__(
         self,
         prepare_query: Callable[[Query], ValidatedQuery],
-        reader: FrozenReader,
+        reader: PointInTimeReaderProcess,
         limits: LimitsConfig,
         check_canceled: CancelCheck,
         now: int,
     ) -> None:
-        self._prepare_query = prepare_query
-        self._reader = reader
+        self._validate_query = prepare_query
+        self._reader_process = reader
         self._limits = limits
         self._check_canceled = check_canceled
         self.now_ns = now
         self.close = reader.close
 
     @property
-    def match(self) -> QuadMatcher:
+    def match_quads(self) -> QuadMatcher:
         """Unsupported attribute: a frozen dataset evaluates only queries, not quad patterns."""
         raise AssertionError("a frozen dataset evaluates only queries")
 
@@ -214,11 +227,13 @@ class FrozenDataset:
             RequestError: The query can't be evaluated.
             StoreError: Oxigraph failed.
         """
-        validated = self._prepare_query(query)
-        return evaluate_with_values(validated, given, as_values, self._run_in_reader)
+        validated = self._validate_query(query)
+        return evaluate_with_variable_values(validated, given, as_values, self._run_in_reader_process)
 
-    def _run_in_reader(self, validated: ValidatedQuery) -> Bindings:
-        collector = RowCollector(self._limits.subscription_bytes)
+    def _run_in_reader_process(self, validated: ValidatedQuery) -> Bindings:
+        collector = ResultRowCollector(self._limits.subscription_bytes)
         with translate_query_errors(validated):
-            self._reader.run_query(validated, collector.choose_format, collector, self._check_canceled)
+            self._reader_process.run_query(
+                validated, collector.choose_format, collector, self._check_canceled
+            )
         return collector.parse_bindings(self._limits.answer_rows)

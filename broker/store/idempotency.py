@@ -15,29 +15,38 @@ from collections.abc import Iterable
 from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.persistence import PersistentStorage
-from triplewire.broker.errors import AlreadyApplied, JournalDamaged, StoreError
+from triplewire.broker.errors import JournalDamaged, StoreError, UpdateAlreadyApplied
 from triplewire.broker.journal.receipts import (
-    CHECKPOINT_NAME,
-    decode_origin,
-    encode_origin,
-    read_checkpoint,
-    write_checkpoint,
+    RECEIPT_CHECKPOINT_FILE_NAME,
+    decode_receipt_from_record,
+    encode_receipt_for_record,
+    read_receipt_checkpoint,
+    write_receipt_checkpoint,
 )
-from triplewire.broker.journal.record import read_origin
-from triplewire.broker.journal.snapshot import snapshot_sequences
-from triplewire.broker.model import GraphWrite, QuadDelta, Receipt, ReplayRequest, Update
+from triplewire.broker.journal.record import read_receipt_and_client
+from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
+from triplewire.broker.model import (
+    GraphStoreWrite,
+    IdempotencyReceipt,
+    JournalReplayRequest,
+    QuadDelta,
+    Update,
+)
 
-from .receipt_table import ReceiptTable
+from .receipt_table import IdempotencyReceiptTable
 
 log = logging.getLogger("triplewire.broker.dataset")
 
-CHECKPOINT_RECORDS = 50_000  # bounds the number of records that a start reads for their receipts
+MAX_RECORDS_BETWEEN_CHECKPOINTS = 50_000  # bounds the number of records that a start reads for their receipts
 _CHECKPOINT_RETRY_S = 5.0
 _MAX_GRAPH_NAME_CHARS = 512  # the names that the Graph Store generates are shorter
 
 
 class IdempotencyTracker:
-    """The receipts of the requests that a dataset has applied. Only the core thread calls a method, unless it says otherwise."""
+    """A record of the idempotency keys of applied requests, so that a retry is not applied twice.
+
+    Only the core thread calls a method, unless its docstring says otherwise.
+    """
 
     def __init__(self, dataset: Dataset, config: IdempotencyConfig) -> None:
         """Load the receipts of a persistent dataset.
@@ -46,28 +55,32 @@ class IdempotencyTracker:
             JournalDamaged, StoreError: The journal can't be read, or the checkpoint can't be corrected.
         """
         self._dataset = dataset
-        self._receipts = ReceiptTable(config)
-        self._checkpoint_sequence: int | None = None  # None until a request has a key
-        self._checkpoint_bytes = 0  # the journal's `appended_bytes` at the checkpoint
+        self._receipts = IdempotencyReceiptTable(config)
+        self._checkpoint_sequence_number: int | None = None  # None until a request has a key
+        self._journal_bytes_at_checkpoint = 0  # the journal's `appended_bytes` at the checkpoint
         self._next_checkpoint_retry_at = 0.0
-        if dataset.storage is not None:
-            self._load_receipts(dataset.storage)
+        if dataset.persistent_storage is not None:
+            self._load_receipts(dataset.persistent_storage)
 
-    def check_is_new(self, request: Update | GraphWrite) -> None:
+    def check_not_already_applied(self, request: Update | GraphStoreWrite) -> None:
         """Check that a request with an idempotency key has not been applied yet.
 
         Raises:
             AlreadyApplied: The same request was applied before.
             KeyReused, KeyOutOfOrder: The request must not be applied under this key.
         """
-        receipt = self._receipts.find(request.sender, request.key, request.fingerprint)
+        receipt = self._receipts.find(
+            request.sender_client_id, request.idempotency_key, request.request_digest
+        )
         if receipt is not None:
-            raise AlreadyApplied(
-                receipt.sequence if receipt.changed else None, receipt.created, receipt.graph
+            raise UpdateAlreadyApplied(
+                receipt.journal_sequence_number if receipt.has_changed_dataset else None,
+                receipt.was_graph_created,
+                receipt.created_graph_iri,
             )
 
     def write_with_receipt(
-        self, delta: QuadDelta, request: Update | GraphWrite, created_graph: str | None
+        self, delta: QuadDelta, request: Update | GraphStoreWrite, created_graph: str | None
     ) -> None:
         """Write the delta of a request that has an idempotency key, together with its receipt.
 
@@ -75,65 +88,74 @@ class IdempotencyTracker:
             BrokerError: As `Dataset.write` does. Nothing has changed.
         """
         dataset = self._dataset
-        receipt = Receipt(
-            request.sender,
-            request.key,
-            request.fingerprint,
-            dataset.sequence + 1,
+        receipt = IdempotencyReceipt(
+            request.sender_client_id,
+            request.idempotency_key,
+            request.request_digest,
+            dataset.last_sequence_number + 1,
             int(time.time() * 1000),
-            changed=bool(delta),
-            created=created_graph is not None,
-            graph=created_graph if created_graph and len(created_graph) <= _MAX_GRAPH_NAME_CHARS else "",
+            has_changed_dataset=bool(delta),
+            was_graph_created=created_graph is not None,
+            created_graph_iri=created_graph
+            if created_graph and len(created_graph) <= _MAX_GRAPH_NAME_CHARS
+            else "",
         )
-        if dataset.storage is None and dataset.shared_queue is None:
+        if dataset.persistent_storage is None and dataset.shared_journal_queue is None:
             if delta:
-                dataset.write(delta)
+                dataset.write_delta(delta)
         # Without a fingerprint, the broker made the key itself, and does not repeat it after a response.
-        elif delta or request.fingerprint:
-            if dataset.storage is not None and self._checkpoint_sequence is None:
-                self._write_checkpoint(dataset.storage, dataset.sequence, [])
-            dataset.write(delta, encode_origin(receipt))
+        elif delta or request.request_digest:
+            if dataset.persistent_storage is not None and self._checkpoint_sequence_number is None:
+                self._write_checkpoint(dataset.persistent_storage, dataset.last_sequence_number, [])
+            dataset.write_delta(delta, encode_receipt_for_record(receipt))
         self._receipts.add(receipt)
 
-    def replay_receipt(self, change: ReplayRequest) -> None:
+    def apply_replicated_receipt(self, change: JournalReplayRequest) -> None:
         """Remember the receipt of a change that another broker made, or forget that of a change that is rolled back."""
-        receipt = decode_origin(change.client, change.sequence, int(time.time() * 1000))
+        receipt = decode_receipt_from_record(
+            change.origin_client_id, change.sequence_number, int(time.time() * 1000)
+        )
         if receipt is not None:
             (self._receipts.remove if change.is_rollback else self._receipts.add)(receipt)
 
-    def restore(self, receipts: Iterable[Receipt | None]) -> None:
+    def restore_receipts(self, receipts: Iterable[IdempotencyReceipt | None]) -> None:
         """Remember stored receipts. Any thread may call this while the core handles no write."""
         for receipt in receipts:
             if receipt is not None:
                 self._receipts.add(receipt)
 
-    def export(self) -> tuple[int, list[Receipt]]:
-        """Return the last record and all receipts up to it. This waits for the core, so it is for other threads."""
+    def export_receipts(self) -> tuple[int, list[IdempotencyReceipt]]:
+        """Return the sequence number of the last journal record, and the receipts of all requests up to it.
+
+        This waits for the store lock, so the core thread must not call it.
+        """
         with self._dataset.store_lock:
-            return self._dataset.sequence, self._receipts.export()
+            return self._dataset.last_sequence_number, self._receipts.list_receipts()
 
     def is_checkpoint_due(self) -> bool:
         """Return whether `checkpoint_if_due` has work to do. Any thread may call this."""
-        storage = self._dataset.storage
+        storage = self._dataset.persistent_storage
         if (
             storage is None
-            or self._checkpoint_sequence is None
+            or self._checkpoint_sequence_number is None
             or time.monotonic() < self._next_checkpoint_retry_at
         ):
             return False
         # The journal retains the records after the checkpoint, so the checkpoint must keep up with its segments
         return (
-            self._dataset.sequence - self._checkpoint_sequence >= CHECKPOINT_RECORDS
-            or storage.journal.appended_bytes - self._checkpoint_bytes >= storage.config.segment_bytes
+            self._dataset.last_sequence_number - self._checkpoint_sequence_number
+            >= MAX_RECORDS_BETWEEN_CHECKPOINTS
+            or storage.journal.appended_bytes - self._journal_bytes_at_checkpoint
+            >= storage.config.segment_bytes
         )
 
     def checkpoint_if_due(self) -> None:
         """Write a checkpoint on the maintenance thread. A failure loses nothing; it is logged, and retried later."""
-        storage = self._dataset.storage
+        storage = self._dataset.persistent_storage
         if storage is None or not self.is_checkpoint_due():
             return
         try:
-            sequence, receipts = self.export()
+            sequence, receipts = self.export_receipts()
             # After a power failure, a receipt without its record would acknowledge a lost update
             storage.journal.sync()
             self._write_checkpoint(storage, sequence, receipts)
@@ -141,42 +163,59 @@ class IdempotencyTracker:
             log.warning("saving the idempotency keys failed: %s", error.description)
             self._next_checkpoint_retry_at = time.monotonic() + _CHECKPOINT_RETRY_S
 
-    def _write_checkpoint(self, storage: PersistentStorage, sequence: int, receipts: list[Receipt]) -> None:
+    def _write_checkpoint(
+        self, storage: PersistentStorage, sequence: int, receipts: list[IdempotencyReceipt]
+    ) -> None:
         try:
-            write_checkpoint(storage.directory, sequence, receipts)
+            write_receipt_checkpoint(storage.directory, sequence, receipts)
         except OSError as error:
-            path = storage.directory / CHECKPOINT_NAME
+            path = storage.directory / RECEIPT_CHECKPOINT_FILE_NAME
             raise StoreError(f"{path} can't be written: {error.strerror}") from error
-        self._checkpoint_sequence, self._checkpoint_bytes = sequence, storage.journal.appended_bytes
+        self._checkpoint_sequence_number, self._journal_bytes_at_checkpoint = (
+            sequence,
+            storage.journal.appended_bytes,
+        )
 
     def _load_receipts(self, storage: PersistentStorage) -> None:
         try:
-            sequence, receipts = read_checkpoint(storage.directory)
+            sequence, receipts = read_receipt_checkpoint(storage.directory)
         except FileNotFoundError:
             return
         except (OSError, ValueError) as error:
-            path = storage.directory / CHECKPOINT_NAME
+            path = storage.directory / RECEIPT_CHECKPOINT_FILE_NAME
             log.warning("%s can't be read, so only the keys in the journal are known: %s", path, error)
             sequence, receipts = 0, []
         journal = storage.journal
-        last_sequence = journal.last_sequence
+        last_sequence = journal.last_sequence_number
         # A repair may have cut records off the journal. Their requests count as not applied.
-        self.restore(
-            receipt for receipt in receipts if not receipt.changed or receipt.sequence <= last_sequence
+        self.restore_receipts(
+            receipt
+            for receipt in receipts
+            if not receipt.has_changed_dataset or receipt.journal_sequence_number <= last_sequence
         )
-        self._checkpoint_sequence = sequence
+        self._checkpoint_sequence_number = sequence
         if sequence > last_sequence:
-            self._write_checkpoint(storage, last_sequence, self._receipts.export())
+            self._write_checkpoint(storage, last_sequence, self._receipts.list_receipts())
             return
         try:
-            self._read_receipts_from_journal(storage, max(sequence, journal.first_sequence - 1))
+            self._read_receipts_from_journal(storage, max(sequence, journal.first_sequence_number - 1))
         except JournalDamaged as error:
             # The dataset has opened, so it needs none of the damaged records
             log.warning("idempotency keys from before the newest snapshot may be lost: %s", error)
-            self._read_receipts_from_journal(storage, max([sequence, *snapshot_sequences(storage.directory)]))
+            self._read_receipts_from_journal(
+                storage, max([sequence, *list_snapshot_sequence_numbers(storage.directory)])
+            )
 
     def _read_receipts_from_journal(self, storage: PersistentStorage, after: int) -> None:
         with storage.journal.read(after) as reader:
-            for frame in reader.frames():
-                self._checkpoint_bytes -= len(frame.payload)  # `appended_bytes` starts at 0 in each run
-                self.restore([decode_origin(read_origin(frame), frame.sequence, frame.time_ms)])
+            for frame in reader.iter_record_frames():
+                self._journal_bytes_at_checkpoint -= len(
+                    frame.payload
+                )  # `appended_bytes` starts at 0 in each run
+                self.restore_receipts(
+                    [
+                        decode_receipt_from_record(
+                            read_receipt_and_client(frame), frame.sequence_number, frame.time_ms
+                        )
+                    ]
+                )

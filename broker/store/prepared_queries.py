@@ -24,14 +24,19 @@ from triplewire.broker.config import SparqlConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, Row
 from triplewire.broker.sparql import tree
-from triplewire.broker.sparql.budget import Cooldowns
-from triplewire.broker.sparql.columns import star_columns
-from triplewire.broker.sparql.guard import JENA_IRI_MARKERS
-from triplewire.broker.sparql.join_order import TermBinding, pattern_score
+from triplewire.broker.sparql.budget import SlowQueryCooldowns
+from triplewire.broker.sparql.columns import select_star_columns
+from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS
+from triplewire.broker.sparql.join_order import TermBinding, pattern_selectivity
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.shapes import Shape, split_shape
-from triplewire.broker.update.slots import CompiledPattern, SlotAllocator, SlotTable, UnsupportedPatternError
+from triplewire.broker.sparql.shapes import SparqlTextShape, split_into_shape_and_constants
+from triplewire.broker.update.slots import (
+    CompiledQuadPattern,
+    PreparedTermTable,
+    TermIndexAllocator,
+    UnsupportedPatternError,
+)
 from triplewire.broker.update.templates import QuadTemplate, TemplateTerm, TemplateVariable
 
 _MAX_QUADS_PER_QUERY = 1000
@@ -39,48 +44,58 @@ _MAX_QUADS_PER_QUERY = 1000
 _MAX_QUADS_PER_JOIN_STEP = 50
 
 
-class PreparedQueries:
-    """Cache of compiled query shapes, which answers the queries that qualify."""
+class PreparedQueryCache:
+    """A cache of small SELECT queries, compiled without their constants and answered by index lookups."""
 
     def __init__(self, config: SparqlConfig) -> None:
-        self._default_prologue = Prologue.shared(config.base_iri, config.prefixes)
+        self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
         self._base_iri = config.base_iri
-        self._compile_cached = lru_cache(maxsize=512)(self._compile_shape)
-        self._cooldowns = Cooldowns()
+        self._compile_query_shape_cached = lru_cache(maxsize=512)(self._compile_query_shape)
+        self._expensive_query_cooldowns = SlowQueryCooldowns()
         self._is_enabled = not config.union_default_graph
 
-    def answer(self, sparql: str, store: pyoxigraph.Store) -> Bindings | None:
+    def try_answer_query(self, sparql: str, store: pyoxigraph.Store) -> Bindings | None:
         """Return the results of a query, or None if the query needs the general path."""
-        shaped = split_shape(sparql, self._default_prologue) if self._is_enabled else None
-        query = None if shaped is None else self._compile_cached(shaped[0])
-        if shaped is None or query is None or self._cooldowns.should_skip(query):
+        shaped = split_into_shape_and_constants(sparql, self._default_prologue) if self._is_enabled else None
+        query = None if shaped is None else self._compile_query_shape_cached(shaped[0])
+        if shaped is None or query is None or self._expensive_query_cooldowns.should_skip_attempt(query):
             return None
         try:
             results = query.evaluate(store, shaped[1])
         except ValueError:
             return None  # a constant needs Oxigraph's parser
         if results is None:
-            self._cooldowns.start(query)
+            self._expensive_query_cooldowns.start(query)
         return results
 
-    def _compile_shape(self, query_shape: Shape) -> PreparedQuery | None:
-        syntax = query_shape.skeleton
+    def _compile_query_shape(self, query_shape: SparqlTextShape) -> PreparedQuery | None:
+        syntax = query_shape.text_without_constants
         if syntax.count("{") > 2 or any(bracket in syntax for bracket in ("(", "[", "<<")):
             return None  # no such query qualifies, and the guard has not checked that it is safe to parse
         try:
-            parsed = parse_query(query_shape.example(), self._default_prologue, query_shape.slots())
+            parsed = parse_query(
+                query_shape.build_example_text(),
+                self._default_prologue,
+                query_shape.constant_indexes_by_offset(),
+            )
         except RequestError:
             return None
-        select = parsed.root
+        select = parsed.syntax_tree
         if (
             not _is_plain_select(select)
             or (template := QuadTemplate.from_pattern_group(select.where, self._base_iri)) is None
         ):
             return None
-        if any(marker in "".join(parsed.token_spellings) for marker in JENA_IRI_MARKERS):
+        if any(marker in "".join(parsed.normalized_token_texts) for marker in JENA_EXTENSION_IRI_SUBSTRINGS):
             return None  # the guard may reject it
-        columns = star_columns(parsed) if select.star_span else [item.variable for item in select.columns]
-        sort_keys = [key.expression.name for key in select.order if isinstance(key.expression, tree.Variable)]
+        columns = (
+            select_star_columns(parsed)
+            if select.star_text_span
+            else [item.variable for item in select.columns]
+        )
+        sort_keys = [
+            key.expression.name for key in select.order_by if isinstance(key.expression, tree.Variable)
+        ]
         if not columns or len(set(columns)) < len(columns):
             return None
         return PreparedQuery.compile(template, columns, sort_keys[0] if sort_keys else None)
@@ -90,13 +105,13 @@ def _is_plain_select(select: tree.Select) -> bool:
     """Return whether a query without parentheses is a SELECT that has no modifier except one sort key."""
     return (
         select.form == "SELECT"
-        and len(select.order) <= 1
+        and len(select.order_by) <= 1
         and not (select.distinct or select.reduced or select.has_limit_or_offset or select.is_aggregate)
         and not (select.default_graphs or select.named_graphs)
     )
 
 
-class _NeedsGeneralPathError(Exception):
+class _NeedsFullQueryEngineError(Exception):
     """Raised when a prepared query matches too many quads, or would have to sort terms that are not IRIs."""
 
 
@@ -104,11 +119,11 @@ class _NeedsGeneralPathError(Exception):
 class PreparedQuery:
     """A SELECT over a few triple patterns of one graph, compiled to a sequence of index lookups."""
 
-    slot_table: SlotTable
-    patterns: tuple[CompiledPattern, ...]
+    term_table: PreparedTermTable
+    triple_patterns: tuple[CompiledQuadPattern, ...]
     column_names: tuple[str, ...]
-    column_slots: tuple[int, ...]
-    sort_slot: int | None
+    column_term_indexes: tuple[int, ...]
+    sort_key_term_index: int | None
 
     @classmethod
     def compile(
@@ -118,25 +133,27 @@ class PreparedQuery:
 
         Return None if a pattern is unsupported, or would have to be looked up without a subject and an object.
         """
-        allocator = SlotAllocator()
-        patterns: list[CompiledPattern] = []
+        allocator = TermIndexAllocator()
+        patterns: list[CompiledQuadPattern] = []
         bound_variables: set[TemplateTerm] = set()
         remaining = list(where.quads)
         try:
             while remaining:
-                quad = max(remaining, key=lambda quad: _score_pattern(quad, bound_variables))
-                if not _score_pattern(quad, bound_variables):
+                quad = max(remaining, key=lambda quad: _score_pattern_for_join_order(quad, bound_variables))
+                if not _score_pattern_for_join_order(quad, bound_variables):
                     return None
                 remaining.remove(quad)
-                patterns.append(CompiledPattern.compile(quad, allocator, bound_variables))
+                patterns.append(CompiledQuadPattern.compile(quad, allocator, bound_variables))
                 bound_variables.update([term for term in quad if isinstance(term, TemplateVariable)])
         except UnsupportedPatternError:
             return None
         if not {*columns, *([sort_key] if sort_key else ())} <= set(where.variables):
             return None
-        column_slots = [allocator.allocate_term(TemplateVariable(name)) for name in columns]
-        sort_slot = allocator.allocate_term(TemplateVariable(sort_key)) if sort_key else None
-        return cls(allocator.build_table(), tuple(patterns), tuple(columns), tuple(column_slots), sort_slot)
+        column_slots = [allocator.assign_term_index(TemplateVariable(name)) for name in columns]
+        sort_slot = allocator.assign_term_index(TemplateVariable(sort_key)) if sort_key else None
+        return cls(
+            allocator.build_term_table(), tuple(patterns), tuple(columns), tuple(column_slots), sort_slot
+        )
 
     def evaluate(self, store: pyoxigraph.Store, constants: Sequence[str]) -> Bindings | None:
         """Return the results of the text that has these constants, or None if it needs the general path.
@@ -144,13 +161,13 @@ class PreparedQuery:
         Raises:
             ValueError: A constant needs Oxigraph's parser.
         """
-        slots = self.slot_table.fill(constants)
+        slots = self.term_table.bind_constants(constants)
         keyed_rows: list[tuple[str, Row]] = []
         try:
             self._join_patterns(store, slots, 0, keyed_rows, _MAX_QUADS_PER_QUERY)
-        except _NeedsGeneralPathError:
+        except _NeedsFullQueryEngineError:
             return None
-        if self.sort_slot is not None:
+        if self.sort_key_term_index is not None:
             keyed_rows.sort(key=itemgetter(0))
         return Bindings(self.column_names, tuple([row for _, row in keyed_rows]))
 
@@ -163,31 +180,33 @@ class PreparedQuery:
         quad_budget: int,
     ) -> int:
         """Join the patterns from index `depth` on, append each row with its sort key, and return the unused budget."""
-        if depth == len(self.patterns):
+        if depth == len(self.triple_patterns):
             sort_key = ""
-            if self.sort_slot is not None:
-                term = slots[self.sort_slot]
+            if self.sort_key_term_index is not None:
+                term = slots[self.sort_key_term_index]
                 if not isinstance(term, NamedNode):  # only Oxigraph can compare numbers and times
-                    raise _NeedsGeneralPathError
+                    raise _NeedsFullQueryEngineError
                 sort_key = term.value
-            keyed_rows.append((sort_key, tuple([slots[slot] for slot in self.column_slots])))
+            keyed_rows.append((sort_key, tuple([slots[slot] for slot in self.column_term_indexes])))
             return quad_budget
-        pattern = self.patterns[depth]
-        max_quads = _MAX_QUADS_PER_QUERY if len(self.patterns) == 1 else _MAX_QUADS_PER_JOIN_STEP
+        pattern = self.triple_patterns[depth]
+        max_quads = _MAX_QUADS_PER_QUERY if len(self.triple_patterns) == 1 else _MAX_QUADS_PER_JOIN_STEP
         quads = pattern.find_quads(store, slots, max_quads)
         if quads is None or len(quads) > quad_budget:
-            raise _NeedsGeneralPathError
+            raise _NeedsFullQueryEngineError
         quad_budget -= len(quads)
         for quad in quads:
-            for position, slot in pattern.free_variables:
+            for position, slot in pattern.unbound_variable_positions:
                 slots[slot] = quad[position]
             quad_budget = self._join_patterns(store, slots, depth + 1, keyed_rows, quad_budget)
-        for _, slot in pattern.free_variables:
+        for _, slot in pattern.unbound_variable_positions:
             slots[slot] = None
         return quad_budget
 
 
-def _score_pattern(quad: Sequence[TemplateTerm], bound_variables: Collection[TemplateTerm]) -> int:
+def _score_pattern_for_join_order(
+    quad: Sequence[TemplateTerm], bound_variables: Collection[TemplateTerm]
+) -> int:
     """Score a pattern for the order of lookups. Return 0 if neither its subject nor its object is known."""
     subject, predicate, object_ = [
         TermBinding.CONSTANT
@@ -197,4 +216,4 @@ def _score_pattern(quad: Sequence[TemplateTerm], bound_variables: Collection[Tem
         else TermBinding.FREE
         for term in quad[:3]
     ]
-    return 0 if subject is object_ is TermBinding.FREE else pattern_score(subject, predicate, object_)
+    return 0 if subject is object_ is TermBinding.FREE else pattern_selectivity(subject, predicate, object_)

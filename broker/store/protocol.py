@@ -7,35 +7,35 @@ from typing import Protocol, TypeAlias
 
 from triplewire.broker.model import (
     Bindings,
-    GraphWrite,
-    PossibleChanges,
+    GraphStoreWrite,
+    JournalReplayRequest,
+    PossibleDatasetChanges,
     QuadDelta,
     QuadMatcher,
     Query,
-    ReplayRequest,
     Update,
     VariableValues,
 )
-from triplewire.broker.readers.query import CancelCheck, FormatChooser, SerializedResultSink
+from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink
 from triplewire.broker.runtime.threads import FairLock
 
 # Called just before a write with its delta, with an upper bound of the delta, or with None if nothing is known about it.
 # It is not called if the request fails earlier.
-BeforeWrite: TypeAlias = Callable[[QuadDelta | PossibleChanges | None], None]
+BeforeWriteCallback: TypeAlias = Callable[[QuadDelta | PossibleDatasetChanges | None], None]
 
 
-class CancelableSink(SerializedResultSink, Protocol):
+class CancelableResultSink(SerializedResultSink, Protocol):
     """A destination for query results that can also cancel the query."""
 
-    def check(self) -> None:
+    def raise_if_canceled(self) -> None:
         """Raise an exception if the client has disconnected or the query's deadline has passed."""
 
 
-def no_deadline() -> None:
+def never_cancel() -> None:
     """Do nothing. This is the cancellation check of a query that is never canceled."""
 
 
-def ignore_change(_: QuadDelta | PossibleChanges | None) -> None:
+def ignore_before_write(_: QuadDelta | PossibleDatasetChanges | None) -> None:
     """Do nothing. This is the default for the callback that precedes a write."""
 
 
@@ -45,7 +45,7 @@ class Store(Protocol):
     now_ns: int  # the value of NOW() for `evaluate`, in nanoseconds since 1970; 0 means the system clock
 
     @property
-    def match(self) -> QuadMatcher:
+    def match_quads(self) -> QuadMatcher:
         """A function that returns the quads that match a subject, predicate, object and graph."""
 
     def evaluate(
@@ -53,33 +53,41 @@ class Store(Protocol):
     ) -> Bindings:
         """Evaluate a query on the core thread, and return its rows. The arguments are described in `broker.model`."""
 
-    def write_results(self, query: Query, choose_format: FormatChooser, sink: CancelableSink) -> None:
+    def write_query_results(
+        self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink
+    ) -> None:
         """Evaluate a query, and write its results into `sink` in the format that is chosen for the query's form."""
 
-    def answer_by_lookup(self, query: Query) -> Bindings | None:
+    def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:
         """Return the results of a query that needs only a few index lookups. Return None otherwise, or if busy."""
 
-    def apply(self, update: Update, before_write: BeforeWrite = ignore_change) -> QuadDelta | None:
+    def apply_update(
+        self, update: Update, before_write: BeforeWriteCallback = ignore_before_write
+    ) -> QuadDelta | None:
         """Apply an update atomically. Return its delta, or None if the store does not know the exact delta."""
 
-    def write_graph(self, write: GraphWrite, before_write: BeforeWrite = ignore_change) -> bool:
+    def write_graph(
+        self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write
+    ) -> bool:
         """Apply a Graph Store write atomically, and return whether it created its graph."""
 
-    def replay(self, change: ReplayRequest, before_write: BeforeWrite = ignore_change) -> None:
+    def apply_replicated_delta(
+        self, change: JournalReplayRequest, before_write: BeforeWriteCallback = ignore_before_write
+    ) -> None:
         """Apply a delta from another broker's journal."""
 
     @property
-    def sequence(self) -> int | None:
+    def last_sequence_number(self) -> int | None:
         """The sequence number of the journal's last record, or None if there is no journal."""
 
-    def has_graph(self, graph: str, check_canceled: CancelCheck = no_deadline) -> bool:
+    def has_graph(self, graph: str, check_canceled: CancelCheck = never_cancel) -> bool:
         """Return whether a named graph exists. Reader threads call this; `check_canceled` raises to cancel the wait."""
 
     @property
     def store_lock(self) -> FairLock:
         """The lock that the core holds while it uses the store. The core releases it while it waits for a reader process."""
 
-    def set_inline_mode(self, *, enabled: bool) -> bool:
+    def set_runs_on_event_loop(self, *, enabled: bool) -> bool:
         """Turn inline mode on or off, and return whether the store supports that mode.
 
         In inline mode, updates run on the event loop. The store then rejects any work that is not certain to be short,
@@ -96,11 +104,11 @@ class Store(Protocol):
     def is_sync_due(self) -> bool:
         """Return whether `sync` has work. This does not block, and any thread may call it."""
 
-    def maintain(self) -> None:
+    def run_maintenance(self) -> None:
         """Run the background tasks that are due. One thread calls this, which is not the core thread."""
 
     def is_maintenance_due(self) -> bool:
-        """Return whether `maintain` may have work. This does not block, and any thread may call it."""
+        """Return whether `run_maintenance` may have work. This does not block, and any thread may call it."""
 
     def close(self) -> None:
         """Flush all writes, and close the store's files and connections."""

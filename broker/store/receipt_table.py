@@ -17,91 +17,96 @@ from itertools import chain
 from typing import Generic, TypeVar
 
 from triplewire.broker.config import IdempotencyConfig
-from triplewire.broker.errors import KeyOutOfOrder, KeyReused
-from triplewire.broker.journal.receipts import NUMBERED_KEY
-from triplewire.broker.model import Receipt
+from triplewire.broker.errors import IdempotencyKeyOutOfOrder, IdempotencyKeyReused
+from triplewire.broker.journal.receipts import NUMBERED_IDEMPOTENCY_KEY_REGEX
+from triplewire.broker.model import IdempotencyReceipt
 
-MAX_NAMES = 10_000
-RECEIPTS_PER_NAME = 10
-_PURGE_INTERVAL_MS = 60_000
+MAX_NUMBERED_KEY_PREFIXES = 10_000
+MAX_RECEIPTS_PER_KEY_PREFIX = 10
+_EXPIRED_RECEIPT_PURGE_INTERVAL_MS = 60_000
 
 _Value = TypeVar("_Value")
 
 
-class FairCache(Generic[_Value]):
+class PerSenderFairCache(Generic[_Value]):
     """A mapping of bounded size that senders share. When it is full, the sender with most entries loses its oldest."""
 
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity
-        self._size = 0
-        self._entries: dict[str, OrderedDict[str, _Value]] = {}
+        self._total_entry_count = 0
+        self._entries_by_sender: dict[str, OrderedDict[str, _Value]] = {}
         # Finds the largest sender in constant time. The inner dictionaries are ordered sets.
-        self._senders_by_size: dict[int, OrderedDict[str, None]] = {}
-        self._largest_size = 0
+        self._senders_by_entry_count: dict[int, OrderedDict[str, None]] = {}
+        self._largest_sender_entry_count = 0
 
     def get(self, sender: str, key: str) -> _Value | None:
         """Return the value of a sender's key, or None."""
-        entries = self._entries.get(sender)
+        entries = self._entries_by_sender.get(sender)
         return None if entries is None else entries.get(key)
 
     def put(self, sender: str, key: str, value: _Value) -> None:
         """Store a value as the sender's newest entry."""
-        entries = self._entries.get(sender)
+        entries = self._entries_by_sender.get(sender)
         if entries is None:
-            entries = self._entries[sender] = OrderedDict()
+            entries = self._entries_by_sender[sender] = OrderedDict()
         old_size = len(entries)
         entries.pop(key, None)  # not `move_to_end`, which `values` would not see
         entries[key] = value
         if len(entries) > old_size:
-            self._resize(sender, old_size, len(entries))
-        if self._size > self._capacity:
-            largest = next(iter(self._senders_by_size[self._largest_size]))
-            self.remove(largest, next(iter(self._entries[largest])))
+            self._update_sender_entry_count(sender, old_size, len(entries))
+        if self._total_entry_count > self._capacity:
+            largest = next(iter(self._senders_by_entry_count[self._largest_sender_entry_count]))
+            self.remove(largest, next(iter(self._entries_by_sender[largest])))
 
     def remove(self, sender: str, key: str) -> None:
         """Remove a sender's key, if it is present."""
-        entries = self._entries.get(sender)
+        entries = self._entries_by_sender.get(sender)
         if entries is not None and key in entries:
             del entries[key]
-            self._resize(sender, len(entries) + 1, len(entries))
+            self._update_sender_entry_count(sender, len(entries) + 1, len(entries))
             if not entries:
-                del self._entries[sender]
+                del self._entries_by_sender[sender]
 
     def remove_oldest_while(self, condition: Callable[[_Value], bool]) -> None:
         """Remove the entries of each sender, oldest first, until one does not meet the condition."""
-        for sender, entries in list(self._entries.items()):
+        for sender, entries in list(self._entries_by_sender.items()):
             while entries and condition(entries[key := next(iter(entries))]):
                 self.remove(sender, key)
 
     def values(self) -> Iterator[_Value]:
         """Iterate over all values, those of each sender from the oldest to the newest."""
         # The core waits for this, and an OrderedDict's own iterator looks each key up again
-        return chain.from_iterable(map(dict.values, self._entries.values()))
+        return chain.from_iterable(map(dict.values, self._entries_by_sender.values()))
 
-    def _resize(self, sender: str, old_size: int, new_size: int) -> None:
+    def _update_sender_entry_count(self, sender: str, old_size: int, new_size: int) -> None:
         """Record that a sender has gained or lost one entry."""
-        self._size += new_size - old_size
+        self._total_entry_count += new_size - old_size
         if old_size:
-            del self._senders_by_size[old_size][sender]
-            if not self._senders_by_size[old_size]:
-                del self._senders_by_size[old_size]
+            del self._senders_by_entry_count[old_size][sender]
+            if not self._senders_by_entry_count[old_size]:
+                del self._senders_by_entry_count[old_size]
         if new_size:
-            self._senders_by_size.setdefault(new_size, OrderedDict())[sender] = None
-        if new_size > self._largest_size or self._largest_size not in self._senders_by_size:
-            self._largest_size = new_size
+            self._senders_by_entry_count.setdefault(new_size, OrderedDict())[sender] = None
+        if (
+            new_size > self._largest_sender_entry_count
+            or self._largest_sender_entry_count not in self._senders_by_entry_count
+        ):
+            self._largest_sender_entry_count = new_size
 
 
-class ReceiptTable:
-    """The receipts that the broker remembers. The table is not thread-safe."""
+class IdempotencyReceiptTable:
+    """The outcomes of applied requests, by sender and idempotency key. The table is not thread-safe."""
 
     def __init__(self, config: IdempotencyConfig, clock: Callable[[], float] = time.time) -> None:
-        self._keep_ms = config.keep_s * 1000
+        self._retention_ms = config.keep_s * 1000
         self._clock = clock
-        self._opaque: FairCache[Receipt] = FairCache(config.keys)
-        self._numbered: FairCache[dict[int, Receipt]] = FairCache(MAX_NAMES)
-        self._next_purge_ms = 0
+        self._receipts_by_opaque_key: PerSenderFairCache[IdempotencyReceipt] = PerSenderFairCache(config.keys)
+        self._receipts_by_key_prefix: PerSenderFairCache[dict[int, IdempotencyReceipt]] = PerSenderFairCache(
+            MAX_NUMBERED_KEY_PREFIXES
+        )
+        self._next_purge_at_ms = 0
 
-    def find(self, sender: str, key: str, fingerprint: str) -> Receipt | None:
+    def find(self, sender: str, key: str, fingerprint: str) -> IdempotencyReceipt | None:
         """Return the receipt of a request that was already applied, or None if the request is new.
 
         An empty fingerprint marks a key that the broker has made itself, as for a message of an input. Inputs repeat whole
@@ -111,67 +116,69 @@ class ReceiptTable:
             KeyReused: The sender used the key for a different request.
             KeyOutOfOrder: The key is numbered, has no receipt, and a higher number was applied.
         """
-        if numbered := NUMBERED_KEY.fullmatch(key):
+        if numbered := NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(key):
             try:
-                receipt = self._find_numbered(sender, numbered[1], int(numbered[2]))
-            except KeyOutOfOrder:
+                receipt = self._find_by_numbered_key(sender, numbered[1], int(numbered[2]))
+            except IdempotencyKeyOutOfOrder:
                 if fingerprint:
                     raise
-                return Receipt(sender, key, changed=False)
+                return IdempotencyReceipt(sender, key, has_changed_dataset=False)
         else:
-            receipt = self._opaque.get(sender, key)
+            receipt = self._receipts_by_opaque_key.get(sender, key)
             if receipt is not None and self._is_expired(receipt):
                 return None
-        if receipt is not None and receipt.fingerprint and receipt.fingerprint != fingerprint:
-            raise KeyReused(
+        if receipt is not None and receipt.request_digest and receipt.request_digest != fingerprint:
+            raise IdempotencyKeyReused(
                 f"the Idempotency-Key {key!r} was already used for a different request, so this request was not "
                 "applied; send it with a new key"
             )
         return receipt
 
-    def add(self, receipt: Receipt) -> None:
+    def add(self, receipt: IdempotencyReceipt) -> None:
         """Remember a receipt."""
-        if numbered := NUMBERED_KEY.fullmatch(receipt.key):
-            receipts = self._numbered.get(receipt.sender, numbered[1]) or {}
+        if numbered := NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(receipt.key):
+            receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered[1]) or {}
             receipts[int(numbered[2])] = receipt
-            if len(receipts) > RECEIPTS_PER_NAME:
+            if len(receipts) > MAX_RECEIPTS_PER_KEY_PREFIX:
                 del receipts[min(receipts)]
-            self._numbered.put(receipt.sender, numbered[1], receipts)
+            self._receipts_by_key_prefix.put(receipt.sender_client_id, numbered[1], receipts)
         elif not self._is_expired(receipt):
-            if receipt.time_ms >= self._next_purge_ms:
-                self._opaque.remove_oldest_while(self._is_expired)
-                self._next_purge_ms = receipt.time_ms + _PURGE_INTERVAL_MS
-            self._opaque.put(receipt.sender, receipt.key, receipt)
+            if receipt.applied_at_ms >= self._next_purge_at_ms:
+                self._receipts_by_opaque_key.remove_oldest_while(self._is_expired)
+                self._next_purge_at_ms = receipt.applied_at_ms + _EXPIRED_RECEIPT_PURGE_INTERVAL_MS
+            self._receipts_by_opaque_key.put(receipt.sender_client_id, receipt.key, receipt)
 
-    def remove(self, receipt: Receipt) -> None:
+    def remove(self, receipt: IdempotencyReceipt) -> None:
         """Forget a receipt, because its change was rolled back."""
-        if numbered := NUMBERED_KEY.fullmatch(receipt.key):
-            receipts = self._numbered.get(receipt.sender, numbered[1]) or {}
+        if numbered := NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(receipt.key):
+            receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered[1]) or {}
             receipts.pop(int(numbered[2]), None)
             if not receipts:
-                self._numbered.remove(receipt.sender, numbered[1])
+                self._receipts_by_key_prefix.remove(receipt.sender_client_id, numbered[1])
         else:
-            self._opaque.remove(receipt.sender, receipt.key)
+            self._receipts_by_opaque_key.remove(receipt.sender_client_id, receipt.key)
 
-    def export(self) -> list[Receipt]:
+    def list_receipts(self) -> list[IdempotencyReceipt]:
         """Return all receipts, in an order in which `add` rebuilds the table."""
-        numbered = (receipt for receipts in self._numbered.values() for receipt in receipts.values())
-        return [*numbered, *self._opaque.values()]
+        numbered = (
+            receipt for receipts in self._receipts_by_key_prefix.values() for receipt in receipts.values()
+        )
+        return [*numbered, *self._receipts_by_opaque_key.values()]
 
-    def _find_numbered(self, sender: str, name: str, number: int) -> Receipt | None:
-        receipts = self._numbered.get(sender, name)
+    def _find_by_numbered_key(self, sender: str, name: str, number: int) -> IdempotencyReceipt | None:
+        receipts = self._receipts_by_key_prefix.get(sender, name)
         if receipts is None and sender:
             # In Kafka topics, earlier versions stored a digest of the sender and the name
             digest = hashlib.blake2b(f"{sender} {name}".encode(errors="replace"), digest_size=16)
-            receipts = self._numbered.get("", digest.hexdigest())
+            receipts = self._receipts_by_key_prefix.get("", digest.hexdigest())
         if receipts is None:
             return None
         if number not in receipts and number < max(receipts):
-            raise KeyOutOfOrder(
+            raise IdempotencyKeyOutOfOrder(
                 f"the Idempotency-Key '{name}:{number}' has a lower number than '{name}:{max(receipts)}', so this "
                 "request was not applied; keys of the form NAME:NUMBER must count up, other keys may come in any order"
             )
         return receipts.get(number)
 
-    def _is_expired(self, receipt: Receipt) -> bool:
-        return self._clock() * 1000 - receipt.time_ms > self._keep_ms
+    def _is_expired(self, receipt: IdempotencyReceipt) -> bool:
+        return self._clock() * 1000 - receipt.applied_at_ms > self._retention_ms

@@ -21,19 +21,19 @@ from pyoxigraph import (
     Triple,
 )
 
-from triplewire.broker.errors import OverBudget, RequestTooLarge
+from triplewire.broker.errors import RequestTooLarge, TimeBudgetExceeded
 from triplewire.broker.model import Bindings, QueryForm, Row, VariableValues
 from triplewire.broker.readers.query import ValidatedQuery
-from triplewire.broker.wire.media import JSON, N_TRIPLES, ResponseFormat
+from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, ResponseFormat
 
 QueryRunner: TypeAlias = Callable[[ValidatedQuery], Bindings]
 
 _T = TypeVar("_T")
-_MAX_VALUES_ROWS = 1000
-_ROWS_PER_CLOCK_CHECK = 64
+_MAX_ROWS_PER_VALUES_CLAUSE = 1000
+_ROWS_PER_CPU_TIME_CHECK = 64
 
 
-def evaluate_with_values(
+def evaluate_with_variable_values(
     query: ValidatedQuery, given: Sequence[VariableValues] | None, as_values: bool, run_query: QueryRunner
 ) -> Bindings:
     """Evaluate a query once for each set of variable values in `given`, and concatenate the rows.
@@ -41,8 +41,8 @@ def evaluate_with_values(
     If `given` is None, the query is evaluated once, unrestricted. `run_query` evaluates one variant of the query.
     """
     if given is None:
-        return run_query(query.with_time_and_values())
-    results = [run_query(variant) for variant in _build_query_variants(query, given, as_values)]
+        return run_query(query.with_now_and_values_clause())
+    results = [run_query(variant) for variant in _build_queries_for_values(query, given, as_values)]
     if len(results) == 1:
         return results[0]
     if not results:
@@ -50,7 +50,7 @@ def evaluate_with_values(
     return Bindings(results[0].vars, tuple(chain.from_iterable(result.rows for result in results)))
 
 
-def _build_query_variants(
+def _build_queries_for_values(
     query: ValidatedQuery, given: Sequence[VariableValues], as_values: bool
 ) -> Iterable[ValidatedQuery]:
     """Yield queries that together cover all sets of variable values.
@@ -63,12 +63,12 @@ def _build_query_variants(
         if as_values and all(isinstance(term, NamedNode | Literal) for term in assignment.values()):
             inlined.append(assignment)
         else:
-            yield query.with_substitutions(assignment).with_time_and_values()
-    for start in range(0, len(inlined), _MAX_VALUES_ROWS):
-        batch = inlined[start : start + _MAX_VALUES_ROWS]
+            yield query.with_substitutions(assignment).with_now_and_values_clause()
+    for start in range(0, len(inlined), _MAX_ROWS_PER_VALUES_CLAUSE):
+        batch = inlined[start : start + _MAX_ROWS_PER_VALUES_CLAUSE]
         rows = " ".join([f"({' '.join(map(str, assignment.values()))})" for assignment in batch])
         values_clause = f" VALUES ({' '.join(map(str, batch[0]))}) {{ {rows} }} "
-        yield query.with_time_and_values(values_clause)
+        yield query.with_now_and_values_clause(values_clause)
 
 
 def collect_bindings(
@@ -84,20 +84,22 @@ def collect_bindings(
         return Bindings(("boolean",), ((Literal(bool(result)),),))
     if isinstance(result, QuerySolutions):
         variables = tuple(variable.value for variable in result.variables)
-        return Bindings(variables, tuple(_enforce_limits(map(tuple, result), max_rows, max_cpu_s)))
+        return Bindings(
+            variables, tuple(_enforce_row_and_cpu_limits(map(tuple, result), max_rows, max_cpu_s))
+        )
     return _collect_triples(result, max_rows, max_cpu_s)
 
 
 def _collect_triples(
     triples: Iterable[Triple | Quad], max_rows: int, max_cpu_s: float | None = None
 ) -> Bindings:
-    rows = _enforce_limits(
+    rows = _enforce_row_and_cpu_limits(
         ((triple.subject, triple.predicate, triple.object) for triple in triples), max_rows, max_cpu_s
     )
     return Bindings(("subject", "predicate", "object"), tuple(dict.fromkeys(rows)))
 
 
-def _enforce_limits(rows: Iterable[Row], max_rows: int, max_cpu_s: float | None) -> Iterable[Row]:
+def _enforce_row_and_cpu_limits(rows: Iterable[Row], max_rows: int, max_cpu_s: float | None) -> Iterable[Row]:
     for count, row in enumerate(rows if max_cpu_s is None else limit_cpu_time(rows, max_cpu_s), 1):
         if count > max_rows:
             raise RequestTooLarge(f"the answer has more than {max_rows} rows (limits.answer_rows)")
@@ -105,41 +107,43 @@ def _enforce_limits(rows: Iterable[Row], max_rows: int, max_cpu_s: float | None)
 
 
 def limit_cpu_time(rows: Iterable[_T], max_cpu_s: float) -> Iterable[_T]:
-    """Yield the rows, and raise `OverBudget` once this thread has spent `max_cpu_s` seconds on them."""
+    """Yield the rows, and raise `TimeBudgetExceeded` once this thread has spent `max_cpu_s` seconds on them."""
     deadline = 0.0
     for count, row in enumerate(rows, 1):
         yield row
-        if not count % _ROWS_PER_CLOCK_CHECK:
+        if not count % _ROWS_PER_CPU_TIME_CHECK:
             now = time.thread_time()  # not read earlier, because that costs more than the first rows
             deadline = deadline or now + max_cpu_s
             if now > deadline:
-                raise OverBudget("the query takes too long for the core thread")
+                raise TimeBudgetExceeded("the query takes too long for the core thread")
 
 
-class RowCollector:
+class ResultRowCollector:
     """A sink that buffers the output of a reader process and parses it into rows."""
 
     def __init__(self, max_bytes: int, setting: str = "limits.subscription_bytes") -> None:
         self._max_bytes = max_bytes
-        self._limit_setting = setting
+        self._limit_setting_name = setting
         self._chunks: list[bytes] = []
         self._received_bytes = 0
-        self._is_graph = False
+        self._is_graph_result = False
 
     def choose_format(self, form: QueryForm) -> ResponseFormat:
         """Return a format that preserves every term, including the labels of blank nodes."""
-        return N_TRIPLES if form.is_graph else JSON
+        return N_TRIPLES if form.returns_triples else JSON_RESULTS_FORMAT
 
     def start(self, form: QueryForm, format_: ResponseFormat) -> None:  # noqa: ARG002 - the format is the one from `choose_format`
         """Record whether the results are triples or rows."""
-        self._is_graph = form.is_graph
+        self._is_graph_result = form.returns_triples
 
     def write(self, data: bytes) -> int:
         """Buffer a chunk of output. Raise `RequestTooLarge` if the total exceeds the byte limit."""
         self._chunks.append(data)
         self._received_bytes += len(data)
         if self._received_bytes > self._max_bytes:
-            raise RequestTooLarge(f"the answer has more than {self._max_bytes} bytes ({self._limit_setting})")
+            raise RequestTooLarge(
+                f"the answer has more than {self._max_bytes} bytes ({self._limit_setting_name})"
+            )
         return len(data)
 
     def parse_dry_run_rows(self) -> list[Row]:
@@ -150,7 +154,7 @@ class RowCollector:
         """Parse the buffered output into `Bindings`. Raise `RequestTooLarge` if it has more than `max_rows` rows."""
         data = b"".join(self._chunks)
         self._chunks = []
-        if self._is_graph:
+        if self._is_graph_result:
             return _collect_triples(pyoxigraph.parse(data, format=RdfFormat.N_TRIPLES), max_rows)
         return collect_bindings(
             pyoxigraph.parse_query_results(data, format=QueryResultsFormat.JSON), max_rows

@@ -35,14 +35,14 @@ HEALTH_COMPONENTS = (
     "inputs",
 )
 # Only restarting the process recovers from a failure of this component.
-_FATAL_COMPONENT = "core"
+_COMPONENT_REQUIRING_RESTART = "core"
 
 
 @dataclass(frozen=True, slots=True)
 class ComponentFailure:
-    """Failure of one of `HEALTH_COMPONENTS`. `since` is in seconds since the epoch."""
+    """Failure of one of `HEALTH_COMPONENTS`. `failing_since` is in seconds since the epoch."""
 
-    since: float
+    failing_since: float
     reason: str
 
 
@@ -51,35 +51,39 @@ class HealthMonitor:
 
     def __init__(self, poll_failures: Callable[[], Mapping[str, str]]) -> None:
         """Create a monitor. `poll_failures` returns the reason for each component that is failing now."""
-        self._poll_failures = poll_failures
-        self._problems: dict[str, ComponentFailure] = {}
+        self._get_failure_reasons = poll_failures
+        self._failures_by_component: dict[str, ComponentFailure] = {}
 
-    def problems(self) -> dict[str, ComponentFailure]:
+    def poll_component_failures(self) -> dict[str, ComponentFailure]:
         """Poll and return the current failures, and log new failures and recoveries."""
-        previous, now = self._problems, time.time()
-        reasons = self._poll_failures()
+        previous, now = self._failures_by_component, time.time()
+        reasons = self._get_failure_reasons()
         assert reasons.keys() <= set(HEALTH_COMPONENTS), reasons
-        self._problems = {
+        self._failures_by_component = {
             component: ComponentFailure(
-                previous[component].since if component in previous else now, reasons[component]
+                previous[component].failing_since if component in previous else now, reasons[component]
             )
             for component in HEALTH_COMPONENTS
             if component in reasons
         }
-        for component in self._problems.keys() - previous.keys():
+        for component in self._failures_by_component.keys() - previous.keys():
             log.error("%s: %s", component, reasons[component])
-        for component in previous.keys() - self._problems.keys():
-            log.warning("%s: recovered after %.0f s", component, now - previous[component].since)
-        return self._problems
+        for component in previous.keys() - self._failures_by_component.keys():
+            log.warning("%s: recovered after %.0f s", component, now - previous[component].failing_since)
+        return self._failures_by_component
 
     def report(self) -> dict[str, Any]:
-        """Return the overall `status` and the current `problems`, as they appear in `/health`."""
-        problems = self.problems()
+        """Return the overall `status` and the current `poll_component_failures`, as they appear in `/health`."""
+        problems = self.poll_component_failures()
         return {
-            "status": "stuck" if _FATAL_COMPONENT in problems else "degraded" if problems else "ok",
+            "status": "stuck"
+            if _COMPONENT_REQUIRING_RESTART in problems
+            else "degraded"
+            if problems
+            else "ok",
             "problems": {
                 component: {
-                    "since": datetime.fromtimestamp(problem.since, UTC).isoformat(timespec="seconds"),
+                    "since": datetime.fromtimestamp(problem.failing_since, UTC).isoformat(timespec="seconds"),
                     "reason": problem.reason,
                 }
                 for component, problem in problems.items()

@@ -17,60 +17,60 @@ from functools import lru_cache
 from .tracing import CURRENT_TRACE
 
 # Pass as `extra` to list an INFO line in GET /errors, which otherwise shows only warnings and errors.
-FAILURE = {"is_failure": True}
+FAILED_REQUEST_LOG_EXTRA = {"is_failure": True}
 
 _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
-_write: Callable[[str], object] | None = None  # writes text lines; set by `configure`
+_write_log_text: Callable[[str], object] | None = None  # writes text lines; set by `configure`
 _buffered_lines: deque[tuple[float, str, str, tuple[object, ...]]] = deque()
 
 
-def configure(level: str, log_format: str) -> None:
+def configure_logging(level: str, log_format: str) -> None:
     """Configure logging to standard error at `level`, in the format `text` or `json`."""
     # These record attributes are never shown, and take half the time of a line (logging HOWTO, "Optimization").
     for name in ("logThreads", "logProcesses", "logMultiprocessing", "logAsyncioTasks"):
         setattr(logging, name, False)
     setattr(logging, "_srcfile", None)  # noqa: B010 - skips the lookup of the caller's source line
-    global _write  # noqa: PLW0603 - logging is process-wide anyway
-    _write = None if log_format == "json" else sys.stderr.write
+    global _write_log_text  # noqa: PLW0603 - logging is process-wide anyway
+    _write_log_text = None if log_format == "json" else sys.stderr.write
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonLinesFormatter() if log_format == "json" else logging.Formatter(_TEXT_FORMAT))
-    handler.addFilter(flush_buffered)
-    atexit.register(flush_buffered)
+    handler.addFilter(flush_buffered_log_lines)
+    atexit.register(flush_buffered_log_lines)
     os.register_at_fork(after_in_child=_buffered_lines.clear)
     logging.basicConfig(level=level.upper(), handlers=[handler])
 
 
 def log_buffered(logger: logging.Logger, message: str, arguments: tuple[object, ...]) -> bool:
-    """Log like `logger.info`, but much cheaper, by buffering text lines until `flush_buffered` or any other log line.
+    """Log like `logger.info`, but much cheaper, by buffering text lines until `flush_buffered_log_lines` or any other log line.
 
     Return whether the line is the first in the buffer.
     """
     if not logger.isEnabledFor(logging.INFO):
         return False
-    if _write is None:
+    if _write_log_text is None:
         logger.info(message, *arguments)
         return False
     _buffered_lines.append((time.time(), logger.name, message, arguments))
     return len(_buffered_lines) == 1
 
 
-def flush_buffered(_: logging.LogRecord | None = None) -> bool:
+def flush_buffered_log_lines(_: logging.LogRecord | None = None) -> bool:
     """Write the buffered log lines, from any thread. Always return True, so that it can serve as a logging filter."""
     lines = []
     with contextlib.suppress(IndexError):
         while True:
             timestamp, name, message, arguments = _buffered_lines.popleft()
             lines.append(
-                f"{_format_second(int(timestamp))},{int(timestamp % 1 * 1000):03d} INFO {name} {message % arguments}\n"
+                f"{_format_timestamp_to_second(int(timestamp))},{int(timestamp % 1 * 1000):03d} INFO {name} {message % arguments}\n"
             )
-    if lines and _write is not None:
+    if lines and _write_log_text is not None:
         with contextlib.suppress(OSError, ValueError):  # standard error is closed
-            _write("".join(lines))
+            _write_log_text("".join(lines))
     return True
 
 
 @lru_cache(maxsize=1)
-def _format_second(timestamp: int) -> str:
+def _format_timestamp_to_second(timestamp: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(timestamp))
 
 

@@ -26,15 +26,28 @@ else:
     Collector = object
 
 _T = TypeVar("_T")
-_MAX_PENDING_VALUES = 512  # recorded values that have not been summed yet
+_MAX_UNAGGREGATED_VALUES = 512  # recorded values that have not been summed yet
 
 # From half a millisecond to a minute. The buckets for the disk start at a tenth of a millisecond.
 DURATION_BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
 _DISK_DURATION_BUCKETS_S = (0.0001, 0.00025, *DURATION_BUCKETS_S[:-2])
 
-GATE_LABELS = ("http", "websocket", "stream")
+PROTOCOL_LABEL_VALUES = ("http", "websocket", "stream")
 # Other statuses are reported as 4xx or 5xx, to bound the number of label values.
-STATUS_LABELS = ("400", "401", "403", "404", "405", "406", "413", "415", "429", "500", "503", "504")
+HTTP_STATUS_LABEL_VALUES = (
+    "400",
+    "401",
+    "403",
+    "404",
+    "405",
+    "406",
+    "413",
+    "415",
+    "429",
+    "500",
+    "503",
+    "504",
+)
 
 
 class Counter(Collector):
@@ -50,15 +63,15 @@ class Counter(Collector):
     @property
     def value(self) -> int:
         """Current total of the counter."""
-        self._sum_pending()
+        self._add_pending_amounts_to_total()
         return self._sum
 
     def inc(self, amount: int = 1) -> None:
         """Increase the counter by `amount`."""
         pending = self._pending_amounts
         pending.append(amount)
-        if len(pending) > _MAX_PENDING_VALUES:
-            self._sum_pending()
+        if len(pending) > _MAX_UNAGGREGATED_VALUES:
+            self._add_pending_amounts_to_total()
 
     def collect(self) -> list[Metric]:
         """Return the counter as a Prometheus metric family."""
@@ -66,9 +79,9 @@ class Counter(Collector):
 
         return [CounterMetricFamily(self._name.removesuffix("_total"), self._description, value=self.value)]
 
-    def _sum_pending(self) -> None:
+    def _add_pending_amounts_to_total(self) -> None:
         with self._lock:
-            self._sum += sum(_drain(self._pending_amounts))
+            self._sum += sum(_drain_deque(self._pending_amounts))
 
 
 class LabeledCounter(Collector):
@@ -104,18 +117,18 @@ class Histogram(Collector):
         """Create a histogram with ascending upper `bounds`, and one more bucket for larger values."""
         self._name = name
         self._description = description
-        self._bounds = tuple(bounds)
+        self._bucket_upper_bounds = tuple(bounds)
         self._lock = threading.Lock()
         self._pending_values: deque[float] = deque()
-        self._bucket_counts = [0] * (len(self._bounds) + 1)
+        self._bucket_counts = [0] * (len(self._bucket_upper_bounds) + 1)
         self._sum = 0.0
 
     def observe(self, value: float) -> None:
         """Record one value in the histogram."""
         pending = self._pending_values
         pending.append(value)
-        if len(pending) > _MAX_PENDING_VALUES:
-            self._sum_pending()
+        if len(pending) > _MAX_UNAGGREGATED_VALUES:
+            self._add_pending_values_to_buckets()
 
     @contextmanager
     def time(self) -> Iterator[None]:
@@ -131,26 +144,26 @@ class Histogram(Collector):
         from prometheus_client.core import HistogramMetricFamily  # noqa: PLC0415 - imported lazily
         from prometheus_client.utils import floatToGoString  # noqa: PLC0415 - imported lazily
 
-        self._sum_pending()
+        self._add_pending_values_to_buckets()
         with self._lock:
             counts, total = list(accumulate(self._bucket_counts)), self._sum
-        bounds = [*map(floatToGoString, self._bounds), "+Inf"]
+        bounds = [*map(floatToGoString, self._bucket_upper_bounds), "+Inf"]
         buckets = list(zip(bounds, counts, strict=True))
         return [HistogramMetricFamily(self._name, self._description, buckets=buckets, sum_value=total)]
 
-    def _sum_pending(self) -> None:
+    def _add_pending_values_to_buckets(self) -> None:
         with self._lock:
-            values = sorted(_drain(self._pending_values))
+            values = sorted(_drain_deque(self._pending_values))
             self._sum += sum(values)
             count_below = 0
-            for index, bound in enumerate(self._bounds):
+            for index, bound in enumerate(self._bucket_upper_bounds):
                 count_within = bisect_right(values, bound)
                 self._bucket_counts[index] += count_within - count_below
                 count_below = count_within
             self._bucket_counts[-1] += len(values) - count_below
 
 
-def _drain(pending: deque[_T]) -> list[_T]:
+def _drain_deque(pending: deque[_T]) -> list[_T]:
     """Remove and return the values that are now in the deque. Other threads may keep appending."""
     return [pending.popleft() for _ in range(len(pending))]
 
@@ -166,10 +179,10 @@ def duration_histogram(
     return Histogram(f"triplewire_{name}", description, bounds)
 
 
-QUERY_SECONDS = duration_histogram(
+QUERY_DURATION_HISTOGRAM = duration_histogram(
     "query_seconds", "Time from a query's admission to the last byte of its results"
 )
-SYNC_SECONDS = duration_histogram(
+JOURNAL_FSYNC_DURATION_HISTOGRAM = duration_histogram(
     "journal_sync_seconds", "Time to make appended journal records durable (fsync)", _DISK_DURATION_BUCKETS_S
 )
 _JOURNAL_FAILURES = _labeled_counter("journal_failures_total", "Failed journal operations", "operation")
@@ -180,25 +193,29 @@ _NOTIFICATION_ROWS = _labeled_counter(
 _ERROR_RESPONSES = _labeled_counter(
     "errors_total", "Requests that received an error response", "gate", "status"
 )
-_TOKEN_EVENTS = _labeled_counter("tokens_total", "Tokens that were issued, were renewed or expired", "event")
+_ACCESS_TOKEN_COUNTERS = _labeled_counter(
+    "tokens_total", "Tokens that were issued, were renewed or expired", "event"
+)
 _SLOW_SUBSCRIBERS = _labeled_counter("slow_subscribers_total", "Subscribers that read too slowly", "outcome")
-STREAM_BYTES = Counter(
+STREAM_EVENT_BYTES_ACCEPTED = Counter(
     "triplewire_stream_items_bytes_total", "Stored size of the events that streams have accepted"
 )
 _TRACE_SPANS = _labeled_counter(
     "trace_spans_total", "Trace spans that were sent, failed or were dropped", "outcome"
 )
 
-APPEND_FAILED, SYNC_FAILED = (_JOURNAL_FAILURES.labels(label) for label in ("append", "sync"))
+JOURNAL_APPEND_FAILURES, JOURNAL_FSYNC_FAILURES = (
+    _JOURNAL_FAILURES.labels(label) for label in ("append", "sync")
+)
 QUADS_INSERTED, QUADS_DELETED = (_CHANGED_QUADS.labels(label) for label in ("inserted", "deleted"))
-INITIAL_ROWS, ADDED_ROWS, REMOVED_ROWS = (
+INITIAL_RESULT_ROWS_NOTIFIED, ADDED_ROWS_NOTIFIED, REMOVED_ROWS_NOTIFIED = (
     _NOTIFICATION_ROWS.labels(label) for label in ("first", "added", "removed")
 )
 TOKENS_ISSUED, TOKENS_RENEWED, TOKENS_EXPIRED = (
-    _TOKEN_EVENTS.labels(label) for label in ("issued", "renewed", "ran_out")
+    _ACCESS_TOKEN_COUNTERS.labels(label) for label in ("issued", "renewed", "ran_out")
 )
 # "composed": the subscriber's queued notifications were coalesced. "closed": the subscriber was disconnected.
-SLOW_SUBSCRIBERS_COALESCED, SLOW_SUBSCRIBERS_CLOSED = (
+SLOW_SUBSCRIBERS_COALESCED, SLOW_SUBSCRIBERS_DISCONNECTED = (
     _SLOW_SUBSCRIBERS.labels(label) for label in ("composed", "closed")
 )
 SPANS_SENT, SPANS_FAILED, SPANS_DROPPED = (
@@ -206,25 +223,25 @@ SPANS_SENT, SPANS_FAILED, SPANS_DROPPED = (
 )
 _ERROR_COUNTERS = {
     (gate, status): _ERROR_RESPONSES.labels(gate, status)
-    for gate in GATE_LABELS
-    for status in (*STATUS_LABELS, "4xx", "5xx")
+    for gate in PROTOCOL_LABEL_VALUES
+    for status in (*HTTP_STATUS_LABEL_VALUES, "4xx", "5xx")
 }
 
 ALL_METRICS: tuple[Counter | LabeledCounter | Histogram, ...] = (
-    QUERY_SECONDS,
-    SYNC_SECONDS,
+    QUERY_DURATION_HISTOGRAM,
+    JOURNAL_FSYNC_DURATION_HISTOGRAM,
     _JOURNAL_FAILURES,
     _CHANGED_QUADS,
     _NOTIFICATION_ROWS,
     _ERROR_RESPONSES,
-    _TOKEN_EVENTS,
+    _ACCESS_TOKEN_COUNTERS,
     _SLOW_SUBSCRIBERS,
-    STREAM_BYTES,
+    STREAM_EVENT_BYTES_ACCEPTED,
     _TRACE_SPANS,
 )
 
 
 def count_error_response(gate: str, status: int) -> None:
-    """Count an error response with HTTP `status` from one of the gates in `GATE_LABELS`."""
+    """Count an error response with HTTP `status` from one of the gates in `PROTOCOL_LABEL_VALUES`."""
     counter = _ERROR_COUNTERS.get((gate, str(status)))
     (counter or _ERROR_COUNTERS[gate, "5xx" if status >= 500 else "4xx"]).inc()

@@ -24,7 +24,7 @@ from .tracing import Trace
 
 log = logging.getLogger("triplewire.broker.tracing")
 
-_EXPORT_BATCH_SPANS = 512
+_MAX_SPANS_PER_EXPORT_BATCH = 512
 _OTLP_TRACES_PATH: Final = "/v1/traces"  # OTLP specification, OTLP/HTTP request
 
 
@@ -46,20 +46,20 @@ class Tracer:
         """Create a tracer that exports to `tracing.endpoint`, or to `exporter` in tests."""
         self._config = config
         exporter = exporter or OTLPSpanExporter(traces_url(config.endpoint), timeout=config.timeout_s)
-        self._sender = SpanSender(exporter, config)
+        self._span_sender = SpanSender(exporter, config)
         resource = Resource.create({"service.name": config.service, "service.version": version("triplewire")})
         # The caller's sampling decision applies to the whole trace. Only traces that start here are sampled by
         # ratio.
         sampler = ParentBased(TraceIdRatioBased(config.sample))
         # Do not keep the provider: while it lives, it starts threads in every forked process, such as a reader.
         provider = TracerProvider(sampler, resource, shutdown_on_exit=False)
-        provider.add_span_processor(self._sender)
-        self._tracer = provider.get_tracer("triplewire", version("triplewire"))
+        provider.add_span_processor(self._span_sender)
+        self._opentelemetry_tracer = provider.get_tracer("triplewire", version("triplewire"))
 
     def start_trace(self, traceparent: str | None, tracestate: str | None) -> Trace | None:
         """Start a trace, as a child of the request's trace headers if present. Return None if it is not sampled."""
         carrier = {"traceparent": traceparent or "", "tracestate": tracestate or ""}
-        span = self._tracer.start_span(
+        span = self._opentelemetry_tracer.start_span(
             "update", context=_W3C_PROPAGATOR.extract(carrier), kind=SpanKind.SERVER
         )
         return _SampledTrace(span, self._config.spans) if span.is_recording() else None
@@ -76,12 +76,12 @@ class Tracer:
         parent_context = set_span_in_context(span)
         for name, start_ns, end_ns, attributes in child_spans:
             span_attributes = {f"triplewire.{key}": value for key, value in attributes.items()}
-            child = self._tracer.start_span(
+            child = self._opentelemetry_tracer.start_span(
                 name, context=parent_context, start_time=start_ns, attributes=span_attributes
             )
             child.end(end_ns)
-        if trace.dropped_spans:
-            span.set_attribute("triplewire.steps_left_out", trace.dropped_spans)
+        if trace.dropped_span_count:
+            span.set_attribute("triplewire.steps_left_out", trace.dropped_span_count)
         if failure is not None:
             code, status = failure
             span.set_attributes({"error.type": code, "http.response.status_code": status})
@@ -92,7 +92,7 @@ class Tracer:
 
     def close(self) -> None:
         """Export the queued spans, waiting at most `tracing.timeout_s`."""
-        self._sender.shutdown()
+        self._span_sender.shutdown()
 
 
 class SpanSender(SpanProcessor):
@@ -116,7 +116,7 @@ class SpanSender(SpanProcessor):
             metrics.SPANS_DROPPED.inc()
             return
         self._queued_spans.append(span)
-        if len(self._queued_spans) >= _EXPORT_BATCH_SPANS:
+        if len(self._queued_spans) >= _MAX_SPANS_PER_EXPORT_BATCH:
             self._wake_event.set()
 
     def shutdown(self) -> None:
@@ -136,7 +136,8 @@ class SpanSender(SpanProcessor):
     def _export_queued_spans(self) -> None:
         while self._queued_spans:
             batch = [
-                self._queued_spans.popleft() for _ in range(min(_EXPORT_BATCH_SPANS, len(self._queued_spans)))
+                self._queued_spans.popleft()
+                for _ in range(min(_MAX_SPANS_PER_EXPORT_BATCH, len(self._queued_spans)))
             ]
             try:
                 sent = self._exporter.export(batch) is SpanExportResult.SUCCESS

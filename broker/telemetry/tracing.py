@@ -30,7 +30,7 @@ class Trace:
         """Start a trace. `traceparent` is the header to send to other brokers (W3C Trace Context, 3.2)."""
         self.traceparent = traceparent
         self.spans: list[RecordedSpan] = []
-        self.dropped_spans = 0
+        self.dropped_span_count = 0
         self._max_spans = max_spans
         self._span_start_ns = time.time_ns()
 
@@ -39,7 +39,7 @@ class Trace:
         """The trace ID as 32 hexadecimal digits, or an empty string if there is no `traceparent`."""
         return self.traceparent[3:35]
 
-    def resume(self) -> None:
+    def restart_span_timer(self) -> None:
         """Start the next span now, so that the time since the last span belongs to no span."""
         self._span_start_ns = time.time_ns()
 
@@ -50,7 +50,7 @@ class Trace:
             # The system clock may have been set back.
             self.spans.append(RecordedSpan(name, min(self._span_start_ns, now), now, attributes))
         else:
-            self.dropped_spans += 1
+            self.dropped_span_count += 1
         self._span_start_ns = now
 
 
@@ -58,7 +58,7 @@ class Trace:
 CURRENT_TRACE: ContextVar[Trace | None] = ContextVar("triplewire.course", default=None)
 
 
-def parent_headers() -> dict[str, str]:
+def build_traceparent_headers() -> dict[str, str]:
     """Return the headers that make an outgoing request part of the current trace."""
     trace = CURRENT_TRACE.get()
     return {"traceparent": trace.traceparent} if trace is not None and trace.traceparent else {}

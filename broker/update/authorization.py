@@ -14,29 +14,29 @@ from dataclasses import replace
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.errors import Forbidden
-from triplewire.broker.rights import DEFAULT_GRAPH, Rights, graph_key
+from triplewire.broker.rights import DEFAULT_GRAPH, Rights, graph_name_for_rights
 from triplewire.broker.sparql import placeholders
-from triplewire.broker.sparql.parser import Rewriter, parse_pattern
+from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_group_pattern
 from triplewire.broker.sparql.texts import parse_named_node
-from triplewire.broker.sparql.tree import InGraph, walk
+from triplewire.broker.sparql.tree import NamedGraphPattern, walk
 
 from .operations import (
     ClearOperation,
     CreateOperation,
+    GraphTransferOperation,
     GraphWildcard,
     LoadOperation,
     ModifyOperation,
     Operation,
-    TransferOperation,
     VisibleGraphs,
 )
 from .templates import GraphRef
 
 # Stands for a graph that the client may not read. It is always empty, because no client can know its random name.
-HIDDEN_GRAPH = NamedNode(f"{placeholders.NAMESPACE}nowhere")
+UNREADABLE_GRAPH_PLACEHOLDER = NamedNode(f"{placeholders.IRI_NAMESPACE}nowhere")
 
 
-def apply_rights(operation: Operation, rights: Rights) -> Operation:
+def authorize_operation(operation: Operation, rights: Rights) -> Operation:
     """Return the operation as it applies to a client with these rights.
 
     Raises:
@@ -46,22 +46,26 @@ def apply_rights(operation: Operation, rights: Rights) -> Operation:
         case ModifyOperation():
             return (
                 operation
-                if rights.read is None
-                else replace(operation, visible_graphs=_compute_visible_graphs(operation, rights.read))
+                if rights.readable_graphs is None
+                else replace(
+                    operation, visible_graphs=_compute_visible_graphs(operation, rights.readable_graphs)
+                )
             )
-        case ClearOperation(target=target):
+        case ClearOperation(target_graph=target):
             if isinstance(target, GraphWildcard):
-                if rights.write is not None:
+                if rights.writable_graphs is not None:
                     raise Forbidden(f"{target.value} is more graphs than this client may write")
                 return operation
             check_graph_permission(target, rights.may_write, "emptied")
-            return replace(operation, silent=operation.silent or not rights.may_read(graph_key(target)))
+            return replace(
+                operation, silent=operation.silent or not rights.may_read(graph_name_for_rights(target))
+            )
         case CreateOperation(graph=graph):
             check_graph_permission(graph, rights.may_append, "created")
             return replace(operation, silent=operation.silent or not rights.may_read(graph.value))
-        case LoadOperation(target=target):
+        case LoadOperation(target_graph=target):
             check_graph_permission(target, rights.may_append, "added to")
-        case TransferOperation(kind, source, target):
+        case GraphTransferOperation(kind, source, target):
             check_graph_permission(source, rights.may_read, "read")
             check_graph_permission(
                 target, rights.may_append if kind == "ADD" else rights.may_write, "written"
@@ -73,7 +77,7 @@ def apply_rights(operation: Operation, rights: Rights) -> Operation:
 
 def check_graph_permission(graph: GraphRef, is_permitted: Callable[[str], bool], action: str) -> None:
     """Raise `Forbidden` unless `is_permitted` accepts the graph. `action` is a participle for the message."""
-    name = graph_key(graph)
+    name = graph_name_for_rights(graph)
     if not is_permitted(name):
         raise Forbidden(
             f"{f'the graph <{name}>' if name else 'the default graph'} may not be {action} by this client"
@@ -86,12 +90,12 @@ def _compute_visible_graphs(operation: ModifyOperation, readable_graphs: frozens
         NamedNode(name) for name in sorted(readable_graphs) if name != DEFAULT_GRAPH
     ]
     default_graphs: Iterable[GraphRef]
-    if operation.using or operation.using_named:
-        default_graphs, named_graphs = operation.using, operation.using_named
+    if operation.using_graphs or operation.using_named_graphs:
+        default_graphs, named_graphs = operation.using_graphs, operation.using_named_graphs
     else:
         default_graphs = (operation.with_graph or DefaultGraph(),)
     return VisibleGraphs(
-        tuple(graph for graph in default_graphs if graph_key(graph) in readable_graphs),
+        tuple(graph for graph in default_graphs if graph_name_for_rights(graph) in readable_graphs),
         tuple(graph for graph in named_graphs if graph.value in readable_graphs),
     )
 
@@ -106,13 +110,15 @@ def restrict_named_graphs(where: str, named: Iterable[NamedNode]) -> str:
     """
     readable = frozenset(named)
     values = " ".join(sorted(map(str, readable)))
-    parsed = parse_pattern(where)
-    rewriter = Rewriter(parsed)
-    for node in walk(parsed.root):
-        if not isinstance(node, InGraph):
+    parsed = parse_group_pattern(where)
+    rewriter = SparqlTextRewriter(parsed)
+    for node in walk(parsed.syntax_tree):
+        if not isinstance(node, NamedGraphPattern):
             continue
-        if isinstance(node.name, str):
-            rewriter.insert_before(node.start, f"VALUES ?{node.name} {{ {values} }}")
-        elif parse_named_node(node.name.text) not in readable:
-            rewriter.replace(node.name.start, node.name.end, str(HIDDEN_GRAPH))
+        if isinstance(node.graph_name, str):
+            rewriter.insert_before(node.keyword_offset, f"VALUES ?{node.graph_name} {{ {values} }}")
+        elif parse_named_node(node.graph_name.text) not in readable:
+            rewriter.replace(
+                node.graph_name.start_offset, node.graph_name.end_offset, str(UNREADABLE_GRAPH_PLACEHOLDER)
+            )
     return rewriter.text()

@@ -21,33 +21,37 @@ from triplewire.broker.sparql.long_texts import iter_chunks
 _XSD_STRING = NamedNode(f"{XSD}string")
 # These patterns match only canonical forms, though not all of them: no redundant sign, zero or fraction, no hour
 # 24, no February 31.
-_MONTH_AND_DAY = (
+_MONTH_AND_DAY_PATTERN = (
     "(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31"
 )
-_CANONICAL_PATTERNS = {
+_CANONICAL_LITERAL_PATTERNS = {
     "boolean": "true|false",
     "integer": "0|-?[1-9][0-9]{0,17}",
     "decimal": r"0|-?[1-9][0-9]{0,14}|-?(?:0|[1-9][0-9]{0,14})\.[0-9]{0,2}[1-9]",
     # At most 15 and 6 digits, which doubles and floats preserve for every number.
     "double": r"0|-?[1-9][0-9]{0,8}|-?(?:0|[1-9][0-9]{0,8})\.[0-9]{0,5}[1-9]",
     "float": r"0|-?[1-9][0-9]{0,5}|-?(?:0|[1-9][0-9]{0,3})\.[0-9]?[1-9]",
-    "dateTime": rf"[1-9][0-9]{{3}}-(?:{_MONTH_AND_DAY})T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{0,8}}[1-9])?"
+    "dateTime": rf"[1-9][0-9]{{3}}-(?:{_MONTH_AND_DAY_PATTERN})T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{0,8}}[1-9])?"
     "(?:Z|[+-](?:0[1-9]|1[0-3]):[03]0)?",
 }
 _CANONICAL_REGEX_BY_DATATYPE = {
-    NamedNode(f"{XSD}{name}"): re.compile(form) for name, form in _CANONICAL_PATTERNS.items()
+    NamedNode(f"{XSD}{name}"): re.compile(form) for name, form in _CANONICAL_LITERAL_PATTERNS.items()
 }
 # Matches, in N-Quads, an object with an XSD datatype that has none of the canonical forms above.
-_NONCANONICAL_LITERAL = re.compile(
+_NONCANONICAL_LITERAL_REGEX = re.compile(
     (
         '> "(?!'
-        + "|".join(rf'(?:{form})"\^\^<{re.escape(XSD)}{name}>' for name, form in _CANONICAL_PATTERNS.items())
+        + "|".join(
+            rf'(?:{form})"\^\^<{re.escape(XSD)}{name}>' for name, form in _CANONICAL_LITERAL_PATTERNS.items()
+        )
         + rf')[^"\\]*+(?:\\.[^"\\]*+)*+"\^\^<{re.escape(XSD)}'
     ).encode()
 )
 
-_MAX_UNCHECKED_CHARS = TermTooLong.MAX_BYTES // 6  # a character takes at most six bytes when it is escaped
-_QUOTE_BYTES = 2
+_MAX_CHARS_WITHOUT_LENGTH_CHECK = (
+    TermTooLong.MAX_BYTES // 6
+)  # a character takes at most six bytes when it is escaped
+_ENCLOSING_QUOTES_BYTE_COUNT = 2
 _N_QUADS = RdfFormat.N_QUADS
 
 
@@ -68,14 +72,14 @@ def canonicalize_quads(quads: Iterable[Quad]) -> list[Quad]:
     return canonical_quads
 
 
-def are_canonical(quads: list[Quad]) -> bool:
+def are_quads_canonical(quads: list[Quad]) -> bool:
     """Return whether all quads are certainly canonical. This serializes them together, so it is for small lists only."""
     text = pyoxigraph.serialize(quads, format=_N_QUADS)
     assert text is not None
     return (
-        _NONCANONICAL_LITERAL.search(text) is None
+        _NONCANONICAL_LITERAL_REGEX.search(text) is None
         and b"<<(" not in text
-        and len(text) <= _MAX_UNCHECKED_CHARS
+        and len(text) <= _MAX_CHARS_WITHOUT_LENGTH_CHECK
     )
 
 
@@ -93,11 +97,11 @@ def check_term_lengths(terms: Iterable[Term | None]) -> None:
 
 def _check_text_length(text: str) -> None:
     """Raise `TermTooLong` if the text is too long once it is serialized with quotes and escapes."""
-    if len(text) > _MAX_UNCHECKED_CHARS:
+    if len(text) > _MAX_CHARS_WITHOUT_LENGTH_CHECK:
         serialized_bytes = sum(
-            len(str(Literal(chunk)).encode()) - _QUOTE_BYTES for chunk in iter_chunks(text, 0)
+            len(str(Literal(chunk)).encode()) - _ENCLOSING_QUOTES_BYTE_COUNT for chunk in iter_chunks(text, 0)
         )
-        if serialized_bytes + _QUOTE_BYTES >= TermTooLong.MAX_BYTES:
+        if serialized_bytes + _ENCLOSING_QUOTES_BYTE_COUNT >= TermTooLong.MAX_BYTES:
             raise TermTooLong
 
 
@@ -105,7 +109,7 @@ def may_be_noncanonical(term: Term) -> bool:
     """Return whether Oxigraph might store a term in another form. Raise `TermTooLong` if the term is too long."""
     if isinstance(term, Literal):
         datatype, text = term.datatype, term.value
-        if len(text) > _MAX_UNCHECKED_CHARS:
+        if len(text) > _MAX_CHARS_WITHOUT_LENGTH_CHECK:
             _check_text_length(text)
         if datatype == _XSD_STRING:
             return False

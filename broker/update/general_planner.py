@@ -17,32 +17,38 @@ from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.errors import CannotRunInline, MalformedRequest, RequestError
 from triplewire.broker.model import QuadDelta, Term, Update
-from triplewire.broker.sparql.long_values import LongValues
+from triplewire.broker.sparql.long_values import LargeValuesBlock
 from triplewire.broker.sparql.prologue import end_of_declarations, format_prefix_declarations
 
-from .authorization import apply_rights
-from .operations import DataOperation, LoadOperation, ModifyOperation, Operation, OperationParser
-from .plan import UpdatePlan, WhereSolvers
+from .authorization import authorize_operation
+from .operations import (
+    InsertOrDeleteDataOperation,
+    LoadOperation,
+    ModifyOperation,
+    Operation,
+    UpdateOperationParser,
+)
+from .plan import UpdateDeltaBuilder, WhereClauseSolvers
 from .templates import QuadTemplate
 
 
-class WhereEvaluator(Protocol):
+class WhereClauseEvaluator(Protocol):
     """Evaluator of the WHERE clauses of updates within the broker's time limits."""
 
-    is_inline: bool  # whether the update runs on the event loop, and so must not start anything slow
+    is_on_event_loop: bool  # whether the update runs on the event loop, and so must not start anything slow
 
-    def make_solver(self, update: str) -> Callable[..., Iterable[Iterable[Term | None]]]:
+    def make_where_clause_solver(self, update: str) -> Callable[..., Iterable[Iterable[Term | None]]]:
         """Return a function that evaluates the WHERE clauses of one update under a common deadline."""
 
     def release_store_lock(self) -> contextlib.AbstractContextManager[None]:
         """Release the store lock for a slow block that does not use the store."""
 
-    def pause(self) -> None:
+    def release_store_lock_briefly(self) -> None:
         """Release the store lock briefly, so that a waiting thread can fork a reader process."""
 
 
-class GeneralPlanner:
-    """The general planner, which handles every kind of update.
+class GeneralUpdatePlanner:
+    """A planner that computes the quads that any SPARQL update adds and removes, without writing them.
 
     Args:
         base_iri: The default base IRI.
@@ -56,16 +62,16 @@ class GeneralPlanner:
         base_iri: str,
         prefixes: Mapping[str, str],
         load_document: Callable[[str], list[Quad]],
-        evaluator: WhereEvaluator | None = None,
+        evaluator: WhereClauseEvaluator | None = None,
     ) -> None:
         self._load_document = load_document
-        self._evaluator = evaluator
+        self._where_evaluator = evaluator
         self._base_iri = base_iri
-        self._default_declarations = format_prefix_declarations(prefixes)
-        self.parser = OperationParser(prefixes, base_iri)
+        self._default_prefix_declarations = format_prefix_declarations(prefixes)
+        self.parser = UpdateOperationParser(prefixes, base_iri)
 
     def compute_delta(
-        self, store: pyoxigraph.Store, update: Update, long_values: LongValues | None = None
+        self, store: pyoxigraph.Store, update: Update, long_values: LargeValuesBlock | None = None
     ) -> QuadDelta:
         """Return the delta of an update that has passed the guard.
 
@@ -75,43 +81,53 @@ class GeneralPlanner:
             RequestError: The text is not an update, or one of its operations fails.
             SyntaxError: Oxigraph rejects a term or a pattern.
         """
-        operations, evaluator = self.parser.parse(update.sparql), self._evaluator
-        is_inline = evaluator is not None and evaluator.is_inline
+        operations, evaluator = self.parser.parse(update.sparql), self._where_evaluator
+        is_inline = evaluator is not None and evaluator.is_on_event_loop
         if is_inline and not all(
-            isinstance(operation, DataOperation | ModifyOperation) for operation in operations
+            isinstance(operation, InsertOrDeleteDataOperation | ModifyOperation) for operation in operations
         ):
             raise CannotRunInline  # the other operations may scan or load a whole graph
         authorized = [
-            apply_rights(_apply_protocol_dataset(operation, update), update.rights)
+            authorize_operation(_apply_using_graph_parameters(operation, update), update.rights)
             for operation in operations
         ]
-        resolved = [self._resolve_load(operation) for operation in authorized]
+        resolved = [self._convert_load_to_insert_data(operation) for operation in authorized]
         solvers = None
         if evaluator is not None:
-            solve = evaluator.make_solver(update.sparql)
-            solvers = WhereSolvers(solve, partial(solve, is_dry_run=True), evaluator.pause, long_values)
+            solve = evaluator.make_where_clause_solver(update.sparql)
+            solvers = WhereClauseSolvers(
+                solve, partial(solve, is_dry_run=True), evaluator.release_store_lock_briefly, long_values
+            )
         prologue = ""
         if long_values is not None:  # the rows were not parsed, so their prefixed names need the declarations
-            prologue = f"{self._default_declarations} {update.sparql[: end_of_declarations(update.sparql)]}"
-        return UpdatePlan(store, prologue, resolved, self._base_iri, update.rights, solvers).compute_delta()
+            prologue = (
+                f"{self._default_prefix_declarations} {update.sparql[: end_of_declarations(update.sparql)]}"
+            )
+        return UpdateDeltaBuilder(
+            store, prologue, resolved, self._base_iri, update.rights, solvers
+        ).compute_delta()
 
-    def _resolve_load(self, operation: Operation) -> Operation:
+    def _convert_load_to_insert_data(self, operation: Operation) -> Operation:
         """Replace a LOAD with an INSERT DATA of its document. Return other operations unchanged."""
         if not isinstance(operation, LoadOperation):
             return operation
         try:
             with (
-                contextlib.nullcontext() if self._evaluator is None else self._evaluator.release_store_lock()
+                contextlib.nullcontext()
+                if self._where_evaluator is None
+                else self._where_evaluator.release_store_lock()
             ):
-                quads = self._load_document(operation.source.value)
+                quads = self._load_document(operation.document_iri.value)
         except RequestError:
             if not operation.silent:
                 raise
             quads = []
-        return DataOperation(is_insert=True, template=QuadTemplate.from_triples(quads, operation.target))
+        return InsertOrDeleteDataOperation(
+            is_insert=True, quad_template=QuadTemplate.from_triples(quads, operation.target_graph)
+        )
 
 
-def _apply_protocol_dataset(operation: Operation, update: Update) -> Operation:
+def _apply_using_graph_parameters(operation: Operation, update: Update) -> Operation:
     """Turn the request's `using-graph-uri` and `using-named-graph-uri` into the operation's USING clauses."""
     if not isinstance(operation, ModifyOperation) or not (update.using_graphs or update.using_named_graphs):
         return operation
@@ -122,6 +138,6 @@ def _apply_protocol_dataset(operation: Operation, update: Update) -> Operation:
         )
     return replace(
         operation,
-        using=tuple(NamedNode(graph) for graph in update.using_graphs),
-        using_named=tuple(NamedNode(graph) for graph in update.using_named_graphs),
+        using_graphs=tuple(NamedNode(graph) for graph in update.using_graphs),
+        using_named_graphs=tuple(NamedNode(graph) for graph in update.using_named_graphs),
     )

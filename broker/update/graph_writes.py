@@ -10,17 +10,17 @@ import pyoxigraph
 from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
 from triplewire.broker.errors import GraphNotFound, SparqlSyntaxError
-from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta
-from triplewire.broker.rights import graph_key
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, QuadDelta
+from triplewire.broker.rights import graph_name_for_rights
 
-from .authorization import apply_rights, check_graph_permission
+from .authorization import authorize_operation, check_graph_permission
 from .operations import ClearOperation, GraphWildcard
-from .staged import StagedChanges
+from .staged import PendingQuadChanges
 from .templates import parse_trig
 
 
-def plan_graph_write(
-    store: pyoxigraph.Store, write: GraphWrite, base_iri: str, pause: Callable[[], None] | None = None
+def compute_graph_write_delta(
+    store: pyoxigraph.Store, write: GraphStoreWrite, base_iri: str, pause: Callable[[], None] | None = None
 ) -> QuadDelta:
     """Return the delta of a Graph Store write. `pause` is called between batches, to let other threads use the store.
 
@@ -28,25 +28,29 @@ def plan_graph_write(
         GraphNotFound: The graph to delete does not exist.
         RequestError: The body is invalid, or the client may not write the graph.
     """
-    staged = StagedChanges(store, write.rights, pause)
+    staged = PendingQuadChanges(store, write.rights, pause)
     if write.is_whole_dataset:
-        _stage_dataset_write(staged, write)
+        _collect_dataset_write_changes(staged, write)
     else:
-        _stage_graph_write(staged, write, base_iri)
+        _collect_graph_write_changes(staged, write, base_iri)
     return staged.build_delta()
 
 
-def _stage_graph_write(staged: StagedChanges, write: GraphWrite, base_iri: str) -> None:
+def _collect_graph_write_changes(staged: PendingQuadChanges, write: GraphStoreWrite, base_iri: str) -> None:
     graph = DefaultGraph() if write.graph is None else NamedNode(write.graph)
     rights = write.rights
-    is_merge = write.edit is GraphEdit.MERGE
+    is_merge = write.operation is GraphStoreOperation.MERGE
     check_graph_permission(graph, rights.may_append if is_merge else rights.may_write, "written")
     # A client must not learn whether a graph exists that it may not read.
-    if write.edit is GraphEdit.DROP and rights.may_read(graph_key(graph)) and not staged.has_graph(graph):
+    if (
+        write.operation is GraphStoreOperation.DROP
+        and rights.may_read(graph_name_for_rights(graph))
+        and not staged.has_graph(graph)
+    ):
         raise GraphNotFound(f"there is no graph <{write.graph}>")
     if not is_merge:
         staged.drop_graph(graph)
-    if write.edit is GraphEdit.DROP:
+    if write.operation is GraphStoreOperation.DROP:
         return
     if isinstance(graph, NamedNode):
         staged.create_graph(graph)
@@ -59,9 +63,9 @@ def _stage_graph_write(staged: StagedChanges, write: GraphWrite, base_iri: str) 
             raise SparqlSyntaxError(f"Parsing failed: {error.msg:.300}") from error
 
 
-def _stage_dataset_write(staged: StagedChanges, write: GraphWrite) -> None:
-    if write.edit is not GraphEdit.MERGE:
-        apply_rights(ClearOperation(GraphWildcard.ALL, is_drop=True, silent=True), write.rights)
+def _collect_dataset_write_changes(staged: PendingQuadChanges, write: GraphStoreWrite) -> None:
+    if write.operation is not GraphStoreOperation.MERGE:
+        authorize_operation(ClearOperation(GraphWildcard.ALL, is_drop=True, silent=True), write.rights)
         graphs: list[Any] = [DefaultGraph(), *staged.named_graphs()]
         for graph in graphs:
             staged.drop_graph(graph)

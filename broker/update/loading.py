@@ -9,7 +9,7 @@ from pyoxigraph import Quad, RdfFormat
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
-from triplewire.broker.wire.depth import check_depth
+from triplewire.broker.wire.depth import check_rdf_nesting_depth
 from triplewire.broker.wire.media import GRAPH_FORMATS, rdf_format
 
 # A LOAD blocks all later updates. Each network wait may take half of this time, and none starts after the other
@@ -28,8 +28,8 @@ def load_document(url: str, limits: LimitsConfig) -> list[Quad]:
 
     try:
         content_type, data = _download(url, limits.body_bytes)
-        format_ = _detect_format(content_type, url)
-        check_depth(data, format_, limits.nesting)
+        format_ = _detect_rdf_format(content_type, url)
+        check_rdf_nesting_depth(data, format_, limits.nesting)
         return list(pyoxigraph.parse(data, format=format_, base_iri=url, rename_blank_nodes=True))
     except (httpx.HTTPError, httpx.InvalidURL, SyntaxError, ValueError) as error:
         raise RequestError(f"LOAD <{url:.200}> failed: {error!s:.300}", code="update_failed") from error
@@ -59,7 +59,7 @@ def _download(url: str, max_bytes: int) -> tuple[str | None, bytes]:
         return response.headers.get("content-type"), b"".join(chunks)
 
 
-def _detect_format(content_type: str | None, url: str) -> RdfFormat:
+def _detect_rdf_format(content_type: str | None, url: str) -> RdfFormat:
     """Return the RDF format that the content type names, or else the format of the URL's file extension."""
     format_by_extension = RdfFormat.from_extension(url.rpartition(".")[2].partition("?")[0])
     try:

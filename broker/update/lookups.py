@@ -15,27 +15,27 @@ from dataclasses import dataclass
 from pyoxigraph import DefaultGraph, Literal, NamedNode
 
 from triplewire.broker.model import GraphName, Term
-from triplewire.broker.sparql.tree import Group, Optional
+from triplewire.broker.sparql.tree import GroupGraphPattern, OptionalPattern
 
-from .staged import StagedChanges
+from .staged import PendingQuadChanges
 from .templates import ConstantPlaceholder, QuadTemplate, TemplateVariable
 
-_MAX_DELTA_QUADS = 1000  # larger updates take the general path, which has a time budget
+_MAX_FAST_PATH_CHANGED_QUADS = 1000  # larger updates take the general path, which has a time budget
 
 
 @dataclass(frozen=True, slots=True)
-class LookupPattern:
+class SingleTripleWhereClause:
     """A WHERE clause that consists of one triple pattern with a known subject, possibly inside OPTIONAL."""
 
-    pattern: QuadTemplate
+    triple_pattern: QuadTemplate
     is_optional: bool
 
     @classmethod
-    def from_where_clause(cls, where: Group, base_iri: str) -> LookupPattern | None:
+    def from_where_clause(cls, where: GroupGraphPattern, base_iri: str) -> SingleTripleWhereClause | None:
         """Recognize a WHERE clause that is one triple of a known subject. Return None for any other."""
         only_element = where.elements[0] if len(where.elements) == 1 else None
         pattern = QuadTemplate.from_pattern_group(
-            only_element.group if isinstance(only_element, Optional) else where, base_iri
+            only_element.group_pattern if isinstance(only_element, OptionalPattern) else where, base_iri
         )
         if pattern is None or len(pattern.quads) != 1:
             return None
@@ -46,23 +46,23 @@ class LookupPattern:
             and isinstance(object_, NamedNode | Literal | ConstantPlaceholder | TemplateVariable)
             and isinstance(graph, DefaultGraph | NamedNode | ConstantPlaceholder)
         )
-        return cls(pattern, isinstance(only_element, Optional)) if is_supported else None
+        return cls(pattern, isinstance(only_element, OptionalPattern)) if is_supported else None
 
-    def bind(self, constants: Sequence[str]) -> LookupPattern:
+    def bind_constants(self, constants: Sequence[str]) -> SingleTripleWhereClause:
         """Return the pattern with the constants of a text filled in. Raise `ValueError` if one needs Oxigraph's parser."""
-        return LookupPattern(self.pattern.bind(constants), self.is_optional)
+        return SingleTripleWhereClause(self.triple_pattern.bind_constants(constants), self.is_optional)
 
     def find_solutions(
-        self, staged: StagedChanges, default_graph: GraphName, quads_per_solution: int
+        self, staged: PendingQuadChanges, default_graph: GraphName, quads_per_solution: int
     ) -> list[Mapping[str, Term | None]] | None:
         """Return the solutions of the pattern, or None if the templates would produce too many quads from them."""
-        ((subject, predicate, object_, pattern_graph),) = self.pattern.quads
+        ((subject, predicate, object_, pattern_graph),) = self.triple_pattern.quads
         matches = staged.find_quads(
             subject,
             None if isinstance(predicate, TemplateVariable) else predicate,
             None if isinstance(object_, TemplateVariable) else object_,
             pattern_graph if isinstance(pattern_graph, NamedNode) else default_graph,
-            _MAX_DELTA_QUADS // max(1, quads_per_solution),
+            _MAX_FAST_PATH_CHANGED_QUADS // max(1, quads_per_solution),
         )
         if matches is None:
             return None

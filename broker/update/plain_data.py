@@ -18,7 +18,7 @@ from pyoxigraph import BlankNode, Quad
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.model import QuadDelta, Update
-from triplewire.broker.readers.engine_errors import translate_engine_errors
+from triplewire.broker.readers.engine_errors import translate_oxigraph_errors
 from triplewire.broker.sparql.long_texts import (
     CHUNK_CHARS,
     contains_any,
@@ -27,27 +27,31 @@ from triplewire.broker.sparql.long_texts import (
     join_in_chunks,
     slice_in_chunks,
 )
-from triplewire.broker.sparql.prologue import DECLARATIONS, format_prefix_declarations, read_declarations
+from triplewire.broker.sparql.prologue import (
+    LEADING_DECLARATIONS_REGEX,
+    format_prefix_declarations,
+    read_declarations,
+)
 
-from .staged import StagedChanges
+from .staged import PendingQuadChanges
 from .templates import parse_trig
 from .validation import validate_update
 
 # A regular expression for the start of a GRAPH block. Compile it to ignore case.
-GRAPH_BLOCK_START = r"GRAPH\s*(?:<[^<>\s]*>|(?!_)[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{"
+GRAPH_BLOCK_START_PATTERN = r"GRAPH\s*(?:<[^<>\s]*>|(?!_)[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{"
 
 # The body ends at the text's last brace. If a second operation follows, the body has braces that disqualify it.
-_DATA_UPDATE = re.compile(
-    f"(?P<prologue>{DECLARATIONS})"
+_INSERT_OR_DELETE_DATA_REGEX = re.compile(
+    f"(?P<prologue>{LEADING_DECLARATIONS_REGEX})"
     r"(?P<kind>INSERT|DELETE)\s+DATA\s*\{(?P<body>.*)\}\s*(?:;\s*)?",
     re.IGNORECASE | re.DOTALL,
 )
-_LEADING_GRAPH_BLOCK = re.compile(rf"\s*{GRAPH_BLOCK_START}", re.IGNORECASE)
-_DIRECTIVE_KEYWORDS = ("PREFIX", "BASE", "VERSION")
-_DIRECTIVE = re.compile(r"\b(?:PREFIX|BASE|VERSION)\b|@(?:prefix|base|version)\b", re.IGNORECASE)
+_LEADING_GRAPH_BLOCK_REGEX = re.compile(rf"\s*{GRAPH_BLOCK_START_PATTERN}", re.IGNORECASE)
+_TRIG_DIRECTIVE_KEYWORDS = ("PREFIX", "BASE", "VERSION")
+_TRIG_DIRECTIVE_REGEX = re.compile(r"\b(?:PREFIX|BASE|VERSION)\b|@(?:prefix|base|version)\b", re.IGNORECASE)
 
 
-class PlainDataPlanner:
+class InsertOrDeleteDataPlanner:
     """Fast planner for a single INSERT DATA or DELETE DATA block.
 
     Args:
@@ -61,10 +65,10 @@ class PlainDataPlanner:
     ) -> None:
         self._config = config
         self._limits = limits
-        self._pause = pause
-        self._default_declarations = format_prefix_declarations(config.prefixes)
+        self._yield_to_other_threads = pause
+        self._default_prefix_declarations = format_prefix_declarations(config.prefixes)
 
-    def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """Return the delta of an update, or None to leave the update to the next planner.
 
         Raises:
@@ -72,13 +76,15 @@ class PlainDataPlanner:
             StoreError: Oxigraph failed.
         """
         config = self._config
-        data_block = _open_data_block(update.sparql, self._default_declarations, config.base_iri)
+        data_block = _start_parsing_data_block(
+            update.sparql, self._default_prefix_declarations, config.base_iri
+        )
         if data_block is None:
             return None
         is_insert, quads = data_block
         validate_update(update.sparql, update, self._limits)
-        staged = StagedChanges(store, update.rights, self._pause)
-        with translate_engine_errors(update.sparql, config.base_iri, config.prefixes, update=True):
+        staged = PendingQuadChanges(store, update.rights, self._yield_to_other_threads)
+        with translate_oxigraph_errors(update.sparql, config.base_iri, config.prefixes, update=True):
             try:
                 (staged.insert if is_insert else staged.delete)(quads)
             except SyntaxError:
@@ -88,23 +94,30 @@ class PlainDataPlanner:
             return staged.build_delta()
 
 
-def plain_data_quads(sparql: str, default_declarations: str, base_iri: str) -> tuple[bool, list[Quad]] | None:
-    """Parse an update that is one plain data block. Return whether it inserts, and its quads; None for other updates.
+def parse_single_data_block(
+    sparql: str, default_declarations: str, base_iri: str
+) -> tuple[bool, list[Quad]] | None:
+    """Parse a single INSERT DATA or DELETE DATA, and return whether it inserts, and its quads.
+
+    Return None for any other update.
 
     `default_declarations` are PREFIX declarations that precede those of the update.
     """
-    data_block = _open_data_block(sparql, default_declarations, base_iri)
+    data_block = _start_parsing_data_block(sparql, default_declarations, base_iri)
     try:
         return None if data_block is None else (data_block[0], list(data_block[1]))
     except SyntaxError:
         return None
 
 
-def _open_data_block(
+def _start_parsing_data_block(
     sparql: str, default_declarations: str, base_iri: str
 ) -> tuple[bool, Generator[Quad]] | None:
-    """Recognize a plain data block. Return whether it inserts, and a lazy parser that may raise `SyntaxError`."""
-    match = _DATA_UPDATE.fullmatch(sparql)
+    """Return whether a single INSERT DATA or DELETE DATA inserts, and a lazy parser of its quads.
+
+    Return None for any other update. The parser may raise `SyntaxError`.
+    """
+    match = _INSERT_OR_DELETE_DATA_REGEX.fullmatch(sparql)
     body = convert_body_to_trig(slice_in_chunks(sparql, *match.span("body"))) if match is not None else None
     if match is None or body is None:
         return None
@@ -120,14 +133,18 @@ def _open_data_block(
 
 def convert_body_to_trig(body: str) -> str | None:
     """Return the body of a data block as TriG, or None if only a full parse could show that it means the same."""
-    if contains_any(body, *_DIRECTIVE_KEYWORDS) and any(
-        _DIRECTIVE.search(chunk) for chunk in iter_chunks(body)
+    if contains_any(body, *_TRIG_DIRECTIVE_KEYWORDS) and any(
+        _TRIG_DIRECTIVE_REGEX.search(chunk) for chunk in iter_chunks(body)
     ):
         return None
     brace_counts = count_occurrences(body, "{"), count_occurrences(body, "}")
     if brace_counts == (0, 0):
         return _add_final_dot(body)
-    if brace_counts == (1, 1) and _LEADING_GRAPH_BLOCK.match(body) and _last_nonspace_character(body) == "}":
+    if (
+        brace_counts == (1, 1)
+        and _LEADING_GRAPH_BLOCK_REGEX.match(body)
+        and _last_nonspace_character(body) == "}"
+    ):
         return body
     return None
 

@@ -27,51 +27,55 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, QuerySolutions
 
 from triplewire.broker.errors import RequestError, RequestTooLarge
 from triplewire.broker.model import QuadDelta, Term
-from triplewire.broker.readers.dry_run import BLANK_NODE_FUNCTION, RECORD_FUNCTION, execute_dry_run
+from triplewire.broker.readers.dry_run import (
+    NEW_BLANK_NODE_FUNCTION_IRI,
+    RECORD_SOLUTION_FUNCTION_IRI,
+    execute_dry_run,
+)
 from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.sparql import placeholders
-from triplewire.broker.sparql.long_values import LongValues
-from triplewire.broker.sparql.translation import translate_pattern
+from triplewire.broker.sparql.long_values import LargeValuesBlock
+from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
 
-from .authorization import HIDDEN_GRAPH, restrict_named_graphs
+from .authorization import UNREADABLE_GRAPH_PLACEHOLDER, restrict_named_graphs
 from .canonical import check_term_lengths
 from .operations import (
     ClearOperation,
     CreateOperation,
-    DataOperation,
+    GraphTransferOperation,
     GraphWildcard,
+    InsertOrDeleteDataOperation,
     LoadOperation,
     ModifyOperation,
     Operation,
-    TransferOperation,
 )
-from .staged import StagedChanges
-from .templates import GraphRef, reject_placeholders
+from .staged import PendingQuadChanges
+from .templates import GraphRef, reject_quads_with_placeholders
 
 Solution: TypeAlias = Mapping[str, Term | None]
-SolveFunction: TypeAlias = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
+WhereSolverFunction: TypeAlias = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
 
-_UNBOUND_MARKER = NamedNode(f"{placeholders.NAMESPACE}unbound")
-_BLANK_VARIABLE_PREFIX = "triplewire_blank_"
+_UNBOUND_VARIABLE_MARKER = NamedNode(f"{placeholders.IRI_NAMESPACE}unbound")
+_BLANK_NODE_VARIABLE_PREFIX = "triplewire_blank_"
 
 
-class WhereSolvers(NamedTuple):
-    """The functions with which an `UpdatePlan` evaluates WHERE clauses.
+class WhereClauseSolvers(NamedTuple):
+    """The functions with which an `UpdateDeltaBuilder` evaluates WHERE clauses.
 
     Attributes:
-        solve: Evaluates a SELECT, given its text and Oxigraph's options.
-        dry_run: Executes an update and rolls it back, like `execute_dry_run`.
-        pause: Lets other threads use the store between batches of quads.
-        long_values: The rows of a huge VALUES block that were cut out of the text.
+        evaluate_select: Evaluates a SELECT, given its text and Oxigraph's options.
+        dry_run_update: Executes an update and rolls it back, like `execute_dry_run`.
+        yield_to_other_threads: Lets other threads use the store between batches of quads.
+        large_values_block: The rows of a huge VALUES block that were cut out of the text.
     """
 
-    solve: SolveFunction
-    dry_run: SolveFunction
-    pause: Callable[[], None] | None = None
-    long_values: LongValues | None = None
+    evaluate_select: WhereSolverFunction
+    dry_run_update: WhereSolverFunction
+    yield_to_other_threads: Callable[[], None] | None = None
+    large_values_block: LargeValuesBlock | None = None
 
 
-def select_solutions(
+def evaluate_select_query(
     store: pyoxigraph.Store, sparql: str, options: Mapping[str, Any]
 ) -> Iterable[Iterable[Term | None]]:
     """Evaluate a SELECT on the calling thread, and return its solutions."""
@@ -84,13 +88,13 @@ class _NeedsDryRunError(Exception):
     """Raised when a WHERE clause follows a change, and so needs a dry run."""
 
 
-class UpdatePlan:
+class UpdateDeltaBuilder:
     """The computation of one request's delta on one store.
 
     Args:
         store: The store, which is not changed.
         prologue: The declarations that the rows of a cut-out VALUES block need.
-        operations: The request's operations, to which `apply_rights` has been applied.
+        operations: The request's operations, to which `authorize_operation` has been applied.
         base_iri: The default base IRI.
         rights: The client's rights, against which each quad is checked.
         solvers: Evaluate the WHERE clauses. By default the calling thread does, without a time limit.
@@ -103,17 +107,22 @@ class UpdatePlan:
         operations: Sequence[Operation],
         base_iri: str,
         rights: Rights = ALL_RIGHTS,
-        solvers: WhereSolvers | None = None,
+        solvers: WhereClauseSolvers | None = None,
     ) -> None:
-        self._solve, self._dry_run, self._pause, self._long_values = solvers or WhereSolvers(
-            partial(select_solutions, store), partial(execute_dry_run, store)
+        (
+            self._evaluate_select,
+            self._dry_run_update,
+            self._yield_to_other_threads,
+            self._large_values_block,
+        ) = solvers or WhereClauseSolvers(
+            partial(evaluate_select_query, store), partial(execute_dry_run, store)
         )
         self._store = store
         self._prologue = prologue
         self._operations = operations
         self._base_iri = base_iri
-        self._rights = rights
-        self._staged = StagedChanges(store, rights, self._pause)
+        self._client_rights = rights
+        self._pending_changes = PendingQuadChanges(store, rights, self._yield_to_other_threads)
         self._dry_run_solutions: dict[int, list[Solution]] | None = None
 
     def compute_delta(self) -> QuadDelta:
@@ -124,15 +133,17 @@ class UpdatePlan:
             SyntaxError: Oxigraph rejects a WHERE clause.
         """
         try:
-            return self._stage_operations()
+            return self._simulate_operations()
         except _NeedsDryRunError:
-            if self._long_values is not None:
+            if self._large_values_block is not None:
                 raise RequestTooLarge(
                     "a VALUES block of this size must be in the first operation that has a WHERE"
                 ) from None
             self._dry_run_solutions = self._record_solutions_by_dry_run()
-            self._staged = StagedChanges(self._store, self._rights, self._pause)
-            return self._stage_operations()
+            self._pending_changes = PendingQuadChanges(
+                self._store, self._client_rights, self._yield_to_other_threads
+            )
+            return self._simulate_operations()
 
     def _record_solutions_by_dry_run(self) -> dict[int, list[Solution]]:
         """Execute the request as a dry run, and return the solutions of each operation by the operation's index."""
@@ -148,7 +159,7 @@ class UpdatePlan:
             "",
         )
         try:
-            rows = self._dry_run(f"{base} {' ; '.join(operation_texts)}", {"base_iri": self._base_iri})
+            rows = self._dry_run_update(f"{base} {' ; '.join(operation_texts)}", {"base_iri": self._base_iri})
         except RuntimeError as error:
             raise _make_update_error(f"{error!s:.300}") from error
         solutions_by_operation: dict[int, list[Solution]] = defaultdict(list)
@@ -156,137 +167,141 @@ class UpdatePlan:
             assert isinstance(index, Literal)
             check_term_lengths(values)
             operation_index = int(index.value)
-            pairs = zip(_list_recorded_variables(self._operations[operation_index]), values, strict=True)
+            pairs = zip(_list_dry_run_variables(self._operations[operation_index]), values, strict=True)
             solutions_by_operation[operation_index].append(
-                {name: None if value == _UNBOUND_MARKER else value for name, value in pairs}
+                {name: None if value == _UNBOUND_VARIABLE_MARKER else value for name, value in pairs}
             )
         return dict(solutions_by_operation)
 
-    def _stage_operations(self) -> QuadDelta:
+    def _simulate_operations(self) -> QuadDelta:
         for index, operation in enumerate(self._operations):
             match operation:
-                case DataOperation():
-                    self._stage_data(index, operation)
+                case InsertOrDeleteDataOperation():
+                    self._simulate_insert_or_delete_data(index, operation)
                 case ModifyOperation():
-                    self._stage_modify(index, operation)
+                    self._simulate_delete_insert_where(index, operation)
                 case ClearOperation():
-                    self._stage_clear(operation)
+                    self._simulate_clear_or_drop(operation)
                 case CreateOperation():
-                    self._stage_create(operation)
-                case TransferOperation():
-                    self._stage_transfer(operation)
+                    self._simulate_create_graph(operation)
+                case GraphTransferOperation():
+                    self._simulate_add_copy_or_move(operation)
                 case LoadOperation():
                     raise AssertionError("documents are fetched before a plan is made")
-        return self._staged.build_delta()
+        return self._pending_changes.build_delta()
 
-    def _stage_data(self, index: int, operation: DataOperation) -> None:
+    def _simulate_insert_or_delete_data(self, index: int, operation: InsertOrDeleteDataOperation) -> None:
         values: Solution = {}
-        if self._dry_run_solutions is not None and operation.template.blank_variables:
+        if self._dry_run_solutions is not None and operation.quad_template.blank_node_variables:
             (values,) = self._dry_run_solutions[index]
-        quads = operation.template.fill(values, DefaultGraph())
+        quads = operation.quad_template.instantiate_quads(values, DefaultGraph())
         if operation.is_insert:
-            self._staged.insert(reject_placeholders(quads))
+            self._pending_changes.insert(reject_quads_with_placeholders(quads))
         else:
-            self._staged.delete(quads)
+            self._pending_changes.delete(quads)
 
-    def _stage_modify(self, index: int, operation: ModifyOperation) -> None:
+    def _simulate_delete_insert_where(self, index: int, operation: ModifyOperation) -> None:
         default_graph = operation.with_graph or DefaultGraph()
-        delete, insert = operation.delete, operation.insert
-        solutions = self._find_solutions(index, operation)
+        delete, insert = operation.delete_template, operation.insert_template
+        solutions = self._find_where_solutions(index, operation)
         if delete is not None and insert is not None:
             solutions = list(solutions)
         if delete is not None:
-            self._staged.delete(
-                quad for solution in solutions for quad in delete.fill(solution, default_graph)
+            self._pending_changes.delete(
+                quad for solution in solutions for quad in delete.instantiate_quads(solution, default_graph)
             )
         if insert is not None:
-            self._staged.insert(
-                reject_placeholders(
-                    quad for solution in solutions for quad in insert.fill(solution, default_graph)
+            self._pending_changes.insert(
+                reject_quads_with_placeholders(
+                    quad
+                    for solution in solutions
+                    for quad in insert.instantiate_quads(solution, default_graph)
                 )
             )
 
-    def _find_solutions(self, index: int, operation: ModifyOperation) -> Iterable[Solution]:
+    def _find_where_solutions(self, index: int, operation: ModifyOperation) -> Iterable[Solution]:
         if self._dry_run_solutions is not None:
             return self._dry_run_solutions.get(index, [])
-        solutions = self._find_solutions_by_lookup(operation)
+        solutions = self._find_solutions_by_index_lookup(operation)
         if solutions is not None:
             return solutions
-        if not self._staged.is_empty:
+        if not self._pending_changes.is_empty:
             raise _NeedsDryRunError
         return self._find_solutions_by_select(operation)
 
-    def _find_solutions_by_lookup(self, operation: ModifyOperation) -> Iterable[Solution] | None:
-        if operation.lookup is None or self._long_values is not None:
+    def _find_solutions_by_index_lookup(self, operation: ModifyOperation) -> Iterable[Solution] | None:
+        if operation.single_triple_where is None or self._large_values_block is not None:
             return None
-        if operation.visible_graphs is not None or operation.using or operation.using_named:
+        if operation.visible_graphs is not None or operation.using_graphs or operation.using_named_graphs:
             return None
         quads_per_solution = sum(len(template.quads) for template in operation.templates)
-        return operation.lookup.find_solutions(
-            self._staged, operation.with_graph or DefaultGraph(), quads_per_solution
+        return operation.single_triple_where.find_solutions(
+            self._pending_changes, operation.with_graph or DefaultGraph(), quads_per_solution
         )
 
     def _find_solutions_by_select(self, operation: ModifyOperation) -> Iterator[Solution]:
-        variables = operation.variables
+        variables = operation.template_variables
         projection = " ".join([f"?{name}" for name in variables]) or "(1 AS ?solution)"
         options: dict[str, Any] = {"base_iri": self._base_iri}
         if operation.visible_graphs is not None:
             options["default_graph"] = list(operation.visible_graphs.default_graphs)
             options["named_graphs"] = list(operation.visible_graphs.named_graphs)
-        elif operation.using or operation.using_named:
-            options["default_graph"] = list(operation.using)
-            options["named_graphs"] = list(operation.using_named)
+        elif operation.using_graphs or operation.using_named_graphs:
+            options["default_graph"] = list(operation.using_graphs)
+            options["named_graphs"] = list(operation.using_named_graphs)
         elif operation.with_graph is not None:
             options["default_graph"] = operation.with_graph
-        translated = translate_pattern(operation.where)
+        translated = translate_pattern_for_oxigraph(operation.where_text)
         for where in (
-            [translated] if self._long_values is None else self._long_values.batched_patterns(translated)
+            [translated]
+            if self._large_values_block is None
+            else self._large_values_block.iter_where_clause_batches(translated)
         ):
-            for row in self._solve(
+            for row in self._evaluate_select(
                 f"{self._prologue} {operation.base_declaration} SELECT {projection} WHERE {where}", options
             ):
                 check_term_lengths(row)
                 yield dict(zip(variables, row, strict=False))
 
-    def _stage_clear(self, operation: ClearOperation) -> None:
-        if isinstance(operation.target, GraphWildcard):
-            targets: list[Any] = list(self._staged.named_graphs())
-            if operation.target is GraphWildcard.ALL:
+    def _simulate_clear_or_drop(self, operation: ClearOperation) -> None:
+        if isinstance(operation.target_graph, GraphWildcard):
+            targets: list[Any] = list(self._pending_changes.named_graphs())
+            if operation.target_graph is GraphWildcard.ALL:
                 targets.append(DefaultGraph())
         else:
-            targets = [operation.target]
+            targets = [operation.target_graph]
             if not operation.silent:
-                self._require_graph(operation.target)
+                self._require_graph_exists(operation.target_graph)
         for graph in targets:
             if operation.is_drop:
-                self._staged.drop_graph(graph)
+                self._pending_changes.drop_graph(graph)
             else:
-                self._staged.clear_graph(graph)
+                self._pending_changes.clear_graph(graph)
 
-    def _stage_create(self, operation: CreateOperation) -> None:
-        if self._staged.has_graph(operation.graph) and not operation.silent:
+    def _simulate_create_graph(self, operation: CreateOperation) -> None:
+        if self._pending_changes.has_graph(operation.graph) and not operation.silent:
             raise _make_update_error(f"the graph {operation.graph} already exists")
-        self._staged.create_graph(operation.graph)
+        self._pending_changes.create_graph(operation.graph)
 
-    def _stage_transfer(self, operation: TransferOperation) -> None:
+    def _simulate_add_copy_or_move(self, operation: GraphTransferOperation) -> None:
         """Stage an ADD, COPY or MOVE (SPARQL 1.1 Update, 3.2.3 to 3.2.5). Nothing happens if both graphs are the same."""
         source, target = operation.source, operation.target
         if source == target:
             return
         quads = [
             Quad(quad.subject, quad.predicate, quad.object, target)
-            for quad in self._staged.list_quads(source)
+            for quad in self._pending_changes.list_quads(source)
         ]
-        if operation.keyword != "ADD":
-            self._staged.drop_graph(target)
-        self._staged.insert(quads)
-        if operation.keyword == "MOVE":
+        if operation.sparql_keyword != "ADD":
+            self._pending_changes.drop_graph(target)
+        self._pending_changes.insert(quads)
+        if operation.sparql_keyword == "MOVE":
             if not operation.silent:
-                self._require_graph(source)
-            self._staged.drop_graph(source)
+                self._require_graph_exists(source)
+            self._pending_changes.drop_graph(source)
 
-    def _require_graph(self, graph: GraphRef) -> None:
-        if not self._staged.has_graph(graph):
+    def _require_graph_exists(self, graph: GraphRef) -> None:
+        if not self._pending_changes.has_graph(graph):
             raise _make_update_error(f"the graph {graph} does not exist")
 
 
@@ -298,40 +313,46 @@ def _serialize_for_dry_run(index: int, operation: Operation) -> str:
     """Return the text of an operation in a dry run. `index` is the operation's position in the request."""
     match operation:
         case ModifyOperation():
-            return _serialize_with_recording(index, operation)
-        case DataOperation(is_insert=True, template=template) if template.blank_variables:
-            return _serialize_with_recording(index, ModifyOperation(None, template, "{}"))
-        case DataOperation(insert, template):
+            return _serialize_to_record_solutions(index, operation)
+        case InsertOrDeleteDataOperation(is_insert=True, quad_template=template) if (
+            template.blank_node_variables
+        ):
+            return _serialize_to_record_solutions(index, ModifyOperation(None, template, "{}"))
+        case InsertOrDeleteDataOperation(insert, template):
             return f"{'INSERT' if insert else 'DELETE'} DATA {{ {template.to_sparql('')} }}"
         case ClearOperation(target, drop, silent):
-            return f"{'DROP' if drop else 'CLEAR'} {_format_silent(silent)} {_format_graph(target)}"
+            return f"{'DROP' if drop else 'CLEAR'} {_format_silent_keyword(silent)} {_format_graph_reference(target)}"
         case CreateOperation(graph, silent):
-            return f"CREATE {_format_silent(silent)} {_format_graph(graph)}"
-        case TransferOperation(kind, source, target, silent):
-            return f"{kind} {_format_silent(silent)} {_format_graph(source)} TO {_format_graph(target)}"
+            return f"CREATE {_format_silent_keyword(silent)} {_format_graph_reference(graph)}"
+        case GraphTransferOperation(kind, source, target, silent):
+            return f"{kind} {_format_silent_keyword(silent)} {_format_graph_reference(source)} TO {_format_graph_reference(target)}"
         case LoadOperation():
             raise AssertionError("documents are fetched before a plan is made")
 
 
-def _serialize_with_recording(index: int, operation: ModifyOperation) -> str:
+def _serialize_to_record_solutions(index: int, operation: ModifyOperation) -> str:
     """Return the text of an operation whose WHERE clause also creates its blank nodes and records each solution."""
-    blanks = operation.insert.blank_variables if operation.insert is not None else ()
+    blanks = operation.insert_template.blank_node_variables if operation.insert_template is not None else ()
     blank_bindings = [
-        f"BIND({BLANK_NODE_FUNCTION}({position}) AS ?{_BLANK_VARIABLE_PREFIX}{name[1:]})"
+        f"BIND({NEW_BLANK_NODE_FUNCTION_IRI}({position}) AS ?{_BLANK_NODE_VARIABLE_PREFIX}{name[1:]})"
         for position, name in enumerate(blanks)
     ]
-    values = [f"COALESCE(?{name}, <{_UNBOUND_MARKER.value}>)" for name in operation.variables]
-    values += [f"?{_BLANK_VARIABLE_PREFIX}{name[1:]}" for name in blanks]
+    values = [
+        f"COALESCE(?{name}, <{_UNBOUND_VARIABLE_MARKER.value}>)" for name in operation.template_variables
+    ]
+    values += [f"?{_BLANK_NODE_VARIABLE_PREFIX}{name[1:]}" for name in blanks]
     arguments = ", ".join([str(index), *values])
-    projection = " ".join(f"?{name}" for name in operation.variables) or "(1 AS ?triplewire_solution)"
-    record_call = f"BIND({RECORD_FUNCTION}({arguments}) AS ?triplewire_noted)"
+    projection = (
+        " ".join(f"?{name}" for name in operation.template_variables) or "(1 AS ?triplewire_solution)"
+    )
+    record_call = f"BIND({RECORD_SOLUTION_FUNCTION_IRI}({arguments}) AS ?triplewire_noted)"
     parts = [f"WITH {operation.with_graph}"] if operation.with_graph is not None else []
-    if operation.delete is not None:
-        parts.append(f"DELETE {{ {operation.delete.to_sparql('')} }}")
-    if operation.insert is not None:
-        parts.append(f"INSERT {{ {operation.insert.to_sparql(_BLANK_VARIABLE_PREFIX)} }}")
+    if operation.delete_template is not None:
+        parts.append(f"DELETE {{ {operation.delete_template.to_sparql('')} }}")
+    if operation.insert_template is not None:
+        parts.append(f"INSERT {{ {operation.insert_template.to_sparql(_BLANK_NODE_VARIABLE_PREFIX)} }}")
     using, where = _build_using_clauses(operation)
-    where = translate_pattern(where)
+    where = translate_pattern_for_oxigraph(where)
     parts += using
     parts.append(
         f"WHERE {{ {{ SELECT {projection} WHERE {where} }} {' '.join(blank_bindings)} {record_call} }}"
@@ -341,35 +362,38 @@ def _serialize_with_recording(index: int, operation: ModifyOperation) -> str:
 
 def _build_using_clauses(operation: ModifyOperation) -> tuple[list[str], str]:
     """Return the USING and USING NAMED clauses of an operation, and its WHERE clause restricted to the visible graphs."""
-    default_graphs, named_graphs = operation.using, operation.using_named
+    default_graphs, named_graphs = operation.using_graphs, operation.using_named_graphs
     if operation.visible_graphs is not None:
         if DefaultGraph() in operation.visible_graphs.default_graphs:  # USING can't name the default graph
-            return [], restrict_named_graphs(operation.where, operation.visible_graphs.named_graphs)
+            return [], restrict_named_graphs(operation.where_text, operation.visible_graphs.named_graphs)
         default_graphs = tuple(
             graph for graph in operation.visible_graphs.default_graphs if isinstance(graph, NamedNode)
         )
         default_graphs, named_graphs = (
-            default_graphs or (HIDDEN_GRAPH,),
+            default_graphs or (UNREADABLE_GRAPH_PLACEHOLDER,),
             operation.visible_graphs.named_graphs,
         )
     using = [f"USING {graph}" for graph in default_graphs] + [
         f"USING NAMED {graph}" for graph in named_graphs
     ]
-    return using, operation.where
+    return using, operation.where_text
 
 
-def _list_recorded_variables(operation: Operation) -> tuple[str, ...]:
-    if isinstance(operation, DataOperation):
-        return operation.template.blank_variables
+def _list_dry_run_variables(operation: Operation) -> tuple[str, ...]:
+    if isinstance(operation, InsertOrDeleteDataOperation):
+        return operation.quad_template.blank_node_variables
     assert isinstance(operation, ModifyOperation)
-    return (*operation.variables, *(operation.insert.blank_variables if operation.insert is not None else ()))
+    return (
+        *operation.template_variables,
+        *(operation.insert_template.blank_node_variables if operation.insert_template is not None else ()),
+    )
 
 
-def _format_silent(silent: bool) -> str:
+def _format_silent_keyword(silent: bool) -> str:
     return "SILENT" if silent else ""
 
 
-def _format_graph(graph: GraphRef | GraphWildcard) -> str:
+def _format_graph_reference(graph: GraphRef | GraphWildcard) -> str:
     if isinstance(graph, GraphWildcard):
         return graph.value
     return f"GRAPH {graph}" if isinstance(graph, NamedNode) else "DEFAULT"

@@ -3,10 +3,10 @@
 =========================  ============================================================================
 planner                    handles
 =========================  ============================================================================
-`ShortDataPlanner`         a short INSERT DATA into one graph
+`ShortInsertDataPlanner`         a short INSERT DATA into one graph
 `PreparedUpdatePlanner`    a DELETE/INSERT with a single-pattern WHERE clause, if its shape is cached
-`PlainDataPlanner`         one INSERT DATA or DELETE DATA block of any size
-`GuardedGeneralPlanner`    every update; it parses the text, and reports its errors
+`InsertOrDeleteDataPlanner`         one INSERT DATA or DELETE DATA block of any size
+`ValidatingUpdatePlanner`    every update; it parses the text, and reports its errors
 =========================  ============================================================================
 
 The first three are fast paths. Each returns the delta that the general planner would return, or None if it has any doubt.
@@ -23,22 +23,22 @@ import pyoxigraph
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.model import QuadDelta, Update
-from triplewire.broker.readers.engine_errors import translate_engine_errors
-from triplewire.broker.sparql.long_values import extract_long_values
+from triplewire.broker.readers.engine_errors import translate_oxigraph_errors
+from triplewire.broker.sparql.long_values import extract_large_values_block
 from triplewire.broker.sparql.network_access import restrict_remote_access
 
-from .general_planner import GeneralPlanner, WhereEvaluator
+from .general_planner import GeneralUpdatePlanner, WhereClauseEvaluator
 from .loading import load_document
-from .plain_data import PlainDataPlanner
+from .plain_data import InsertOrDeleteDataPlanner
 from .prepared import PreparedUpdatePlanner
-from .short_data import ShortDataPlanner
+from .short_data import ShortInsertDataPlanner
 from .validation import validate_update
 
 
 class UpdatePlanner(Protocol):
     """A strategy that computes the delta of an update without changing the store."""
 
-    def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """Return the delta of an update, or None to leave the update to the next planner.
 
         Raises:
@@ -47,36 +47,38 @@ class UpdatePlanner(Protocol):
         """
 
 
-def build_planners(
-    config: SparqlConfig, limits: LimitsConfig, evaluator: WhereEvaluator | None = None
+def build_update_planners(
+    config: SparqlConfig, limits: LimitsConfig, evaluator: WhereClauseEvaluator | None = None
 ) -> tuple[UpdatePlanner, ...]:
     """Build the planners in the order in which to try them. The last planner never returns None."""
-    general = GeneralPlanner(
+    general = GeneralUpdatePlanner(
         config.base_iri, config.prefixes, partial(load_document, limits=limits), evaluator
     )
     return (
-        ShortDataPlanner(config, limits.nesting),
-        PreparedUpdatePlanner(general.parser.find_prepared),
-        PlainDataPlanner(config, limits, None if evaluator is None else evaluator.pause),
-        GuardedGeneralPlanner(general, config, limits),
+        ShortInsertDataPlanner(config, limits.nesting),
+        PreparedUpdatePlanner(general.parser.find_prepared_update),
+        InsertOrDeleteDataPlanner(
+            config, limits, None if evaluator is None else evaluator.release_store_lock_briefly
+        ),
+        ValidatingUpdatePlanner(general, config, limits),
     )
 
 
-class GuardedGeneralPlanner:
-    """The general planner behind the checks that an untrusted text needs, with Oxigraph's exceptions translated."""
+class ValidatingUpdatePlanner:
+    """A wrapper of the general planner that validates untrusted updates and translates Oxigraph's errors."""
 
-    def __init__(self, general: GeneralPlanner, config: SparqlConfig, limits: LimitsConfig) -> None:
-        self._general = general
+    def __init__(self, general: GeneralUpdatePlanner, config: SparqlConfig, limits: LimitsConfig) -> None:
+        self._general_planner = general
         self._config = config
         self._limits = limits
 
-    def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta:
+    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta:
         """Validate an update, check the hosts that it contacts, and return its delta."""
         config = self._config
-        sparql, long_values = extract_long_values(update.sparql) or (update.sparql, None)
+        sparql, long_values = extract_large_values_block(update.sparql) or (update.sparql, None)
         validate_update(sparql, update, self._limits)
-        with translate_engine_errors(sparql, config.base_iri, config.prefixes, update=True):
+        with translate_oxigraph_errors(sparql, config.base_iri, config.prefixes, update=True):
             sparql = restrict_remote_access(sparql, config)
             if sparql is not update.sparql:
                 update = replace(update, sparql=sparql)
-            return self._general.compute_delta(store, update, long_values)
+            return self._general_planner.compute_delta(store, update, long_values)

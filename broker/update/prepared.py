@@ -25,32 +25,32 @@ from triplewire.broker.rights import ALL_RIGHTS
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS
 
 from .canonical import may_be_noncanonical
-from .lookups import LookupPattern
+from .lookups import SingleTripleWhereClause
 from .slots import (
     DEFAULT_GRAPH,
-    CompiledPattern,
-    QuadSlots,
-    SlotAllocator,
-    SlotTable,
+    CompiledQuadPattern,
+    PreparedTermTable,
+    QuadTermIndexes,
+    TermIndexAllocator,
     UnsupportedPatternError,
 )
 from .templates import QuadTemplate, decode_constant_placeholder
 
 # Larger updates are evaluated in a reader process, which can be killed.
-_MAX_DELTA_QUADS = 1000
+_MAX_FAST_PATH_CHANGED_QUADS = 1000
 
 
 class PreparedUpdatePlanner:
-    """Fast planner for updates whose shape has been compiled to a `PreparedUpdate`.
+    """A fast planner for updates that differ only in their constants from one that was compiled before.
 
     Args:
         find_prepared: Returns the compiled shape of a text and the text's constants, or None.
     """
 
     def __init__(self, find_prepared: Callable[[str], tuple[PreparedUpdate, Sequence[str]] | None]) -> None:
-        self._find_prepared = find_prepared
+        self._find_prepared_update = find_prepared
 
-    def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """Return the delta of an update, or None to leave the update to the next planner."""
         if (
             len(update.sparql) > CHUNK_CHARS
@@ -60,7 +60,7 @@ class PreparedUpdatePlanner:
             or update.using_named_graphs
         ):
             return None
-        match = self._find_prepared(update.sparql)
+        match = self._find_prepared_update(update.sparql)
         if match is None:
             return None
         prepared, constants = match
@@ -72,36 +72,36 @@ class PreparedUpdatePlanner:
 
 @dataclass(frozen=True, slots=True)
 class PreparedUpdate:
-    """A DELETE/INSERT operation with a single-pattern WHERE clause, compiled to slots."""
+    """A DELETE/INSERT with a single-pattern WHERE clause, compiled once to run with different constants."""
 
-    slot_table: SlotTable
-    where_pattern: CompiledPattern
+    term_table: PreparedTermTable
+    where_pattern: CompiledQuadPattern
     is_where_optional: bool
-    delete_template: tuple[QuadSlots, ...]
-    insert_template: tuple[QuadSlots, ...]
-    target_graph_slots: tuple[int, ...]  # of the named graphs that the operation inserts into
+    delete_template: tuple[QuadTermIndexes, ...]
+    insert_template: tuple[QuadTermIndexes, ...]
+    target_graph_term_indexes: tuple[int, ...]  # of the named graphs that the operation inserts into
 
     @classmethod
     def compile(
         cls,
-        lookup: LookupPattern,
+        lookup: SingleTripleWhereClause,
         delete: QuadTemplate | None,
         insert: QuadTemplate | None,
         with_graph: NamedNode | None,
     ) -> PreparedUpdate | None:
         """Compile an operation that was parsed with placeholders for its constants. Return None if it is unsupported."""
-        allocator = SlotAllocator(
+        allocator = TermIndexAllocator(
             DEFAULT_GRAPH if with_graph is None else decode_constant_placeholder(with_graph)
         )
         try:
-            where = CompiledPattern.compile(lookup.pattern.quads[0], allocator)
+            where = CompiledQuadPattern.compile(lookup.triple_pattern.quads[0], allocator)
             delete_slots, insert_slots = (
-                allocator.allocate_template(delete),
-                allocator.allocate_template(insert),
+                allocator.assign_template_indexes(delete),
+                allocator.assign_template_indexes(insert),
             )
         except UnsupportedPatternError:
             return None
-        table = allocator.build_table()
+        table = allocator.build_term_table()
         graph_slots = {graph for *_, graph in insert_slots if table.fixed_terms[graph] != DEFAULT_GRAPH}
         return cls(table, where, lookup.is_optional, delete_slots, insert_slots, tuple(graph_slots))
 
@@ -111,21 +111,23 @@ class PreparedUpdate:
         Raises:
             ValueError: A constant needs Oxigraph's parser.
         """
-        slots = self.slot_table.fill(constants)
-        for slot in self.slot_table.written_object_slots:
+        slots = self.term_table.bind_constants(constants)
+        for slot in self.term_table.written_object_term_indexes:
             if may_be_noncanonical(slots[slot]):
                 return None
-        for slot in self.target_graph_slots:
+        for slot in self.target_graph_term_indexes:
             if not store.contains_named_graph(slots[slot]):  # the update would create the graph
                 return None
         deleted: set[Quad] = set()
         inserted: set[Quad] = set()
-        max_solutions = _MAX_DELTA_QUADS // max(1, len(self.delete_template) + len(self.insert_template))
+        max_solutions = _MAX_FAST_PATH_CHANGED_QUADS // max(
+            1, len(self.delete_template) + len(self.insert_template)
+        )
         matches = self.where_pattern.find_quads(store, slots, max_solutions)
         if matches is None:
             return None
         for quad in matches:
-            for position, slot in self.where_pattern.free_variables:
+            for position, slot in self.where_pattern.unbound_variable_positions:
                 slots[slot] = quad[position]
             self._fill_templates(slots, quad, deleted, inserted)
         if self.is_where_optional and not matches:
@@ -140,7 +142,7 @@ class PreparedUpdate:
     ) -> None:
         """Add the quads of one solution to `deleted` and `inserted`."""
         for quad_slots in self.delete_template:
-            if matched_quad is None or not _is_same_quad(quad_slots, self.where_pattern.quad_slots, slots):
+            if matched_quad is None or not _is_same_quad(quad_slots, self.where_pattern.term_indexes, slots):
                 deleted.update(_build_quad(quad_slots, slots))
             else:
                 deleted.add(matched_quad)
@@ -148,7 +150,7 @@ class PreparedUpdate:
             inserted.update(_build_quad(quad_slots, slots))
 
 
-def _is_same_quad(first: QuadSlots, second: QuadSlots, slots: Sequence[Any]) -> bool:
+def _is_same_quad(first: QuadTermIndexes, second: QuadTermIndexes, slots: Sequence[Any]) -> bool:
     """Return whether two quads are certainly equal. Identity is enough, because equal IRIs of a text are one object."""
     return (
         slots[first[0]] is slots[second[0]]
@@ -158,7 +160,7 @@ def _is_same_quad(first: QuadSlots, second: QuadSlots, slots: Sequence[Any]) -> 
     )
 
 
-def _build_quad(quad: QuadSlots, slots: Sequence[Any]) -> Iterable[Quad]:
+def _build_quad(quad: QuadTermIndexes, slots: Sequence[Any]) -> Iterable[Quad]:
     """Return one quad, or no quad if a term is unbound or illegal in its position (SPARQL 1.1 Update, 3.1.3)."""
     subject, predicate, object_, graph = slots[quad[0]], slots[quad[1]], slots[quad[2]], slots[quad[3]]
     if subject is None or predicate is None or object_ is None:

@@ -71,15 +71,15 @@ class CompressedQuadSet(_LargeQuadSet):
         self._compressed_blocks: list[bytes] = []
         # The digest of each line, sharded by its first byte, because one large set would hold the GIL while it
         # grows.
-        self._digest_shards: list[set[bytes]] = [set() for _ in range(256)]
+        self._quad_hash_shards: list[set[bytes]] = [set() for _ in range(256)]
         self._removed_quads: set[Quad] = set()  # these are still in the blocks
 
     def update(self, quads: Collection[Quad]) -> None:
         """Add quads to the set. Raise `MalformedRequest` if a quad can't be serialized."""
         new_lines = []
         for line in serialize_quads(quads).split(b"\n")[:-1]:
-            digest = _hash_line(line)
-            shard = self._digest_shards[digest[0]]
+            digest = _hash_nquads_line(line)
+            shard = self._quad_hash_shards[digest[0]]
             if digest not in shard:
                 shard.add(digest)
                 new_lines.append(line)
@@ -93,8 +93,8 @@ class CompressedQuadSet(_LargeQuadSet):
         self._removed_quads.update([quad for quad in quads if quad in self])
 
     def __contains__(self, quad: object) -> bool:
-        digest = _hash_line(f"{quad} .".encode())
-        return digest in self._digest_shards[digest[0]] and quad not in self._removed_quads
+        digest = _hash_nquads_line(f"{quad} .".encode())
+        return digest in self._quad_hash_shards[digest[0]] and quad not in self._removed_quads
 
     def __iter__(self) -> Iterator[Quad]:
         removed = self._removed_quads
@@ -104,13 +104,13 @@ class CompressedQuadSet(_LargeQuadSet):
             yield from [quad for quad in quads if quad not in removed] if removed else quads
 
     def __len__(self) -> int:
-        return sum(map(len, self._digest_shards)) - len(self._removed_quads)
+        return sum(map(len, self._quad_hash_shards)) - len(self._removed_quads)
 
     def __del__(self) -> None:
         """Free the digests shard by shard, so that other threads can run meanwhile."""
-        for digests in self._digest_shards:
+        for digests in self._quad_hash_shards:
             digests.clear()
 
 
-def _hash_line(line: bytes) -> bytes:
+def _hash_nquads_line(line: bytes) -> bytes:
     return blake2b(line, digest_size=15).digest()  # the longest digest that fits into a 48-byte object

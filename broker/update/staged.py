@@ -11,18 +11,18 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.model import GraphName, QuadDelta
-from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_key
+from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 
 from .canonical import canonicalize_quads
 from .quad_sets import CompressedQuadSet, ShardedQuadSet
 from .templates import GraphRef
 
-_BATCH_QUADS = 1024
-_MAX_PLAIN_SET_QUADS = 50_000  # these take 25 MB
+_QUADS_PER_BATCH = 1024
+_MAX_QUADS_IN_BUILTIN_SET = 50_000  # these take 25 MB
 _DUMMY_IRI = NamedNode("urn:any")
 
 
-class StagedChanges:
+class PendingQuadChanges:
     """The net changes that a request has staged on top of a store. A quad that is deleted and inserted again is no change.
 
     Inserting or deleting a quad that `rights` do not permit raises `Forbidden`, even if it would change
@@ -34,8 +34,8 @@ class StagedChanges:
         self, store: pyoxigraph.Store, rights: Rights = ALL_RIGHTS, pause: Callable[[], None] | None = None
     ) -> None:
         self._store = store
-        self._rights = rights
-        self._pause = pause
+        self._client_rights = rights
+        self._yield_to_other_threads = pause
         self._inserted_quads: set[Quad] | CompressedQuadSet = set()
         self._deleted_quads: set[Quad] | ShardedQuadSet = set()
         self._created_graphs: set[NamedNode] = set()
@@ -53,8 +53,8 @@ class StagedChanges:
         """Stage the insertion of quads, and the creation of their graphs."""
         for batch in self._split_into_batches(quads):
             canonical_quads = canonicalize_quads(batch)
-            if self._rights is not ALL_RIGHTS:
-                _check_quad_permissions(canonical_quads, self._rights.may_append, "added to")
+            if self._client_rights is not ALL_RIGHTS:
+                _check_quad_permissions(canonical_quads, self._client_rights.may_append, "added to")
             self._inserted_quads.update([quad for quad in canonical_quads if quad not in self._store])
             if self._deleted_quads:
                 self._deleted_quads.difference_update(canonical_quads)
@@ -63,7 +63,10 @@ class StagedChanges:
             for graph in graphs:
                 if isinstance(graph, NamedNode):
                     self.create_graph(graph)
-            if isinstance(self._inserted_quads, set) and len(self._inserted_quads) > _MAX_PLAIN_SET_QUADS:
+            if (
+                isinstance(self._inserted_quads, set)
+                and len(self._inserted_quads) > _MAX_QUADS_IN_BUILTIN_SET
+            ):
                 plain_set, self._inserted_quads = self._inserted_quads, CompressedQuadSet()
                 for packed_batch in self._split_into_batches(plain_set.pop() for _ in range(len(plain_set))):
                     self._inserted_quads.update(packed_batch)
@@ -72,8 +75,8 @@ class StagedChanges:
         """Stage the deletion of quads. Their graphs remain even if they become empty, as in Oxigraph."""
         for batch in self._split_into_batches(quads):
             canonical_quads = canonicalize_quads(batch)
-            if self._rights is not ALL_RIGHTS:
-                _check_quad_permissions(canonical_quads, self._rights.may_write, "taken from")
+            if self._client_rights is not ALL_RIGHTS:
+                _check_quad_permissions(canonical_quads, self._client_rights.may_write, "taken from")
             self._mark_deleted([quad for quad in canonical_quads if quad in self._store])
             if self._inserted_quads:
                 self._inserted_quads.difference_update(canonical_quads)
@@ -82,8 +85,8 @@ class StagedChanges:
         """Stage the deletion of all quads of a graph."""
         stored_quads = self._store.quads_for_pattern(None, None, None, graph)
         for batch in self._split_into_batches(stored_quads):
-            if self._rights is not ALL_RIGHTS:
-                _check_quad_permissions(batch, self._rights.may_write, "taken from")
+            if self._client_rights is not ALL_RIGHTS:
+                _check_quad_permissions(batch, self._client_rights.may_write, "taken from")
             self._mark_deleted(batch)
         if self._inserted_quads:
             self._inserted_quads.difference_update(
@@ -94,7 +97,7 @@ class StagedChanges:
 
     def _mark_deleted(self, stored_quads: list[Quad]) -> None:
         self._deleted_quads.update(stored_quads)
-        if isinstance(self._deleted_quads, set) and len(self._deleted_quads) > _MAX_PLAIN_SET_QUADS:
+        if isinstance(self._deleted_quads, set) and len(self._deleted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
             plain_set, self._deleted_quads = self._deleted_quads, ShardedQuadSet()
             self._deleted_quads.update(plain_set)
 
@@ -140,12 +143,12 @@ class StagedChanges:
     def _split_into_batches(self, quads: Iterable[Quad]) -> Iterator[list[Quad]]:
         """Yield the quads in batches. The inner generator lets other threads take the GIL, which `list` alone would not."""
         remaining = (quad for quad in quads)
-        while batch := list(islice(remaining, _BATCH_QUADS)):
+        while batch := list(islice(remaining, _QUADS_PER_BATCH)):
             yield batch
-            if len(batch) < _BATCH_QUADS:
+            if len(batch) < _QUADS_PER_BATCH:
                 return
-            if self._pause is not None:
-                self._pause()
+            if self._yield_to_other_threads is not None:
+                self._yield_to_other_threads()
 
     def has_graph(self, graph: GraphRef) -> bool:
         """Return whether a graph exists after the staged changes. The default graph always exists."""
@@ -193,7 +196,7 @@ class StagedChanges:
 
 def _check_quad_permissions(quads: Iterable[Quad], is_permitted: Callable[[str], bool], action: str) -> None:
     for graph in {quad.graph_name for quad in quads}:
-        name = graph_key(graph)
+        name = graph_name_for_rights(graph)
         if not is_permitted(name):
             graph_description = f"the graph <{name}>" if name else "the default graph"
             raise Forbidden(f"nothing may be {action} {graph_description} by this client")

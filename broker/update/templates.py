@@ -25,7 +25,7 @@ from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS, Utf8TextStream
 from triplewire.broker.sparql.prologue import has_scheme
 
-_NUMBER_DATATYPES = (
+_NUMBER_REGEXES_AND_DATATYPES = (
     (re.compile(r"[+-]?[0-9]+"), NamedNode(f"{XSD}integer")),
     (re.compile(r"[+-]?[0-9]*\.[0-9]+"), NamedNode(f"{XSD}decimal")),
 )
@@ -43,12 +43,12 @@ class TemplateVariable:
 
 @dataclass(frozen=True, slots=True)
 class ConstantPlaceholder:
-    """A placeholder for the constant at `index` of a text, with the datatype or language tag that follows the constant."""
+    """A placeholder for the constant at `constant_index` of a text, with the datatype or language tag that follows the constant."""
 
-    index: int
+    constant_index: int
     datatype: NamedNode | None = None
     language: str | None = None
-    direction: BaseDirection | None = None
+    text_direction: BaseDirection | None = None
 
     def parse_term(self, text: str) -> NamedNode | Literal:
         """Convert the text of the constant into a term.
@@ -65,9 +65,9 @@ class ConstantPlaceholder:
         if first_character in "\"'":
             value = _unquote(text)
             if self.language is not None:
-                return Literal(value, language=self.language, direction=self.direction)
+                return Literal(value, language=self.language, direction=self.text_direction)
             return Literal(value, datatype=self.datatype)
-        for number_regex, datatype in _NUMBER_DATATYPES:
+        for number_regex, datatype in _NUMBER_REGEXES_AND_DATATYPES:
             if number_regex.fullmatch(text) is not None:
                 return Literal(text, datatype=datatype)
         return Literal(text, datatype=_XSD_DOUBLE)
@@ -75,7 +75,7 @@ class ConstantPlaceholder:
 
 def decode_constant_placeholder(node: NamedNode) -> NamedNode | ConstantPlaceholder:
     """Return the placeholder that an IRI encodes, or the IRI itself if it is an ordinary one."""
-    index = node.value.removeprefix(placeholders.CONSTANT)
+    index = node.value.removeprefix(placeholders.CONSTANT_IRI_PREFIX)
     return node if len(index) == len(node.value) else ConstantPlaceholder(int(index))
 
 
@@ -103,10 +103,10 @@ class QuadTemplate:
 
     quads: tuple[tuple[TemplateTerm, TemplateTerm, TemplateTerm, TemplateTerm], ...]
     variables: tuple[str, ...]
-    blank_variables: tuple[str, ...]
+    blank_node_variables: tuple[str, ...]
 
     @classmethod
-    def from_block(cls, block: tree.QuadBlock, base_iri: str) -> QuadTemplate:
+    def from_quad_block(cls, block: tree.QuadBlock, base_iri: str) -> QuadTemplate:
         """Build a template from a block of the SPARQL parser.
 
         Raises:
@@ -114,9 +114,9 @@ class QuadTemplate:
         """
         names: dict[str, str] = {}
         variables: dict[str, None] = {}
-        quads: list[Any] = list(parse_trig(block.chunks, base_iri))
+        quads: list[Any] = list(parse_trig(block.trig_chunks, base_iri))
         # The cache makes equal terms share one object.
-        convert = lru_cache(maxsize=256)(partial(_convert_term, names=names, variables=variables))
+        convert = lru_cache(maxsize=256)(partial(_convert_to_template_term, names=names, variables=variables))
         for index, quad in enumerate(quads):
             quads[index] = (
                 convert(quad.subject),
@@ -127,21 +127,21 @@ class QuadTemplate:
         return cls(tuple(quads), tuple(variables), tuple(names.values()))
 
     @classmethod
-    def from_pattern_group(cls, group: tree.Group, base_iri: str) -> QuadTemplate | None:
+    def from_pattern_group(cls, group: tree.GroupGraphPattern, base_iri: str) -> QuadTemplate | None:
         """Build a template from a group of plain triple patterns, possibly inside one GRAPH. Return None for other groups."""
         opening = closing = ""
         match group.elements:
-            case [tree.InGraph(name, inner)]:
+            case [tree.NamedGraphPattern(name, inner)]:
                 opening, closing, group = f"GRAPH {_format_as_trig(name)} {{", "}", inner
         match group.elements:
-            case [tree.Triples(items)] if all(map(tree.is_plain_triple, items)):
+            case [tree.TriplesBlock(items)] if all(map(tree.is_plain_triple_pattern, items)):
                 triples = [
                     f"{_format_as_trig(s)} {_format_as_trig(p.predicate)} {_format_as_trig(o)} . "
                     for s, p, o in items
-                    if isinstance(p, tree.Link)
+                    if isinstance(p, tree.PredicatePath)
                 ]
                 try:
-                    return cls.from_block(tree.QuadBlock((opening, *triples, closing)), base_iri)
+                    return cls.from_quad_block(tree.QuadBlock((opening, *triples, closing)), base_iri)
                 except SyntaxError:  # such as a literal subject, which only a pattern may have
                     return None
         return None
@@ -153,7 +153,7 @@ class QuadTemplate:
         template_quads = [
             (
                 *(
-                    _convert_term(term, blank_names, {})
+                    _convert_to_template_term(term, blank_names, {})
                     for term in (quad.subject, quad.predicate, quad.object)
                 ),
                 graph,
@@ -162,7 +162,7 @@ class QuadTemplate:
         ]
         return cls(tuple(template_quads), (), tuple(blank_names.values()))  # type: ignore[arg-type]
 
-    def bind(self, constants: Sequence[str]) -> QuadTemplate:
+    def bind_constants(self, constants: Sequence[str]) -> QuadTemplate:
         """Return the template with the constants of a text in place of its placeholders.
 
         Raises:
@@ -171,23 +171,25 @@ class QuadTemplate:
         quads = [
             tuple(
                 [
-                    _bind_constants(term, constants) if type(term) in _TYPES_WITH_CONSTANTS else term
+                    _bind_constants(term, constants) if type(term) in _TERM_TYPES_WITH_PLACEHOLDERS else term
                     for term in quad
                 ]
             )
             for quad in self.quads
         ]
-        return QuadTemplate(tuple(quads), self.variables, self.blank_variables)  # type: ignore[arg-type]
+        return QuadTemplate(tuple(quads), self.variables, self.blank_node_variables)  # type: ignore[arg-type]
 
-    def fill(self, solution: Mapping[str, Term | None], default_graph: GraphName) -> Iterator[Quad]:
+    def instantiate_quads(
+        self, solution: Mapping[str, Term | None], default_graph: GraphName
+    ) -> Iterator[Quad]:
         """Yield the quads for one solution, omitting those with an unbound or illegal term (SPARQL 1.1 Update, 3.1.3).
 
         Blank nodes are created fresh, unless `solution` has values for them.
         """
-        if self.blank_variables:
+        if self.blank_node_variables:
             solution = {
                 **solution,
-                **{name: BlankNode() for name in self.blank_variables if name not in solution},
+                **{name: BlankNode() for name in self.blank_node_variables if name not in solution},
             }
         for subject, predicate, object_, graph in self.quads:
             s, p, o = (
@@ -215,21 +217,21 @@ class QuadTemplate:
         return " ".join(parts)
 
 
-def _format_as_trig(node: tree.Node) -> str:
+def _format_as_trig(node: tree.SubjectOrObject) -> str:
     if isinstance(node, tree.Constant):
         return node.text
     assert isinstance(node, str), "see is_plain_triple"
     return f"_:b{node.encode().hex()}" if node.startswith("_:") else placeholders.for_variable(node)
 
 
-def reject_placeholders(quads: Iterable[Quad]) -> Iterator[Quad]:
+def reject_quads_with_placeholders(quads: Iterable[Quad]) -> Iterator[Quad]:
     """Yield quads that are about to be stored, after checking that they contain no internal placeholder.
 
     Raises:
         EngineError: A quad contains a placeholder. That is a bug in the broker, and must fail the update.
     """
     for quad in quads:
-        if placeholders.NAMESPACE in str(quad):
+        if placeholders.IRI_NAMESPACE in str(quad):
             raise EngineError("the update was not applied: it would have stored an internal placeholder")
         yield quad
 
@@ -249,23 +251,24 @@ def parse_trig(chunks: Sequence[str], base_iri: str) -> Generator[Quad]:
         yield quad
 
 
-def _convert_term(
+def _convert_to_template_term(
     term: Term | DefaultGraph, names: dict[str, str], variables: dict[str, None]
 ) -> TemplateTerm:
     """Convert a parsed term into a template term, and register its variables and blank nodes."""
-    if isinstance(term, NamedNode) and term.value.startswith(placeholders.VARIABLE):
-        name = term.value.removeprefix(placeholders.VARIABLE)
+    if isinstance(term, NamedNode) and term.value.startswith(placeholders.VARIABLE_IRI_PREFIX):
+        name = term.value.removeprefix(placeholders.VARIABLE_IRI_PREFIX)
         variables[name] = None
         return TemplateVariable(name)
     if isinstance(term, NamedNode):
         return decode_constant_placeholder(term)
     if isinstance(term, Literal):
-        return _convert_literal(term)
+        return _decode_literal_placeholder(term)
     if isinstance(term, BlankNode):
         return TemplateVariable(names.setdefault(term.value, f"\0{len(names)}"))
     if isinstance(term, Triple):
         parts = [
-            _convert_term(part, names, variables) for part in (term.subject, term.predicate, term.object)
+            _convert_to_template_term(part, names, variables)
+            for part in (term.subject, term.predicate, term.object)
         ]
         if any(
             isinstance(part, TemplateVariable | ConstantPlaceholder | _TripleTermTemplate) for part in parts
@@ -274,20 +277,20 @@ def _convert_term(
     return term
 
 
-def _convert_literal(term: Literal) -> TemplateTerm:
+def _decode_literal_placeholder(term: Literal) -> TemplateTerm:
     text = term.value  # each access copies the string
-    if not text.startswith(placeholders.CONSTANT):
+    if not text.startswith(placeholders.CONSTANT_IRI_PREFIX):
         return term
-    index, datatype = text.removeprefix(placeholders.CONSTANT), term.datatype
-    if datatype not in _IMPLICIT_DATATYPES and datatype.value.startswith(placeholders.NAMESPACE):
+    index, datatype = text.removeprefix(placeholders.CONSTANT_IRI_PREFIX), term.datatype
+    if datatype not in _IMPLICIT_LITERAL_DATATYPES and datatype.value.startswith(placeholders.IRI_NAMESPACE):
         # Nothing would fill it in. Shapes exclude this case, and prepared updates rely on that.
         raise EngineError("the update was not applied: a datatype is an internal placeholder")
     if term.language is not None:
         return ConstantPlaceholder(int(index), None, term.language, term.direction)
-    return ConstantPlaceholder(int(index), None if datatype in _IMPLICIT_DATATYPES else datatype)
+    return ConstantPlaceholder(int(index), None if datatype in _IMPLICIT_LITERAL_DATATYPES else datatype)
 
 
-_IMPLICIT_DATATYPES = {
+_IMPLICIT_LITERAL_DATATYPES = {
     NamedNode(f"{XSD}string"),
     NamedNode(placeholders.NUMBER_DATATYPE),
 }
@@ -304,12 +307,12 @@ def _unquote(text: str) -> str:
         raise ValueError(value) from None
 
 
-_TYPES_WITH_CONSTANTS = frozenset({ConstantPlaceholder, _TripleTermTemplate})
+_TERM_TYPES_WITH_PLACEHOLDERS = frozenset({ConstantPlaceholder, _TripleTermTemplate})
 
 
 def _bind_constants(term: TemplateTerm, constants: Sequence[str]) -> TemplateTerm:
     if isinstance(term, ConstantPlaceholder):
-        return term.parse_term(constants[term.index])
+        return term.parse_term(constants[term.constant_index])
     if isinstance(term, _TripleTermTemplate):
         parts = [_bind_constants(part, constants) for part in (term.subject, term.predicate, term.object)]
         if any(isinstance(part, TemplateVariable | _TripleTermTemplate) for part in parts):

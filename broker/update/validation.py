@@ -9,7 +9,7 @@ from pyoxigraph import NamedNode
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.model import Update
-from triplewire.broker.sparql.guard import check_update, reject_jena_extensions
+from triplewire.broker.sparql.guard import check_update_limits, reject_jena_extensions
 
 _ABSOLUTE_IRI = re.compile(r'[A-Za-z][A-Za-z0-9+.-]*:[^<>"{}|^`\\\x00-\x20]*')
 
@@ -20,7 +20,7 @@ def validate_update(sparql: str, update: Update, limits: LimitsConfig) -> None:
     Raises:
         RequestError: The text is too complex or uses Jena's extensions, or a graph name is invalid.
     """
-    check_update(sparql, limits)
+    check_update_limits(sparql, limits)
     for graph in (*update.using_graphs, *update.using_named_graphs):
         parse_absolute_iri(graph)
     reject_jena_extensions(sparql)

@@ -18,15 +18,15 @@ from triplewire.broker.sparql.lexer import tokens
 
 # An unterminated string matches the rest of the input, even in the middle of an escape, so nothing is scanned
 # twice.
-_JSON_STRING = r'"[^"\\]*+(?:\\.[^"\\]*+)*+(?:"|\\?\Z)'
-_JSON_BRACKET_OR_STRING = re.compile(rf"{_JSON_STRING}|[\[{{]|[\]}}]".encode(), re.DOTALL)
-_JSON_TOKEN = re.compile(rf"{_JSON_STRING}|[\[{{]|[\]}}]|,", re.DOTALL)
+_JSON_STRING_PATTERN = r'"[^"\\]*+(?:\\.[^"\\]*+)*+(?:"|\\?\Z)'
+_JSON_BRACKET_OR_STRING = re.compile(rf"{_JSON_STRING_PATTERN}|[\[{{]|[\]}}]".encode(), re.DOTALL)
+_JSON_TOKEN = re.compile(rf"{_JSON_STRING_PATTERN}|[\[{{]|[\]}}]|,", re.DOTALL)
 # Limits for messages and small documents. Real ones have a few dozen tokens.
 MAX_JSON_TOKENS = 50_000
 MAX_JSON_DEPTH = 100
 
 
-def check_depth(data: bytes, format_: RdfFormat, max_depth: int) -> None:
+def check_rdf_nesting_depth(data: bytes, format_: RdfFormat, max_depth: int) -> None:
     """Reject an RDF document that is nested deeper than `max_depth`.
 
     Raises:
@@ -53,11 +53,11 @@ def parse_untrusted_json(text: str) -> Any:
     """
     open_brackets = text.count("[") + text.count("{")
     if open_brackets > MAX_JSON_DEPTH or open_brackets + text.count(",") + text.count('"') > MAX_JSON_TOKENS:
-        _check_json_tokens(text)  # Most texts skip this scan: counting characters is much cheaper.
+        _check_json_token_limits(text)  # Most texts skip this scan: counting characters is much cheaper.
     return json.loads(text)
 
 
-def _check_json_tokens(text: str) -> None:
+def _check_json_token_limits(text: str) -> None:
     depth = 0
     for count, match in enumerate(_JSON_TOKEN.finditer(text), 1):
         token = match.group()

@@ -16,10 +16,10 @@ from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooL
 from triplewire.broker.sparql.long_texts import join_in_chunks
 from triplewire.broker.text_files import transcode_to_utf8
 
-from .depth import check_depth
+from .depth import check_rdf_nesting_depth
 from .media import bare_media_type, media_type_parameter, rdf_format
 
-_MAX_FORM_PARTS = 100_000
+_MAX_MULTIPART_FORM_PARTS = 100_000
 _BLANK_LINE = re.compile(rb"\r?\n\r?\n")
 
 
@@ -31,7 +31,7 @@ class RdfDocument:
     format: RdfFormat
 
 
-def extract_documents(body: bytes, content_type: str | None) -> list[RdfDocument]:
+def extract_rdf_documents(body: bytes, content_type: str | None) -> list[RdfDocument]:
     """Return the RDF documents in a request body.
 
     Raises:
@@ -55,11 +55,11 @@ def _split_multipart(body: bytes, boundary: str | None) -> Iterator[tuple[dict[s
     delimiter = b"\n--" + re.escape((boundary or "").encode()) + rb"(?=--|[ \t]*\r?\n)"
     first = re.match(delimiter[1:], body)
     matches = chain([first] if first else [], re.finditer(delimiter, body)) if boundary else ()
-    spans = [match.span() for match in islice(matches, _MAX_FORM_PARTS + 2)]
+    spans = [match.span() for match in islice(matches, _MAX_MULTIPART_FORM_PARTS + 2)]
     if not spans:
         raise MalformedRequest("the multipart form has no parts, or its boundary is missing")
-    if len(spans) > _MAX_FORM_PARTS + 1:
-        raise RequestTooLarge(f"the multipart form has more than {_MAX_FORM_PARTS} parts")
+    if len(spans) > _MAX_MULTIPART_FORM_PARTS + 1:
+        raise RequestTooLarge(f"the multipart form has more than {_MAX_MULTIPART_FORM_PARTS} parts")
     for (_, start), (end, _) in pairwise([*spans, (len(body), 0)]):
         part = body[start:end].removesuffix(b"\r")
         if part.startswith(b"--"):
@@ -126,7 +126,7 @@ def _parse_triples(document: RdfDocument, base: str, max_depth: int) -> Iterator
 def _parse_quads(document: RdfDocument, base: str, max_depth: int) -> Iterator[Quad]:
     try:
         data = transcode_to_utf8(document.data)
-        check_depth(data, document.format, max_depth)
+        check_rdf_nesting_depth(data, document.format, max_depth)
         yield from pyoxigraph.parse(data, format=document.format, base_iri=base, rename_blank_nodes=True)
     except SyntaxError as error:
         location = f"line {error.lineno}, column {error.offset}: " if error.lineno else ""

@@ -17,7 +17,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import BrokerError, QueryTooComplex
 
-from .depth import check_depth, parse_untrusted_json
+from .depth import check_rdf_nesting_depth, parse_untrusted_json
 from .items import Item, ItemError
 from .media import bare_media_type
 
@@ -25,10 +25,10 @@ JSON_MEDIA_TYPE: Final = "application/json"
 _JSON_LD_MEDIA_TYPE: Final = "application/ld+json"
 _N3_MEDIA_TYPE: Final = "text/n3"
 _BASE_IRI: Final = "http://localhost/"  # Relative IRIs are valid: each client has its own base.
-_MAX_BODY_DEPTH = 100
+_MAX_BODY_NESTING_DEPTH = 100
 
 
-def check_body(event: Item) -> None:
+def validate_event_body(event: Item) -> None:
     """Reject an event whose body would break a Ztreamy client. Takes about 15 us per kB of N3, holding the GIL.
 
     Raises:
@@ -38,7 +38,7 @@ def check_body(event: Item) -> None:
     if media_type in {JSON_MEDIA_TYPE, _JSON_LD_MEDIA_TYPE}:
         parse_json_body(event.body)
     elif media_type == _N3_MEDIA_TYPE:
-        _check_n3(event.body)
+        _validate_n3_syntax(event.body)
 
 
 def parse_json_body(body: bytes) -> Any:
@@ -67,7 +67,7 @@ def parse_event_json(data: bytes, location: str) -> Any:
         raise ItemError(f"is not JSON: {error}", location) from error
 
 
-def _check_n3(body: bytes) -> None:
+def _validate_n3_syntax(body: bytes) -> None:
     try:
         for _ in pyoxigraph.parse(body, format=RdfFormat.N3, base_iri=_BASE_IRI):
             pass
@@ -78,7 +78,7 @@ def _check_n3(body: bytes) -> None:
 def parse_body_quads(body: bytes, format_: RdfFormat) -> tuple[Quad, ...]:
     """Return the quads in an event body, or an empty tuple if the body is malformed or nested too deeply."""
     try:
-        check_depth(body, format_, _MAX_BODY_DEPTH)
+        check_rdf_nesting_depth(body, format_, _MAX_BODY_NESTING_DEPTH)
         return tuple(pyoxigraph.parse(body, format=format_, base_iri=_BASE_IRI))
     except (BrokerError, ValueError, SyntaxError):  # Oxigraph raises SyntaxError.
         return ()

@@ -25,49 +25,49 @@ from typing import Any, Final, NoReturn
 from .event_bodies import JSON_MEDIA_TYPE, parse_event_json, parse_json_body
 from .event_reader import IncrementalEventReader
 from .items import (
+    EVENT_FIELD_BY_HEADER_NAME,
     HEADER_WHITESPACE,
     MANDATORY_HEADERS,
-    PUBLISHER_LIMITS,
-    STANDARD_HEADER_FIELDS,
-    EventLimits,
+    PUBLISHED_EVENT_SIZE_LIMITS,
+    EventSizeLimits,
     Item,
     ItemError,
     describe_missing_header,
-    encode_head,
-    format_header_name,
-    split_aggregator_ids,
+    encode_event_headers,
+    format_header_name_for_error,
+    split_aggregator_ids_header,
 )
 from .media import bare_media_type
 
-_COMPACT_SEPARATORS: Final = (",", ":")
+_COMPACT_JSON_SEPARATORS: Final = (",", ":")
 # Headers whose JSON value is a plain string. Body-Length does not appear in JSON.
-_STRING_HEADER_FIELDS: Final = {
+_EVENT_FIELD_BY_STRING_HEADER: Final = {
     name: field
-    for name, field in STANDARD_HEADER_FIELDS.items()
+    for name, field in EVENT_FIELD_BY_HEADER_NAME.items()
     if name not in {"Aggregator-Ids", "Body-Length"}
 }
 
 
-def encode_object(event: Item) -> bytes:
+def encode_event_as_json(event: Item) -> bytes:
     """Encode an event as a single-line ASCII JSON object."""
     headers: dict[str, Any] = dict(event.lines())
     if event.aggregator_ids:
         headers["Aggregator-Ids"] = event.aggregator_ids
-    head = json.dumps(headers, separators=_COMPACT_SEPARATORS)
+    head = json.dumps(headers, separators=_COMPACT_JSON_SEPARATORS)
     return f'{head[:-1]},"Body":{_encode_body(event)}}}'.encode()
 
 
-def encode_array(events: Iterable[Item]) -> bytes:
+def encode_events_as_json_array(events: Iterable[Item]) -> bytes:
     """Encode events as a JSON array, the format of a long-poll response."""
-    return b"[" + b",".join([encode_object(event) for event in events]) + b"]"
+    return b"[" + b",".join([encode_event_as_json(event) for event in events]) + b"]"
 
 
-def encode_lines(events: Iterable[Item]) -> bytes:
+def encode_events_as_json_lines(events: Iterable[Item]) -> bytes:
     """Encode events as one JSON object per line. Each line ends with CRLF, at which consumers split."""
-    return b"".join([encode_object(event) + b"\r\n" for event in events])
+    return b"".join([encode_event_as_json(event) + b"\r\n" for event in events])
 
 
-def decode_json(data: bytes, limits: EventLimits = PUBLISHER_LIMITS) -> list[Item]:
+def decode_json_events(data: bytes, limits: EventSizeLimits = PUBLISHED_EVENT_SIZE_LIMITS) -> list[Item]:
     """Decode the events in a JSON object or an array of objects.
 
     Raises:
@@ -89,10 +89,12 @@ class JsonLinesReader(IncrementalEventReader):
     """Incremental parser for events in line-delimited JSON. Empty lines are skipped, and a bare LF also ends a line."""
 
     def __init__(
-        self, limits: EventLimits = PUBLISHER_LIMITS, on_invalid: Callable[[ItemError], None] | None = None
+        self,
+        limits: EventSizeLimits = PUBLISHED_EVENT_SIZE_LIMITS,
+        on_invalid: Callable[[ItemError], None] | None = None,
     ) -> None:
         super().__init__(limits, on_invalid)
-        self._max_line_bytes = limits.header_bytes + limits.body_bytes
+        self._max_line_bytes = limits.max_header_bytes + limits.max_body_bytes
         self._partial_line = bytearray()
 
     def finish(self) -> list[Item]:
@@ -106,8 +108,8 @@ class JsonLinesReader(IncrementalEventReader):
     def _clear_buffers(self) -> None:
         self._partial_line = bytearray()
 
-    def _describe_location(self) -> str:
-        return f"line {self._event_number}"
+    def _describe_error_location(self) -> str:
+        return f"line {self._current_event_number}"
 
     def _parse_chunk(self, data: bytes, events: list[Item]) -> None:
         *lines, partial_line = data.split(b"\n")
@@ -127,7 +129,7 @@ class JsonLinesReader(IncrementalEventReader):
                 events.append(_decode_event(parse_event_json(line, "object"), self._limits))
             except ItemError as error:
                 self._handle_invalid_event(error)
-        self._event_number += 1
+        self._current_event_number += 1
 
     def _buffer_partial_line(self, part: bytes) -> None:
         if len(self._partial_line) + len(part) > self._max_line_bytes:
@@ -142,11 +144,11 @@ def _encode_body(event: Item) -> str:
     """Encode an event's body as a JSON value if it is declared as JSON and valid, and otherwise as a JSON string."""
     if bare_media_type(event.syntax) == JSON_MEDIA_TYPE:
         with suppress(ItemError):
-            return json.dumps(parse_json_body(event.body), separators=_COMPACT_SEPARATORS)
+            return json.dumps(parse_json_body(event.body), separators=_COMPACT_JSON_SEPARATORS)
     return json.dumps(event.body.decode("utf-8", "replace"))
 
 
-def _decode_event(document: Any, limits: EventLimits) -> Item:
+def _decode_event(document: Any, limits: EventSizeLimits) -> Item:
     """Build an event from an untrusted JSON object."""
     if not isinstance(document, dict):
         raise ItemError(f"must be a JSON object; it is {document!a:.60}", "object")
@@ -155,28 +157,30 @@ def _decode_event(document: Any, limits: EventLimits) -> Item:
         if name not in headers:
             raise ItemError(describe_missing_header(name, headers), name)
     body_value = headers.pop("Body")
-    aggregators = _decode_aggregator_ids(headers.pop("Aggregator-Ids", []))
+    aggregators = _decode_aggregator_ids_header(headers.pop("Aggregator-Ids", []))
     values = {name: _decode_header_value(name, value) for name, value in headers.items()}
-    fields = {field: values.pop(name) for name, field in _STRING_HEADER_FIELDS.items() if name in values}
+    fields = {
+        field: values.pop(name) for name, field in _EVENT_FIELD_BY_STRING_HEADER.items() if name in values
+    }
     event = Item(
         body=_decode_body(fields["syntax"], body_value),
         aggregator_ids=aggregators,
         headers=tuple(values.items()),
         **fields,
     )
-    _check_size(event, limits)
+    _check_event_size_limits(event, limits)
     return event
 
 
 def _decode_header_value(name: str, value: Any) -> str:
     if not isinstance(value, str):
-        raise ItemError(f"must be a string; it is {value!a:.60}", format_header_name(name))
+        raise ItemError(f"must be a string; it is {value!a:.60}", format_header_name_for_error(name))
     return value.strip(HEADER_WHITESPACE)
 
 
-def _decode_aggregator_ids(value: Any) -> tuple[str, ...]:
+def _decode_aggregator_ids_header(value: Any) -> tuple[str, ...]:
     if isinstance(value, str):
-        return split_aggregator_ids(value.strip(HEADER_WHITESPACE))
+        return split_aggregator_ids_header(value.strip(HEADER_WHITESPACE))
     if not isinstance(value, list) or not all(isinstance(aggregator_id, str) for aggregator_id in value):
         raise ItemError("must be a list of strings", "Aggregator-Ids")
     return tuple(aggregator_id for aggregator_id in value if aggregator_id)
@@ -192,16 +196,16 @@ def _decode_body(syntax: str, value: Any) -> bytes:
     if media_type != JSON_MEDIA_TYPE and not media_type.endswith("+json"):
         raise ItemError(f"must be a string if Syntax is {syntax!a:.60}", "Body")
     try:
-        return json.dumps(value, separators=_COMPACT_SEPARATORS, allow_nan=False).encode()
+        return json.dumps(value, separators=_COMPACT_JSON_SEPARATORS, allow_nan=False).encode()
     except ValueError as error:
         raise ItemError(f"is not JSON: {error}", "Body") from error
 
 
-def _check_size(event: Item, limits: EventLimits) -> None:
+def _check_event_size_limits(event: Item, limits: EventSizeLimits) -> None:
     """Apply the limits of the native format, so that an event received as JSON can be forwarded natively."""
-    if len(event.lines()) >= limits.header_count:  # Body-Length adds one header.
-        raise ItemError(f"more than {limits.header_count}", "headers")
-    if len(encode_head(event)) > limits.header_bytes:
-        raise ItemError(f"longer than {limits.header_bytes} bytes", "headers")
-    if len(event.body) > limits.body_bytes:
-        raise ItemError(f"{len(event.body)} bytes; the limit is {limits.body_bytes}", "Body")
+    if len(event.lines()) >= limits.max_header_count:  # Body-Length adds one header.
+        raise ItemError(f"more than {limits.max_header_count}", "headers")
+    if len(encode_event_headers(event)) > limits.max_header_bytes:
+        raise ItemError(f"longer than {limits.max_header_bytes} bytes", "headers")
+    if len(event.body) > limits.max_body_bytes:
+        raise ItemError(f"{len(event.body)} bytes; the limit is {limits.max_body_bytes}", "Body")

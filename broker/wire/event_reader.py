@@ -16,27 +16,27 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from .items import (
+    EVENT_FIELD_BY_HEADER_NAME,
     HEADER_WHITESPACE,
     MANDATORY_HEADERS,
-    PUBLISHER_LIMITS,
-    STANDARD_HEADER_FIELDS,
-    EventLimits,
+    PUBLISHED_EVENT_SIZE_LIMITS,
+    EventSizeLimits,
     Item,
     ItemError,
     describe_missing_header,
-    split_aggregator_ids,
+    split_aggregator_ids_header,
 )
 
-_END_OF_HEAD: Final = re.compile(rb"\n\r?\n")
+_END_OF_HEADERS_PATTERN: Final = re.compile(rb"\n\r?\n")
 _BODY_LENGTH_PATTERN: Final = re.compile(r"[0-9]{1,18}", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
-class EventHead:
+class ParsedEventHeaders:
     """The parsed headers of an event: constructor arguments for `Item`, and the lengths of head and body in bytes."""
 
-    fields: dict[str, Any]
-    length: int
+    event_constructor_kwargs: dict[str, Any]
+    headers_length: int
     body_length: int
 
     def build_event(self, body: bytes) -> Item:
@@ -46,11 +46,11 @@ class EventHead:
             ItemError: A mandatory header is missing, or the event is otherwise invalid.
         """
         try:
-            return Item(body=body, **self.fields)
+            return Item(body=body, **self.event_constructor_kwargs)
         except TypeError:
             for name in MANDATORY_HEADERS:
-                if STANDARD_HEADER_FIELDS[name] not in self.fields:
-                    others = [other for other, _ in self.fields.get("headers", ())]
+                if EVENT_FIELD_BY_HEADER_NAME[name] not in self.event_constructor_kwargs:
+                    others = [other for other, _ in self.event_constructor_kwargs.get("headers", ())]
                     raise ItemError(describe_missing_header(name, others), name) from None
             raise
 
@@ -67,11 +67,13 @@ class IncrementalEventReader(ABC):
     """
 
     def __init__(
-        self, limits: EventLimits = PUBLISHER_LIMITS, on_invalid: Callable[[ItemError], None] | None = None
+        self,
+        limits: EventSizeLimits = PUBLISHED_EVENT_SIZE_LIMITS,
+        on_invalid: Callable[[ItemError], None] | None = None,
     ) -> None:
         self._limits = limits
-        self._on_invalid = on_invalid
-        self._event_number = 1  # of the event or line being parsed
+        self._on_invalid_event = on_invalid
+        self._current_event_number = 1  # of the event or line being parsed
         self.error: ItemError | None = None
 
     def feed(self, data: bytes) -> list[Item]:
@@ -107,7 +109,7 @@ class IncrementalEventReader(ABC):
         """Discard all buffered input."""
 
     @abstractmethod
-    def _describe_location(self) -> str:
+    def _describe_error_location(self) -> str:
         """Describe the position of the current event for an error message."""
 
     def _raise_if_failed(self) -> None:
@@ -115,24 +117,26 @@ class IncrementalEventReader(ABC):
             raise ItemError(self.error.problem, self.error.location)
 
     def _record_error(self, error: ItemError) -> None:
-        self.error = error.with_location(self._describe_location())
+        self.error = error.with_location(self._describe_error_location())
         self._clear_buffers()
 
     def _handle_invalid_event(self, error: ItemError) -> None:
-        if self._on_invalid is None:
+        if self._on_invalid_event is None:
             raise error
-        self._on_invalid(error.with_location(self._describe_location()))
+        self._on_invalid_event(error.with_location(self._describe_error_location()))
 
 
 class EventReader(IncrementalEventReader):
     """Incremental parser for events in Ztreamy's native format."""
 
     def __init__(
-        self, limits: EventLimits = PUBLISHER_LIMITS, on_invalid: Callable[[ItemError], None] | None = None
+        self,
+        limits: EventSizeLimits = PUBLISHED_EVENT_SIZE_LIMITS,
+        on_invalid: Callable[[ItemError], None] | None = None,
     ) -> None:
         super().__init__(limits, on_invalid)
-        self._partial_head = b""
-        self._head: EventHead | None = None
+        self._partial_header_bytes = b""
+        self._current_event_headers: ParsedEventHeaders | None = None
         self._partial_body = bytearray()  # belongs to `_head`
         self._consumed_bytes = 0  # total size of the completed events
 
@@ -143,73 +147,75 @@ class EventReader(IncrementalEventReader):
             ItemError: The last event is incomplete, or an earlier one was rejected.
         """
         self._raise_if_failed()
-        if self._head is not None:
-            missing_bytes = self._head.body_length - len(self._partial_body)
+        if self._current_event_headers is not None:
+            missing_bytes = self._current_event_headers.body_length - len(self._partial_body)
             self._record_error(
-                ItemError(f"{missing_bytes} bytes of {self._head.body_length} are missing", "body")
+                ItemError(
+                    f"{missing_bytes} bytes of {self._current_event_headers.body_length} are missing", "body"
+                )
             )
-        elif self._partial_head:
+        elif self._partial_header_bytes:
             self._record_error(ItemError("the empty line after them is missing", "headers"))
         self._raise_if_failed()
         return []
 
     def _clear_buffers(self) -> None:
-        self._partial_head, self._head, self._partial_body = b"", None, bytearray()
+        self._partial_header_bytes, self._current_event_headers, self._partial_body = b"", None, bytearray()
 
-    def _describe_location(self) -> str:
-        return f"event {self._event_number} at byte {self._consumed_bytes}"
+    def _describe_error_location(self) -> str:
+        return f"event {self._current_event_number} at byte {self._consumed_bytes}"
 
     def _parse_chunk(self, data: bytes, events: list[Item]) -> None:
         position = 0
         searched_bytes = (
             0  # Not searched again, or a head that arrives in tiny chunks would take quadratic time.
         )
-        if self._head is not None:
-            position = self._continue_body(data, self._head, events)
-        elif self._partial_head:
-            searched_bytes = max(len(self._partial_head) - 2, 0)
-            data = self._partial_head + data
-            self._partial_head = b""
+        if self._current_event_headers is not None:
+            position = self._append_to_partial_body(data, self._current_event_headers, events)
+        elif self._partial_header_bytes:
+            searched_bytes = max(len(self._partial_header_bytes) - 2, 0)
+            data = self._partial_header_bytes + data
+            self._partial_header_bytes = b""
         while position < len(data):
-            end = self._find_end_of_head(data, position, searched_bytes)
+            end = self._find_end_of_headers(data, position, searched_bytes)
             searched_bytes = 0
             if end is None:
-                self._partial_head = data[position:]
+                self._partial_header_bytes = data[position:]
                 return
-            head = parse_head(data[position:end], self._limits)
+            head = parse_event_headers(data[position:end], self._limits)
             position = end + head.body_length
             if position > len(data):
-                self._head, self._partial_body = head, bytearray(data[end:])
+                self._current_event_headers, self._partial_body = head, bytearray(data[end:])
                 return
             self._complete_event(head, data[end:position], events)
 
-    def _continue_body(self, data: bytes, head: EventHead, events: list[Item]) -> int:
+    def _append_to_partial_body(self, data: bytes, head: ParsedEventHeaders, events: list[Item]) -> int:
         """Consume the bytes of the incomplete body, and return the offset in `data` at which the next event starts."""
         missing_bytes = head.body_length - len(self._partial_body)
         self._partial_body += data[:missing_bytes]
         if len(data) >= missing_bytes:
             body = bytes(self._partial_body)
-            self._head, self._partial_body = None, bytearray()
+            self._current_event_headers, self._partial_body = None, bytearray()
             self._complete_event(head, body, events)
         return missing_bytes
 
-    def _complete_event(self, head: EventHead, body: bytes, events: list[Item]) -> None:
+    def _complete_event(self, head: ParsedEventHeaders, body: bytes, events: list[Item]) -> None:
         try:
             events.append(head.build_event(body))
         except ItemError as error:
             self._handle_invalid_event(error)
-        self._consumed_bytes += head.length + head.body_length
-        self._event_number += 1
+        self._consumed_bytes += head.headers_length + head.body_length
+        self._current_event_number += 1
 
-    def _find_end_of_head(self, data: bytes, start: int, searched_bytes: int) -> int | None:
+    def _find_end_of_headers(self, data: bytes, start: int, searched_bytes: int) -> int | None:
         """Return the offset at which the body starts, or None if the head is incomplete.
 
         The search skips the first `searched_bytes` bytes of the head.
         """
         if data.startswith((b"\n", b"\r\n"), start):
             raise ItemError("an empty line where an event must begin", "headers")
-        max_head_bytes = self._limits.header_bytes
-        match = _END_OF_HEAD.search(data, start + searched_bytes, start + max_head_bytes)
+        max_head_bytes = self._limits.max_header_bytes
+        match = _END_OF_HEADERS_PATTERN.search(data, start + searched_bytes, start + max_head_bytes)
         if match is not None:
             return match.end()
         if len(data) - start >= max_head_bytes:
@@ -217,7 +223,7 @@ class EventReader(IncrementalEventReader):
         return None
 
 
-def parse_head(block: bytes, limits: EventLimits) -> EventHead:
+def parse_event_headers(block: bytes, limits: EventSizeLimits) -> ParsedEventHeaders:
     """Parse the headers of an event. `block` ends with the empty line.
 
     Raises:
@@ -229,13 +235,13 @@ def parse_head(block: bytes, limits: EventLimits) -> EventHead:
         raise ItemError(f"byte {error.start} is not UTF-8", "headers") from error
     lines = text.replace("\r\n", "\n").split("\n")
     del lines[-2:]  # the empty line, and the empty string after it
-    if len(lines) > limits.header_count:
-        raise ItemError(f"more than {limits.header_count}", "headers")
+    if len(lines) > limits.max_header_count:
+        raise ItemError(f"more than {limits.max_header_count}", "headers")
     fields: dict[str, Any] = {}
     extensions: dict[str, str] = {}
     for line in lines:
         name, colon, value = line.partition(":")
-        field = STANDARD_HEADER_FIELDS.get(name)
+        field = EVENT_FIELD_BY_HEADER_NAME.get(name)
         if field is None:
             if not colon:
                 raise ItemError(f"the line {line[:60]!a} has no colon", "headers")
@@ -244,24 +250,24 @@ def parse_head(block: bytes, limits: EventLimits) -> EventHead:
             raise ItemError("must appear only once" if colon else "must be followed by a colon", name)
         else:
             fields[field] = value.strip(HEADER_WHITESPACE)
-    return _build_head(fields, extensions, len(block), limits)
+    return _build_event_headers(fields, extensions, len(block), limits)
 
 
-def _build_head(
-    fields: dict[str, Any], extensions: dict[str, str], length: int, limits: EventLimits
-) -> EventHead:
+def _build_event_headers(
+    fields: dict[str, Any], extensions: dict[str, str], length: int, limits: EventSizeLimits
+) -> ParsedEventHeaders:
     body_length = _parse_body_length(fields.pop("body_length", "0"), limits)
     if "aggregator_ids" in fields:
-        fields["aggregator_ids"] = split_aggregator_ids(fields["aggregator_ids"])
+        fields["aggregator_ids"] = split_aggregator_ids_header(fields["aggregator_ids"])
     if extensions:
         fields["headers"] = tuple(extensions.items())
-    return EventHead(fields, length, body_length)
+    return ParsedEventHeaders(fields, length, body_length)
 
 
-def _parse_body_length(value: str, limits: EventLimits) -> int:
+def _parse_body_length(value: str, limits: EventSizeLimits) -> int:
     if _BODY_LENGTH_PATTERN.fullmatch(value) is None:
         raise ItemError(f"must be a number of bytes; it is {value[:60]!a}", "Body-Length")
     length = int(value)
-    if length > limits.body_bytes:
-        raise ItemError(f"{length} bytes; the limit is {limits.body_bytes}", "Body-Length")
+    if length > limits.max_body_bytes:
+        raise ItemError(f"{length} bytes; the limit is {limits.max_body_bytes}", "Body-Length")
     return length

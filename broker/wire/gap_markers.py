@@ -22,14 +22,14 @@ from typing import Final, NamedTuple
 from .items import Item
 
 GAP_EVENT_TYPE: Final = "Triplewire-Gap"
-ANY_CHAIN: Final = "*"
+ANY_PUBLISHER_CHAIN_ID: Final = "*"
 _JSON_MEDIA_TYPE: Final = "application/json"
 # A longer body cannot be a gap marker, and is not parsed.
-_MAX_MARKER_BYTES: Final = 4096
+_MAX_MARKER_BODY_BYTES: Final = 4096
 
 
 class MissingEvents(NamedTuple):
-    """Range of missing events, `first` to `last`, in one publishing relay's chain of numbered events.
+    """A range of events, numbered `first` to `last` by their publishing relay, that could not be fetched.
 
     `publisher` is the client that the chain is certified for, or "" if there is none.
     """
@@ -52,11 +52,11 @@ def create_gap_marker(missing: MissingEvents, source_id: str) -> Item:
 
 
 def parse_gap_marker(event: Item) -> MissingEvents | None:
-    """Return the range that a gap marker describes, or None if the event is not a valid gap marker."""
+    """Return the range of missing events that a marker event reports, or None if it is not a valid marker."""
     if (
         event.event_type != GAP_EVENT_TYPE
         or event.syntax != _JSON_MEDIA_TYPE
-        or len(event.body) > _MAX_MARKER_BYTES
+        or len(event.body) > _MAX_MARKER_BODY_BYTES
     ):
         return None
     try:

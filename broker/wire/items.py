@@ -30,18 +30,20 @@ from typing import Final
 
 from triplewire.broker.errors import ProtocolError
 
-COMMAND_SYNTAX: Final = "ztreamy-command"
-TEST_SYNTAX: Final = "ztreamy-test"
-TEST_CONNECTION: Final = "Test-Connection"
-SOURCE_STARTED: Final = "Event-Source-Started"
-SOURCE_FINISHED: Final = "Event-Source-Finished"
-STREAM_FINISHED: Final = "Stream-Finished"
+COMMAND_EVENT_SYNTAX: Final = "ztreamy-command"
+ZTREAMY_TEST_EVENT_SYNTAX: Final = "ztreamy-test"
+HEARTBEAT_COMMAND: Final = "Test-Connection"
+SOURCE_STARTED_COMMAND: Final = "Event-Source-Started"
+SOURCE_FINISHED_COMMAND: Final = "Event-Source-Finished"
+STREAM_FINISHED_COMMAND: Final = "Stream-Finished"
 # Any other command raises an exception in every Ztreamy client, even `Set-Compression` from the Ztreamy papers.
-COMMANDS: Final = frozenset({TEST_CONNECTION, SOURCE_STARTED, SOURCE_FINISHED, STREAM_FINISHED})
-_COMMAND_BODIES: Final = {name.encode(): name for name in COMMANDS}
+STREAM_COMMAND_NAMES: Final = frozenset(
+    {HEARTBEAT_COMMAND, SOURCE_STARTED_COMMAND, SOURCE_FINISHED_COMMAND, STREAM_FINISHED_COMMAND}
+)
+_COMMAND_NAME_BY_EVENT_BODY: Final = {name.encode(): name for name in STREAM_COMMAND_NAMES}
 
 # Header names are case-sensitive, but an extension header may not use one of these names in any case.
-STANDARD_HEADER_FIELDS: Final = {
+EVENT_FIELD_BY_HEADER_NAME: Final = {
     "Event-Id": "event_id",
     "Source-Id": "source_id",
     "Syntax": "syntax",
@@ -52,18 +54,18 @@ STANDARD_HEADER_FIELDS: Final = {
     "Body-Length": "body_length",
 }
 MANDATORY_HEADERS: Final = ("Event-Id", "Source-Id", "Syntax")
-_RESERVED_HEADERS: Final = {name.lower(): name for name in (*STANDARD_HEADER_FIELDS, "Body")}
+_RESERVED_HEADERS: Final = {name.lower(): name for name in (*EVENT_FIELD_BY_HEADER_NAME, "Body")}
 HEADER_WHITESPACE: Final = " \t"
 
 # Control characters except tab (RFC 9110, 5.5), characters that some parsers treat as line breaks, and surrogates.
-_FORBIDDEN_CHARACTER: Final = re.compile("[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
-_HEADER_NAME: Final = re.compile(r"[^\s:\x00-\x20\x7f-\x9f\ud800-\udfff]+")
+_FORBIDDEN_HEADER_CHARACTER: Final = re.compile("[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
+_HEADER_NAME_PATTERN: Final = re.compile(r"[^\s:\x00-\x20\x7f-\x9f\ud800-\udfff]+")
 # RFC 6838, 4.2, and parameters as in RFC 9110, 5.6.6
-_MEDIA_TYPE_NAME: Final = r"[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]*+"
-_PARAMETER_WORD: Final = r"[A-Za-z0-9!#$%&'*+.^_`|~-]++"
-_QUOTED_STRING: Final = r'"[^"\\]*+(?:\\.[^"\\]*+)*+"'
-_MEDIA_TYPE: Final = re.compile(
-    rf"{_MEDIA_TYPE_NAME}/{_MEDIA_TYPE_NAME}(?:[ \t]*+;[ \t]*+{_PARAMETER_WORD}=(?:{_PARAMETER_WORD}|{_QUOTED_STRING}))*+",
+_MEDIA_TYPE_NAME_PATTERN: Final = r"[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]*+"
+_MEDIA_PARAMETER_WORD_PATTERN: Final = r"[A-Za-z0-9!#$%&'*+.^_`|~-]++"
+_QUOTED_STRING_PATTERN: Final = r'"[^"\\]*+(?:\\.[^"\\]*+)*+"'
+_MEDIA_TYPE_PATTERN: Final = re.compile(
+    rf"{_MEDIA_TYPE_NAME_PATTERN}/{_MEDIA_TYPE_NAME_PATTERN}(?:[ \t]*+;[ \t]*+{_MEDIA_PARAMETER_WORD_PATTERN}=(?:{_MEDIA_PARAMETER_WORD_PATTERN}|{_QUOTED_STRING_PATTERN}))*+",
     re.ASCII,
 )
 
@@ -87,21 +89,23 @@ class ItemError(ProtocolError):
 
 
 @dataclass(frozen=True, slots=True)
-class EventLimits:
+class EventSizeLimits:
     """Size limits for one event: bytes of the head with its empty line, number of headers, and bytes of the body.
 
     In JSON, a line or document may be as long as head and body together.
     """
 
-    header_bytes: int = 16_384
-    header_count: int = 100
-    body_bytes: int = 16 * 1024 * 1024
+    max_header_bytes: int = 16_384
+    max_header_count: int = 100
+    max_body_bytes: int = 16 * 1024 * 1024
 
 
-PUBLISHER_LIMITS: Final = EventLimits()
+PUBLISHED_EVENT_SIZE_LIMITS: Final = EventSizeLimits()
 # Consumers must accept more than publishers may send: each stream adds an ID to Aggregator-Ids, and JSON escapes
 # one character as up to six.
-CONSUMER_LIMITS: Final = EventLimits(header_bytes=65_536, header_count=200, body_bytes=64 * 1024 * 1024)
+CONSUMED_EVENT_SIZE_LIMITS: Final = EventSizeLimits(
+    max_header_bytes=65_536, max_header_count=200, max_body_bytes=64 * 1024 * 1024
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,19 +141,19 @@ class Item:
     _wire: bytes | None = field(default=None, init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        if not self._passes_quick_check():
+        if not self._headers_pass_quick_check():
             for name, value in self.lines():
                 _check_header_value(name, value)
         if self.headers:
-            _check_extensions(self.headers)
+            _check_extension_headers(self.headers)
         if self.aggregator_ids:
-            _check_aggregators(self.aggregator_ids)
+            _check_aggregator_ids_header(self.aggregator_ids)
         if not self.event_id:
             raise ItemError("must not be empty", "Event-Id")
-        if not self.source_id or _MEDIA_TYPE.fullmatch(self.syntax) is None:
-            self._check_command()
+        if not self.source_id or _MEDIA_TYPE_PATTERN.fullmatch(self.syntax) is None:
+            self._check_command_or_test_event()
 
-    def _passes_quick_check(self) -> bool:
+    def _headers_pass_quick_check(self) -> bool:
         """Return True if all header values are certainly valid: printable, and without leading or trailing spaces.
 
         A value that contains "|" can cause a false negative, but never a false positive.
@@ -170,24 +174,25 @@ class Item:
         )
         return text.isprintable() and "| " not in text and " |" not in text
 
-    def _check_command(self) -> None:
-        if self.syntax == COMMAND_SYNTAX:
-            if self.body not in _COMMAND_BODIES:
+    def _check_command_or_test_event(self) -> None:
+        if self.syntax == COMMAND_EVENT_SYNTAX:
+            if self.body not in _COMMAND_NAME_BY_EVENT_BODY:
                 raise ItemError(
-                    f"{self.body[:60]!r} is not one of the commands {', '.join(sorted(COMMANDS))}", "body"
+                    f"{self.body[:60]!r} is not one of the commands {', '.join(sorted(STREAM_COMMAND_NAMES))}",
+                    "body",
                 )
         elif not self.source_id:
             raise ItemError("must not be empty, except in commands", "Source-Id")
-        elif self.syntax != TEST_SYNTAX:
+        elif self.syntax != ZTREAMY_TEST_EVENT_SYNTAX:
             raise ItemError(
-                f"must be a media type, {COMMAND_SYNTAX} or {TEST_SYNTAX}; it is {_quote_truncated(self.syntax)}",
+                f"must be a media type, {COMMAND_EVENT_SYNTAX} or {ZTREAMY_TEST_EVENT_SYNTAX}; it is {_quote_truncated(self.syntax)}",
                 "Syntax",
             )
 
     @property
     def command(self) -> str | None:
-        """The command name, one of `COMMANDS`, or None if the event is not a command."""
-        return _COMMAND_BODIES[self.body] if self.syntax == COMMAND_SYNTAX else None
+        """The command name, one of `STREAM_COMMAND_NAMES`, or None if the event is not a command."""
+        return _COMMAND_NAME_BY_EVENT_BODY[self.body] if self.syntax == COMMAND_EVENT_SYNTAX else None
 
     def lines(self) -> list[tuple[str, str]]:
         """Return the event's headers as (name, value) pairs in wire order, without Body-Length."""
@@ -208,24 +213,24 @@ def encode_event(event: Item) -> bytes:
     """Encode an event in the native format. The result is cached on the event, so all callers share one object."""
     encoded = event._wire  # noqa: SLF001 - the cache must live as long as the event
     if encoded is None:
-        encoded = encode_head(event) + event.body
+        encoded = encode_event_headers(event) + event.body
         object.__setattr__(event, "_wire", encoded)
     return encoded
 
 
-def encode_head(event: Item) -> bytes:
+def encode_event_headers(event: Item) -> bytes:
     """Encode an event's headers, including the empty line that ends them."""
     lines = "".join([f"{name}: {value}\r\n" for name, value in event.lines()])
     return f"{lines}Body-Length: {len(event.body)}\r\n\r\n".encode()
 
 
-def create_command(name: str, event_id: str, source_id: str = "", timestamp: str | None = None) -> Item:
+def create_command_event(name: str, event_id: str, source_id: str = "", timestamp: str | None = None) -> Item:
     """Create a command event, such as `Test-Connection`.
 
     Raises:
         ItemError: The command is unknown.
     """
-    return Item(event_id, source_id, COMMAND_SYNTAX, name.encode(), timestamp=timestamp)
+    return Item(event_id, source_id, COMMAND_EVENT_SYNTAX, name.encode(), timestamp=timestamp)
 
 
 def describe_missing_header(name: str, present_names: Iterable[str]) -> str:
@@ -236,27 +241,32 @@ def describe_missing_header(name: str, present_names: Iterable[str]) -> str:
     return f"is missing: names are case-sensitive, and there is {_quote_truncated(variant)}"
 
 
-def split_aggregator_ids(value: str) -> tuple[str, ...]:
-    """Split an Aggregator-Ids value at commas, without stripping. Drop the empty IDs that relays make of an empty header."""
+def split_aggregator_ids_header(value: str) -> tuple[str, ...]:
+    """Split an Aggregator-Ids header, which lists the streams that an event passed through, at its commas.
+
+    Whitespace is not stripped. Empty IDs, which relays make of an empty header, are dropped.
+    """
     return tuple(aggregator_id for aggregator_id in value.split(",") if aggregator_id)
 
 
 def _check_header_value(name: str, value: str) -> None:
-    match = _FORBIDDEN_CHARACTER.search(value)
+    match = _FORBIDDEN_HEADER_CHARACTER.search(value)
     if match is not None:
         raise ItemError(
-            f"must have no {match.group()!a}; it is {_quote_truncated(value)}", format_header_name(name)
+            f"must have no {match.group()!a}; it is {_quote_truncated(value)}",
+            format_header_name_for_error(name),
         )
     if value.strip(HEADER_WHITESPACE) != value:
         raise ItemError(
-            f"must have no space around it; it is {_quote_truncated(value)}", format_header_name(name)
+            f"must have no space around it; it is {_quote_truncated(value)}",
+            format_header_name_for_error(name),
         )
 
 
-def _check_extensions(headers: tuple[tuple[str, str], ...]) -> None:
+def _check_extension_headers(headers: tuple[tuple[str, str], ...]) -> None:
     seen_names = set()
     for name, _ in headers:
-        if _HEADER_NAME.fullmatch(name) is None:
+        if _HEADER_NAME_PATTERN.fullmatch(name) is None:
             raise ItemError(f"{_quote_truncated(name)} is not a valid header name", "extensions")
         standard_name = _RESERVED_HEADERS.get(name.lower())
         if standard_name is not None:
@@ -264,11 +274,11 @@ def _check_extensions(headers: tuple[tuple[str, str], ...]) -> None:
                 "can't be an extension" if name == standard_name else f"must be written {standard_name}", name
             )
         if name in seen_names:
-            raise ItemError("must appear only once", format_header_name(name))
+            raise ItemError("must appear only once", format_header_name_for_error(name))
         seen_names.add(name)
 
 
-def _check_aggregators(aggregator_ids: tuple[str, ...]) -> None:
+def _check_aggregator_ids_header(aggregator_ids: tuple[str, ...]) -> None:
     if "" in aggregator_ids or any("," in aggregator_id for aggregator_id in aggregator_ids):
         raise ItemError("each must be an id without a comma", "Aggregator-Ids")
 
@@ -277,6 +287,6 @@ def _quote_truncated(value: str) -> str:
     return ascii(value if len(value) <= 60 else f"{value[:60]}...")
 
 
-def format_header_name(name: str) -> str:
+def format_header_name_for_error(name: str) -> str:
     """Format an untrusted header name for an error message, escaping and truncating it if necessary."""
     return name if len(name) <= 60 and name.isprintable() else _quote_truncated(name)

@@ -20,8 +20,8 @@ class ResponseFormat:
     """A serialization of query results: its media type, the aliases that select it, and Oxigraph's writer for it."""
 
     media_type: str
-    aliases: tuple[str, ...]
-    writer: QueryResultsFormat | RdfFormat
+    media_type_aliases: tuple[str, ...]
+    oxigraph_format: QueryResultsFormat | RdfFormat
     has_charset: bool = True
 
     @property
@@ -38,21 +38,26 @@ _COMMA_SEPARATED_ITEM = re.compile(f'(?:[^,"]|{_QUOTED_STRING})+')
 _SEMICOLON_SEPARATED_ITEM = re.compile(f'(?:[^;"]|{_QUOTED_STRING})+')
 
 # In order of preference. JSON is first because SEPA's clients need it.
-JSON = ResponseFormat(
+JSON_RESULTS_FORMAT = ResponseFormat(
     "application/sparql-results+json",
     ("application/json", "text/json"),
     QueryResultsFormat.JSON,
     has_charset=False,
 )
-XML = ResponseFormat(
+XML_RESULTS_FORMAT = ResponseFormat(
     "application/sparql-results+xml",
     ("application/xml", "text/xml"),
     QueryResultsFormat.XML,
     has_charset=False,
 )
-CSV = ResponseFormat("text/csv", (), QueryResultsFormat.CSV)
-TSV = ResponseFormat("text/tab-separated-values", ("text/tsv",), QueryResultsFormat.TSV)
-RESULTS_FORMATS: ResponseFormats = (JSON, XML, CSV, TSV)
+CSV_RESULTS_FORMAT = ResponseFormat("text/csv", (), QueryResultsFormat.CSV)
+TSV_RESULTS_FORMAT = ResponseFormat("text/tab-separated-values", ("text/tsv",), QueryResultsFormat.TSV)
+RESULTS_FORMATS: ResponseFormats = (
+    JSON_RESULTS_FORMAT,
+    XML_RESULTS_FORMAT,
+    CSV_RESULTS_FORMAT,
+    TSV_RESULTS_FORMAT,
+)
 
 TURTLE = ResponseFormat("text/turtle", ("application/turtle", "application/x-turtle"), RdfFormat.TURTLE)
 N_TRIPLES = ResponseFormat("application/n-triples", ("text/plain",), RdfFormat.N_TRIPLES)
@@ -68,10 +73,10 @@ GRAPH_FORMATS: ResponseFormats = (TURTLE, N_TRIPLES, RDF_XML, JSON_LD, N3, TRIG,
 
 def formats_for_query(form: QueryForm) -> ResponseFormats:
     """Return the response formats that are available for a query form."""
-    return GRAPH_FORMATS if form.is_graph else RESULTS_FORMATS
+    return GRAPH_FORMATS if form.returns_triples else RESULTS_FORMATS
 
 
-def negotiate(accept: str | None, formats: ResponseFormats) -> ResponseFormat:
+def negotiate_response_format(accept: str | None, formats: ResponseFormats) -> ResponseFormat:
     """Return the format that the Accept header prefers, or the first of `formats` if it has no preference.
 
     Raises:
@@ -82,7 +87,7 @@ def negotiate(accept: str | None, formats: ResponseFormats) -> ResponseFormat:
     ranges = _parse_accept(accept)
     best, best_rank = None, (0.0, 0)
     for index, format_ in enumerate(formats):
-        rank = (_match_quality(ranges, format_), -index)
+        rank = (_accept_quality_for_format(ranges, format_), -index)
         if rank[0] > 0 and (best is None or rank > best_rank):
             best, best_rank = format_, rank
     if best is None:
@@ -114,14 +119,14 @@ def _parse_quality(value: str) -> float:
         return 0.0
 
 
-def _match_quality(ranges: list[tuple[str, float]], format_: ResponseFormat) -> float:
+def _accept_quality_for_format(ranges: list[tuple[str, float]], format_: ResponseFormat) -> float:
     """Return the quality of the most specific media range that matches a format (RFC 9110, 12.5.1)."""
     specificity, quality = -1, 0.0
     major = format_.media_type.partition("/")[0]
     for name, range_quality in ranges:
         if name == format_.media_type:
             range_specificity = 3
-        elif name in format_.aliases:
+        elif name in format_.media_type_aliases:
             range_specificity = 2
         elif name == f"{major}/*":
             range_specificity = 1
@@ -159,10 +164,10 @@ def rdf_format(content_type: str | None) -> RdfFormat:
     # text/plain and application/json do not identify an RDF syntax.
     for format_ in GRAPH_FORMATS:
         if media_type == format_.media_type or (
-            media_type in format_.aliases and media_type not in {"text/plain", "application/json"}
+            media_type in format_.media_type_aliases and media_type not in {"text/plain", "application/json"}
         ):
-            assert isinstance(format_.writer, RdfFormat)
-            return format_.writer
+            assert isinstance(format_.oxigraph_format, RdfFormat)
+            return format_.oxigraph_format
     supported = ", ".join(format_.media_type for format_ in GRAPH_FORMATS)
     problem = f"{media_type!r} is not supported" if media_type else "the body needs a Content-Type"
     raise UnsupportedMediaType(f"{problem}; supported types are {supported}")

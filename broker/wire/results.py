@@ -69,10 +69,10 @@ def decode_term(value: Any) -> Term:
         while value["type"] == "triple":
             parts = value["value"]
             enclosing_triples.append(
-                (_decode_simple_term(parts["subject"]), _decode_simple_term(parts["predicate"]))
+                (_decode_non_triple_term(parts["subject"]), _decode_non_triple_term(parts["predicate"]))
             )
             value = parts["object"]
-        term: Term = _decode_simple_term(value)
+        term: Term = _decode_non_triple_term(value)
         for subject, predicate in reversed(enclosing_triples):
             term = Triple(subject, predicate, term)  # The constructor validates the terms.
     except (KeyError, TypeError, ValueError) as error:
@@ -80,7 +80,7 @@ def decode_term(value: Any) -> Term:
     return term
 
 
-def _decode_simple_term(value: Any) -> NamedNode | BlankNode | Literal:
+def _decode_non_triple_term(value: Any) -> NamedNode | BlankNode | Literal:
     kind, text = value["type"], value["value"]
     if not isinstance(text, str):
         raise TypeError(text)
@@ -110,7 +110,7 @@ def _decode_literal(text: str, value: dict[str, str]) -> Literal:
 
 
 @lru_cache(maxsize=4096)
-def _encode_head(variables: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
+def _encode_results_json_head(variables: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
     """Return the JSON text that precedes the rows, and the object key for each variable."""
     names = [_quote_json(name) for name in variables]
     head = f'{{"head":{{"vars":[{",".join(names)}]}},"results":{{"bindings":['
@@ -119,7 +119,7 @@ def _encode_head(variables: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
 
 def encode_rows(variables: tuple[str, ...], rows: Iterable[Row]) -> str:
     """Encode rows as a Results JSON document. Unbound variables are omitted from their row (section 3.2.1)."""
-    head, keys = _encode_head(variables)
+    head, keys = _encode_results_json_head(variables)
     encoded = []
     for row in rows:
         terms = [key + encode_term(term) for key, term in zip(keys, row, strict=True) if term is not None]
@@ -127,7 +127,7 @@ def encode_rows(variables: tuple[str, ...], rows: Iterable[Row]) -> str:
     return f"{head}{','.join(encoded)}]}}}}"
 
 
-def encode_delta(delta: BindingsDelta) -> bytes:
+def encode_added_and_removed_rows(delta: BindingsDelta) -> bytes:
     """Encode a notification's `addedResults` and `removedResults` fields. The result is cached on the delta."""
     if not delta.encoded:
         added = encode_rows(delta.vars, delta.added.elements())
@@ -158,7 +158,7 @@ def decode_bindings(document: Any) -> Bindings:
     return Bindings(tuple(variables), tuple(rows))
 
 
-def decode_delta(notification: dict[str, Any]) -> BindingsDelta:
+def decode_added_and_removed_rows(notification: dict[str, Any]) -> BindingsDelta:
     """Decode the added and removed rows of a notification. An empty object, as older brokers send, means no rows.
 
     Raises:
@@ -199,7 +199,7 @@ def encode_quad_delta(delta: QuadDelta) -> str:
     return f'{{"added":{_encode_quads(delta.inserted)},"removed":{_encode_quads(delta.deleted)}}}'
 
 
-def encode_quad_counts(delta: QuadDelta) -> str:
+def encode_changed_quad_counts(delta: QuadDelta) -> str:
     """Encode the numbers of added and removed quads as a JSON object."""
     return f'{{"added":{len(delta.inserted)},"removed":{len(delta.deleted)}}}'
 

@@ -32,10 +32,10 @@ from json.encoder import encode_basestring as quoted
 from typing import Any, TypeAlias
 
 from triplewire.broker.errors import BrokerRefused, ProtocolError, QueryTooComplex
-from triplewire.broker.model import Failure, Notification, Query, ResumePoint, Unsubscribed
+from triplewire.broker.model import Failure, Notification, Query, SubscriptionResumePoint, Unsubscribed
 
 from .depth import parse_untrusted_json
-from .results import decode_delta, encode_delta
+from .results import decode_added_and_removed_rows, encode_added_and_removed_rows
 
 _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 
@@ -47,8 +47,8 @@ class SubscribeMessage:
     query: Query
     alias: str | None = None
     authorization: str | None = field(default=None, repr=False)
-    resumable: bool = False
-    resume: ResumePoint | None = None
+    is_resumable: bool = False
+    resume_point: SubscriptionResumePoint | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class UnsubscribeMessage:
 
 
 @dataclass(frozen=True, slots=True)
-class RenewMessage:
+class RenewTokenMessage:
     """A client's request to replace its token, before or after the old token expires."""
 
     authorization: str | None = field(repr=False)
@@ -69,18 +69,18 @@ class RenewMessage:
 
 
 @dataclass(frozen=True, slots=True)
-class RenewedMessage:
+class TokenRenewedMessage:
     """The response to a renew request, with the token's lifetime in seconds, or None if it does not expire."""
 
     expires_in: int | None
     alias: str | None = None
 
 
-ClientMessage: TypeAlias = SubscribeMessage | UnsubscribeMessage | RenewMessage
-BrokerMessage: TypeAlias = Notification | Unsubscribed | Failure | RenewedMessage
+ClientMessage: TypeAlias = SubscribeMessage | UnsubscribeMessage | RenewTokenMessage
+BrokerMessage: TypeAlias = Notification | Unsubscribed | Failure | TokenRenewedMessage
 
 
-class MessageError(ProtocolError):
+class InvalidClientMessageError(ProtocolError):
     """A client's message is invalid. `code` is SEPA's error code, and `alias` identifies the request if it is known."""
 
     def __init__(self, code: str, description: str, alias: str | None = None) -> None:
@@ -101,11 +101,11 @@ def decode_client_message(text: str) -> ClientMessage:
     if "unsubscribe" in document:
         return _decode_unsubscribe(document)
     if "renew" in document:
-        return _decode_renew(document)
-    raise MessageError(
+        return _decode_token_renewal_request(document)
+    raise InvalidClientMessageError(
         "unsupported",
         f"a message must have the member subscribe or unsubscribe; it has {sorted(document)!s:.200}",
-        _find_alias(document),
+        _find_subscription_alias(document),
     )
 
 
@@ -113,68 +113,80 @@ def _parse_message_object(text: str) -> dict[str, Any]:
     try:
         document = parse_untrusted_json(text)
     except QueryTooComplex as error:
-        raise MessageError("JsonParseException", error.description) from error
+        raise InvalidClientMessageError("JsonParseException", error.description) from error
     except ValueError as error:
-        raise MessageError("JsonParseException", f"the message is not JSON: {error}") from error
+        raise InvalidClientMessageError("JsonParseException", f"the message is not JSON: {error}") from error
     if not isinstance(document, dict):
-        raise MessageError("JsonParseException", "a message must be a JSON object")
+        raise InvalidClientMessageError("JsonParseException", "a message must be a JSON object")
     return document
 
 
 def _decode_subscribe(document: dict[str, Any]) -> SubscribeMessage:
     body = document["subscribe"]
-    alias = _find_alias(body, document)
+    alias = _find_subscription_alias(body, document)
     if not isinstance(body, dict):
-        raise MessageError("Exception", "subscribe must be an object with the member sparql", alias)
+        raise InvalidClientMessageError(
+            "Exception", "subscribe must be an object with the member sparql", alias
+        )
     sparql = body.get("sparql")
     if not isinstance(sparql, str):
-        raise MessageError("Exception", "sparql member not found: subscribe.sparql must be a string", alias)
-    default_graphs = _decode_graphs(body, "default-graph-uri", alias)
+        raise InvalidClientMessageError(
+            "Exception", "sparql member not found: subscribe.sparql must be a string", alias
+        )
+    default_graphs = _decode_graph_iris(body, "default-graph-uri", alias)
     # In SEPA's engine GRAPH also matches the default graphs, and SEPA applications rely on that.
     named_graphs = (
         default_graphs
         if body.get("named-graph-uri") is None
-        else _decode_graphs(body, "named-graph-uri", alias)
+        else _decode_graph_iris(body, "named-graph-uri", alias)
     )
     query = Query(sparql, default_graphs, named_graphs)
     resume = body.get("resume")
     return SubscribeMessage(
-        query, alias, _find_token(document, body), isinstance(resume, dict), _decode_resume(resume)
+        query,
+        alias,
+        _find_bearer_token(document, body),
+        isinstance(resume, dict),
+        _decode_resume_point(resume),
     )
 
 
-def _decode_resume(value: Any) -> ResumePoint | None:
+def _decode_resume_point(value: Any) -> SubscriptionResumePoint | None:
     """Decode the position to resume from. Return None, which starts a new subscription, if the value is invalid."""
     if not isinstance(value, dict):
         return None
     spuid, sequence = value.get("spuid"), value.get("sequence")
     if not isinstance(spuid, str) or not isinstance(sequence, int) or isinstance(sequence, bool):
         return None
-    return ResumePoint(spuid, sequence)
+    return SubscriptionResumePoint(spuid, sequence)
 
 
 def _decode_unsubscribe(document: dict[str, Any]) -> UnsubscribeMessage:
     body = document["unsubscribe"]
-    alias = _find_alias(body, document)
+    alias = _find_subscription_alias(body, document)
     if not isinstance(body, dict) or not isinstance(body.get("spuid"), str):
-        raise MessageError("Exception", "spuid member not found: unsubscribe.spuid must be a string", alias)
-    return UnsubscribeMessage(body["spuid"], alias, _find_token(document, body))
+        raise InvalidClientMessageError(
+            "Exception", "spuid member not found: unsubscribe.spuid must be a string", alias
+        )
+    return UnsubscribeMessage(body["spuid"], alias, _find_bearer_token(document, body))
 
 
-def _decode_renew(document: dict[str, Any]) -> RenewMessage:
+def _decode_token_renewal_request(document: dict[str, Any]) -> RenewTokenMessage:
     body = document["renew"]
-    alias = _find_alias(body, document)
+    alias = _find_subscription_alias(body, document)
     if not isinstance(body, dict):
-        raise MessageError("Exception", "renew must be an object with the member authorization", alias)
-    return RenewMessage(_find_token(document, body), alias)
+        raise InvalidClientMessageError(
+            "Exception", "renew must be an object with the member authorization", alias
+        )
+    return RenewTokenMessage(_find_bearer_token(document, body), alias)
 
 
-def _find_alias(*objects: Any) -> str | None:
+def _find_subscription_alias(*objects: Any) -> str | None:
     aliases = (candidate.get("alias") for candidate in objects if isinstance(candidate, dict))
     return next((alias for alias in aliases if isinstance(alias, str)), None)
 
 
-def _decode_graphs(body: dict[str, Any], field_name: str, alias: str | None) -> tuple[str, ...]:
+def _decode_graph_iris(body: dict[str, Any], field_name: str, alias: str | None) -> tuple[str, ...]:
     """Decode a list of graph IRIs, which may be absent, null, a single string (sepy), or an array of strings."""
     value = body.get(field_name)
     if not value:
@@ -183,10 +195,12 @@ def _decode_graphs(body: dict[str, Any], field_name: str, alias: str | None) -> 
         return (value,)
     if isinstance(value, list) and all(isinstance(graph, str) for graph in value):
         return tuple(value)
-    raise MessageError("Exception", f"subscribe.{field_name} must be an IRI or an array of IRIs", alias)
+    raise InvalidClientMessageError(
+        "Exception", f"subscribe.{field_name} must be an IRI or an array of IRIs", alias
+    )
 
 
-def _find_token(document: dict[str, Any], body: dict[str, Any]) -> str | None:
+def _find_bearer_token(document: dict[str, Any], body: dict[str, Any]) -> str | None:
     authorization = body.get("authorization") or document.get("authorization")
     if not isinstance(authorization, str):
         return None
@@ -206,10 +220,10 @@ def encode_broker_message_bytes(message: BrokerMessage) -> bytes:
         subscriber_prefix = (
             f'{{"notification":{{"spuid":{quoted(message.spuid)}{alias},"sequence":{message.sequence},'
         )
-        return b"%b%b}}" % (json_to_utf8(subscriber_prefix), encode_delta(message.delta))
+        return b"%b%b}}" % (json_to_utf8(subscriber_prefix), encode_added_and_removed_rows(message.delta))
     if isinstance(message, Unsubscribed):
         return json_to_utf8(f'{{"unsubscribed":{{"spuid":{quoted(message.spuid)}}}}}')
-    if isinstance(message, RenewedMessage):
+    if isinstance(message, TokenRenewedMessage):
         alias = "" if message.alias is None else f',"alias":{quoted(message.alias)}'
         expires = "null" if message.expires_in is None else message.expires_in
         return json_to_utf8(f'{{"renewed":{{"expires_in":{expires}{alias}}}}}')
@@ -242,22 +256,27 @@ def encode_client_message(message: ClientMessage) -> str:
     """Encode a client's message as JSON text."""
     if isinstance(message, UnsubscribeMessage):
         body: dict[str, Any] = {"spuid": message.spuid}
-        return json.dumps({"unsubscribe": body | _common_fields(message)}, ensure_ascii=False)
-    if isinstance(message, RenewMessage):
-        return json.dumps({"renew": _common_fields(message)}, ensure_ascii=False)
+        return json.dumps(
+            {"unsubscribe": body | _alias_and_authorization_fields(message)}, ensure_ascii=False
+        )
+    if isinstance(message, RenewTokenMessage):
+        return json.dumps({"renew": _alias_and_authorization_fields(message)}, ensure_ascii=False)
     body = {"sparql": message.query.sparql}
-    if message.resume is not None:
-        body["resume"] = {"spuid": message.resume.spuid, "sequence": message.resume.sequence}
-    elif message.resumable:
+    if message.resume_point is not None:
+        body["resume"] = {
+            "spuid": message.resume_point.spuid,
+            "sequence": message.resume_point.last_sequence_number,
+        }
+    elif message.is_resumable:
         body["resume"] = {}
     if message.query.default_graphs:
         body["default-graph-uri"] = list(message.query.default_graphs)
     if message.query.named_graphs or message.query.default_graphs:
         body["named-graph-uri"] = list(message.query.named_graphs)
-    return json.dumps({"subscribe": body | _common_fields(message)}, ensure_ascii=False)
+    return json.dumps({"subscribe": body | _alias_and_authorization_fields(message)}, ensure_ascii=False)
 
 
-def _common_fields(message: ClientMessage) -> dict[str, str]:
+def _alias_and_authorization_fields(message: ClientMessage) -> dict[str, str]:
     fields: dict[str, str] = {}
     if message.alias is not None:
         fields["alias"] = message.alias
@@ -286,7 +305,7 @@ def decode_broker_message(text: str | bytes) -> BrokerMessage:
         if "unsubscribed" in document:
             return Unsubscribed(str(document["unsubscribed"]["spuid"]))
         if "renewed" in document:
-            return _decode_renewed(document["renewed"])
+            return _decode_token_renewal_response(document["renewed"])
     except ProtocolError:
         raise
     except (KeyError, TypeError, ValueError, OverflowError) as error:
@@ -295,12 +314,17 @@ def decode_broker_message(text: str | bytes) -> BrokerMessage:
 
 
 def _decode_notification(body: dict[str, Any]) -> Notification:
-    return Notification(str(body["spuid"]), _find_alias(body), int(body["sequence"]), decode_delta(body))
+    return Notification(
+        str(body["spuid"]),
+        _find_subscription_alias(body),
+        int(body["sequence"]),
+        decode_added_and_removed_rows(body),
+    )
 
 
-def _decode_renewed(body: dict[str, Any]) -> RenewedMessage:
+def _decode_token_renewal_response(body: dict[str, Any]) -> TokenRenewedMessage:
     expires = body["expires_in"]
-    return RenewedMessage(None if expires is None else int(expires), _find_alias(body))
+    return TokenRenewedMessage(None if expires is None else int(expires), _find_subscription_alias(body))
 
 
 def decode_failure(document: dict[str, Any]) -> Failure:
@@ -310,7 +334,7 @@ def decode_failure(document: dict[str, Any]) -> Failure:
         str(document.get("error")),
         status if isinstance(status, int) else 500,
         str(document.get("error_description", "")),
-        _find_alias(document),
+        _find_subscription_alias(document),
         document.get("spuid") if isinstance(document.get("spuid"), str) else None,
     )
 

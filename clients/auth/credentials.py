@@ -23,7 +23,7 @@ if sys.platform != "win32":
     import fcntl
 
 # Enough for thousands of identities. A larger file is not a credentials file.
-_MAX_FILE_BYTES = 4 * 1024 * 1024
+_MAX_CREDENTIALS_FILE_BYTES = 4 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,12 +56,12 @@ class CredentialsFile:
 
     def read(self, token_url: str, identity: str) -> StoredCredentials | None:
         """Return the stored credentials of an identity at a broker, or None."""
-        entry = self._read_document().get(token_url, {}).get(identity)
-        return None if entry is None else self._parse_entry(identity, entry)
+        entry = self._read_json_document().get(token_url, {}).get(identity)
+        return None if entry is None else self._parse_credentials_entry(identity, entry)
 
     def identities(self, token_url: str) -> list[str]:
         """Return the identities that have credentials for a broker, sorted."""
-        return sorted(self._read_document().get(token_url, {}))
+        return sorted(self._read_json_document().get(token_url, {}))
 
     def save(self, token_url: str, credentials: StoredCredentials) -> None:
         """Store credentials, replacing those of the same identity at the same broker."""
@@ -71,19 +71,19 @@ class CredentialsFile:
             "access_token": credentials.token,
             "expires_at": credentials.expires_at,
         }
-        with self._edit_document() as document:
+        with self._edit_json_document() as document:
             document.setdefault(token_url, {})[credentials.identity] = entry
 
     def remove(self, token_url: str, identity: str) -> bool:
         """Remove the credentials of an identity at a broker. Return whether there were any."""
-        with self._edit_document() as document:
+        with self._edit_json_document() as document:
             entries = document.get(token_url, {})
             existed = entries.pop(identity, None) is not None
             if not entries:
                 document.pop(token_url, None)
         return existed
 
-    def _parse_entry(self, identity: str, entry: Any) -> StoredCredentials:
+    def _parse_credentials_entry(self, identity: str, entry: Any) -> StoredCredentials:
         try:
             token, expires_at = entry["access_token"], entry["expires_at"]
             return StoredCredentials(
@@ -97,7 +97,7 @@ class CredentialsFile:
             # Omit the cause, whose message could contain a secret.
             raise ClientError(f"{self.path}: the entry for {identity!r} is not complete") from None
 
-    def _read_document(self) -> dict[str, dict[str, Any]]:
+    def _read_json_document(self) -> dict[str, dict[str, Any]]:
         try:
             descriptor = os.open(self.path, os.O_RDONLY)
         except FileNotFoundError:
@@ -109,9 +109,9 @@ class CredentialsFile:
                     f"{self.path} contains secrets, but other users can access it (mode {stat.S_IMODE(mode):o}); "
                     f"replace any secrets that may have been read, then run: chmod 600 {self.path}"
                 )
-            text = file.read(_MAX_FILE_BYTES + 1)
+            text = file.read(_MAX_CREDENTIALS_FILE_BYTES + 1)
         try:
-            document = json.loads(text) if len(text) <= _MAX_FILE_BYTES else None
+            document = json.loads(text) if len(text) <= _MAX_CREDENTIALS_FILE_BYTES else None
         except (ValueError, RecursionError):
             document = None
         if not isinstance(document, dict) or not all(
@@ -123,12 +123,12 @@ class CredentialsFile:
         return document
 
     @contextmanager
-    def _edit_document(self) -> Iterator[dict[str, dict[str, Any]]]:
+    def _edit_json_document(self) -> Iterator[dict[str, dict[str, Any]]]:
         """Yield the file's content for editing, and write it back unless the block raises an exception."""
         folder = self.path.parent
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         with _lock_folder(folder):
-            document = self._read_document()
+            document = self._read_json_document()
             yield document
             write_atomically(self.path, json.dumps(document, indent=1).encode(), private=True)
 

@@ -17,11 +17,11 @@ from urllib.parse import quote_plus, urlencode, urlsplit
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.clients.protocol.flows import (
-    BUSY_STATUSES,
-    Flow,
-    HttpCall,
+    SERVER_BUSY_HTTP_STATUSES,
+    HttpFlow,
     HttpReply,
-    Wait,
+    HttpRequestStep,
+    SleepStep,
     create_retry_backoff,
     parse_error_response,
     retry_delay_s,
@@ -49,14 +49,14 @@ class TokenGrant:
 
 
 @dataclass(frozen=True, slots=True)
-class ProviderEndpoints:
+class IdentityProviderEndpoints:
     """The token and revocation endpoints of an identity provider."""
 
     token_url: str
     revoke_url: str | None = None
 
 
-def register(url: str, identity: str, settings: ClientSettings) -> Flow[ClientSecret]:
+def register_client(url: str, identity: str, settings: ClientSettings) -> HttpFlow[ClientSecret]:
     """Register an identity with SEPA's protocol. Most brokers allow this once for each identity.
 
     Raises:
@@ -64,7 +64,7 @@ def register(url: str, identity: str, settings: ClientSettings) -> Flow[ClientSe
         BrokerMisbehaved: The response contains no credentials.
     """
     body = {"register": {"client_identity": identity, "grant_types": ["client_credentials"]}}
-    call = HttpCall("POST", url, (), _JSON_HEADERS, json.dumps(body).encode())
+    call = HttpRequestStep("POST", url, (), _JSON_HEADERS, json.dumps(body).encode())
     document = yield from _request_json(call, settings, f"{identity!r} can't register at {url}")
     credentials = document.get("credentials", document)
     if isinstance(credentials, dict):
@@ -74,34 +74,36 @@ def register(url: str, identity: str, settings: ClientSettings) -> Flow[ClientSe
     raise BrokerMisbehaved(f"the registration response from {url} has no client_id and client_secret")
 
 
-def request_sepa_token(url: str, secret: ClientSecret, settings: ClientSettings) -> Flow[TokenGrant]:
+def request_sepa_token(url: str, secret: ClientSecret, settings: ClientSettings) -> HttpFlow[TokenGrant]:
     """Request a token with SEPA's protocol. Raises `BrokerRefused`, `BrokerMisbehaved` or `ConnectionLost`."""
     headers = {**_JSON_HEADERS, "authorization": _basic_auth_header(secret.client_id, secret.secret)}
     document = yield from _request_json(
-        HttpCall("POST", url, (), headers), settings, _describe_token_refusal(url, secret)
+        HttpRequestStep("POST", url, (), headers), settings, _describe_token_refusal(url, secret)
     )
     return _parse_token_response(document, url)
 
 
-def request_standard_token(
+def request_oauth2_token(
     url: str, secret: ClientSecret, settings: ClientSettings, scope: str | None = None
-) -> Flow[TokenGrant]:
+) -> HttpFlow[TokenGrant]:
     """Request a token as in RFC 6749, 4.4.2. Raises `BrokerRefused`, `BrokerMisbehaved` or `ConnectionLost`."""
     form = {"grant_type": "client_credentials", **({"scope": scope} if scope is not None else {})}
     document = yield from _request_json(
-        _build_form_call(url, secret, form), settings, _describe_token_refusal(url, secret)
+        _build_form_post_request(url, secret, form), settings, _describe_token_refusal(url, secret)
     )
     return _parse_token_response(document, url)
 
 
-def revoke(url: str, secret: ClientSecret, access_token: str, settings: ClientSettings) -> Flow[None]:
+def revoke_token(
+    url: str, secret: ClientSecret, access_token: str, settings: ClientSettings
+) -> HttpFlow[None]:
     """Revoke a token (RFC 7009, 2.1). Raises `BrokerRefused` or `ConnectionLost`."""
     form = {"token": access_token, "token_type_hint": "access_token"}
-    call = _build_form_call(url, secret, form)
+    call = _build_form_post_request(url, secret, form)
     yield from _request_with_retries(call, settings, f"{url} does not revoke a token of {secret.client_id!r}")
 
 
-def discover(issuer: str, settings: ClientSettings) -> Flow[ProviderEndpoints]:
+def discover_provider_endpoints(issuer: str, settings: ClientSettings) -> HttpFlow[IdentityProviderEndpoints]:
     """Find the endpoints of an identity provider in its metadata.
 
     Raises:
@@ -109,9 +111,11 @@ def discover(issuer: str, settings: ClientSettings) -> Flow[ProviderEndpoints]:
         BrokerMisbehaved: The metadata belongs to another issuer, or has no token endpoint.
     """
     try:
-        document = yield from _fetch_metadata(_openid_metadata_url(issuer, "openid-configuration"), settings)
+        document = yield from _fetch_provider_metadata(
+            _openid_metadata_url(issuer, "openid-configuration"), settings
+        )
     except BrokerRefused:
-        document = yield from _fetch_metadata(
+        document = yield from _fetch_provider_metadata(
             _oauth_metadata_url(issuer, "oauth-authorization-server"), settings
         )
     if str(document.get("issuer", "")).rstrip("/") != issuer.rstrip("/"):
@@ -119,7 +123,7 @@ def discover(issuer: str, settings: ClientSettings) -> Flow[ProviderEndpoints]:
     url, revoke_url = document.get("token_endpoint"), document.get("revocation_endpoint")
     if not isinstance(url, str) or urlsplit(url).scheme not in {"http", "https"}:
         raise BrokerMisbehaved(f"the metadata of {issuer} names no token_endpoint")
-    return ProviderEndpoints(url, revoke_url if isinstance(revoke_url, str) else None)
+    return IdentityProviderEndpoints(url, revoke_url if isinstance(revoke_url, str) else None)
 
 
 def _openid_metadata_url(issuer: str, name: str) -> str:
@@ -131,15 +135,17 @@ def _oauth_metadata_url(issuer: str, name: str) -> str:
     return f"{parts.scheme}://{parts.netloc}/.well-known/{name}{parts.path.rstrip('/')}"  # RFC 8414, 3
 
 
-def _fetch_metadata(url: str, settings: ClientSettings) -> Flow[dict[str, Any]]:
-    call = HttpCall("GET", url, (), {"accept": "application/json"}, is_repeatable=True)
+def _fetch_provider_metadata(url: str, settings: ClientSettings) -> HttpFlow[dict[str, Any]]:
+    call = HttpRequestStep("GET", url, (), {"accept": "application/json"}, is_safe_to_retry=True)
     return (yield from _request_json(call, settings, f"no metadata at {url}"))
 
 
-def _build_form_call(url: str, secret: ClientSecret, form: dict[str, str]) -> HttpCall:
+def _build_form_post_request(url: str, secret: ClientSecret, form: dict[str, str]) -> HttpRequestStep:
     # RFC 6749, 2.3.1: the ID and the secret are form-encoded before they are joined.
     basic = _basic_auth_header(quote_plus(secret.client_id), quote_plus(secret.secret))
-    return HttpCall("POST", url, (), {**_FORM_HEADERS, "authorization": basic}, urlencode(form).encode())
+    return HttpRequestStep(
+        "POST", url, (), {**_FORM_HEADERS, "authorization": basic}, urlencode(form).encode()
+    )
 
 
 def _basic_auth_header(name: str, secret: str) -> str:
@@ -163,7 +169,9 @@ def _parse_token_response(document: dict[str, Any], url: str) -> TokenGrant:
     return TokenGrant(access_token, lifetime_s if lifetime_s == lifetime_s else math.inf)  # noqa: PLR0124 - false only for NaN
 
 
-def _request_json(call: HttpCall, settings: ClientSettings, error_context: str) -> Flow[dict[str, Any]]:
+def _request_json(
+    call: HttpRequestStep, settings: ClientSettings, error_context: str
+) -> HttpFlow[dict[str, Any]]:
     reply = yield from _request_with_retries(call, settings, error_context)
     try:
         document = json.loads(reply.body)
@@ -175,7 +183,9 @@ def _request_json(call: HttpCall, settings: ClientSettings, error_context: str) 
     return document
 
 
-def _request_with_retries(call: HttpCall, settings: ClientSettings, error_context: str) -> Flow[HttpReply]:
+def _request_with_retries(
+    call: HttpRequestStep, settings: ClientSettings, error_context: str
+) -> HttpFlow[HttpReply]:
     """Send a request, and return its successful response. Retry while the server is unreachable or busy."""
     retries, backoff = 0, create_retry_backoff(settings)
     while True:
@@ -184,11 +194,11 @@ def _request_with_retries(call: HttpCall, settings: ClientSettings, error_contex
         except ConnectionLost:
             if retries >= settings.retries:
                 raise
-            yield Wait(backoff.next_s())
+            yield SleepStep(backoff.next_delay_s())
         else:
-            if reply.status not in BUSY_STATUSES or retries >= settings.retries:
+            if reply.status not in SERVER_BUSY_HTTP_STATUSES or retries >= settings.retries:
                 break
-            yield Wait(retry_delay_s(reply, backoff.next_s(), settings))
+            yield SleepStep(retry_delay_s(reply, backoff.next_delay_s(), settings))
         retries += 1
     if not 200 <= reply.status < 300:
         refusal = parse_error_response(reply)

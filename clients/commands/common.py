@@ -22,10 +22,10 @@ from triplewire.clients.settings import ClientSettings
 
 C = TypeVar("C", bound="Callable[..., object]")
 
-DEFAULT_URL = "http://localhost:8000"
+DEFAULT_BROKER_URL = "http://localhost:8000"
 
 
-def validation_callback(
+def make_click_validation_callback(
     check: Callable[[Any], object],
 ) -> Callable[[click.Context, click.Parameter, Any], Any]:
     """Return a click callback that reports a usage error if `check` raises `ValueError` for the value."""
@@ -50,12 +50,12 @@ def broker_url_option(
         "--url",
         name,
         envvar="TRIPLEWIRE_URL",
-        default=DEFAULT_URL,
+        default=DEFAULT_BROKER_URL,
         show_default=True,
         show_envvar=True,
         metavar="URL",
         help=help_text,
-        callback=validation_callback(check),
+        callback=make_click_validation_callback(check),
     )
 
 
@@ -65,15 +65,15 @@ def url_option(command: C) -> C:
 
 
 @dataclass(frozen=True, slots=True)
-class AccessOptions:
+class CredentialAndTlsOptions:
     """The credentials and TLS options that were given on the command line."""
 
-    identity: str | None = None
+    client_id: str | None = None
     token: str | None = field(default=None, repr=False)
     ca_file: str | None = None
     insecure: bool = False
 
-    def apply_to(self, settings: ClientSettings | None = None) -> ClientSettings:
+    def apply_tls_options(self, settings: ClientSettings | None = None) -> ClientSettings:
         """Return `settings`, or the default settings, with the TLS options applied."""
         settings = settings or ClientSettings()
         return replace(
@@ -82,24 +82,26 @@ class AccessOptions:
             verify=settings.verify and not self.insecure,
         )
 
-    def authorization_for(self, addresses: EndpointUrls) -> Authorization | None:
+    def create_token_source(self, addresses: EndpointUrls) -> Authorization | None:
         """Return the source of tokens for a broker, or None if no token or identity was given."""
-        if self.token is not None or self.identity is None:
-            return self.fixed_token()
-        return self.credentials_for(addresses)
+        if self.token is not None or self.client_id is None:
+            return self.create_static_token_source()
+        return self.create_oauth_credentials(addresses)
 
-    def fixed_token(self) -> Authorization | None:
+    def create_static_token_source(self) -> Authorization | None:
         """Return a function that supplies the given token, or None if no token was given."""
         token = self.token
         return None if token is None else lambda: token
 
-    def credentials_for(self, addresses: EndpointUrls) -> ClientCredentials:
+    def create_oauth_credentials(self, addresses: EndpointUrls) -> ClientCredentials:
         """Return the OAuth credentials of the given identity at a broker."""
-        assert self.identity is not None  # The calling command requires the option.
-        return ClientCredentials(self.identity, addresses.register, addresses.token, settings=self.apply_to())
+        assert self.client_id is not None  # The calling command requires the option.
+        return ClientCredentials(
+            self.client_id, addresses.oauth_register, addresses.oauth_token, settings=self.apply_tls_options()
+        )
 
 
-def access_options(command: C) -> C:
+def credential_and_tls_options(command: C) -> C:
     """Add `--identity`, `--token`, `--token-file`, `--ca` and `--insecure`, passed to the command as `access`."""
 
     @functools.wraps(command)
@@ -111,7 +113,7 @@ def access_options(command: C) -> C:
                 token = lines.readline(65_536).strip()
         if token is not None and not (token.isascii() and token.isprintable() and token):
             raise click.UsageError("the token is empty, or contains invalid characters")
-        access = AccessOptions(given.pop("identity"), token, given.pop("ca"), given.pop("insecure"))
+        access = CredentialAndTlsOptions(given.pop("identity"), token, given.pop("ca"), given.pop("insecure"))
         return command(*args, access=access, **given)
 
     options = (
@@ -130,7 +132,7 @@ def access_options(command: C) -> C:
         ),
         *_tls_options(),
     )
-    decorated: C = apply_options(options, with_access)
+    decorated: C = apply_click_options(options, with_access)
     return decorated
 
 
@@ -139,9 +141,9 @@ def login_options(command: C) -> C:
 
     @functools.wraps(command)
     def with_access(*args: Any, identity: str, ca: str | None, insecure: bool, **given: Any) -> object:
-        return command(*args, access=AccessOptions(identity, None, ca, insecure), **given)
+        return command(*args, access=CredentialAndTlsOptions(identity, None, ca, insecure), **given)
 
-    decorated: C = apply_options((_identity_option(required=True), *_tls_options()), with_access)
+    decorated: C = apply_click_options((_identity_option(required=True), *_tls_options()), with_access)
     return decorated
 
 
@@ -156,7 +158,7 @@ def _identity_option(*, required: bool) -> Callable[..., Any]:
     )
 
 
-def apply_options(options: tuple[Callable[..., Any], ...], command: Any) -> Any:
+def apply_click_options(options: tuple[Callable[..., Any], ...], command: Any) -> Any:
     """Apply click option decorators to `command`, so that its help lists them in the given order."""
     for option in reversed(options):
         command = option(command)
@@ -192,7 +194,7 @@ def sparql_arguments(command: C) -> C:
     )(command)
 
 
-def dataset_options(command: C) -> C:
+def query_dataset_options(command: C) -> C:
     """Add `--default-graph` and `--named-graph` (SPARQL 1.1 Protocol, 2.1.4)."""
     for name, action in (
         ("named", "Add a named graph to"),

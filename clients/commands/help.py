@@ -21,7 +21,7 @@ class LazyGroup(click.Group):
 
     def __init__(self, *, sections: Mapping[str, Mapping[str, LazyCommand]], **attributes: object) -> None:
         super().__init__(**attributes)  # type: ignore[arg-type]  # click types them individually
-        self._sections = sections
+        self._commands_by_help_section = sections
         self._commands_by_name = {
             name: lazy for commands in sections.values() for name, lazy in commands.items()
         }
@@ -54,12 +54,12 @@ class LazyGroup(click.Group):
         """Write the list of commands, grouped by section."""
         formatter.write("\nCommands:\n")
         width = max(map(len, self._commands_by_name))
-        for heading, commands in self._sections.items():
+        for heading, commands in self._commands_by_help_section.items():
             with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), lazy.help) for name, lazy in commands.items()])
 
 
-def load_commands(group: click.Group) -> Iterator[tuple[str, click.Command]]:
+def import_group_commands(group: click.Group) -> Iterator[tuple[str, click.Command]]:
     """Import the commands of a group, and yield each with its name."""
     context = click.Context(group)
     for name in group.list_commands(context):

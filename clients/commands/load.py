@@ -22,20 +22,20 @@ from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
-from .common import AccessOptions, access_options, url_option
+from .common import CredentialAndTlsOptions, credential_and_tls_options, url_option
 from .help import format_examples
 from .rdf_files import RDF_FORMATS, SUPPORTED_EXTENSIONS, detect_format, open_rdf_file
 
-_LOAD_URGENCY = 6  # Lets other clients' updates go first.
+_BULK_LOAD_HTTP_URGENCY = 6  # Lets other clients' updates go first.
 GraphIri: TypeAlias = str | None  # None is the default graph
 
 # About 10,000 triples, which is below a broker's default limit on a SPARQL text. Other updates run between batches.
-BATCH_BYTES = 1_000_000
+DEFAULT_BATCH_BYTES = 1_000_000
 
 
 @click.command(epilog=format_examples("triplewire load rooms.ttl --graph http://example.org/rooms"))
 @url_option
-@access_options
+@credential_and_tls_options
 @click.option(
     "--data",
     type=click.Path(path_type=Path),
@@ -51,7 +51,7 @@ BATCH_BYTES = 1_000_000
 )
 @click.option(
     "--batch-bytes",
-    default=BATCH_BYTES,
+    default=DEFAULT_BATCH_BYTES,
     show_default=True,
     metavar="N",
     help="Approximate size of one request.",
@@ -73,7 +73,7 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
     batch_bytes: int,
     format_: str | None,
     files: tuple[Path, ...],
-    access: AccessOptions,
+    access: CredentialAndTlsOptions,
 ) -> None:
     """Load RDF files: N-Triples, N-Quads, Turtle, TriG, RDF/XML and JSON-LD, also gzipped.
 
@@ -83,13 +83,13 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
 
     --data is much faster, and loads each file completely or not at all.
     """
-    formats = {file: _choose_format(file, format_) for file in files}
+    formats = {file: _choose_rdf_format(file, format_) for file in files}
     with _progress_bar(files) as advance:
         if data is not None:
             _load_into_directory(formats, data, engine, graph, advance)
         else:
-            settings = access.apply_to(ClientSettings(urgency=_LOAD_URGENCY))
-            authorization = access.authorization_for(EndpointUrls.from_url(url))
+            settings = access.apply_tls_options(ClientSettings(urgency=_BULK_LOAD_HTTP_URGENCY))
+            authorization = access.create_token_source(EndpointUrls.from_url(url))
             with SparqlClient(url, settings=settings, authorization=authorization) as client:
                 _load_into_broker(formats, client, graph, batch_bytes, advance)
 
@@ -136,9 +136,9 @@ def _load_into_directory(
     advance: Callable[[int], None],
 ) -> None:
     # Imported here, so that loading into a running broker does not import the store.
-    from triplewire.broker.dataset.offline import OfflineLoad  # noqa: PLC0415
+    from triplewire.broker.dataset.offline import OfflineRdfLoader  # noqa: PLC0415
 
-    with OfflineLoad(data, engine) as loader:
+    with OfflineRdfLoader(data, engine) as loader:
         for file, format_ in formats.items():
             try:
                 with open_rdf_file(file, advance) as source:
@@ -148,7 +148,7 @@ def _load_into_directory(
     print(f"loaded into {data}", file=sys.stderr)
 
 
-def _choose_format(file: Path, format_name: str | None) -> RdfFormat:
+def _choose_rdf_format(file: Path, format_name: str | None) -> RdfFormat:
     format_ = RDF_FORMATS[format_name] if format_name is not None else detect_format(file)
     if format_ is None:
         raise click.UsageError(
@@ -213,7 +213,7 @@ class LoadBatch:
 
 
 def split_into_batches(
-    quads: Iterable[Quad], into: GraphIri = None, size: int = BATCH_BYTES
+    quads: Iterable[Quad], into: GraphIri = None, size: int = DEFAULT_BATCH_BYTES
 ) -> Iterator[LoadBatch]:
     """Split quads into batches of about `size` characters. Triples of the default graph go into the graph `into`.
 
@@ -225,7 +225,7 @@ def split_into_batches(
         BlankGraphNameError: A graph is named by a blank node.
     """
     batch = LoadBatch()
-    components = _BlankNodeComponents()
+    components = _BlankNodeUnionFind()
     for quad in quads:
         graph, line = _target_graph(quad, into), f"{quad.triple} ."
         nodes = tuple(_find_blank_nodes(quad.subject, quad.object))
@@ -245,7 +245,7 @@ def split_into_batches(
         yield batch
 
 
-class _BlankNodeComponents:
+class _BlankNodeUnionFind:
     """A union-find structure that groups the lines that are connected through blank nodes."""
 
     def __init__(self) -> None:

@@ -12,7 +12,7 @@ import click
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import BearerToken
 
-from .common import AccessOptions, login_options, url_option
+from .common import CredentialAndTlsOptions, login_options, url_option
 from .help import format_examples
 
 
@@ -21,28 +21,28 @@ from .help import format_examples
 )
 @url_option
 @login_options
-def register(url: str, access: AccessOptions) -> None:
+def register(url: str, access: CredentialAndTlsOptions) -> None:
     """Register a client at a broker.
 
     The secret is stored in ~/.config/triplewire/credentials.json (or under $XDG_CONFIG_HOME), which only you
     can read.
     Most brokers register a name only once.
     """
-    client_id = access.credentials_for(EndpointUrls.from_url(url)).register()
-    print(f"{access.identity} is registered at {url}, as client {client_id}", file=sys.stderr)
+    client_id = access.create_oauth_credentials(EndpointUrls.from_url(url)).register()
+    print(f"{access.client_id} is registered at {url}, as client {client_id}", file=sys.stderr)
 
 
 @click.command(epilog=format_examples("triplewire login --identity ann"))
 @url_option
 @login_options
 @click.option("--show", is_flag=True, help="Print the token. Anyone who has it gets your rights.")
-def login(url: str, access: AccessOptions, *, show: bool) -> None:
+def login(url: str, access: CredentialAndTlsOptions, *, show: bool) -> None:
     """Get a token and store it for the other commands, registering the name first if necessary.
 
     You need this only to check that logging in works: commands with --identity log in by themselves.
     """
-    token = access.credentials_for(EndpointUrls.from_url(url)).token()
-    print(f"{access.identity} has a token at {url}, {_describe_expiry(token)}", file=sys.stderr)
+    token = access.create_oauth_credentials(EndpointUrls.from_url(url)).token()
+    print(f"{access.client_id} has a token at {url}, {_describe_expiry(token)}", file=sys.stderr)
     if show:
         print(token.text)
 
@@ -58,9 +58,9 @@ token.add_command(register)
 @token.command(epilog=format_examples("triplewire token get --identity ann"))
 @url_option
 @login_options
-def get(url: str, access: AccessOptions) -> None:
+def get(url: str, access: CredentialAndTlsOptions) -> None:
     """Print a valid token; `triplewire login --show` does the same."""
-    print(access.credentials_for(EndpointUrls.from_url(url)).token().text)
+    print(access.create_oauth_credentials(EndpointUrls.from_url(url)).token().text)
 
 
 @click.command(epilog=format_examples("triplewire logout --identity ann"))
@@ -69,12 +69,12 @@ def get(url: str, access: AccessOptions) -> None:
 @click.option(
     "--forget", is_flag=True, help="Delete the secret and the token here, without asking the broker."
 )
-def logout(url: str, access: AccessOptions, *, forget: bool) -> None:
+def logout(url: str, access: CredentialAndTlsOptions, *, forget: bool) -> None:
     """Revoke the token. The secret is kept, so that you can log in again."""
     addresses = EndpointUrls.from_url(url)
-    credentials = access.credentials_for(addresses)
-    existed = credentials.forget() if forget else credentials.revoke(addresses.revoke)
-    print(f"{access.identity} {_LOGOUT_MESSAGES[forget, existed]} at {url}", file=sys.stderr)
+    credentials = access.create_oauth_credentials(addresses)
+    existed = credentials.forget() if forget else credentials.revoke(addresses.oauth_revoke)
+    print(f"{access.client_id} {_LOGOUT_MESSAGES[forget, existed]} at {url}", file=sys.stderr)
 
 
 _LOGOUT_MESSAGES = {

@@ -8,22 +8,29 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from triplewire.clients.application import ProfileResolver
+from triplewire.clients.application import JsapRequestBuilder
 from triplewire.clients.protocol.addresses import EndpointUrls
 
-from .common import AccessOptions, access_options, url_option, validation_callback
+from .common import (
+    CredentialAndTlsOptions,
+    credential_and_tls_options,
+    make_click_validation_callback,
+    url_option,
+)
 from .help import format_examples
 
 if TYPE_CHECKING:
     from triplewire.clients.mcp.server import BrokerMcpServer
 
 
-_EXTRA_PACKAGES = frozenset({"mcp", "mcp_types", "jsonschema"})  # The packages of the extra `agents`.
+_OPTIONAL_MCP_DEPENDENCIES = frozenset(
+    {"mcp", "mcp_types", "jsonschema"}
+)  # The packages of the extra `agents`.
 
 
 @click.command(epilog=format_examples("triplewire mcp --url http://localhost:8000 --read-only"))
 @url_option
-@access_options
+@credential_and_tls_options
 @click.option(
     "--jsap",
     "profile",
@@ -32,7 +39,7 @@ _EXTRA_PACKAGES = frozenset({"mcp", "mcp_types", "jsonschema"})  # The packages 
 )
 @click.option(
     "--streams-url",
-    callback=validation_callback(lambda url: url and EndpointUrls.from_url(url)),
+    callback=make_click_validation_callback(lambda url: url and EndpointUrls.from_url(url)),
     metavar="URL",
     help="The broker's stream port.  [its host, 8001]",
 )
@@ -70,7 +77,7 @@ def mcp(  # noqa: PLR0913 - one for each option
     /,
     *,
     url: str,
-    access: AccessOptions,
+    access: CredentialAndTlsOptions,
     profile: str | None,
     streams_url: str | None,
     read_only: bool,
@@ -91,7 +98,7 @@ def mcp(  # noqa: PLR0913 - one for each option
         from triplewire.clients.mcp.serving import McpListenAddress, serve_http, serve_stdio  # noqa: PLC0415 - it needs the extra
     except ModuleNotFoundError as error:
         missing = (error.name or "").partition(".")[0]
-        if missing not in _EXTRA_PACKAGES:
+        if missing not in _OPTIONAL_MCP_DEPENDENCIES:
             raise
         raise click.ClickException(
             f"this needs the Model Context Protocol, and {missing} is not installed: pip install 'triplewire[agents]'"
@@ -101,7 +108,7 @@ def mcp(  # noqa: PLR0913 - one for each option
     broker = _create_server(
         url if has_explicit_url else None, profile, streams_url, access, limits, read_only=read_only
     )
-    if transport == "http" and not listener.is_local and broker.has_credentials:
+    if transport == "http" and not listener.is_local and broker.has_default_credentials:
         raise click.UsageError(
             f"anyone who can reach {host} would act with your token: give no credentials, or listen at a loopback address"
         )
@@ -115,28 +122,32 @@ def _create_server(  # noqa: PLR0913 - one for each option
     url: str | None,
     profile: str | None,
     streams_url: str | None,
-    access: AccessOptions,
+    access: CredentialAndTlsOptions,
     limit_options: tuple[str, ...],
     *,
     read_only: bool,
 ) -> BrokerMcpServer:
-    from triplewire.clients.mcp.broker_client import BrokerRouting, default_streams_url  # noqa: PLC0415 - it needs the extra
+    from triplewire.clients.mcp.broker_client import BrokerRequestBuilder, default_streams_url  # noqa: PLC0415 - it needs the extra
     from triplewire.clients.mcp.limits import McpLimits  # noqa: PLC0415 - it needs the extra
     from triplewire.clients.mcp.server import BrokerMcpServer  # noqa: PLC0415 - it needs the extra
 
     limits = McpLimits.from_overrides(limit_options)
     if profile is None:
         assert url is not None  # Without a profile, --url always applies.
-        application, settings = None, access.apply_to()
-        authorization = access.authorization_for(EndpointUrls.from_url(url))
+        application, settings = None, access.apply_tls_options()
+        authorization = access.create_token_source(EndpointUrls.from_url(url))
         base = url
     else:
-        application = ProfileResolver(profile)
-        settings = access.apply_to(application.resolve_settings(None))
-        authorization = application.resolve_authorization(access.fixed_token(), access.identity, settings)
+        application = JsapRequestBuilder(profile)
+        settings = access.apply_tls_options(application.resolve_settings(None))
+        authorization = application.resolve_authorization(
+            access.create_static_token_source(), access.client_id, settings
+        )
         base = url or application.build_query("ASK {}", {}).url
     settings = replace(settings, timeout_s=limits.time_s)
-    addressing = BrokerRouting(url, application, (streams_url or default_streams_url(base)).rstrip("/"))
+    addressing = BrokerRequestBuilder(
+        url, application, (streams_url or default_streams_url(base)).rstrip("/")
+    )
     broker = BrokerMcpServer(addressing, settings, authorization, limits, read_only=read_only)
     if len(broker.tools.definitions) > limits.tools:
         raise click.UsageError(

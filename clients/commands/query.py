@@ -17,10 +17,10 @@ from triplewire.clients.protocol.flows import QueryResults
 from triplewire.clients.sparql import SparqlClient
 
 from .common import (
-    AccessOptions,
-    access_options,
-    dataset_options,
+    CredentialAndTlsOptions,
+    credential_and_tls_options,
     is_terminal,
+    query_dataset_options,
     read_sparql,
     sparql_arguments,
     url_option,
@@ -28,10 +28,10 @@ from .common import (
 from .help import format_examples
 
 RESULT_FORMATS = {
-    "json": media.JSON,
-    "xml": media.XML,
-    "csv": media.CSV,
-    "tsv": media.TSV,
+    "json": media.JSON_RESULTS_FORMAT,
+    "xml": media.XML_RESULTS_FORMAT,
+    "csv": media.CSV_RESULTS_FORMAT,
+    "tsv": media.TSV_RESULTS_FORMAT,
     "turtle": media.TURTLE,
     "ntriples": media.N_TRIPLES,
     "rdfxml": media.RDF_XML,
@@ -40,17 +40,17 @@ RESULT_FORMATS = {
     "trig": media.TRIG,
 }
 # For pipes: TSV for rows, N-Triples for graphs.
-PIPE_ACCEPT_HEADER = f"{media.TSV.media_type}, {media.N_TRIPLES.media_type};q=0.9"
-_FULL_EVALUATION_PREFIX = "full: "  # Starts the explanation of a query that needs full evaluation.
+PIPED_OUTPUT_ACCEPT_HEADER = f"{media.TSV_RESULTS_FORMAT.media_type}, {media.N_TRIPLES.media_type};q=0.9"
+_FULL_EVALUATION_EXPLAIN_PREFIX = "full: "  # Starts the explanation of a query that needs full evaluation.
 
 
 @click.command(
     epilog=format_examples("triplewire query 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'")
 )
 @url_option
-@access_options
+@credential_and_tls_options
 @click.option("--format", "format_", type=click.Choice(list(RESULT_FORMATS)), help="Format of the results.")
-@dataset_options
+@query_dataset_options
 @sparql_arguments
 def query(  # noqa: PLR0913, PLR0917 - one for each option
     url: str,
@@ -59,7 +59,7 @@ def query(  # noqa: PLR0913, PLR0917 - one for each option
     named_graphs: tuple[str, ...],
     sparql: str | None,
     file: IO[bytes] | None,
-    access: AccessOptions,
+    access: CredentialAndTlsOptions,
 ) -> None:
     """Evaluate a SPARQL query.
 
@@ -68,12 +68,12 @@ def query(  # noqa: PLR0913, PLR0917 - one for each option
     """
     text = read_sparql(sparql, file)
     request = Query(text, default_graphs, named_graphs)
-    authorization = access.authorization_for(EndpointUrls.from_url(url))
-    with SparqlClient(url, settings=access.apply_to(), authorization=authorization) as client:
+    authorization = access.create_token_source(EndpointUrls.from_url(url))
+    with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
         if format_ is None and is_terminal():
             _print_table(client.query(request), TermFormatter.from_query(text))
             return
-        accept = RESULT_FORMATS[format_].media_type if format_ is not None else PIPE_ACCEPT_HEADER
+        accept = RESULT_FORMATS[format_].media_type if format_ is not None else PIPED_OUTPUT_ACCEPT_HEADER
         last_chunk = b""
         with client.download(request, accept) as chunks:
             for chunk in chunks:
@@ -110,7 +110,7 @@ def _print_table(results: QueryResults, prefixes: TermFormatter) -> None:
     )
 )
 @url_option
-@access_options
+@credential_and_tls_options
 @click.option("--using-graph", "using", metavar="IRI", multiple=True, help="Like USING in each operation.")
 @click.option(
     "--using-named-graph",
@@ -126,15 +126,15 @@ def update(  # noqa: PLR0913, PLR0917 - one for each option
     using_named: tuple[str, ...],
     sparql: str | None,
     file: IO[bytes] | None,
-    access: AccessOptions,
+    access: CredentialAndTlsOptions,
 ) -> None:
     """Execute a SPARQL update.
 
     Exit code 0 means that the update is applied and its notifications are on their way to the subscribers.
     """
     request = Update(read_sparql(sparql, file), using, using_named)
-    authorization = access.authorization_for(EndpointUrls.from_url(url))
-    with SparqlClient(url, settings=access.apply_to(), authorization=authorization) as client:
+    authorization = access.create_token_source(EndpointUrls.from_url(url))
+    with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
         client.update(request)
 
 
@@ -156,7 +156,7 @@ def explain(sparql: str | None, file: IO[bytes] | None) -> None:
     config = SparqlConfig()
     analyzer = partial(analyze_query, base_iri=config.base_iri, prefixes=config.prefixes)
     report = explain_query(Query(read_sparql(sparql, file)), analyzer)
-    reason = report.followed.removeprefix(_FULL_EVALUATION_PREFIX)
+    reason = report.followed.removeprefix(_FULL_EVALUATION_EXPLAIN_PREFIX)
     print(f"{'re-evaluated' if reason != report.followed else 'incremental'}: {reason}")
     for pattern in report.touched_by:
         print(f"affected by {pattern}")

@@ -32,14 +32,14 @@ _SNIFF_BYTES: Final = 64 << 10
 _XML_ENCODING_DECLARATION: Final = re.compile(
     rb"""^\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']"""
 )
-_NTRIPLES_TERM: Final = r'(?:<[^>\s]*>|_:\S+|"(?:[^"\\\n]|\\.)*"(?:\^\^<[^>\s]*>|@[\w-]+)?)'
+_NTRIPLES_TERM_PATTERN: Final = r'(?:<[^>\s]*>|_:\S+|"(?:[^"\\\n]|\\.)*"(?:\^\^<[^>\s]*>|@[\w-]+)?)'
 # Tried in this order. TriG includes Turtle and N-Triples.
-_FORMAT_SIGNATURES: Final = (
+_FORMAT_DETECTION_PATTERNS: Final = (
     (re.compile(r"<(?:\?xml|!--|!DOCTYPE|rdf:RDF|[\w.-]+:RDF)\b"), RdfFormat.RDF_XML),
     (re.compile(r"[{\[]\s*(?:[\"{}\[\]]|$)"), RdfFormat.JSON_LD),
     (
         re.compile(
-            rf"{_NTRIPLES_TERM}[ \t]+<[^>\s]*>[ \t]+{_NTRIPLES_TERM}[ \t]+(?:<[^>\s]*>|_:\S+)[ \t]*\."
+            rf"{_NTRIPLES_TERM_PATTERN}[ \t]+<[^>\s]*>[ \t]+{_NTRIPLES_TERM_PATTERN}[ \t]+(?:<[^>\s]*>|_:\S+)[ \t]*\."
         ),
         RdfFormat.N_QUADS,
     ),
@@ -48,7 +48,7 @@ _FORMAT_SIGNATURES: Final = (
         RdfFormat.TRIG,
     ),
 )
-_LEADING_COMMENTS: Final = re.compile(r"(?:\s+|#[^\n]*(?:\n|$))*")
+_LEADING_COMMENTS_REGEX: Final = re.compile(r"(?:\s+|#[^\n]*(?:\n|$))*")
 
 
 def detect_format(path: Path) -> RdfFormat | None:
@@ -62,8 +62,11 @@ def detect_format(path: Path) -> RdfFormat | None:
             text = source.read(_SNIFF_BYTES).decode("utf-8", "replace")
         except (EOFError, OSError):
             return by_extension
-    text = text[_LEADING_COMMENTS.match(text).end() :]  # type: ignore[union-attr]  # the pattern always matches
-    return next((format_ for start, format_ in _FORMAT_SIGNATURES if start.match(text)), None) or by_extension
+    text = text[_LEADING_COMMENTS_REGEX.match(text).end() :]  # type: ignore[union-attr]  # the pattern always matches
+    return (
+        next((format_ for start, format_ in _FORMAT_DETECTION_PATTERNS if start.match(text)), None)
+        or by_extension
+    )
 
 
 @contextmanager
@@ -104,12 +107,12 @@ class _ProgressReader:
     """A file wrapper that reports the number of bytes of each read."""
 
     def __init__(self, raw: IO[bytes], advance: Callable[[int], None]) -> None:
-        self._raw = raw
-        self._advance = advance
+        self._raw_file = raw
+        self._on_bytes_read = advance
 
     def read(self, size: int = -1) -> bytes:
-        data = self._raw.read(size)
-        self._advance(len(data))
+        data = self._raw_file.read(size)
+        self._on_bytes_read(len(data))
         return data
 
 
@@ -117,11 +120,11 @@ class _PrefixedReader:
     """A file wrapper that first returns bytes that were already read from the file."""
 
     def __init__(self, start: bytes, rest: IO[bytes]) -> None:
-        self._prefix = io.BytesIO(start)
-        self._remainder = rest
+        self._already_read_bytes = io.BytesIO(start)
+        self._rest_of_file = rest
 
     def read(self, size: int = -1) -> bytes:
-        return self._prefix.read(size) or self._remainder.read(size)
+        return self._already_read_bytes.read(size) or self._rest_of_file.read(size)
 
 
 class _TranscodingReader:

@@ -14,11 +14,11 @@ from click.core import ParameterSource
 
 from triplewire.broker.model import Notification, Query, Row
 from triplewire.broker.wire.subscribe import encode_broker_message
-from triplewire.clients.application import ProfileResolver
+from triplewire.clients.application import JsapRequestBuilder
 from triplewire.clients.async_subscriber import AsyncSubscriber
 from triplewire.clients.callbacks import (
-    CallbackCall,
     Callbacks,
+    CallbackWithArgument,
     InitialResultsReceived,
     ResultsChanged,
     SubscriptionEnded,
@@ -29,11 +29,11 @@ from triplewire.clients.prefixes import TermFormatter
 from triplewire.clients.protocol.addresses import EndpointUrls, to_websocket_url
 
 from .common import (
-    AccessOptions,
-    access_options,
+    CredentialAndTlsOptions,
     broker_url_option,
-    dataset_options,
+    credential_and_tls_options,
     is_terminal,
+    query_dataset_options,
     read_sparql,
     report_disconnect,
     run_until_signal,
@@ -59,25 +59,25 @@ class NotificationPrinter(Callbacks):
         count: int | None = None,
     ) -> None:
         super().__init__()
-        self._out = out
-        self._prefixes = prefixes
+        self._output_stream = out
+        self._term_formatter = prefixes
         self._as_json = as_json
-        self._remaining_count = count
-        self._vars: tuple[str, ...] | None = None
+        self._notifications_until_exit = count
+        self._printed_header_variables: tuple[str, ...] | None = None
         self.stopped = asyncio.Event()
         self.error: Exception | None = None
 
-    def told(self, event: SubscriptionEvent) -> Iterator[CallbackCall]:
-        """Route every kind of event to the same handler."""
-        yield self._handle_event, event
+    def told(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
+        """Yield the callback for a subscription event. Every kind of event goes to the same printing method."""
+        yield self._print_event_unless_stopped, event
 
-    def _handle_event(self, event: SubscriptionEvent) -> None:
+    def _print_event_unless_stopped(self, event: SubscriptionEvent) -> None:
         if self.stopped.is_set():
             return
         try:
             self._print_event(event)
         except OSError as error:  # The reader has closed the pipe.
-            self._stop(error)
+            self._stop_with_error(error)
 
     def _print_event(self, event: SubscriptionEvent) -> None:
         match event:
@@ -85,16 +85,16 @@ class NotificationPrinter(Callbacks):
                 self._print_notification(notification)
             case ResultsChanged(_, notification):
                 self._print_notification(notification)
-                if self._remaining_count is not None:
-                    self._remaining_count -= 1
+                if self._notifications_until_exit is not None:
+                    self._notifications_until_exit -= 1
             case SubscriptionFailed(_, error):
-                self._stop(error)
+                self._stop_with_error(error)
             case SubscriptionEnded():
                 return
-        if self._remaining_count == 0:
+        if self._notifications_until_exit == 0:
             self.stopped.set()
 
-    def _stop(self, error: Exception) -> None:
+    def _stop_with_error(self, error: Exception) -> None:
         self.error = error
         self.stopped.set()
 
@@ -103,8 +103,8 @@ class NotificationPrinter(Callbacks):
             self._write_lines([encode_broker_message(notification)])
             return
         delta = notification.delta
-        if delta.vars != self._vars:
-            self._vars = delta.vars
+        if delta.vars != self._printed_header_variables:
+            self._printed_header_variables = delta.vars
             self._write_lines(["\t".join(["#", *(f"?{name}" for name in delta.vars)])])
         # Removed rows come first, so that a changed value reads as old, then new.
         self._write_lines(self._format_rows("-", _RED, delta.removed))
@@ -112,16 +112,16 @@ class NotificationPrinter(Callbacks):
 
     def _format_rows(self, sign: str, color: str, rows: Counter[Row]) -> Iterator[str]:
         for row in rows.elements():
-            if self._prefixes is None:
+            if self._term_formatter is None:
                 yield "\t".join([sign, *("" if term is None else str(term) for term in row)])
             else:
-                cells = ("" if term is None else self._prefixes.format(term) for term in row)
+                cells = ("" if term is None else self._term_formatter.format(term) for term in row)
                 yield color + "\t".join([sign, *cells]) + _RESET_COLOR
 
     def _write_lines(self, lines: Iterable[str]) -> None:
         for line in lines:
-            self._out.write(line + "\n")
-        self._out.flush()
+            self._output_stream.write(line + "\n")
+        self._output_stream.flush()
 
 
 def _to_http_url(url: str) -> str:
@@ -148,7 +148,7 @@ def _parse_bindings(_: click.Context, __: click.Parameter, given: tuple[str, ...
     )
 )
 @broker_url_option("The broker, or the WebSocket URL to subscribe at.", check=to_websocket_url)
-@access_options
+@credential_and_tls_options
 @click.option(
     "--jsap",
     "profile",
@@ -172,7 +172,7 @@ def _parse_bindings(_: click.Context, __: click.Parameter, given: tuple[str, ...
     metavar="N",
     help="End after N notifications; the initial results do not count.",
 )
-@dataset_options
+@query_dataset_options
 @sparql_arguments
 @click.pass_context
 def subscribe(  # noqa: PLR0913 - one for each option
@@ -180,7 +180,7 @@ def subscribe(  # noqa: PLR0913 - one for each option
     /,
     *,
     url: str,
-    access: AccessOptions,
+    access: CredentialAndTlsOptions,
     profile: str | None,
     query_id: str | None,
     values: dict[str, str],
@@ -204,16 +204,18 @@ def subscribe(  # noqa: PLR0913 - one for each option
             raise click.UsageError("--id and --bind need --jsap")
         query = Query(read_sparql(sparql, file), default_graphs, named_graphs)
         settings, authorization = (
-            access.apply_to(),
-            access.authorization_for(EndpointUrls.from_url(_to_http_url(url))),
+            access.apply_tls_options(),
+            access.create_token_source(EndpointUrls.from_url(_to_http_url(url))),
         )
     else:
         if query_id is None or sparql is not None or file is not None:
             raise click.UsageError("with --jsap, --id names the query, and no SPARQL is given")
-        application = ProfileResolver(profile)
+        application = JsapRequestBuilder(profile)
         request = application.build_subscription(query_id, values)
-        query, settings = request.operation, access.apply_to(application.resolve_settings(None))
-        authorization = application.resolve_authorization(access.fixed_token(), access.identity, settings)
+        query, settings = request.operation, access.apply_tls_options(application.resolve_settings(None))
+        authorization = application.resolve_authorization(
+            access.create_static_token_source(), access.client_id, settings
+        )
         if context.get_parameter_source("url") is ParameterSource.DEFAULT:
             url = request.url
     subscriber = AsyncSubscriber(

@@ -14,14 +14,14 @@ from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 
-from .common import AccessOptions, access_options, is_terminal, url_option
+from .common import CredentialAndTlsOptions, credential_and_tls_options, is_terminal, url_option
 from .help import format_examples
 from .top_metrics import MetricsClient, MetricsInterval, MetricsSnapshot
 
-_QUANTILES = (0.5, 0.9, 0.99)
-_MAX_SUBSCRIPTION_KINDS = 8
+_DISPLAYED_LATENCY_QUANTILES = (0.5, 0.9, 0.99)
+_MAX_SUBSCRIPTION_KINDS_SHOWN = 8
 # For each row: its label, its counter, and the histogram of its durations.
-_RATE_ROWS = (
+_RATE_TABLE_ROWS = (
     ("updates", "triplewire_updates_total", "triplewire_update_seconds"),
     ("queries", "triplewire_queries_total", "triplewire_query_seconds"),
     ("waiting in queue", "triplewire_core_wait_seconds_count", "triplewire_core_wait_seconds"),
@@ -36,87 +36,92 @@ _RATE_ROWS = (
 
 def format_screen(interval: MetricsInterval, url: str) -> Iterator[str]:
     """Yield the lines of the screen for one interval."""
-    now = interval.latest
+    now = interval.end_snapshot
     yield _format_title(now, url)
     yield ""
-    yield f"{'':<20}{'per second':>10}" + "".join(f"{f'p{part * 100:g}':>10}" for part in _QUANTILES)
-    for label, counter, histogram in _RATE_ROWS:
-        times = [interval.quantile(part, histogram) if histogram else None for part in _QUANTILES]
+    yield f"{'':<20}{'per second':>10}" + "".join(
+        f"{f'p{part * 100:g}':>10}" for part in _DISPLAYED_LATENCY_QUANTILES
+    )
+    for label, counter, histogram in _RATE_TABLE_ROWS:
+        times = [
+            interval.histogram_quantile(part, histogram) if histogram else None
+            for part in _DISPLAYED_LATENCY_QUANTILES
+        ]
         quantile_cells = "".join(
             f"{format_duration(seconds) if seconds is not None else '':>10}" for seconds in times
         )
-        yield f"{label:<20}{format_number(interval.rate(counter)):>10}{quantile_cells}".rstrip()
-    yield f"{'errors':<20}{format_number(interval.rate('triplewire_errors_total')):>10}{_format_errors(interval)}"
+        yield f"{label:<20}{format_number(interval.counter_rate(counter)):>10}{quantile_cells}".rstrip()
+    yield f"{'errors':<20}{format_number(interval.counter_rate('triplewire_errors_total')):>10}{_format_error_rates(interval)}"
     yield ""
     yield from _format_gauges(interval)
 
 
 def _format_title(now: MetricsSnapshot, url: str) -> str:
-    releases = now.sum_by("triplewire_build_info", "version")
+    releases = now.sum_by_labels("triplewire_build_info", "version")
     release = next(iter(releases), ("",))[0]
-    uptime = format_duration(now.value("triplewire_uptime_seconds") or 0.0)
+    uptime = format_duration(now.sum_matching_samples("triplewire_uptime_seconds") or 0.0)
     return f"triplewire {escape_control_characters(release)} at {escape_control_characters(url)}: {_format_health(now)}, up for {uptime}"
 
 
 def _format_health(now: MetricsSnapshot) -> str:
-    if not now.value("triplewire_healthy"):
+    if not now.sum_matching_samples("triplewire_healthy"):
         return "STUCK"
     failing = [
         escape_control_characters(part)
-        for (part,), fails in now.sum_by("triplewire_problem", "part").items()
+        for (part,), fails in now.sum_by_labels("triplewire_problem", "part").items()
         if fails
     ]
     return f"UNHEALTHY ({', '.join(failing)})" if failing else "healthy"
 
 
-def _format_errors(interval: MetricsInterval) -> str:
-    by_status = sorted(interval.rates("triplewire_errors_total", "status").items())
+def _format_error_rates(interval: MetricsInterval) -> str:
+    by_status = sorted(interval.counter_rates_by_label("triplewire_errors_total", "status").items())
     return "".join(
         f"   {escape_control_characters(status)}: {format_number(rate)}" for status, rate in by_status
     )
 
 
 def _format_gauges(interval: MetricsInterval) -> Iterator[str]:
-    now = interval.latest
+    now = interval.end_snapshot
 
     def count(name: str) -> str:
-        return format_number(now.value(f"triplewire_{name}"))
+        return format_number(now.sum_matching_samples(f"triplewire_{name}"))
 
     limit, active = count("requests_waiting_limit"), count("queries_active")
     yield f"queue          {count('requests_waiting')} of {limit}, {active} queries active"
     subscriptions, units = count("subscriptions"), count("units")
     yield f"subscriptions  {subscriptions} to {units} queries, {count('subscriptions_away')} disconnected"
-    yield from _format_subscription_kinds(now)
-    slow = interval.rates("triplewire_slow_subscribers_total", "outcome")
+    yield from _format_subscription_counts(now)
+    slow = interval.counter_rates_by_label("triplewire_slow_subscribers_total", "outcome")
     yield (
         f"subscribers    {count('subscribers')} connected; slow ones per second: "
         f"{format_number(slow.get('composed', 0.0))} coalesced, {format_number(slow.get('closed', 0.0))} closed"
     )
     yield f"dataset        {count('dataset_quads')} quads, {count('dataset_dead_quads')} deleted and not freed"
-    if now.value("triplewire_journal_bytes") is not None:
-        yield _format_journal(now)
-    if now.value("triplewire_following_connected") is not None:
-        state = "connected" if now.value("triplewire_following_connected") else "NOT CONNECTED"
-        yield f"leader         {state}, {format_duration(now.value('triplewire_following_lag_seconds') or 0.0)} behind"
+    if now.sum_matching_samples("triplewire_journal_bytes") is not None:
+        yield _format_journal_metrics(now)
+    if now.sum_matching_samples("triplewire_following_connected") is not None:
+        state = "connected" if now.sum_matching_samples("triplewire_following_connected") else "NOT CONNECTED"
+        yield f"leader         {state}, {format_duration(now.sum_matching_samples('triplewire_following_lag_seconds') or 0.0)} behind"
     consumers, encodings = count("stream_consumers"), count("stream_lanes")
     yield (
         f"streams        {count('streams')}, {consumers} consumers in {encodings} encodings, "
-        f"{count('stream_workers')} workers, {format_size(interval.rate('triplewire_stream_items_bytes_total'))}/s"
+        f"{count('stream_workers')} workers, {format_size(interval.counter_rate('triplewire_stream_items_bytes_total'))}/s"
     )
-    yield _format_process(interval)
+    yield _format_process_metrics(interval)
 
 
-def _format_subscription_kinds(now: MetricsSnapshot) -> Iterator[str]:
-    counts = now.sum_by("triplewire_subscriptions_by_kind", "followed", "form")
+def _format_subscription_counts(now: MetricsSnapshot) -> Iterator[str]:
+    counts = now.sum_by_labels("triplewire_subscriptions_by_kind", "followed", "form")
     ranked = sorted(counts.items(), key=lambda entry: (-entry[1], entry[0]))
-    for kind, subscriptions in ranked[:_MAX_SUBSCRIPTION_KINDS]:
+    for kind, subscriptions in ranked[:_MAX_SUBSCRIPTION_KINDS_SHOWN]:
         if subscriptions:
             yield f"  {escape_control_characters(' '.join(kind)):<24}{format_number(subscriptions):>10}"
 
 
-def _format_journal(now: MetricsSnapshot) -> str:
+def _format_journal_metrics(now: MetricsSnapshot) -> str:
     def value(name: str) -> float | None:
-        return now.value(f"triplewire_journal_{name}")
+        return now.sum_matching_samples(f"triplewire_journal_{name}")
 
     free = value("free_bytes")
     free_space = "" if free is None else f", {format_size(free)} free"
@@ -127,15 +132,15 @@ def _format_journal(now: MetricsSnapshot) -> str:
     )
 
 
-def _format_process(interval: MetricsInterval) -> str:
-    now = interval.latest
-    busy = interval.rate("process_cpu_seconds_total")
+def _format_process_metrics(interval: MetricsInterval) -> str:
+    now = interval.end_snapshot
+    busy = interval.counter_rate("process_cpu_seconds_total")
     cpu = "-" if busy is None else f"{busy * 100:.0f} %"
     files, max_files = (
-        format_number(now.value("process_open_fds")),
-        format_number(now.value("process_max_fds")),
+        format_number(now.sum_matching_samples("process_open_fds")),
+        format_number(now.sum_matching_samples("process_max_fds")),
     )
-    return f"process        {cpu} of a core, {format_size(now.value('process_resident_memory_bytes'))}, {files} of {max_files} files"
+    return f"process        {cpu} of a core, {format_size(now.sum_matching_samples('process_resident_memory_bytes'))}, {files} of {max_files} files"
 
 
 def format_number(value: float | None) -> str:
@@ -175,7 +180,7 @@ _CURSOR_HOME, _CLEAR_REST_OF_LINE, _CLEAR_REST_OF_SCREEN = "\x1b[H", "\x1b[K", "
 
 @click.command(epilog=format_examples("triplewire top --once"))
 @url_option
-@access_options
+@credential_and_tls_options
 @click.option(
     "--interval",
     type=click.FloatRange(min=0.1, max=3600),
@@ -185,14 +190,14 @@ _CURSOR_HOME, _CLEAR_REST_OF_LINE, _CLEAR_REST_OF_SCREEN = "\x1b[H", "\x1b[K", "
     help="Time between two readings.",
 )
 @click.option("--once", is_flag=True, help="Print the metrics of one interval, and exit.")
-def top(url: str, interval: float, once: bool, access: AccessOptions) -> None:
+def top(url: str, interval: float, once: bool, access: CredentialAndTlsOptions) -> None:
     """Show a broker's rates, latencies, queue, subscriptions, journal and streams, until Ctrl-C.
 
     The numbers come from /metrics. With authentication enabled, the client needs the scope admin.
     """
-    authorization = access.authorization_for(EndpointUrls.from_url(url))
+    authorization = access.create_token_source(EndpointUrls.from_url(url))
     # No retries, because the next interval reads the metrics again anyway.
-    settings = access.apply_to(ClientSettings(timeout_s=10.0, retries=0))
+    settings = access.apply_tls_options(ClientSettings(timeout_s=10.0, retries=0))
     client = MetricsClient(url, settings=settings, authorization=authorization)
     try:
         before = _read_metrics(client)

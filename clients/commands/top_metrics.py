@@ -13,18 +13,18 @@ from prometheus_client.parser import text_string_to_metric_families
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.flows import HttpCall, HttpFlows
+from triplewire.clients.protocol.flows import HttpRequestFlows, HttpRequestStep
 from triplewire.clients.protocol.http_drivers import HttpDriver
 from triplewire.clients.settings import ClientSettings
 
-Labels: TypeAlias = "frozenset[tuple[str, str]]"
+MetricLabels: TypeAlias = "frozenset[tuple[str, str]]"
 
 
 @dataclass(frozen=True, slots=True)
 class MetricsSnapshot:
     """All samples of one reading of /metrics, by name and labels. `taken_at` is a monotonic time in seconds."""
 
-    samples: Mapping[str, Mapping[Labels, float]]
+    samples: Mapping[str, Mapping[MetricLabels, float]]
     taken_at: float
 
     @classmethod
@@ -34,7 +34,7 @@ class MetricsSnapshot:
         Raises:
             BrokerMisbehaved: The text is malformed, or is not from a Triplewire broker.
         """
-        samples: dict[str, dict[Labels, float]] = {}
+        samples: dict[str, dict[MetricLabels, float]] = {}
         try:
             for family in text_string_to_metric_families(text):
                 for sample in family.samples:
@@ -45,7 +45,7 @@ class MetricsSnapshot:
             raise BrokerMisbehaved("the metrics there are not those of a Triplewire broker")
         return cls(samples, at)
 
-    def value(self, name: str, **labels: str) -> float | None:
+    def sum_matching_samples(self, name: str, **labels: str) -> float | None:
         """Return the sum of the samples of metric `name` that have `labels`, or None if there are none."""
         required_labels = labels.items()
         values = [
@@ -55,7 +55,7 @@ class MetricsSnapshot:
         ]
         return sum(values) if values else None
 
-    def sum_by(self, name: str, *labels: str) -> dict[tuple[str, ...], float]:
+    def sum_by_labels(self, name: str, *labels: str) -> dict[tuple[str, ...], float]:
         """Return the sums of the samples of metric `name`, grouped by the values of `labels`."""
         totals: dict[tuple[str, ...], float] = {}
         for sample_labels, value in self.samples.get(name, {}).items():
@@ -69,36 +69,43 @@ class MetricsSnapshot:
 class MetricsInterval:
     """The interval between two readings of a broker's metrics."""
 
-    earlier: MetricsSnapshot
-    latest: MetricsSnapshot
+    start_snapshot: MetricsSnapshot
+    end_snapshot: MetricsSnapshot
 
     @property
-    def seconds(self) -> float:
+    def duration_s(self) -> float:
         """The length of the interval."""
-        return self.latest.taken_at - self.earlier.taken_at
+        return self.end_snapshot.taken_at - self.start_snapshot.taken_at
 
-    def rate(self, name: str, **labels: str) -> float | None:
+    def counter_rate(self, name: str, **labels: str) -> float | None:
         """Return a counter's increase per second, or None if the counter is missing or the broker has restarted."""
-        before, now = self.earlier.value(name, **labels), self.latest.value(name, **labels)
-        if before is None or now is None or now < before or self.seconds <= 0:
+        before, now = (
+            self.start_snapshot.sum_matching_samples(name, **labels),
+            self.end_snapshot.sum_matching_samples(name, **labels),
+        )
+        if before is None or now is None or now < before or self.duration_s <= 0:
             return None
-        return (now - before) / self.seconds
+        return (now - before) / self.duration_s
 
-    def rates(self, name: str, label: str) -> dict[str, float]:
+    def counter_rates_by_label(self, name: str, label: str) -> dict[str, float]:
         """Return a counter's increase per second for each value of `label`, omitting those that did not increase."""
-        before = self.earlier.sum_by(name, label)
+        before = self.start_snapshot.sum_by_labels(name, label)
         increases = {
-            key: value - before.get(key, 0.0) for key, value in self.latest.sum_by(name, label).items()
+            key: value - before.get(key, 0.0)
+            for key, value in self.end_snapshot.sum_by_labels(name, label).items()
         }
-        return {key[0]: increase / self.seconds for key, increase in increases.items() if increase > 0}
+        return {key[0]: increase / self.duration_s for key, increase in increases.items() if increase > 0}
 
-    def quantile(self, part: float, name: str) -> float | None:
+    def histogram_quantile(self, part: float, name: str) -> float | None:
         """Estimate a quantile of the observations that a histogram got in this interval, or return None if it got none.
 
         As in Prometheus, values are assumed to be spread evenly within a bucket, and to end at the highest
         finite bound.
         """
-        before, now = self.earlier.sum_by(f"{name}_bucket", "le"), self.latest.sum_by(f"{name}_bucket", "le")
+        before, now = (
+            self.start_snapshot.sum_by_labels(f"{name}_bucket", "le"),
+            self.end_snapshot.sum_by_labels(f"{name}_bucket", "le"),
+        )
         counts = sorted((float(key[0]), value - before.get(key, 0.0)) for key, value in now.items())
         if not counts or counts[-1][1] <= 0 or any(count < 0 for _, count in counts):
             return None
@@ -124,9 +131,9 @@ class MetricsClient:
         authorization: Authorization | None = None,
     ) -> None:
         settings = settings or ClientSettings()
-        self._flows = HttpFlows(settings, authorization)
+        self._http_request_flows = HttpRequestFlows(settings, authorization)
         self._url = f"{EndpointUrls.from_url(url).graph_store.removesuffix('/rdf-graph-store')}/metrics"
-        self._driver = HttpDriver(settings)
+        self._http_driver = HttpDriver(settings)
 
     def read(self) -> MetricsSnapshot:
         """Fetch the current metrics.
@@ -136,10 +143,12 @@ class MetricsClient:
             BrokerRefused: The client lacks the scope admin, or the server has no metrics.
             BrokerMisbehaved: The response is not a broker's metrics.
         """
-        call = HttpCall("GET", self._url, is_repeatable=True)
-        reply = self._driver.run(self._flows.request_or_raise(call, "text/plain; version=0.0.4"))
+        call = HttpRequestStep("GET", self._url, is_safe_to_retry=True)
+        reply = self._http_driver.run_flow(
+            self._http_request_flows.request_or_raise(call, "text/plain; version=0.0.4")
+        )
         return MetricsSnapshot.parse(reply.body.decode("utf-8", "replace"), time.monotonic())
 
     def close(self) -> None:
         """Close the connection."""
-        self._driver.close()
+        self._http_driver.close()

@@ -13,29 +13,29 @@ from urllib.parse import urlsplit
 
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
 from triplewire.broker.model import Query, Update
-from triplewire.clients.application import AddressedOperation, ProfileResolver, combine_updates
+from triplewire.clients.application import JsapRequestBuilder, OperationWithEndpoint, combine_updates
 from triplewire.clients.async_subscriber import AsyncSubscriber
-from triplewire.clients.changes import Change, ChangeQueue
+from triplewire.clients.changes import Change, SubscriptionChangeQueue
 from triplewire.clients.client_credentials import resolve_authorization
-from triplewire.clients.protocol.addresses import EndpointUrls, Failover
+from triplewire.clients.protocol.addresses import BrokerFailover, EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncClosing
-from triplewire.clients.protocol.flows import QueryResults, SparqlFlows
+from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin
+from triplewire.clients.protocol.flows import QueryResults, SparqlRequestFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.rows import Row, results_to_rows
-from triplewire.clients.settings import ClientSettings, create_backoff
+from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
 from triplewire.jsap.profile import Profile
 
 from .outbox import UpdateOutbox
-from .sender import OutboxSender
+from .sender import UpdateOutboxSender
 
 
 class Batch:
     """A group of updates that `Connection.batch` sends as one atomic request."""
 
-    def __init__(self, application: ProfileResolver) -> None:
-        self._application = application
-        self._updates: list[AddressedOperation[Update]] = []
+    def __init__(self, application: JsapRequestBuilder) -> None:
+        self._request_builder = application
+        self._updates: list[OperationWithEndpoint[Update]] = []
 
     def add(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Add an update to the batch.
@@ -48,19 +48,21 @@ class Batch:
         Raises:
             ProfileError: A value is missing or invalid, or the update has another URL or other graphs than the rest.
         """
-        request = self._application.build_update(update, {**(values or {}), **bindings})
-        if self._updates and _update_target(request) != _update_target(self._updates[0]):
+        request = self._request_builder.build_update(update, {**(values or {}), **bindings})
+        if self._updates and _get_update_url_and_graphs(request) != _get_update_url_and_graphs(
+            self._updates[0]
+        ):
             raise ProfileError(
                 "", f"{update!r:.100} has another URL or other graphs than the updates before it"
             )
         self._updates.append(request)
 
-    def whole(self) -> AddressedOperation[Update] | None:
+    def whole(self) -> OperationWithEndpoint[Update] | None:
         """Return the updates combined into one, in order, or None if the batch is empty."""
         return combine_updates(self._updates) if self._updates else None
 
 
-def _update_target(request: AddressedOperation[Update]) -> tuple[object, ...]:
+def _get_update_url_and_graphs(request: OperationWithEndpoint[Update]) -> tuple[object, ...]:
     return request.url, request.operation.using_graphs, request.operation.using_named_graphs
 
 
@@ -76,7 +78,7 @@ class ConnectionOptions(TypedDict, total=False):
     on_refused: Callable[[Update, ClientError], object]
 
 
-class AsyncConnection(AsyncClosing):
+class AsyncConnection(AsyncCloseOnExitMixin):
     """The asyncio version of `Connection`, as returned by `async with connect(...)`.
 
     The arguments and the exceptions are those of `connect`.
@@ -95,34 +97,36 @@ class AsyncConnection(AsyncClosing):
         on_refused: Callable[[Update, ClientError], object] | None = None,
     ) -> None:
         self._owner_pid = os.getpid()
-        self._failover = Failover("")
+        self._broker_failover = BrokerFailover("")
         if isinstance(broker, str) and broker.startswith(("http://", "https://")):
-            self._failover = Failover(broker)
-            broker = self._failover.urls[0]
+            self._broker_failover = BrokerFailover(broker)
+            broker = self._broker_failover.urls[0]
             authorization = resolve_authorization(broker, identity, authorization, settings)
             identity, broker = None, create_profile_for_url(broker)
-        self._application = ProfileResolver(broker)
-        self._settings = self._application.resolve_settings(settings)
-        self._authorization = self._application.resolve_authorization(authorization, identity, self._settings)
-        self._flows = SparqlFlows(self._settings, self._authorization)
-        self._driver = AsyncHttpDriver(self._settings)
-        self._sender = OutboxSender(
-            self._open_outbox(outbox),
-            self._driver,
-            self._flows,
+        self._request_builder = JsapRequestBuilder(broker)
+        self._settings = self._request_builder.resolve_settings(settings)
+        self._authorization = self._request_builder.resolve_authorization(
+            authorization, identity, self._settings
+        )
+        self._request_flows = SparqlRequestFlows(self._settings, self._authorization)
+        self._http_driver = AsyncHttpDriver(self._settings)
+        self._update_sender = UpdateOutboxSender(
+            self._open_update_outbox(outbox),
+            self._http_driver,
+            self._request_flows,
             self._settings,
             on_refused,
-            self._failover,
+            self._broker_failover,
             self._find_query_url,
         )
         self._on_disconnect, self._on_reconnect = on_disconnect, on_reconnect
-        self._subscribers: dict[str, AsyncSubscriber] = {}
-        self._change_queues: set[ChangeQueue] = set()
+        self._subscribers_by_url: dict[str, AsyncSubscriber] = {}
+        self._subscription_change_queues: set[SubscriptionChangeQueue] = set()
 
     @property
     def profile(self) -> Profile:
         """The application's profile."""
-        return self._application.profile
+        return self._request_builder.profile
 
     @property
     def is_inherited(self) -> bool:
@@ -142,7 +146,7 @@ class AsyncConnection(AsyncClosing):
     ) -> list[Row]:
         """Run a query, and return its rows with Python values. See `Connection.query`."""
         self.check_process()
-        request = self._application.build_query(query, {**(values or {}), **bindings})
+        request = self._request_builder.build_query(query, {**(values or {}), **bindings})
         return results_to_rows(await self._query_with_retries(request))
 
     def follow(
@@ -156,20 +160,24 @@ class AsyncConnection(AsyncClosing):
     ) -> AsyncGenerator[Change]:
         """Subscribe to a query, and yield each change of its results. See `Connection.follow`."""
         self.check_process()
-        request = self._application.build_subscription(query, {**(values or {}), **bindings})
-        return self._iter_changes(request, (key,) if isinstance(key, str) else tuple(key))
+        request = self._request_builder.build_subscription(query, {**(values or {}), **bindings})
+        return self._iter_subscription_changes(request, (key,) if isinstance(key, str) else tuple(key))
 
     async def update(
         self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> None:
         """Send an update, and wait until the broker has applied it. See `Connection.update`."""
         self.check_process()
-        await self._sender.send(self._application.build_update(update, {**(values or {}), **bindings}))
+        await self._update_sender.send_update_and_wait(
+            self._request_builder.build_update(update, {**(values or {}), **bindings})
+        )
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Add an update to the outbox without waiting for the broker. See `Connection.send`."""
+        """Queue an update in the outbox for sending, without waiting for the broker. See `Connection.send`."""
         self.check_process()
-        self._sender.put(self._application.build_update(update, {**(values or {}), **bindings}))
+        self._update_sender.enqueue_update(
+            self._request_builder.build_update(update, {**(values or {}), **bindings})
+        )
 
     @asynccontextmanager
     async def batch(self) -> AsyncIterator[Batch]:
@@ -180,40 +188,40 @@ class AsyncConnection(AsyncClosing):
 
     def new_batch(self) -> Batch:
         """Return an empty batch, to be passed to `carry_out`."""
-        return Batch(self._application)
+        return Batch(self._request_builder)
 
     async def carry_out(self, batch: Batch) -> None:
         """Send the updates of a batch as one request, and wait until the broker has applied them."""
         self.check_process()
         if (combined := batch.whole()) is not None:
-            await self._sender.send(combined)
+            await self._update_sender.send_update_and_wait(combined)
 
     async def sent(self) -> None:
-        """Wait until the outbox is empty."""
+        """Wait until no queued update is left to send to the broker."""
         self.check_process()
-        await self._sender.wait_until_empty()
+        await self._update_sender.wait_until_empty()
 
     async def close(self) -> None:
         """Close all connections. See `Connection.close`."""
         if self.is_inherited:
             return
-        for change_queue in self._change_queues:
-            change_queue.end()
-        for subscriber in self._subscribers.values():
+        for change_queue in self._subscription_change_queues:
+            change_queue.mark_ended()
+        for subscriber in self._subscribers_by_url.values():
             await subscriber.close()
-        await self._sender.close()
-        await self._driver.close()
+        await self._update_sender.close()
+        await self._http_driver.close()
 
     async def __aenter__(self) -> Self:
         self.check_process()
-        self._sender.start()  # send the updates that an earlier run left in the outbox file
+        self._update_sender.start()  # send the updates that an earlier run left in the outbox file
         return self
 
-    def _open_outbox(self, path: str | PathLike[str] | None) -> UpdateOutbox:
+    def _open_update_outbox(self, path: str | PathLike[str] | None) -> UpdateOutbox:
         outbox = UpdateOutbox(path, self._settings.outbox_bytes)
         try:
             if len(outbox):
-                outbox.readdress(self._find_update_urls())
+                outbox.rewrite_queued_update_urls(self._find_update_urls())
         except ClientError:
             outbox.close()
             raise
@@ -223,45 +231,47 @@ class AsyncConnection(AsyncClosing):
         """Return the URLs of the profile's named updates, and the URL for updates that are given as SPARQL."""
         urls = set(map(self.profile.update_url, self.profile.updates))
         with suppress(ProfileError):  # each named update may have its own, without a default
-            urls.add(self._application.build_update("INSERT DATA {}", {}).url)
+            urls.add(self._request_builder.build_update("INSERT DATA {}", {}).url)
         return urls
 
     def _find_query_url(self) -> str:
         """Return the URL for queries that are given as SPARQL, or an empty string if the profile has none."""
         try:
-            return self._application.build_query("ASK {}", {}).url
+            return self._request_builder.build_query("ASK {}", {}).url
         except ProfileError:
             return ""
 
-    async def _query_with_retries(self, request: AddressedOperation[Query]) -> QueryResults:
+    async def _query_with_retries(self, request: OperationWithEndpoint[Query]) -> QueryResults:
         """Run a query. While the broker is unreachable, retry for up to `timeout_s`."""
         deadline = time.monotonic() + self._settings.timeout_s
-        backoff = create_backoff(self._settings)
+        backoff = create_reconnect_backoff(self._settings)
         while True:
             try:
-                url = self._failover.at_current_broker(request.url)
-                return await self._driver.run(self._flows.query(url, request.operation, request.method))
+                url = self._broker_failover.url_at_current_broker(request.url)
+                return await self._http_driver.run_flow(
+                    self._request_flows.query(url, request.operation, request.http_method)
+                )
             except ConnectionLost:
-                self._failover.rotate()
-                delay_s = backoff.next_s()
+                self._broker_failover.switch_to_next_broker()
+                delay_s = backoff.next_delay_s()
                 if time.monotonic() + delay_s >= deadline:
                     raise
             await asyncio.sleep(delay_s)
 
-    async def _iter_changes(
-        self, request: AddressedOperation[Query], key: tuple[str, ...]
+    async def _iter_subscription_changes(
+        self, request: OperationWithEndpoint[Query], key: tuple[str, ...]
     ) -> AsyncGenerator[Change]:
-        if request.url not in self._subscribers:
-            self._subscribers[request.url] = AsyncSubscriber(
-                self._failover.at_all_brokers(request.url),
+        if request.url not in self._subscribers_by_url:
+            self._subscribers_by_url[request.url] = AsyncSubscriber(
+                self._broker_failover.urls_at_all_brokers(request.url),
                 settings=self._settings,
                 authorization=self._authorization,
                 patient=True,
                 on_disconnect=self._on_disconnect,
                 on_reconnect=self._on_reconnect,
             )
-        subscriber, change_queue = self._subscribers[request.url], ChangeQueue(key)
-        self._change_queues.add(change_queue)
+        subscriber, change_queue = self._subscribers_by_url[request.url], SubscriptionChangeQueue(key)
+        self._subscription_change_queues.add(change_queue)
         subscription = None
         try:
             subscription = await subscriber.follow(request.operation, None, change_queue)
@@ -272,7 +282,7 @@ class AsyncConnection(AsyncClosing):
             if not change_queue.is_ended:  # otherwise the program itself closed the connection
                 raise
         finally:
-            self._change_queues.discard(change_queue)
+            self._subscription_change_queues.discard(change_queue)
             if subscription is not None and not self.is_inherited:
                 with suppress(ConnectionLost):
                     await subscriber.unsubscribe(subscription, wait=False)

@@ -9,18 +9,18 @@ from os import PathLike
 from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
 from triplewire.clients.changes import Change
-from triplewire.clients.protocol.closing import Closing
-from triplewire.clients.protocol.loop_thread import SHARED_LOOP
+from triplewire.clients.protocol.closing import CloseOnExitMixin
+from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
 from triplewire.clients.rows import Row
 from triplewire.jsap.profile import Profile
 
 from .asynchronous import AsyncConnection, Batch, ConnectionOptions
 
 # These callbacks may block and may use the connection, so they must not run on the event loop.
-_CALLBACK_OPTIONS = {"on_disconnect", "on_reconnect", "on_refused"}
+_CALLBACK_OPTION_NAMES = {"on_disconnect", "on_reconnect", "on_refused"}
 
 
-class Connection(Closing):
+class Connection(CloseOnExitMixin):
     """An application's blocking connection to its broker, as returned by `with connect(...)`. Threads can share it.
 
     A query or update is given by its name in the profile, or as SPARQL text. Values for its variables are
@@ -38,7 +38,7 @@ class Connection(Closing):
         async_options: dict[str, Any] = {
             name: option for name, option in options.items() if option is not None
         }
-        for name in async_options.keys() & _CALLBACK_OPTIONS:
+        for name in async_options.keys() & _CALLBACK_OPTION_NAMES:
             async_options[name] = _wrap_to_run_on_thread(async_options[name])
         self._async_connection = AsyncConnection(broker, **async_options)
 
@@ -65,7 +65,7 @@ class Connection(Closing):
             BrokerRefused: The broker refused the query.
             ConnectionLost: The broker was unreachable for longer than `timeout_s`.
         """
-        return SHARED_LOOP.run(self._async_connection.query(query, values, **bindings))
+        return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.query(query, values, **bindings))
 
     def follow(
         self,
@@ -93,7 +93,7 @@ class Connection(Closing):
             BrokerRefused: The broker refused or ended the subscription.
         """
         changes = self._async_connection.follow(query, values, key=key, **bindings)
-        return _iter_changes(self._async_connection, changes)
+        return _iter_result_changes_blocking(self._async_connection, changes)
 
     def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send an update, and wait until the broker has applied it.
@@ -110,7 +110,7 @@ class Connection(Closing):
             BrokerRefused: The broker refused the update, and nothing has changed.
             OutboxFull: The waiting updates would exceed `outbox_bytes`.
         """
-        SHARED_LOOP.run(self._async_connection.update(update, values, **bindings))
+        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.update(update, values, **bindings))
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Add an update to the outbox, and return immediately. The update is applied in order, as with `update`.
@@ -123,7 +123,9 @@ class Connection(Closing):
             ProfileError: A value is missing or invalid.
             OutboxFull: The waiting updates would exceed `outbox_bytes`.
         """
-        SHARED_LOOP.run(_enqueue_update(self._async_connection, update, {**(values or {}), **bindings}))
+        SHARED_EVENT_LOOP_THREAD.run(
+            _enqueue_update(self._async_connection, update, {**(values or {}), **bindings})
+        )
 
     @contextmanager
     def batch(self) -> Iterator[Batch]:
@@ -137,18 +139,18 @@ class Connection(Closing):
         """
         batch = self._async_connection.new_batch()
         yield batch
-        SHARED_LOOP.run(self._async_connection.carry_out(batch))
+        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.carry_out(batch))
 
     def sent(self) -> None:
-        """Wait until the outbox is empty."""
-        SHARED_LOOP.run(self._async_connection.sent())
+        """Wait until no queued update is left to send to the broker."""
+        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.sent())
 
     def close(self) -> None:
         """Close all connections. Unsent updates stay in the outbox file for the next run, or are lost without a file."""
-        SHARED_LOOP.run(self._async_connection.close())
+        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.close())
 
     def __enter__(self) -> Self:
-        SHARED_LOOP.run(self._async_connection.__aenter__())
+        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.__aenter__())
         return self
 
 
@@ -160,23 +162,25 @@ def _wrap_to_run_on_thread(function: Callable[..., object]) -> Callable[..., obj
     return lambda *arguments: asyncio.to_thread(function, *arguments)
 
 
-def _iter_changes(connection: AsyncConnection, changes: AsyncGenerator[Change]) -> Generator[Change]:
+def _iter_result_changes_blocking(
+    connection: AsyncConnection, changes: AsyncGenerator[Change]
+) -> Generator[Change]:
     try:
         connection.check_process()
-        while (change := SHARED_LOOP.run(_next_change(changes))) is not None:
+        while (change := SHARED_EVENT_LOOP_THREAD.run(_await_next_result_change(changes))) is not None:
             yield change
             connection.check_process()
     finally:
         # Do not wait: the garbage collector may finalize an abandoned generator on the event loop's own thread.
         if not connection.is_inherited:
-            SHARED_LOOP.submit(_close_changes(changes))
+            SHARED_EVENT_LOOP_THREAD.submit(_close_result_change_generator(changes))
 
 
-async def _next_change(changes: AsyncGenerator[Change]) -> Change | None:
+async def _await_next_result_change(changes: AsyncGenerator[Change]) -> Change | None:
     return await anext(changes, None)
 
 
-async def _close_changes(changes: AsyncGenerator[Change]) -> None:
+async def _close_result_change_generator(changes: AsyncGenerator[Change]) -> None:
     with suppress(RuntimeError):  # the generator is already ending, because its last step was cancelled
         await changes.aclose()
 
@@ -215,9 +219,9 @@ class connect:  # noqa: N801 - used like a function; its result depends on the k
         broker: Profile | str | PathLike[str] = "http://localhost:8000",
         **options: Unpack[ConnectionOptions],
     ) -> None:
-        self._broker = broker
-        self._options = options
-        self._connection: Connection | None = None
+        self._broker_url_or_profile = broker
+        self._connection_options = options
+        self._blocking_connection: Connection | None = None
         self._async_connection: AsyncConnection | None = None
 
     if not TYPE_CHECKING:  # otherwise type checkers would accept any attribute
@@ -229,15 +233,15 @@ class connect:  # noqa: N801 - used like a function; its result depends on the k
             )
 
     def __enter__(self) -> Connection:
-        self._connection = Connection(self._broker, **self._options)
-        return self._connection.__enter__()
+        self._blocking_connection = Connection(self._broker_url_or_profile, **self._connection_options)
+        return self._blocking_connection.__enter__()
 
     def __exit__(self, *_: object) -> None:
-        assert self._connection is not None
-        self._connection.close()
+        assert self._blocking_connection is not None
+        self._blocking_connection.close()
 
     async def __aenter__(self) -> AsyncConnection:
-        self._async_connection = AsyncConnection(self._broker, **self._options)
+        self._async_connection = AsyncConnection(self._broker_url_or_profile, **self._connection_options)
         return await self._async_connection.__aenter__()
 
     async def __aexit__(self, *_: object) -> None:

@@ -22,10 +22,10 @@ from urllib.parse import urlsplit
 from triplewire.broker.errors import ClientError, OutboxFull
 from triplewire.broker.model import Update
 from triplewire.broker.runtime.sqlite import connect_exclusively
-from triplewire.clients.application import AddressedOperation
+from triplewire.clients.application import OperationWithEndpoint
 from triplewire.clients.protocol.flows import Method
 
-IN_MEMORY_PATH = ":memory:"
+SQLITE_IN_MEMORY_PATH = ":memory:"
 logger = logging.getLogger("triplewire.clients")
 
 _open_file_outboxes: weakref.WeakSet[UpdateOutbox] = weakref.WeakSet()
@@ -34,8 +34,8 @@ _open_file_outboxes: weakref.WeakSet[UpdateOutbox] = weakref.WeakSet()
 class QueuedUpdate(NamedTuple):
     """An update and its number in the outbox."""
 
-    number: int
-    update: AddressedOperation[Update]
+    sequence_number: int
+    update: OperationWithEndpoint[Update]
 
 
 class UpdateOutbox:
@@ -50,11 +50,11 @@ class UpdateOutbox:
         Raises:
             ClientError: The file is unusable, or another process has locked it.
         """
-        self.is_file = path is not None
-        self.path = os.fspath(path) if path is not None else IN_MEMORY_PATH
+        self.is_stored_in_file = path is not None
+        self.path = os.fspath(path) if path is not None else SQLITE_IN_MEMORY_PATH
         self._max_bytes = max_bytes
-        self._run_id = uuid.uuid4().hex
-        with self._translate_errors():
+        self._idempotency_key_prefix = uuid.uuid4().hex
+        with self._translate_sqlite_errors():
             self._database = connect_exclusively(self.path, self)
             # Like the broker's default: a power loss may lose the latest updates, but a crash of the process loses
             # none.
@@ -67,14 +67,14 @@ class UpdateOutbox:
                 "SELECT COUNT(*), TOTAL(LENGTH(CAST(sparql AS BLOB))) FROM updates"
             )
             count, size = totals.fetchone()
-            self._count, self._size_bytes = int(count), int(size)
-        if self.is_file:
+            self._update_count, self._size_bytes = int(count), int(size)
+        if self.is_stored_in_file:
             _open_file_outboxes.add(self)
 
     def __len__(self) -> int:
-        return self._count
+        return self._update_count
 
-    def put(self, request: AddressedOperation[Update]) -> int:
+    def put(self, request: OperationWithEndpoint[Update]) -> int:
         """Append an update, and return its number, which is higher than all earlier ones.
 
         Raises:
@@ -83,31 +83,31 @@ class UpdateOutbox:
         """
         update = request.operation
         size = len(update.sparql.encode())
-        if self._count and self._size_bytes + size > self._max_bytes:
+        if self._update_count and self._size_bytes + size > self._max_bytes:
             raise OutboxFull(
-                f"the outbox is full: {self._count} updates of {self._size_bytes:,} bytes are waiting for the broker "
+                f"the outbox is full: {self._update_count} updates of {self._size_bytes:,} bytes are waiting for the broker "
                 "(outbox_bytes)"
             )
         graphs = json.dumps([update.using_graphs, update.using_named_graphs])
-        row = (self._run_id, request.url, request.method.value, update.sparql, graphs)
-        with self._translate_errors():
+        row = (self._idempotency_key_prefix, request.url, request.http_method.value, update.sparql, graphs)
+        with self._translate_sqlite_errors():
             cursor = self._database.execute(
                 "INSERT INTO updates (key, url, method, sparql, graphs) VALUES (?, ?, ?, ?, ?)", row
             )
-        self._count += 1
+        self._update_count += 1
         self._size_bytes += size
         assert cursor.lastrowid is not None
         return cursor.lastrowid
 
-    def readdress(self, urls: Collection[str]) -> None:
-        """Direct the updates of an earlier run to the update URLs that the connection has now.
+    def rewrite_queued_update_urls(self, urls: Collection[str]) -> None:
+        """Change the URLs of updates left by an earlier run of the program to the connection's current ones.
 
         An update whose URL is no longer among `urls` goes to the only one, or else to the only one with the same path.
 
         Raises:
             ClientError: The new URL of an update is ambiguous, or the file can't be written.
         """
-        with self._translate_errors():
+        with self._translate_sqlite_errors():
             new_urls = {}
             for (old_url,) in self._database.execute("SELECT DISTINCT url FROM updates").fetchall():
                 if old_url in urls:
@@ -126,25 +126,27 @@ class UpdateOutbox:
                 logger.info("updates that waited for %s now go to %s", old_url, new_url)
                 self._database.execute("UPDATE updates SET url = ? WHERE url = ?", (new_url, old_url))
 
-    def peek(self) -> QueuedUpdate | None:
+    def peek_oldest_update(self) -> QueuedUpdate | None:
         """Return the oldest update, or None if the outbox is empty. Raise `ClientError` if the file cannot be read."""
-        with self._translate_errors():
+        with self._translate_sqlite_errors():
             row = self._database.execute("SELECT * FROM updates ORDER BY place LIMIT 1").fetchone()
         if row is None:
             return None
         number, run_id, url, method, sparql, graphs = row
         using_graphs, using_named_graphs = json.loads(graphs)
-        update = Update(sparql, tuple(using_graphs), tuple(using_named_graphs), key=f"{run_id}:{number}")
-        return QueuedUpdate(number, AddressedOperation(update, url, Method(method)))
+        update = Update(
+            sparql, tuple(using_graphs), tuple(using_named_graphs), idempotency_key=f"{run_id}:{number}"
+        )
+        return QueuedUpdate(number, OperationWithEndpoint(update, url, Method(method)))
 
     def remove(self, number: int) -> None:
         """Remove a finished or withdrawn update. Raise `ClientError` if the file cannot be written."""
-        with self._translate_errors():
+        with self._translate_sqlite_errors():
             deleted_rows = self._database.execute(
                 "DELETE FROM updates WHERE place = ? RETURNING sparql", (number,)
             ).fetchall()
         for (sparql,) in deleted_rows:
-            self._count -= 1
+            self._update_count -= 1
             self._size_bytes -= len(sparql.encode())
 
     def close(self) -> None:
@@ -153,7 +155,7 @@ class UpdateOutbox:
         self._database.close()
 
     @contextmanager
-    def _translate_errors(self) -> Iterator[None]:
+    def _translate_sqlite_errors(self) -> Iterator[None]:
         """Translate SQLite's errors to `ClientError`."""
         try:
             yield
@@ -162,7 +164,7 @@ class UpdateOutbox:
             raise ClientError(f"the outbox {self.path} can't be used: {reason}") from error
 
 
-def _abandon_files() -> None:
+def _leak_outbox_files_after_fork() -> None:
     """Keep a forked child from ever closing the outbox files of its parent.
 
     Closing makes SQLite delete the write-ahead log that the parent still writes to. Only a leaked reference also prevents
@@ -174,4 +176,4 @@ def _abandon_files() -> None:
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_abandon_files)
+    os.register_at_fork(after_in_child=_leak_outbox_files_after_fork)

@@ -26,24 +26,24 @@ class MappingError(HistoryError):
 
 
 class MappingProblem(Exception):
-    """One mistake in a mapping. A `ProblemCollector` catches this exception, so it never leaves the mapping parsers."""
+    """One mistake in a mapping. A `MappingProblemCollector` catches this exception, so it never leaves the mapping parsers."""
 
 
-class ProblemCollector:
+class MappingProblemCollector:
     """Collects all problems of one mapping file, so that a single error reports them with their locations."""
 
     def __init__(self, file_name: str) -> None:
         self._file_name = file_name
-        self._messages: list[str] = []
+        self._problem_messages: list[str] = []
 
     def add(self, location: str, problem: object) -> None:
         """Record a problem at a location in the document, unless it is already recorded."""
         message = f"{location}: {problem}" if location else str(problem)
-        if message not in self._messages:
-            self._messages.append(message)
+        if message not in self._problem_messages:
+            self._problem_messages.append(message)
 
     @contextmanager
-    def catch_at(self, location: str) -> Iterator[None]:
+    def catch_problem_at(self, location: str) -> Iterator[None]:
         """Catch a `MappingProblem` that the block raises, and record it at `location`."""
         try:
             yield
@@ -52,14 +52,14 @@ class ProblemCollector:
 
     def raise_if_any(self) -> None:
         """Raise one `MappingError` that lists all recorded problems, if there are any."""
-        if len(self._messages) == 1:
-            raise MappingError(f"{self._file_name}: {self._messages[0]}")
-        if self._messages:
-            lines = "".join(f"\n  {message}" for message in self._messages)
-            raise MappingError(f"{self._file_name}: {len(self._messages)} problems{lines}")
+        if len(self._problem_messages) == 1:
+            raise MappingError(f"{self._file_name}: {self._problem_messages[0]}")
+        if self._problem_messages:
+            lines = "".join(f"\n  {message}" for message in self._problem_messages)
+            raise MappingError(f"{self._file_name}: {len(self._problem_messages)} problems{lines}")
 
 
-def suggest_names(name: str, valid_names: Iterable[str]) -> str:
+def format_did_you_mean(name: str, valid_names: Iterable[str]) -> str:
     """Return a message suffix such as `; did you mean b, c?`, or an empty string if no valid name is similar."""
     close_matches = difflib.get_close_matches(name, sorted(valid_names), n=3, cutoff=0.6)
     return f"; did you mean {', '.join(close_matches)}?" if close_matches else ""

@@ -13,31 +13,31 @@ from datetime import UTC, datetime, timedelta, timezone
 from random import Random
 
 CSV_HEADER = "station,property,value,unit,time\n"
-_START_TIME = datetime(2015, 1, 1, tzinfo=UTC)
+_FIRST_MEASUREMENT_TIME = datetime(2015, 1, 1, tzinfo=UTC)
 _MEASUREMENT_INTERVAL = timedelta(minutes=10)
-_STATION_ZONES = tuple(timezone(timedelta(minutes=minutes)) for minutes in (0, 60, -300, 345))
+_STATION_TIME_ZONES = tuple(timezone(timedelta(minutes=minutes)) for minutes in (0, 60, -300, 345))
 _STATION_COUNT = 100
 
 
 @dataclass(frozen=True, slots=True)
-class SyntheticProperty:
+class SyntheticSensorProperty:
     """A measured property whose value follows a daily sine wave around a mean."""
 
     name: str
     unit: str
     mean: float
-    amplitude: float
+    daily_amplitude: float
 
 
-PROPERTIES = (
-    SyntheticProperty("temperature", "°C", 11.0, 9.0),
-    SyntheticProperty("humidity", "%", 65.0, 20.0),
-    SyntheticProperty("pressure", "hPa", 1013.0, 8.0),
-    SyntheticProperty("wind", "m/s", 4.0, 3.0),
+MEASURED_PROPERTIES = (
+    SyntheticSensorProperty("temperature", "°C", 11.0, 9.0),
+    SyntheticSensorProperty("humidity", "%", 65.0, 20.0),
+    SyntheticSensorProperty("pressure", "hPa", 1013.0, 8.0),
+    SyntheticSensorProperty("wind", "m/s", 4.0, 3.0),
 )
 
 # Each function takes the five cells of a valid row and introduces one error.
-ROW_CORRUPTIONS: dict[str, Callable[[list[str]], list[str]]] = {
+ROW_CORRUPTERS_BY_NAME: dict[str, Callable[[list[str]], list[str]]] = {
     "no number": lambda row: [*row[:2], "n/a", *row[3:]],
     "two points": lambda row: [*row[:2], "1.2.3", *row[3:]],
     "a unit in the number": lambda row: [*row[:2], f"{row[2]} C", *row[3:]],
@@ -53,7 +53,7 @@ ROW_CORRUPTIONS: dict[str, Callable[[list[str]], list[str]]] = {
 }
 
 
-def generate_rows(count: int, seed: int = 1, broken: float = 0.0) -> Iterator[str]:
+def generate_sensor_csv_rows(count: int, seed: int = 1, broken: float = 0.0) -> Iterator[str]:
     """Yield the header and `count` lines of CSV. `broken` is the share of rows with an error; the kinds of error alternate.
 
     Raises:
@@ -62,27 +62,27 @@ def generate_rows(count: int, seed: int = 1, broken: float = 0.0) -> Iterator[st
     if not 0.0 <= broken <= 1.0:
         raise ValueError(f"the share of broken rows is {broken}; it must be between 0 and 1")
     rng = Random(seed)  # noqa: S311 - the output must be reproducible
-    corruptions = tuple(ROW_CORRUPTIONS.values())
+    corruptions = tuple(ROW_CORRUPTERS_BY_NAME.values())
     broken_count = 0
     yield CSV_HEADER
     for number in range(count):
-        row = _generate_row(number, rng)
+        row = _generate_measurement_row(number, rng)
         if broken and rng.random() < broken:
             row = corruptions[broken_count % len(corruptions)](row)
             broken_count += 1
         yield ",".join(row) + "\n"
 
 
-def _generate_row(number: int, rng: Random) -> list[str]:
-    time_index, series_index = divmod(number, _STATION_COUNT * len(PROPERTIES))
-    station, property_index = divmod(series_index, len(PROPERTIES))
-    measured_property = PROPERTIES[property_index]
-    time = (_START_TIME + time_index * _MEASUREMENT_INTERVAL).astimezone(
-        _STATION_ZONES[station % len(_STATION_ZONES)]
+def _generate_measurement_row(number: int, rng: Random) -> list[str]:
+    time_index, series_index = divmod(number, _STATION_COUNT * len(MEASURED_PROPERTIES))
+    station, property_index = divmod(series_index, len(MEASURED_PROPERTIES))
+    measured_property = MEASURED_PROPERTIES[property_index]
+    time = (_FIRST_MEASUREMENT_TIME + time_index * _MEASUREMENT_INTERVAL).astimezone(
+        _STATION_TIME_ZONES[station % len(_STATION_TIME_ZONES)]
     )
     daily_wave = math.sin((time_index % 144) / 144 * math.tau)
     value = max(
-        measured_property.mean + measured_property.amplitude * daily_wave + rng.gauss(0.0, 0.5),
+        measured_property.mean + measured_property.daily_amplitude * daily_wave + rng.gauss(0.0, 0.5),
         0.0 if property_index else -60.0,
     )
     return [

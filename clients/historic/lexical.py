@@ -8,36 +8,34 @@ from __future__ import annotations
 
 SOSA = "http://www.w3.org/ns/sosa/"
 
-UCSCHAR = "\u00a0-\ud7ff\uf900-\ufdcf\ufdf0-\uffef" + "".join(
+IRI_UCSCHAR_RANGES = "\u00a0-\ud7ff\uf900-\ufdcf\ufdf0-\uffef" + "".join(
     f"{chr(plane << 16 if plane < 0xE else 0xE1000)}-{chr((plane << 16) + 0xFFFD)}" for plane in range(1, 0xF)
 )
-IPRIVATE = "\ue000-\uf8ff\U000f0000-\U000ffffd\U00100000-\U0010fffd"
+IRI_PRIVATE_USE_RANGES = "\ue000-\uf8ff\U000f0000-\U000ffffd\U00100000-\U0010fffd"
 
-UNRESERVED = r"A-Za-z0-9._~\-"
+URI_UNRESERVED_CHARACTERS = r"A-Za-z0-9._~\-"
 """The `unreserved` characters of RFC 3986 2.3, for use inside a character class."""
 
-IUNRESERVED = UNRESERVED + UCSCHAR
+IRI_UNRESERVED_CHARACTERS = URI_UNRESERVED_CHARACTERS + IRI_UCSCHAR_RANGES
 """The `iunreserved` characters of RFC 3987 2.2, for use inside a character class."""
 
 SCHEME_PATTERN = r"[A-Za-z][A-Za-z0-9+.\-]*:"
 """Matches the scheme and colon that start an absolute IRI."""
 
-_PERCENT_ENCODED = "%[0-9A-Fa-f]{2}"
-_SUB_DELIMITERS = "!$&'()*+,;="
-_REG_NAME = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}]|{_PERCENT_ENCODED})*"
-IPV6_GROUPS = "[0-9A-Fa-f]{1,4}(?::[0-9A-Fa-f]{1,4})"
+_PERCENT_ESCAPE_PATTERN = "%[0-9A-Fa-f]{2}"
+_URI_SUB_DELIMITERS = "!$&'()*+,;="
+_HOST_NAME_PATTERN = f"(?:[{IRI_UNRESERVED_CHARACTERS}{_URI_SUB_DELIMITERS}]|{_PERCENT_ESCAPE_PATTERN})*"
+IPV6_HEX_GROUPS_PATTERN = "[0-9A-Fa-f]{1,4}(?::[0-9A-Fa-f]{1,4})"
 # Accepts the common forms. It rejects a trailing IPv4 address, and a :: that replaces a single group.
-_IPV6_HOST = rf"\[(?:{IPV6_GROUPS}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{IPV6_GROUPS}*)?::(?:{IPV6_GROUPS}*)?)\]"
-_AUTHORITY = (
-    f"(?:(?:[{IUNRESERVED}{_SUB_DELIMITERS}:]|{_PERCENT_ENCODED})*@)?(?:{_IPV6_HOST}|{_REG_NAME})(?::[0-9]*)?"
+_IPV6_HOST_PATTERN = rf"\[(?:{IPV6_HEX_GROUPS_PATTERN}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{IPV6_HEX_GROUPS_PATTERN}*)?::(?:{IPV6_HEX_GROUPS_PATTERN}*)?)\]"
+_IRI_AUTHORITY_PATTERN = f"(?:(?:[{IRI_UNRESERVED_CHARACTERS}{_URI_SUB_DELIMITERS}:]|{_PERCENT_ESCAPE_PATTERN})*@)?(?:{_IPV6_HOST_PATTERN}|{_HOST_NAME_PATTERN})(?::[0-9]*)?"
+_IRI_PATH_PATTERN = f"(?:[{IRI_UNRESERVED_CHARACTERS}{_URI_SUB_DELIMITERS}:@/]|{_PERCENT_ESCAPE_PATTERN})*"
+_IRI_QUERY_PATTERN = f"(?:[{IRI_UNRESERVED_CHARACTERS}{IRI_PRIVATE_USE_RANGES}{_URI_SUB_DELIMITERS}:@/?]|{_PERCENT_ESCAPE_PATTERN})*"
+_IRI_FRAGMENT_PATTERN = (
+    f"(?:[{IRI_UNRESERVED_CHARACTERS}{_URI_SUB_DELIMITERS}:@/?]|{_PERCENT_ESCAPE_PATTERN})*"
 )
-_PATH = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}:@/]|{_PERCENT_ENCODED})*"
-_QUERY = f"(?:[{IUNRESERVED}{IPRIVATE}{_SUB_DELIMITERS}:@/?]|{_PERCENT_ENCODED})*"
-_FRAGMENT = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}:@/?]|{_PERCENT_ENCODED})*"
 
-IRI_PATTERN = (
-    f"^{SCHEME_PATTERN}(?://{_AUTHORITY}(?:/{_PATH})?|(?!//){_PATH})(?:\\?{_QUERY})?(?:#{_FRAGMENT})?$"
-)
+IRI_PATTERN = f"^{SCHEME_PATTERN}(?://{_IRI_AUTHORITY_PATTERN}(?:/{_IRI_PATH_PATTERN})?|(?!//){_IRI_PATH_PATTERN})(?:\\?{_IRI_QUERY_PATTERN})?(?:#{_IRI_FRAGMENT_PATTERN})?$"
 """Matches an absolute IRI (RFC 3987 2.2). Use `fullmatch` in Python, so that a trailing line feed is rejected."""
 
 LANGUAGE_TAG_PATTERN = r"^(?:[A-Za-z]{2,3}(?:-[A-Za-z0-9]{1,8})*|[xXiI](?:-[A-Za-z0-9]{1,8})+)$"

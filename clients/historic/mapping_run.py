@@ -10,47 +10,55 @@ from typing import Any, Final
 
 from pyspark.sql import DataFrame, SparkSession
 
-from triplewire.clients.historic.execution.execution import apply_rules, build_join_records, build_records
-from triplewire.clients.historic.execution.rdf import RDF_FORMATS, build_rdf_records, read_rdf_table
-from triplewire.clients.historic.execution.records import QUADS, SUBJECT
-from triplewire.clients.historic.execution.repeated_hours import resolve_repeated_hours
-from triplewire.clients.historic.parts.parts import (
-    PartSettings,
-    PartsManifest,
-    hash_mapping,
-    summarize_output,
-    write_manifest,
-    write_records,
+from triplewire.clients.historic.execution.execution import (
+    apply_mapping_rules,
+    build_joined_quad_records,
+    build_quad_records,
 )
-from triplewire.clients.historic.parts.quarantine import Quarantine
-from triplewire.clients.historic.parts.report import MappingReport, RejectionLimit, TooManyRejected
-from triplewire.clients.historic.parts.sorting import REJECTED_KIND, RecordSample, choose_sample_fraction
-from triplewire.clients.historic.sources.csv_layout import find_expected_columns
-from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.execution.rdf import RDF_FORMATS, parse_lines_to_quad_records, read_rdf_table
+from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
+from triplewire.clients.historic.execution.repeated_hours import resolve_repeated_dst_hours
+from triplewire.clients.historic.parts.parts import (
+    PartFileSettings,
+    PartsManifest,
+    hash_mapping_plan,
+    summarize_mapping_output,
+    write_manifest,
+    write_sorted_quad_records,
+)
+from triplewire.clients.historic.parts.quarantine import RejectedRowQuarantine
+from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
+from triplewire.clients.historic.parts.sorting import (
+    REJECTED_ROWS_OUTPUT_KIND,
+    PartitioningSample,
+    choose_sample_fraction,
+)
+from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
+from triplewire.clients.historic.sources.sources import open_source_table
 from triplewire.clients.historic.sources.table import SourceTable
 from triplewire.clients.historic.sources.unpacked import unpack_sources
 
 from .errors import SourceError
 from .plan import MappingPlan
 
-QUARANTINE_FOLDER: Final = "quarantine"
+REJECTED_ROWS_FOLDER: Final = "quarantine"
 _PREVIEW_ROWS: Final = 1000
 _MAX_PREVIEW_REJECTIONS: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
-class RunSettings:
+class MappingRunSettings:
     """Settings of a mapping run.
 
     Attributes:
-        quarantine: Folder for rejected rows. The default is `OUT/quarantine`.
-        max_rejected: Limit on rejected rows, above which the run fails.
-        parts: Settings for writing the parts.
+        rejected_rows_folder: Folder for rejected rows. The default is `OUT/quarantine`.
+        rejected_row_limit: Limit on rejected rows, above which the run fails.
+        part_file_settings: Settings for writing the parts.
     """
 
-    quarantine: str | None = None
-    max_rejected: RejectionLimit = field(default_factory=RejectionLimit)
-    parts: PartSettings = field(default_factory=PartSettings)
+    rejected_rows_folder: str | None = None
+    rejected_row_limit: RejectedRowLimit = field(default_factory=RejectedRowLimit)
+    part_file_settings: PartFileSettings = field(default_factory=PartFileSettings)
 
 
 def run_mapping(
@@ -58,7 +66,7 @@ def run_mapping(
     mapping: MappingPlan,
     paths: Mappings[str, str],
     out: str,
-    settings: RunSettings | None = None,
+    settings: MappingRunSettings | None = None,
 ) -> MappingReport:
     """Map all sources, and write parts and a manifest into `out`. `paths` overrides the paths of sources by name.
 
@@ -68,35 +76,37 @@ def run_mapping(
             loaded. The quarantine exists, and the error's `report` has the details.
         HistoryError: `out` already has parts, or cannot be written.
     """
-    settings = settings or RunSettings()
+    settings = settings or MappingRunSettings()
     mapping = _override_source_paths(mapping, paths)
-    quarantine_path = settings.quarantine or f"{out.rstrip('/')}/{QUARANTINE_FOLDER}"
+    quarantine_path = settings.rejected_rows_folder or f"{out.rstrip('/')}/{REJECTED_ROWS_FOLDER}"
     with unpack_sources(mapping) as unpacked_mapping:
-        tables = _open_tables(spark, unpacked_mapping)
-        sample = _sample_records(tables, unpacked_mapping)
-        output = write_records(
-            _build_all_records(tables, tables, unpacked_mapping), out, settings.parts, sample
+        tables = _open_source_tables(spark, unpacked_mapping)
+        sample = _map_sample_of_rows(tables, unpacked_mapping)
+        output = write_sorted_quad_records(
+            _build_all_quad_records(tables, tables, unpacked_mapping),
+            out,
+            settings.part_file_settings,
+            sample,
         )
-        quarantine = Quarantine(spark, output, list(tables.values()))
+        quarantine = RejectedRowQuarantine(spark, output, list(tables.values()))
         rejected_count, reasons = quarantine.count_rejections()
         rejection_fields: dict[str, Any] = {"rejected": rejected_count, "reasons": reasons}
         if rejected_count:
             quarantine.write(quarantine_path)
             rejection_fields |= {
                 "quarantine": quarantine_path,
-                "examples": quarantine.read_examples(quarantine_path),
+                "examples": quarantine.read_example_per_reason(quarantine_path),
             }
-    output.remove_kind(REJECTED_KIND)  # The quarantine has them now.
-    parts, report = summarize_output(spark, output)
+    output.remove_output_kind(REJECTED_ROWS_OUTPUT_KIND)  # The quarantine has them now.
+    parts, report = summarize_mapping_output(spark, output)
     row_count = report.rows + rejected_count
-    notes = tuple(note for table in tables.values() for note in table.notes)
-    if not settings.max_rejected.allows(rejected_count, row_count):
-        message = (
-            f"{rejected_count} of {row_count} rows were rejected, over the limit of {settings.max_rejected}"
-        )
-        raise TooManyRejected(message, MappingReport(rows=row_count, notes=notes, **rejection_fields))
+    notes = tuple(note for table in tables.values() for note in table.report_notes)
+    if not settings.rejected_row_limit.allows(rejected_count, row_count):
+        message = f"{rejected_count} of {row_count} rows were rejected, over the limit of {settings.rejected_row_limit}"
+        raise TooManyRejectedRows(message, MappingReport(rows=row_count, notes=notes, **rejection_fields))
     write_manifest(
-        output, PartsManifest(parts, hash_mapping(mapping), tuple(source.path for source in mapping.sources))
+        output,
+        PartsManifest(parts, hash_mapping_plan(mapping), tuple(source.path for source in mapping.sources)),
     )
     return replace(report, rows=row_count, notes=(*notes, *report.notes), **rejection_fields)
 
@@ -114,44 +124,49 @@ def _override_source_paths(mapping: MappingPlan, paths: Mappings[str, str]) -> M
     return replace(mapping, sources=sources)
 
 
-def _open_tables(spark: SparkSession, mapping: MappingPlan) -> dict[str, SourceTable]:
+def _open_source_tables(spark: SparkSession, mapping: MappingPlan) -> dict[str, SourceTable]:
     """Open the sources that have rules, are the parent of a join, or are already RDF."""
-    used_names = {rule.source for rule in mapping.rules} | {
-        rule.join.parent for rule in mapping.rules if rule.join
+    used_names = {rule.source_name for rule in mapping.rules} | {
+        rule.join.parent_source_name for rule in mapping.rules if rule.join
     }
     tables = {}
     for source in mapping.sources:
         if source.format in RDF_FORMATS:
             tables[source.name] = read_rdf_table(spark, source)
         elif source.name in used_names:
-            table = open_table(spark, source, find_expected_columns(mapping, source.name))
-            tables[source.name] = resolve_repeated_hours(table, mapping)
+            table = open_source_table(spark, source, find_columns_used_by_mapping(mapping, source.name))
+            tables[source.name] = resolve_repeated_dst_hours(table, mapping)
     if not tables:
         raise SourceError("the mapping has no rule, so there is nothing to do")
     return tables
 
 
-def _build_all_records(
+def _build_all_quad_records(
     tables: Mappings[str, SourceTable], parents: Mappings[str, SourceTable], mapping: MappingPlan
 ) -> DataFrame:
     """Return the records of all `tables`, including their joins with `parents`."""
     frames = []
     for table in tables.values():
-        if table.source.format in RDF_FORMATS:
-            frames.append(build_rdf_records(table, mapping.base_iri))
+        if table.mapping_source.format in RDF_FORMATS:
+            frames.append(parse_lines_to_quad_records(table, mapping.base_iri))
             continue
-        rows = apply_rules(table, mapping)
-        frames += [build_records(rows), *build_join_records(rows, dict(parents), mapping.base_iri)]
+        rows = apply_mapping_rules(table, mapping)
+        frames += [
+            build_quad_records(rows),
+            *build_joined_quad_records(rows, dict(parents), mapping.base_iri),
+        ]
     return reduce(lambda left, right: left.unionByName(right), frames)
 
 
-def _sample_records(tables: Mappings[str, SourceTable], mapping: MappingPlan) -> RecordSample | None:
+def _map_sample_of_rows(
+    tables: Mappings[str, SourceTable], mapping: MappingPlan
+) -> PartitioningSample | None:
     """Map a sample of the rows, joined with the complete parent tables. Return None if the input is too small to sample."""
     fraction = choose_sample_fraction(sum(table.estimated_bytes for table in tables.values()))
     if not fraction:
         return None
     sampled = {name: table.sample(fraction) for name, table in tables.items()}
-    return RecordSample(_build_all_records(sampled, tables, mapping), fraction)
+    return PartitioningSample(_build_all_quad_records(sampled, tables, mapping), fraction)
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,17 +174,17 @@ class MappingPreview:
     """The quads of the first few subjects, and the rejected rows among the first rows of each source."""
 
     quads: tuple[str, ...]
-    rejected: tuple[dict[str, Any], ...]
-    notes: tuple[str, ...]
+    rejected_rows: tuple[dict[str, Any], ...]
+    warnings: tuple[str, ...]
 
     def format_problems(self) -> list[str]:
         """Return the notes and the first rejected rows as lines for the terminal."""
         lines = [
             f"  {'; '.join(row['why']) or ', '.join(row['reasons'])}: {row['raw'][:80]}"
-            for row in self.rejected[:_MAX_PREVIEW_REJECTIONS]
+            for row in self.rejected_rows[:_MAX_PREVIEW_REJECTIONS]
         ]
-        heading = [f"{len(self.rejected)} of the first {_PREVIEW_ROWS:,} rows would be rejected"]
-        return [*self.notes, *heading, *lines]
+        heading = [f"{len(self.rejected_rows)} of the first {_PREVIEW_ROWS:,} rows would be rejected"]
+        return [*self.warnings, *heading, *lines]
 
 
 def preview_mapping(
@@ -184,14 +199,18 @@ def preview_mapping(
     rejected: list[dict[str, Any]] = []
     notes: list[str] = []
     with unpack_sources(_override_source_paths(mapping, paths)) as unpacked_mapping:
-        for table in _open_tables(spark, unpacked_mapping).values():
-            if table.source.format in RDF_FORMATS:
-                record_frame = build_rdf_records(table, mapping.base_iri)
+        for table in _open_source_tables(spark, unpacked_mapping).values():
+            if table.mapping_source.format in RDF_FORMATS:
+                record_frame = parse_lines_to_quad_records(table, mapping.base_iri)
             else:
-                record_frame = build_records(apply_rules(table.limit(_PREVIEW_ROWS), unpacked_mapping))
-            notes += table.notes
+                record_frame = build_quad_records(
+                    apply_mapping_rules(table.limit(_PREVIEW_ROWS), unpacked_mapping)
+                )
+            notes += table.report_notes
             lines_by_subject: dict[str, list[str]] = {}
-            for subject, lines in record_frame.select(SUBJECT, QUADS).limit(50 * _PREVIEW_ROWS).collect():
+            for subject, lines in (
+                record_frame.select(SUBJECT_COLUMN, QUADS_COLUMN).limit(50 * _PREVIEW_ROWS).collect()
+            ):
                 if subject is not None and subject.startswith("{"):
                     rejected.append(json.loads(subject))
                 elif lines and (subject in lines_by_subject or len(lines_by_subject) < subjects):

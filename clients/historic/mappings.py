@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from triplewire.clients.historic.rml.mapping import read_rml
-from triplewire.clients.historic.short_mapping.mapping_file import read_short_mapping
+from triplewire.clients.historic.short_mapping.mapping_file import read_toml_mapping
 
 from .plan import MappingPlan
 
@@ -18,4 +18,4 @@ def read_mapping(path: Path, base_iri: str = "http://localhost/") -> MappingPlan
     Raises:
         MappingError: The file cannot be read or is invalid.
     """
-    return read_short_mapping(path) if path.suffix.lower() == ".toml" else read_rml(path, base_iri)
+    return read_toml_mapping(path) if path.suffix.lower() == ".toml" else read_rml(path, base_iri)

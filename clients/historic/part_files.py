@@ -1,6 +1,6 @@
 """Reads the output of a mapping: a directory of N-Quads files (parts), and `manifest.json`, which lists them in order.
 
-The directory may be anywhere that Spark can write. A `FetchFile` function downloads remote parts one at a time.
+The directory may be anywhere that Spark can write. A `DownloadFileFunction` function downloads remote parts one at a time.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from .errors import HistoryError
 MANIFEST_FILE = "manifest.json"
 # A manifest has only a name and a few numbers for each part, so a larger file cannot be one.
 _MAX_MANIFEST_BYTES = 256 * 1024 * 1024
-FetchFile: TypeAlias = "Callable[[str, Path], None]"
+DownloadFileFunction: TypeAlias = "Callable[[str, Path], None]"
 """Copies the directory's file with the given name to a local path. Raises OSError or HistoryError."""
 
 
-class PartsError(HistoryError):
+class PartFilesError(HistoryError):
     """A directory has no parts, or its parts do not match the manifest."""
 
 
 @dataclass(frozen=True, slots=True)
-class PartEntry:
+class PartFileManifestEntry:
     """Manifest entry of one part: its relative path, and its number of lines and uncompressed bytes."""
 
     name: str
@@ -38,75 +38,77 @@ class PartEntry:
     bytes: int
 
 
-class PartFiles:
-    """The parts in one directory. `manifest_hash` identifies this set of parts."""
+class NQuadsPartFiles:
+    """The N-Quads files (parts) that a mapping wrote into one directory, as listed by their manifest."""
 
-    def __init__(self, directory: str, fetch: FetchFile | None = None) -> None:
+    def __init__(self, directory: str, fetch: DownloadFileFunction | None = None) -> None:
         """Read the manifest. `fetch` is needed if the directory is not local (see `is_local_path`).
 
         Raises:
             PartsError: The manifest is missing or invalid.
         """
         self.directory = directory
-        self._fetch = fetch
+        self._download_file = fetch
         try:
-            with self._local_file(MANIFEST_FILE) as path, path.open("rb") as file:
+            with self._ensure_local_copy(MANIFEST_FILE) as path, path.open("rb") as file:
                 data = file.read(_MAX_MANIFEST_BYTES)
         except FileNotFoundError as error:
-            raise PartsError(
+            raise PartFilesError(
                 f"{directory}: there is no {MANIFEST_FILE}, which is written last: its parts were never finished"
             ) from error
         self.manifest_hash = hashlib.sha256(data).hexdigest()
-        self.parts = _parse_manifest(data, f"{directory}/{MANIFEST_FILE}")
+        self.manifest_entries = _parse_manifest(data, f"{directory}/{MANIFEST_FILE}")
 
     @property
     def total_lines(self) -> int:
         """The number of lines in all parts."""
-        return sum(part.lines for part in self.parts)
+        return sum(part.lines for part in self.manifest_entries)
 
     @property
     def total_bytes(self) -> int:
         """The uncompressed size of all parts."""
-        return sum(part.bytes for part in self.parts)
+        return sum(part.bytes for part in self.manifest_entries)
 
     @contextmanager
-    def open(self, part: PartEntry) -> Iterator[IO[bytes]]:
+    def open(self, part: PartFileManifestEntry) -> Iterator[IO[bytes]]:
         """Open a part as a binary file of decompressed lines.
 
         Raises:
             PartsError: The part is missing or cannot be decompressed. Reading the file can also raise this.
         """
         try:
-            with self._local_file(part.name) as path, _open_decompressed(path) as lines:
+            with self._ensure_local_copy(part.name) as path, _open_decompressed(path) as lines:
                 yield lines
         except (FileNotFoundError, EOFError, gzip.BadGzipFile) as error:
-            raise PartsError(f"{self.directory}/{part.name} does not match its manifest: {error}") from error
+            raise PartFilesError(
+                f"{self.directory}/{part.name} does not match its manifest: {error}"
+            ) from error
 
     def open_concatenated(self, on_read: Callable[[int], None]) -> IO[bytes]:
         """Return all parts as one binary file. `on_read` receives the size of each read."""
-        return cast("IO[bytes]", _ConcatenatedParts(self, on_read))
+        return cast("IO[bytes]", _ConcatenatedPartsReader(self, on_read))
 
     @contextmanager
-    def _local_file(self, name: str) -> Iterator[Path]:
-        if self._fetch is None:
+    def _ensure_local_copy(self, name: str) -> Iterator[Path]:
+        if self._download_file is None:
             yield to_local_path(self.directory) / name
             return
         with tempfile.TemporaryDirectory(prefix="triplewire-parts-") as folder:
             copy = Path(folder) / Path(name).name
-            self._fetch(name, copy)
+            self._download_file(name, copy)
             yield copy
 
 
-class _ConcatenatedParts:
+class _ConcatenatedPartsReader:
     """Read-only binary file that concatenates all parts."""
 
-    def __init__(self, files: PartFiles, on_read: Callable[[int], None]) -> None:
-        self._chunks = self._iter_chunks(files)
+    def __init__(self, files: NQuadsPartFiles, on_read: Callable[[int], None]) -> None:
+        self._chunk_iterator = self._iter_chunks(files)
         self._on_read = on_read
         self._buffer = b""
 
     def read(self, size: int = -1) -> bytes:
-        self._buffer = self._buffer or next(self._chunks, b"")
+        self._buffer = self._buffer or next(self._chunk_iterator, b"")
         size = len(self._buffer) if size < 0 else size
         data, self._buffer = self._buffer[:size], self._buffer[size:]
         if data:
@@ -114,8 +116,8 @@ class _ConcatenatedParts:
         return data
 
     @staticmethod
-    def _iter_chunks(files: PartFiles) -> Iterator[bytes]:
-        for part in files.parts:
+    def _iter_chunks(files: NQuadsPartFiles) -> Iterator[bytes]:
+        for part in files.manifest_entries:
             with files.open(part) as lines:
                 while chunk := lines.read(1 << 16):
                     yield chunk
@@ -134,23 +136,23 @@ def to_local_path(directory: str) -> Path:
     return Path(unquote(url_parts.path)) if url_parts.scheme == "file" else Path(directory)
 
 
-def _parse_manifest(data: bytes, location: str) -> tuple[PartEntry, ...]:
+def _parse_manifest(data: bytes, location: str) -> tuple[PartFileManifestEntry, ...]:
     try:
         document = json.loads(data)
         return tuple(_parse_part_entry(entry) for entry in document["parts"])
     except (ValueError, RecursionError, KeyError, TypeError) as error:
-        raise PartsError(
+        raise PartFilesError(
             f"{location} is not a valid manifest of parts: {type(error).__name__} {error!s:.200}"
         ) from error
 
 
-def _parse_part_entry(entry: dict[str, Any]) -> PartEntry:
+def _parse_part_entry(entry: dict[str, Any]) -> PartFileManifestEntry:
     name, lines, size = entry["name"], entry["lines"], entry["bytes"]
     if not isinstance(name, str) or not isinstance(lines, int) or not isinstance(size, int):
         raise TypeError("a part must have a name, lines and bytes")
     if Path(name).is_absolute() or ".." in Path(name).parts:
         raise ValueError(f"the part {name!r:.100} is not in its directory")
-    return PartEntry(name, lines, size)
+    return PartFileManifestEntry(name, lines, size)
 
 
 def _open_decompressed(path: Path) -> IO[bytes]:

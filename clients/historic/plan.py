@@ -45,61 +45,61 @@ class ConstantTerm:
 
 
 @dataclass(frozen=True, slots=True)
-class Reference:
+class SourceFieldReference:
     """An expression that reads a column of the row, or a path into a JSON row such as `a.b`.
 
     Attributes:
         name: The column name, the path as written, or the template of a joined value.
-        path: The steps of a path, or empty for a column. A step is a member name, a 0-based index, or None
+        json_path_steps: The steps of a path, or empty for a column. A step is a member name, a 0-based index, or None
             for all elements (`[*]`), which gives a term for each value and a quad for each combination. A
             missing member is null. An object or array in place of a value rejects the row.
         value_format: Parsing that is applied before the value enters a template or lookup, so that equal
             instants give equal texts.
-        joined_parts: The columns and separators of a value that spans several columns, such as a date and a
+        concatenated_parts: The columns and separators of a value that spans several columns, such as a date and a
             time. The value is null if any of the columns is null.
-        missing_markers: Texts and numbers that mean "no value", such as `-999`, and are read as null. Case
+        missing_value_markers: Texts and numbers that mean "no value", such as `-999`, and are read as null. Case
             and whitespace are ignored, and numbers are compared by value. If there are any markers, a native
             NaN is also null.
     """
 
     name: str
-    path: tuple[str | int | None, ...] = ()
+    json_path_steps: tuple[str | int | None, ...] = ()
     value_format: ValueFormat | None = None
-    joined_parts: tuple[str | Reference, ...] = ()
-    missing_markers: tuple[str, ...] = ()
+    concatenated_parts: tuple[str | SourceFieldReference, ...] = ()
+    missing_value_markers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class StringTemplate:
     """An expression that concatenates texts and values. Values in IRIs are percent-encoded (R2RML 7.3). Any null gives null."""
 
-    parts: tuple[str | Reference | ValueLookup, ...]
+    parts: tuple[str | SourceFieldReference | LookupTableExpression, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class ValueLookup:
+class LookupTableExpression:
     """An expression that translates a value by exact match in `table`. Null stays null; an unknown value rejects the row."""
 
-    key: Reference
+    key: SourceFieldReference
     table: tuple[tuple[str, str], ...]
 
 
-Expression: TypeAlias = ConstantTerm | Reference | StringTemplate | ValueLookup
+MappingExpression: TypeAlias = ConstantTerm | SourceFieldReference | StringTemplate | LookupTableExpression
 
 
-def list_references(expression: Expression | str | None) -> list[Reference]:
+def list_field_references(expression: MappingExpression | str | None) -> list[SourceFieldReference]:
     """Return the references that an expression reads, in order."""
     parts = expression.parts if isinstance(expression, StringTemplate) else (expression,)
-    value_parts = [part for part in parts if isinstance(part, Reference | ValueLookup)]
-    return [part.key if isinstance(part, ValueLookup) else part for part in value_parts]
+    value_parts = [part for part in parts if isinstance(part, SourceFieldReference | LookupTableExpression)]
+    return [part.key if isinstance(part, LookupTableExpression) else part for part in value_parts]
 
 
 @dataclass(frozen=True, slots=True)
 class NumberFormat:
     r"""Instruction to parse a text as a number and write it in its datatype's canonical form. An invalid number rejects the row.
 
-    Surrounding spaces, tabs, CR and LF are ignored. `grouping` must separate groups of exactly three digits
-    or be absent, so `1,5` is invalid if `grouping` is a comma. After the `decimal` separator is replaced by a
+    Surrounding spaces, tabs, CR and LF are ignored. `thousands_separator` must separate groups of exactly three digits
+    or be absent, so `1,5` is invalid if `thousands_separator` is a comma. After the `decimal_separator` separator is replaced by a
     point, XSD 1.1 part 2, E.1 applies:
 
     - xsd:integer and its subtypes: `[+-]?[0-9]+(\.0*)?`, of any length. "-007.0" becomes "-7", and "-0" becomes "0".
@@ -114,12 +114,12 @@ class NumberFormat:
     and otherwise an xsd:double. A native number (JSON, Parquet) is taken by value: 5.0 is a valid integer and
     5.5 is not, and an xsd:decimal is rounded half up to 18 fractional digits. Booleans are not numbers.
 
-    `factor` multiplies the value exactly, for example by `0.1` for tenths of a degree.
+    `scale_factor` multiplies the value exactly, for example by `0.1` for tenths of a degree.
     """
 
-    decimal: str = "."
-    grouping: str = ""
-    factor: str = ""
+    decimal_separator: str = "."
+    thousands_separator: str = ""
+    scale_factor: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,38 +161,38 @@ class TermMap:
     The datatype or language may come from the row. It is evaluated only if there is a value, and null makes
     the term null.
 
-    `value_format` applies if the expression is a `Reference`. The parts of a template have their own
+    `value_format` applies if the expression is a `SourceFieldReference`. The parts of a template have their own
     `Reference.value_format`.
 
     An IRI or datatype that does not start with a scheme (`[A-Za-z][A-Za-z0-9+.-]*:`) is appended to the base
     unchanged (R2RML 7.3).
     """
 
-    expression: Expression
+    expression: MappingExpression
     type: TermType
-    datatype: str | Reference | StringTemplate | None = None
-    language: Expression | None = None
+    datatype: str | SourceFieldReference | StringTemplate | None = None
+    language: MappingExpression | None = None
     value_format: ValueFormat | None = None
-    base: str | None = None  # Overrides the mapping's base. RML: rml:baseIRI.
-    encoding: PercentEncoding = PercentEncoding.IRI
+    base_iri: str | None = None  # Overrides the mapping's base. RML: rml:baseIRI.
+    percent_encoding: PercentEncoding = PercentEncoding.IRI
 
 
-def constant_iri(iri: str) -> TermMap:
+def constant_iri_term_map(iri: str) -> TermMap:
     """Return a term map that produces the same IRI for every row."""
     return TermMap(ConstantTerm(iri), TermType.IRI)
 
 
 @dataclass(frozen=True, slots=True)
-class JoinSpec:
-    """A join that takes a rule's object from the rows of the `parent` source that match in all (child, parent) key pairs.
+class SourceJoin:
+    """A join that takes a rule's object from the rows of the `parent_source_name` source that match in all (child, parent) key pairs.
 
     Without key pairs, every parent row matches. Keys are compared as texts, templates without
     percent-encoding, and null matches nothing. A parent row whose subject is null or invalid is skipped. It
     does not matter whether other rules reject that row.
     """
 
-    parent: str
-    key_pairs: tuple[tuple[Expression, Expression], ...] = ()
+    parent_source_name: str
+    child_parent_key_pairs: tuple[tuple[MappingExpression, MappingExpression], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,21 +219,21 @@ class MappingSource:
 
 
 @dataclass(frozen=True, slots=True)
-class QuadRule:
-    """A rule that produces one quad from each row. A null term gives no quad, and rejects the row if the rule is `required`.
+class QuadMappingRule:
+    """A rule that produces one quad from each row. A null term gives no quad, and rejects the row if the rule is `rejects_row_on_null_term`.
 
-    If any of `preconditions` is null, the rule is skipped for that row without being evaluated. Otherwise all
+    If any of `skip_if_null_fields` is null, the rule is skipped for that row without being evaluated. Otherwise all
     terms are evaluated, and an invalid term rejects the row even if another term is null.
     """
 
-    source: str
+    source_name: str
     subject: TermMap
     predicate: TermMap
     object: TermMap
     graph: TermMap | None = None
-    join: JoinSpec | None = None
-    required: bool = False
-    preconditions: tuple[Reference, ...] = ()
+    join: SourceJoin | None = None
+    rejects_row_on_null_term: bool = False
+    skip_if_null_fields: tuple[SourceFieldReference, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,11 +241,11 @@ class MappingPlan:
     """The sources and rules of a mapping. A row that a rule rejects goes into the quarantine."""
 
     sources: tuple[MappingSource, ...]
-    rules: tuple[QuadRule, ...]
+    rules: tuple[QuadMappingRule, ...]
     base_iri: str = "http://localhost/"
 
 
-class RejectionReason(StrEnum):
+class RowRejectionReason(StrEnum):
     """The reason for rejecting a row, as the quarantine and the report show it. A row can have several reasons."""
 
     BAD_NUMBER = "bad number"  # A value is not a valid number.

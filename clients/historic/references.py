@@ -6,13 +6,13 @@ import re
 from collections.abc import Callable
 
 from .errors import MappingProblem
-from .plan import ConstantTerm, Reference, StringTemplate
+from .plan import ConstantTerm, SourceFieldReference, StringTemplate
 
-_TEMPLATE_TOKEN = re.compile(
+_TEMPLATE_TOKEN_REGEX = re.compile(
     r"\\(?P<escaped>[{}\\])|\{(?P<reference>(?:[^{}\\]|\\[{}\\])*)\}|(?P<text>[^{}\\]+)"
 )
-_TEMPLATE_ESCAPE = re.compile(r"\\([{}\\])")
-_JSON_PATH_STEP = re.compile(
+_TEMPLATE_ESCAPE_REGEX = re.compile(r"\\([{}\\])")
+_JSON_PATH_STEP_REGEX = re.compile(
     r"""\.(?P<name>[^.\[\]'"*\s$][^.\[\]'"*]*)"""
     r"""|\[\s*'(?P<single>(?:[^'\\]|\\.)*)'\s*\]|\[\s*"(?P<double>(?:[^"\\]|\\.)*)"\s*\]"""
     r"""|\[\s*(?P<index>0|[1-9][0-9]{0,8})\s*\]|(?P<all>\.\*|\[\s*\*\s*\])""",
@@ -22,7 +22,9 @@ _JSON_PATH_STEP = re.compile(
 JsonPathSteps = tuple[str | int | None, ...]
 
 
-def parse_template(text: str, parse_reference: Callable[[str], Reference]) -> StringTemplate | ConstantTerm:
+def parse_template(
+    text: str, parse_reference: Callable[[str], SourceFieldReference]
+) -> StringTemplate | ConstantTerm:
     r"""Parse a template such as `http://example.com/{ID}/{Name}`. A template without references gives a `ConstantTerm`.
 
     `\{`, `\}` and `\\` are literal characters (R2RML 7.3). Adjacent texts are merged.
@@ -30,10 +32,10 @@ def parse_template(text: str, parse_reference: Callable[[str], Reference]) -> St
     Raises:
         MappingProblem: A brace is unmatched, an escape is invalid, or `parse_reference` rejects a reference.
     """
-    parts: list[str | Reference] = []
+    parts: list[str | SourceFieldReference] = []
     position = 0
     while position < len(text):
-        token = _TEMPLATE_TOKEN.match(text, position)
+        token = _TEMPLATE_TOKEN_REGEX.match(text, position)
         if token is None:
             raise MappingProblem(
                 f"{text!r} is not a valid template at {text[position:]!r}: write \\{{, \\}} and \\\\ for {{, }} and \\"
@@ -46,10 +48,13 @@ def parse_template(text: str, parse_reference: Callable[[str], Reference]) -> St
 
 
 def _append_template_token(
-    parts: list[str | Reference], token: re.Match[str], text: str, parse_reference: Callable[[str], Reference]
+    parts: list[str | SourceFieldReference],
+    token: re.Match[str],
+    text: str,
+    parse_reference: Callable[[str], SourceFieldReference],
 ) -> None:
     if token["reference"] is not None:
-        name = _TEMPLATE_ESCAPE.sub(r"\1", token["reference"])
+        name = _TEMPLATE_ESCAPE_REGEX.sub(r"\1", token["reference"])
         if not name.strip():
             raise MappingProblem(f"{text!r} is not a valid template: {{}} names no column")
         parts.append(parse_reference(name))
@@ -81,15 +86,15 @@ def parse_json_path(text: str) -> JsonPathSteps:
     )
     steps: list[str | int | None] = []
     while remaining:
-        step = _JSON_PATH_STEP.match(remaining)
+        step = _JSON_PATH_STEP_REGEX.match(remaining)
         if step is None:
             raise MappingProblem(f"{text!r} is not a supported JSONPath at {remaining!r}")
-        steps.append(_convert_path_step(step))
+        steps.append(_parse_json_path_step(step))
         remaining = remaining[step.end() :]
     return tuple(steps)
 
 
-def _convert_path_step(step: re.Match[str]) -> str | int | None:
+def _parse_json_path_step(step: re.Match[str]) -> str | int | None:
     if step["all"] is not None:
         return None
     if step["index"] is not None:

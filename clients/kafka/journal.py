@@ -15,10 +15,10 @@ from typing import Any
 from aiokafka import AIOKafkaConsumer, TopicPartition
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.config.connector_checks import check_login
+from triplewire.broker.config.connector_checks import check_server_login_settings
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.feed import FeedParser, decode_normalized
+from triplewire.broker.journal.feed import JournalFeedParser, decode_and_normalize_record
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.runtime.kafka import client_options, close_consumer
 
@@ -51,17 +51,17 @@ class KafkaSnapshotManifest:
         return json.dumps(asdict(self)).encode()
 
 
-class JournalTopics:
+class KafkaJournalTopics:
     """The partitions of a journal in Kafka, and the aiokafka options for connecting to them."""
 
     def __init__(self, config: JournalConfig) -> None:
         """Validate the settings. Raise `ConfigError` if they are invalid or name an unusable file."""
-        self.address = TopicAddress.for_journal(config.kafka, config.topic)
-        check_login("journal", self.address, config)
+        self.address = TopicAddress.from_kafka_journal_settings(config.kafka, config.topic)
+        check_server_login_settings("journal", self.address, config)
         self.client_options = client_options("journal", config, self.address)
-        self.records_partition = TopicPartition(config.topic, 0)
-        self.chunks_partition = TopicPartition(f"{config.topic}-snapshots", 0)
-        self.manifests_partition = TopicPartition(f"{config.topic}-snapshots", 1)
+        self.journal_records_partition = TopicPartition(config.topic, 0)
+        self.snapshot_chunks_partition = TopicPartition(f"{config.topic}-snapshots", 0)
+        self.snapshot_manifests_partition = TopicPartition(f"{config.topic}-snapshots", 1)
 
     async def open_consumer(self) -> Any:
         """Start a consumer that reads only committed messages and never skips any. End it with `close_consumer`.
@@ -82,11 +82,13 @@ class JournalTopics:
             raise
         return consumer
 
-    async def read_latest_manifest(self, consumer: Any) -> KafkaSnapshotManifest | None:
+    async def read_latest_snapshot_manifest(self, consumer: Any) -> KafkaSnapshotManifest | None:
         """Return the manifest of the latest snapshot, or None if there is no snapshot. Raises `KafkaError`."""
         last_message = None
         async for messages in read_message_batches(
-            consumer, self.manifests_partition, *await read_offset_range(consumer, self.manifests_partition)
+            consumer,
+            self.snapshot_manifests_partition,
+            *await read_partition_offset_range(consumer, self.snapshot_manifests_partition),
         ):
             last_message = messages[-1]
         return None if last_message is None else KafkaSnapshotManifest(**json.loads(last_message.value))
@@ -100,7 +102,7 @@ class JournalTopics:
             KafkaError: Reading failed. `OffsetOutOfRangeError` means that a newer snapshot has replaced this one.
         """
         async for messages in read_message_batches(
-            consumer, self.chunks_partition, manifest.first, manifest.end
+            consumer, self.snapshot_chunks_partition, manifest.first, manifest.end
         ):
             for message in messages:
                 if (
@@ -109,7 +111,7 @@ class JournalTopics:
                     yield message.value
 
 
-async def read_offset_range(consumer: Any, partition: TopicPartition) -> tuple[int, int]:
+async def read_partition_offset_range(consumer: Any, partition: TopicPartition) -> tuple[int, int]:
     """Return the first offset of a partition, and the offset after its last committed message. Raises `KafkaError`."""
     first, end = await consumer.beginning_offsets([partition]), await consumer.end_offsets([partition])
     return first[partition], end[partition]
@@ -127,15 +129,15 @@ async def read_message_batches(
             yield messages
 
 
-def parse_record_message(message: Any) -> JournalRecord:
+def parse_journal_record_message(message: Any) -> JournalRecord:
     """Parse the journal record in a Kafka message.
 
     Raises:
         StoreError: The message is not a record.
     """
     try:
-        (frame,) = FeedParser(len(message.value)).feed(message.value)
-        return decode_normalized(frame, dict(message.headers).get("writer", b"").decode())  # type: ignore[arg-type]  # the topic has no heartbeats
+        (frame,) = JournalFeedParser(len(message.value)).feed(message.value)
+        return decode_and_normalize_record(frame, dict(message.headers).get("writer", b"").decode())  # type: ignore[arg-type]  # the topic has no heartbeats
     except (ValueError, SyntaxError, TypeError) as error:
         raise StoreError(
             f"message {message.offset} of the topic {message.topic} is not a journal record: {error}"

@@ -10,81 +10,87 @@ from urllib.parse import quote, urlsplit
 
 from triplewire.broker.errors import BrokerMisbehaved, ProtocolError
 from triplewire.broker.model import Query, Update
-from triplewire.broker.wire.event_json import encode_object
+from triplewire.broker.wire.event_json import encode_event_as_json
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.media import N_TRIPLES, TSV, bare_media_type
-from triplewire.clients.application import AddressedOperation, ProfileResolver
+from triplewire.broker.wire.media import N_TRIPLES, TSV_RESULTS_FORMAT, bare_media_type
+from triplewire.clients.application import JsapRequestBuilder, OperationWithEndpoint
 from triplewire.clients.async_subscriber import AsyncSubscriber
 from triplewire.clients.callbacks import Callbacks
 from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.addresses import EndpointUrls, to_websocket_url
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.flows import HttpCall, HttpReply, Method, SparqlFlows
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, Method, SparqlRequestFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.settings import ClientSettings
 
 from .errors import ToolRefused
 from .limits import McpLimits
-from .truncation import TruncatedResults, take_within_limits
+from .truncation import TruncatingResultsParser, take_rows_within_limits
 
-DEFAULT_STREAM_PORTS = {"http": 8001, "https": 8444}
-_RESULTS_ACCEPT_HEADER = f"{TSV.media_type}, {N_TRIPLES.media_type};q=0.9"
-_CATALOG_MEDIA_TYPE = "application/ld+json"
-_EVENTS_MEDIA_TYPE = "application/ztreamy-stream"
+DEFAULT_STREAM_PORT_BY_SCHEME = {"http": 8001, "https": 8444}
+_RESULTS_ACCEPT_HEADER = f"{TSV_RESULTS_FORMAT.media_type}, {N_TRIPLES.media_type};q=0.9"
+_STREAM_CATALOG_MEDIA_TYPE = "application/ld+json"
+_STREAM_EVENTS_MEDIA_TYPE = "application/ztreamy-stream"
 
 
 @dataclass(frozen=True, slots=True)
-class BrokerRouting:
-    """The destination of the MCP server's requests: the broker at `url` or, if that is None, the profile's endpoints.
+class BrokerRequestBuilder:
+    """A builder of the MCP server's requests, addressed to one broker URL or else to a profile's endpoints.
 
-    At least one of `url` and `application` is set. `streams_url` is the base URL of the stream port, such as
+    At least one of `broker_url` and `jsap_request_builder` is set. `streams_url` is the base URL of the stream port, such as
     `http://localhost:8001`.
     """
 
-    url: str | None
-    application: ProfileResolver | None
+    broker_url: str | None
+    jsap_request_builder: JsapRequestBuilder | None
     streams_url: str
 
-    def build_query(self, text: str, values: Mapping[str, object] | None = None) -> AddressedOperation[Query]:
+    def build_query(
+        self, text: str, values: Mapping[str, object] | None = None
+    ) -> OperationWithEndpoint[Query]:
         """Return the request for a query, given as SPARQL or as a name in the profile. Raises `ProfileError`."""
-        if self.application is None:
-            return AddressedOperation(Query(text), self._endpoints.query)
-        request = self.application.build_query(text, values or {})
+        if self.jsap_request_builder is None:
+            return OperationWithEndpoint(Query(text), self._endpoint_urls.query)
+        request = self.jsap_request_builder.build_query(text, values or {})
         return (
-            request if self.url is None else replace(request, url=self._endpoints.query, method=Method.POST)
+            request
+            if self.broker_url is None
+            else replace(request, url=self._endpoint_urls.query, http_method=Method.POST)
         )
 
     def build_update(
         self, text: str, values: Mapping[str, object] | None = None
-    ) -> AddressedOperation[Update]:
+    ) -> OperationWithEndpoint[Update]:
         """Return the request for an update, given as SPARQL or as a name in the profile. Raises `ProfileError`."""
-        if self.application is None:
-            return AddressedOperation(Update(text), self._endpoints.update)
-        request = self.application.build_update(text, values or {})
+        if self.jsap_request_builder is None:
+            return OperationWithEndpoint(Update(text), self._endpoint_urls.update)
+        request = self.jsap_request_builder.build_update(text, values or {})
         return (
-            request if self.url is None else replace(request, url=self._endpoints.update, method=Method.POST)
+            request
+            if self.broker_url is None
+            else replace(request, url=self._endpoint_urls.update, http_method=Method.POST)
         )
 
     def build_subscription(
         self, text: str, values: Mapping[str, object] | None = None
-    ) -> AddressedOperation[Query]:
+    ) -> OperationWithEndpoint[Query]:
         """Return the request for a subscription, given as SPARQL or as a name in the profile. Raises `ProfileError`."""
-        if self.application is None:
-            return AddressedOperation(Query(text), self._endpoints.subscribe)
-        request = self.application.build_subscription(text, values or {})
-        return request if self.url is None else replace(request, url=to_websocket_url(self.url))
+        if self.jsap_request_builder is None:
+            return OperationWithEndpoint(Query(text), self._endpoint_urls.subscribe)
+        request = self.jsap_request_builder.build_subscription(text, values or {})
+        return request if self.broker_url is None else replace(request, url=to_websocket_url(self.broker_url))
 
     @property
-    def _endpoints(self) -> EndpointUrls:
-        assert self.url is not None  # the callers only get here if a URL was given
-        return EndpointUrls.from_url(self.url)
+    def _endpoint_urls(self) -> EndpointUrls:
+        assert self.broker_url is not None  # the callers only get here if a URL was given
+        return EndpointUrls.from_url(self.broker_url)
 
 
 def default_streams_url(url: str) -> str:
     """Return the default URL of a broker's stream port, on the host of its HTTP URL."""
     parts = urlsplit(url)
     host = parts.hostname or "localhost"
-    return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{DEFAULT_STREAM_PORTS[parts.scheme]}"
+    return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{DEFAULT_STREAM_PORT_BY_SCHEME[parts.scheme]}"
 
 
 class McpBrokerClient:
@@ -96,67 +102,73 @@ class McpBrokerClient:
         self._settings = settings
         self._authorization = authorization
         self._limits = limits
-        self._flows = SparqlFlows(settings, authorization)
-        self._driver = AsyncHttpDriver(settings)
-        self._subscribers: dict[str, AsyncSubscriber] = {}  # by URL, because a profile may name several
+        self._request_flows = SparqlRequestFlows(settings, authorization)
+        self._http_driver = AsyncHttpDriver(settings)
+        self._subscribers_by_url: dict[
+            str, AsyncSubscriber
+        ] = {}  # by URL, because a profile may name several
 
-    async def query(self, request: AddressedOperation[Query], max_rows: int) -> dict[str, Any]:
+    async def query(self, request: OperationWithEndpoint[Query], max_rows: int) -> dict[str, Any]:
         """Run a query, and return its results as a JSON object, truncated to the limits. Raises `ClientError`."""
-        reply = await self._driver.run(
-            self._flows.download(request.url, request.operation, _RESULTS_ACCEPT_HEADER)
+        reply = await self._http_driver.run_flow(
+            self._request_flows.download(request.url, request.operation, _RESULTS_ACCEPT_HEADER)
         )
         media_type = bare_media_type(reply.headers.get("content-type"))
-        if media_type not in {TSV.media_type, N_TRIPLES.media_type}:
-            await reply.stream.aclose()
+        if media_type not in {TSV_RESULTS_FORMAT.media_type, N_TRIPLES.media_type}:
+            await reply.streamed_response.aclose()
             raise BrokerMisbehaved(
                 f"the response is neither TSV nor N-Triples, but {media_type or 'untyped'}"
             )
-        results = TruncatedResults(self._limits, max_rows, is_triples=media_type == N_TRIPLES.media_type)
-        is_complete = await self._feed_body(reply, results.feed)
-        return results.build_document(is_complete=is_complete)
+        results = TruncatingResultsParser(
+            self._limits, max_rows, is_triples=media_type == N_TRIPLES.media_type
+        )
+        is_complete = await self._pass_body_chunks_to_consumer(reply, results.feed)
+        return results.build_results_json(is_complete=is_complete)
 
-    async def update(self, request: AddressedOperation[Update]) -> None:
+    async def update(self, request: OperationWithEndpoint[Update]) -> None:
         """Send an update with the request's HTTP method. Raises `ClientError`."""
-        await self._driver.run(self._flows.update(request.url, request.operation, request.method))
+        await self._http_driver.run_flow(
+            self._request_flows.update(request.url, request.operation, request.http_method)
+        )
 
-    async def subscribe(self, request: AddressedOperation[Query], callbacks: Callbacks) -> LiveQuery:
+    async def subscribe(self, request: OperationWithEndpoint[Query], callbacks: Callbacks) -> LiveQuery:
         """Subscribe to a query, and wait for the initial results. Raises `ClientError`."""
-        if request.url not in self._subscribers:
-            self._subscribers[request.url] = AsyncSubscriber(
+        if request.url not in self._subscribers_by_url:
+            self._subscribers_by_url[request.url] = AsyncSubscriber(
                 request.url, settings=self._settings, authorization=self._authorization
             )
-        return await self._subscribers[request.url].follow(request.operation, None, callbacks)
+        return await self._subscribers_by_url[request.url].follow(request.operation, None, callbacks)
 
     async def unsubscribe(self, url: str, subscription: LiveQuery) -> None:
         """End a subscription. Raise `ConnectionLost` if the broker does not confirm in time."""
-        subscriber = self._subscribers.get(url)
+        subscriber = self._subscribers_by_url.get(url)
         if subscriber is not None:
             await subscriber.unsubscribe(subscription)
 
     async def list_streams(self, streams_url: str) -> list[dict[str, Any]]:
         """Return a summary of each stream at a stream port. Raises `ClientError`."""
-        data = await self._get_body(f"{streams_url}/streams", _CATALOG_MEDIA_TYPE)
+        data = await self._fetch_response_body(f"{streams_url}/streams", _STREAM_CATALOG_MEDIA_TYPE)
         try:
-            return [_summarize_stream(dataset) for dataset in json.loads(data)["dcat:dataset"]]
+            return [_summarize_stream_catalog_entry(dataset) for dataset in json.loads(data)["dcat:dataset"]]
         except (ValueError, KeyError, TypeError, RecursionError) as error:
             raise BrokerMisbehaved(f"{streams_url}/streams is not a catalog of streams") from error
 
-    async def read_events(
+    async def read_stream_events(
         self, streams_url: str, name: str, count: int, last_seen: str | None
     ) -> dict[str, Any]:
         """Return the newest events in a stream's history, or those after `last_seen`. Raises `ClientError`."""
         params: tuple[tuple[str, str], ...] = (("past-events-limit", str(count)), ("non-blocking", "1"))
         params += (("last-seen", last_seen),) if last_seen else ()
-        data = await self._get_body(
-            f"{streams_url}/{quote(name, safe='')}/long-polling", _EVENTS_MEDIA_TYPE, params
+        data = await self._fetch_response_body(
+            f"{streams_url}/{quote(name, safe='')}/long-polling", _STREAM_EVENTS_MEDIA_TYPE, params
         )
         reader = EventReader()
         try:
             events = [*reader.feed(data), *reader.finish()]
         except ProtocolError as error:
             raise BrokerMisbehaved(f"the stream's items can't be read: {error}") from error
-        newest_first = [json.loads(encode_object(event)) for event in reversed(events)]
-        included, _ = take_within_limits(newest_first, count, self._limits.answer_bytes)
+        newest_first = [json.loads(encode_event_as_json(event)) for event in reversed(events)]
+        included, _ = take_rows_within_limits(newest_first, count, self._limits.answer_bytes)
         document: dict[str, Any] = {"items": included[::-1], "count": len(events)}
         if len(included) < len(events):
             document["note"] = f"Cut: the newest {len(included)} of {len(events)} items fit; ask for fewer."
@@ -164,39 +176,41 @@ class McpBrokerClient:
 
     async def close(self) -> None:
         """Close all connections, which ends the subscriptions."""
-        for subscriber in tuple(self._subscribers.values()):
+        for subscriber in tuple(self._subscribers_by_url.values()):
             await subscriber.close()
-        await self._driver.close()
+        await self._http_driver.close()
 
-    async def _get_body(self, url: str, accept: str, params: tuple[tuple[str, str], ...] = ()) -> bytes:
-        call = HttpCall("GET", url, params, is_repeatable=True, streamed=True)
-        reply = await self._driver.run(self._flows.request_or_raise(call, accept))
+    async def _fetch_response_body(
+        self, url: str, accept: str, params: tuple[tuple[str, str], ...] = ()
+    ) -> bytes:
+        call = HttpRequestStep("GET", url, params, is_safe_to_retry=True, is_response_streamed=True)
+        reply = await self._http_driver.run_flow(self._request_flows.request_or_raise(call, accept))
         data = bytearray()
 
         def append_chunk(chunk: bytes) -> bool:
             data.extend(chunk)
             return len(data) <= self._limits.scanned_bytes
 
-        if not await self._feed_body(reply, append_chunk):
+        if not await self._pass_body_chunks_to_consumer(reply, append_chunk):
             raise ToolRefused(
                 f"{url} has more than the {self._limits.scanned_bytes} bytes that are read; ask for fewer"
             )
         return bytes(data)
 
-    async def _feed_body(self, reply: HttpReply, consume: Callable[[bytes], bool]) -> bool:
+    async def _pass_body_chunks_to_consumer(self, reply: HttpReply, consume: Callable[[bytes], bool]) -> bool:
         """Pass the chunks of a response body to `consume` until it returns False. Return whether the body was complete."""
-        chunks = self._driver.iter_body(reply)
+        chunks = self._http_driver.iter_response_body(reply)
         try:
             async for chunk in chunks:
                 if not consume(chunk):
                     return False
         finally:
             await chunks.aclose()
-            await reply.stream.aclose()
+            await reply.streamed_response.aclose()
         return True
 
 
-def _summarize_stream(dataset: dict[str, Any]) -> dict[str, Any]:
+def _summarize_stream_catalog_entry(dataset: dict[str, Any]) -> dict[str, Any]:
     time_range = dataset.get("dct:temporal", {})
     return {
         "name": dataset["@id"].rpartition("/")[2],

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Query
-from triplewire.clients.application import AddressedOperation
+from triplewire.clients.application import OperationWithEndpoint
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.settings import ClientSettings
 
@@ -20,7 +20,7 @@ from .errors import ToolRefused
 from .limits import McpLimits
 from .subscription import RESOURCE_URI_PREFIX, McpSubscription
 
-PublishUpdate = Callable[[str, bool], Awaitable[None]]
+ResourceUpdateCallback = Callable[[str, bool], Awaitable[None]]
 
 logger = logging.getLogger("triplewire.clients.mcp")
 
@@ -36,71 +36,79 @@ class McpCaller:
         settings: ClientSettings,
         authorization: Authorization | None,
         limits: McpLimits,
-        publish: PublishUpdate,
+        publish: ResourceUpdateCallback,
     ) -> None:
-        self.broker = McpBrokerClient(settings, authorization, limits)
-        self.used_at = time.monotonic()
-        self.active_calls = 0
+        self.broker_client = McpBrokerClient(settings, authorization, limits)
+        self.last_used_at = time.monotonic()
+        self.active_tool_call_count = 0
         self._limits = limits
-        self._publish = publish
-        self._subscriptions: dict[str, McpSubscription] = {}
-        self._last_used_at: dict[str, float] = {}
-        self._listener_counts: dict[str, int] = {}
-        self._pinned: set[str] = set()  # subscriptions that never count as idle
-        self._pending_updates: set[str] = set()  # subscriptions whose listeners will be notified soon
-        self._update_tasks: set[asyncio.Task[None]] = set()
+        self._notify_resource_listeners = publish
+        self._subscriptions_by_id: dict[str, McpSubscription] = {}
+        self._last_used_at_by_subscription: dict[str, float] = {}
+        self._listener_count_by_subscription: dict[str, int] = {}
+        self._never_expiring_subscription_ids: set[str] = set()  # subscriptions that never count as idle
+        self._subscription_ids_to_notify: set[str] = (
+            set()
+        )  # subscriptions whose listeners will be notified soon
+        self._resource_notification_tasks: set[asyncio.Task[None]] = set()
 
     @property
     def subscriptions(self) -> tuple[McpSubscription, ...]:
         """The caller's subscriptions, in the order of their creation."""
-        return tuple(self._subscriptions.values())
+        return tuple(self._subscriptions_by_id.values())
 
-    async def subscribe(self, request: AddressedOperation[Query]) -> McpSubscription:
+    async def subscribe(self, request: OperationWithEndpoint[Query]) -> McpSubscription:
         """Subscribe to a query. Raises `ClientError`, or `ToolRefused` if a limit is exceeded."""
-        await self._evict_if_full()
-        if len(self._subscriptions) >= self._limits.subscriptions:
+        await self._evict_subscription_if_at_limit()
+        if len(self._subscriptions_by_id) >= self._limits.subscriptions:
             raise ToolRefused(
                 f"there are {self._limits.subscriptions} subscriptions already: unsubscribe from one first"
             )
         subscription_id = secrets.token_urlsafe(16)
         sparql = request.operation.sparql
         subscription = McpSubscription(
-            subscription_id, sparql, request.url, self._limits, lambda: self._schedule_update(subscription_id)
+            subscription_id,
+            sparql,
+            request.url,
+            self._limits,
+            lambda: self._schedule_resource_notification(subscription_id),
         )
-        self._subscriptions[subscription_id] = (
+        self._subscriptions_by_id[subscription_id] = (
             subscription  # counts against the limit while the request is pending
         )
-        self._last_used_at[subscription_id] = time.monotonic()
+        self._last_used_at_by_subscription[subscription_id] = time.monotonic()
         # Use a separate task, so that a caller that disconnects meanwhile does not leave a half-made subscription.
         subscribe_task = asyncio.create_task(self._subscribe_at_broker(request, subscription))
         subscribe_task.add_done_callback(lambda task: task.cancelled() or task.exception())
         await asyncio.shield(subscribe_task)
         if subscription.exceeds_row_limit:
             await self.unsubscribe(subscription_id)
-            raise ToolRefused(_describe_row_limit(self._limits))
+            raise ToolRefused(_describe_row_limit_error(self._limits))
         return subscription
 
     def get_subscription(self, subscription_id: str) -> McpSubscription:
         """Return a subscription by its ID or resource URI, and mark it as used. Raise `ToolRefused` if it is unknown."""
         subscription_id = subscription_id.removeprefix(RESOURCE_URI_PREFIX)
-        if subscription_id not in self._subscriptions:
+        if subscription_id not in self._subscriptions_by_id:
             raise ToolRefused(
                 f"there is no subscription {subscription_id[:100]!r} of this caller; create one with the tool `subscribe`"
             )
-        self._last_used_at[subscription_id] = time.monotonic()
-        return self._subscriptions[subscription_id]
+        self._last_used_at_by_subscription[subscription_id] = time.monotonic()
+        return self._subscriptions_by_id[subscription_id]
 
-    def adjust_listener_count(self, subscription_id: str, difference: int) -> None:
+    def adjust_resource_listener_count(self, subscription_id: str, difference: int) -> None:
         """Add to or subtract from a subscription's number of listeners. With listeners, it is never idle."""
-        self._listener_counts[subscription_id] = self._listener_counts.get(subscription_id, 0) + difference
-        if not self._listener_counts[subscription_id]:
-            del self._listener_counts[subscription_id]
-        if subscription_id in self._last_used_at:
-            self._last_used_at[subscription_id] = time.monotonic()
+        self._listener_count_by_subscription[subscription_id] = (
+            self._listener_count_by_subscription.get(subscription_id, 0) + difference
+        )
+        if not self._listener_count_by_subscription[subscription_id]:
+            del self._listener_count_by_subscription[subscription_id]
+        if subscription_id in self._last_used_at_by_subscription:
+            self._last_used_at_by_subscription[subscription_id] = time.monotonic()
 
-    def pin(self, subscription_id: str) -> None:
+    def exempt_from_idle_expiry(self, subscription_id: str) -> None:
         """Exempt a subscription from ending when it is idle."""
-        self._pinned.add(subscription_id)
+        self._never_expiring_subscription_ids.add(subscription_id)
 
     async def unsubscribe(self, subscription_id: str) -> None:
         """End a subscription. Raise `ToolRefused` if it is unknown."""
@@ -111,61 +119,67 @@ class McpCaller:
     async def end_idle_subscriptions(self, cutoff: float) -> None:
         """End the subscriptions that have no listeners and have not been read since `cutoff`."""
         for subscription in self.subscriptions:
-            if self._is_idle(subscription.id, cutoff):
+            if self._is_subscription_idle(subscription.id, cutoff):
                 await self._end_subscription(
                     subscription, "the subscription was not read for a long time; subscribe again"
                 )
 
     async def close(self) -> None:
         """End all subscriptions, and close the connections."""
-        for task in tuple(self._update_tasks):
+        for task in tuple(self._resource_notification_tasks):
             task.cancel()
-        await self.broker.close()
+        await self.broker_client.close()
 
     async def _subscribe_at_broker(
-        self, request: AddressedOperation[Query], subscription: McpSubscription
+        self, request: OperationWithEndpoint[Query], subscription: McpSubscription
     ) -> None:
         try:
-            subscription.live = await self.broker.subscribe(request, subscription)
+            subscription.broker_subscription = await self.broker_client.subscribe(request, subscription)
         except BaseException:
             self._remove_subscription(subscription.id)
             raise
 
     async def _unsubscribe_at_broker(self, subscription: McpSubscription) -> None:
-        if subscription.live is None:
+        if subscription.broker_subscription is None:
             return
         try:
-            await self.broker.unsubscribe(subscription.url, subscription.live)
+            await self.broker_client.unsubscribe(
+                subscription.broker_websocket_url, subscription.broker_subscription
+            )
         except ClientError as error:
             # The subscription ends with its connection at the latest.
             logger.info("the broker did not confirm an unsubscribe: %s", error)
 
     def _remove_subscription(self, subscription_id: str) -> None:
-        self._subscriptions.pop(subscription_id, None)
-        self._last_used_at.pop(subscription_id, None)
-        self._pinned.discard(subscription_id)
-        self._schedule_update(subscription_id)
+        self._subscriptions_by_id.pop(subscription_id, None)
+        self._last_used_at_by_subscription.pop(subscription_id, None)
+        self._never_expiring_subscription_ids.discard(subscription_id)
+        self._schedule_resource_notification(subscription_id)
 
-    async def _evict_if_full(self) -> None:
+    async def _evict_subscription_if_at_limit(self) -> None:
         """At the limit of subscriptions, remove the ended ones, or else end the one that has been idle longest."""
-        if len(self._subscriptions) < self._limits.subscriptions:
+        if len(self._subscriptions_by_id) < self._limits.subscriptions:
             return
         ended = [subscription for subscription in self.subscriptions if subscription.end_reason is not None]
         for subscription in ended:
             self._remove_subscription(subscription.id)
         cutoff = time.monotonic() - self._limits.abandoned_s
-        idle = [subscription for subscription in self.subscriptions if self._is_idle(subscription.id, cutoff)]
+        idle = [
+            subscription
+            for subscription in self.subscriptions
+            if self._is_subscription_idle(subscription.id, cutoff)
+        ]
         if not ended and idle:
-            oldest = min(idle, key=lambda subscription: self._last_used_at[subscription.id])
+            oldest = min(idle, key=lambda subscription: self._last_used_at_by_subscription[subscription.id])
             await self._end_subscription(
                 oldest, "the subscription was not being read, and a new one needed its place"
             )
 
-    def _is_idle(self, subscription_id: str, cutoff: float) -> bool:
+    def _is_subscription_idle(self, subscription_id: str, cutoff: float) -> bool:
         return (
-            self._last_used_at[subscription_id] < cutoff
-            and subscription_id not in self._listener_counts
-            and subscription_id not in self._pinned
+            self._last_used_at_by_subscription[subscription_id] < cutoff
+            and subscription_id not in self._listener_count_by_subscription
+            and subscription_id not in self._never_expiring_subscription_ids
         )
 
     async def _end_subscription(self, subscription: McpSubscription, reason: str) -> None:
@@ -173,23 +187,23 @@ class McpCaller:
         subscription.end(reason)
         await self._unsubscribe_at_broker(subscription)
 
-    def _schedule_update(self, subscription_id: str) -> None:
-        if subscription_id not in self._pending_updates:
-            self._pending_updates.add(subscription_id)
-            task = asyncio.create_task(self._publish_update(subscription_id))
-            self._update_tasks.add(task)
-            task.add_done_callback(self._update_tasks.discard)
+    def _schedule_resource_notification(self, subscription_id: str) -> None:
+        if subscription_id not in self._subscription_ids_to_notify:
+            self._subscription_ids_to_notify.add(subscription_id)
+            task = asyncio.create_task(self._send_resource_notification(subscription_id))
+            self._resource_notification_tasks.add(task)
+            task.add_done_callback(self._resource_notification_tasks.discard)
 
-    async def _publish_update(self, subscription_id: str) -> None:
+    async def _send_resource_notification(self, subscription_id: str) -> None:
         # One update covers all changes during this delay, because a listener then reads everything that is new.
         await asyncio.sleep(self._limits.notify_s)
-        self._pending_updates.discard(subscription_id)
-        subscription = self._subscriptions.get(subscription_id)
+        self._subscription_ids_to_notify.discard(subscription_id)
+        subscription = self._subscriptions_by_id.get(subscription_id)
         if subscription is not None and subscription.exceeds_row_limit and subscription.end_reason is None:
-            subscription.end(_describe_row_limit(self._limits))
+            subscription.end(_describe_row_limit_error(self._limits))
             await self._unsubscribe_at_broker(subscription)
-        await self._publish(
-            f"{RESOURCE_URI_PREFIX}{subscription_id}", subscription_id not in self._subscriptions
+        await self._notify_resource_listeners(
+            f"{RESOURCE_URI_PREFIX}{subscription_id}", subscription_id not in self._subscriptions_by_id
         )
 
 
@@ -201,67 +215,75 @@ class McpCallerRegistry:
         settings: ClientSettings,
         authorization: Authorization | None,
         limits: McpLimits,
-        publish: PublishUpdate,
+        publish: ResourceUpdateCallback,
     ) -> None:
         self._settings = settings
-        self._authorization = authorization
+        self._default_authorization = authorization
         self._limits = limits
-        self._publish = publish
-        self._callers: dict[bytes, McpCaller] = {}
-        self._closing_tasks: set[asyncio.Task[None]] = set()
+        self._notify_resource_listeners = publish
+        self._callers_by_token_hash: dict[bytes, McpCaller] = {}
+        self._caller_closing_tasks: set[asyncio.Task[None]] = set()
 
     def get_or_create(self, token: str | None) -> McpCaller:
         """Return the caller that has a token. Raise `ToolRefused` if there are too many callers."""
         key = b"" if token is None else hashlib.sha256(token.encode()).digest()
-        if key not in self._callers:
-            self._evict_if_full()
-            source = self._authorization if token is None else lambda: token
-            self._callers[key] = McpCaller(self._settings, source, self._limits, self._publish)
-        caller = self._callers[key]
-        caller.used_at = time.monotonic()
+        if key not in self._callers_by_token_hash:
+            self._evict_caller_if_at_limit()
+            source = self._default_authorization if token is None else lambda: token
+            self._callers_by_token_hash[key] = McpCaller(
+                self._settings, source, self._limits, self._notify_resource_listeners
+            )
+        caller = self._callers_by_token_hash[key]
+        caller.last_used_at = time.monotonic()
         return caller
 
-    def _evict_if_full(self) -> None:
+    def _evict_caller_if_at_limit(self) -> None:
         """At the limit of callers, evict the least recently used one that has no subscriptions and no active calls.
 
         Callers with invalid tokens are of this kind.
         """
-        if len(self._callers) < self._limits.callers:
+        if len(self._callers_by_token_hash) < self._limits.callers:
             return
         idle = [
             key
-            for key, caller in self._callers.items()
-            if not caller.subscriptions and not caller.active_calls
+            for key, caller in self._callers_by_token_hash.items()
+            if not caller.subscriptions and not caller.active_tool_call_count
         ]
         if not idle:
             raise ToolRefused("too many callers at a time; try again later")
-        evicted = self._callers.pop(min(idle, key=lambda key: self._callers[key].used_at))
+        evicted = self._callers_by_token_hash.pop(
+            min(idle, key=lambda key: self._callers_by_token_hash[key].last_used_at)
+        )
         task = asyncio.create_task(evicted.close())
-        self._closing_tasks.add(task)
-        task.add_done_callback(self._closing_tasks.discard)
+        self._caller_closing_tasks.add(task)
+        task.add_done_callback(self._caller_closing_tasks.discard)
 
-    async def evict_idle_forever(self) -> None:
+    async def evict_idle_callers_periodically(self) -> None:
         """Periodically end idle subscriptions, and remove the idle callers that have none."""
         while True:
             await asyncio.sleep(min(self._limits.idle_s / 4, 60.0))
             cutoff = time.monotonic() - self._limits.idle_s
-            for key, caller in tuple(self._callers.items()):
+            for key, caller in tuple(self._callers_by_token_hash.items()):
                 try:
                     await caller.end_idle_subscriptions(cutoff)
-                    if not caller.subscriptions and not caller.active_calls and caller.used_at < cutoff:
-                        del self._callers[key]
+                    if (
+                        not caller.subscriptions
+                        and not caller.active_tool_call_count
+                        and caller.last_used_at < cutoff
+                    ):
+                        del self._callers_by_token_hash[key]
                         await caller.close()
                 except Exception:
                     logger.exception("cannot clean up an idle caller")  # continue with the other callers
 
     async def close(self) -> None:
         """Close and remove all callers."""
-        callers, self._callers = tuple(self._callers.values()), {}
+        callers, self._callers_by_token_hash = tuple(self._callers_by_token_hash.values()), {}
         for caller in callers:
             await caller.close()
 
 
-def _describe_row_limit(limits: McpLimits) -> str:
+def _describe_row_limit_error(limits: McpLimits) -> str:
     return (
         f"the results have more than the {limits.subscription_rows} rows that a subscription may have: "
         "filter or aggregate them"

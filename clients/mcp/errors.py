@@ -5,7 +5,7 @@ from __future__ import annotations
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProfileError
 
 # A server's error text can be as long as a web page, so it is truncated.
-_MAX_DESCRIPTION_CHARS = 2_000
+_MAX_ERROR_DESCRIPTION_CHARS = 2_000
 
 
 class ToolRefused(Exception):
@@ -18,7 +18,7 @@ def describe_error(error: Exception) -> str | None:
         case ToolRefused():
             return str(error)
         case BrokerRefused():
-            return _describe_refusal(error)
+            return _describe_broker_refusal(error)
         case ProfileError():
             return f"The profile does not allow that: {error}"
         case ConnectionLost():
@@ -31,8 +31,8 @@ def describe_error(error: Exception) -> str | None:
             return None
 
 
-def _describe_refusal(error: BrokerRefused) -> str:
-    description = error.description[:_MAX_DESCRIPTION_CHARS]
+def _describe_broker_refusal(error: BrokerRefused) -> str:
+    description = error.description[:_MAX_ERROR_DESCRIPTION_CHARS]
     match error.status:
         case 401:
             return f"The broker requires a token, or the given token is invalid: {description} ({error.code}, 401)"

@@ -1,6 +1,6 @@
 """The definitions of the MCP tools: their names, their descriptions and the JSON schemas of their arguments.
 
-`base_tools` apply to every broker. In addition, each query and update of a profile (JSAP) becomes a tool,
+`define_built_in_tools` apply to every broker. In addition, each query and update of a profile (JSAP) becomes a tool,
 with its forced bindings as typed arguments.
 """
 
@@ -21,16 +21,16 @@ from triplewire.jsap.terms import ForcedBinding
 
 from .limits import McpLimits
 
-_READ_ONLY_ANNOTATIONS = ToolAnnotations(read_only_hint=True, open_world_hint=False)
+_READ_ONLY_TOOL_ANNOTATIONS = ToolAnnotations(read_only_hint=True, open_world_hint=False)
 
-_TERM_NOTATION_HELP = 'Terms are in SPARQL notation: <iri>, "text", "text"@en, 42, "2026-01-01"^^<datatype>, _:blank; null is unbound.'
+_RDF_TERM_NOTATION_HELP = 'Terms are in SPARQL notation: <iri>, "text", "text"@en, 42, "2026-01-01"^^<datatype>, _:blank; null is unbound.'
 _SUBSCRIPTION_ID_HELP = "The ID that `subscribe` returned, or its resource URI."
 OperationKind = Literal["query", "update", "subscribe"]
 
 # MCP clients restrict the characters and the length of a tool's name.
-_INVALID_NAME_CHARACTERS = re.compile(r"[^A-Za-z0-9_-]+")
+_INVALID_TOOL_NAME_CHARS_PATTERN = re.compile(r"[^A-Za-z0-9_-]+")
 _MAX_TOOL_NAME_CHARS = 64
-_DESTRUCTIVE_KEYWORDS = frozenset({"DELETE", "CLEAR", "DROP", "MOVE", "COPY"})
+_DESTRUCTIVE_SPARQL_KEYWORDS = frozenset({"DELETE", "CLEAR", "DROP", "MOVE", "COPY"})
 _JSON_TYPE_BY_DATATYPE = {
     **dict.fromkeys(("decimal", "double", "float"), "number"),
     **dict.fromkeys((name.rpartition("#")[2] for name in INTEGER_DATATYPES), "integer"),
@@ -44,7 +44,7 @@ def _string_schema(description: str, **constraints: Any) -> dict[str, Any]:
     return {"type": "string", "description": description, **constraints}
 
 
-def _read_only_tool(
+def _define_read_only_tool(
     name: str, title: str, description: str, properties: dict[str, Any], *required: str
 ) -> Tool:
     """Define a tool that does not change the dataset."""
@@ -52,12 +52,12 @@ def _read_only_tool(
         name=name,
         title=title,
         description=description,
-        input_schema=_arguments_schema(properties, required),
-        annotations=_READ_ONLY_ANNOTATIONS,
+        input_schema=_tool_arguments_schema(properties, required),
+        annotations=_READ_ONLY_TOOL_ANNOTATIONS,
     )
 
 
-def _arguments_schema(properties: dict[str, Any], required: tuple[str, ...]) -> dict[str, Any]:
+def _tool_arguments_schema(properties: dict[str, Any], required: tuple[str, ...]) -> dict[str, Any]:
     """Return the schema of a tool's arguments, which allows no additional ones."""
     return {
         "type": "object",
@@ -67,7 +67,7 @@ def _arguments_schema(properties: dict[str, Any], required: tuple[str, ...]) -> 
     }
 
 
-def _limit_schema(limits: McpLimits) -> dict[str, Any]:
+def _row_limit_argument_schema(limits: McpLimits) -> dict[str, Any]:
     """Return the schema of the `limit` argument."""
     return {
         "type": "integer",
@@ -78,35 +78,40 @@ def _limit_schema(limits: McpLimits) -> dict[str, Any]:
     }
 
 
-def base_tools(limits: McpLimits, *, read_only: bool) -> list[Tool]:
+def define_built_in_tools(limits: McpLimits, *, read_only: bool) -> list[Tool]:
     """Return the tools that every broker has. `update` is omitted in read-only mode."""
-    tools = [_query_tool(limits), *_subscription_tools(limits), _explain_tool(), *_stream_tools(limits)]
-    return tools if read_only else [*tools, _update_tool()]
+    tools = [
+        _define_query_tool(limits),
+        *_define_subscription_tools(limits),
+        _define_explain_query_tool(),
+        *_define_event_stream_tools(limits),
+    ]
+    return tools if read_only else [*tools, _define_update_tool()]
 
 
-def _query_tool(limits: McpLimits) -> Tool:
-    return _read_only_tool(
+def _define_query_tool(limits: McpLimits) -> Tool:
+    return _define_read_only_tool(
         "query",
         "Run a SPARQL query",
         "Run a SPARQL 1.1 query on the broker's RDF dataset: SELECT, ASK, CONSTRUCT or DESCRIBE. To explore it, "
         "try SELECT ?type (COUNT(?s) AS ?n) WHERE { ?s a ?type } GROUP BY ?type, and the same with GRAPH ?g { ... } for "
-        f"named graphs. {_TERM_NOTATION_HELP}",
+        f"named graphs. {_RDF_TERM_NOTATION_HELP}",
         {
             "sparql": _string_schema("The whole query, with its PREFIX declarations."),
-            "limit": _limit_schema(limits),
+            "limit": _row_limit_argument_schema(limits),
         },
         "sparql",
     )
 
 
-def _update_tool() -> Tool:
+def _define_update_tool() -> Tool:
     return Tool(
         name="update",
         title="Apply a SPARQL update",
         description="Change the broker's RDF dataset atomically with a SPARQL 1.1 Update: INSERT DATA, DELETE DATA, "
         "DELETE/INSERT WHERE, CLEAR and so on. Subscribers are notified of the changes. To replace a value use "
         "DELETE { ?s ?p ?old } INSERT { ?s ?p ?new } WHERE { ... }.",
-        input_schema=_arguments_schema(
+        input_schema=_tool_arguments_schema(
             {"sparql": _string_schema("The whole update, with its PREFIX declarations.")}, ("sparql",)
         ),
         annotations=ToolAnnotations(
@@ -115,18 +120,21 @@ def _update_tool() -> Tool:
     )
 
 
-def _subscription_tools(limits: McpLimits) -> list[Tool]:
+def _define_subscription_tools(limits: McpLimits) -> list[Tool]:
     return [
-        _read_only_tool(
+        _define_read_only_tool(
             "subscribe",
             "Subscribe to a query",
             "Subscribe to a SPARQL query. Returns the current results, an ID and a resource URI. When an update changes "
             "the results, the resource is updated. Read it, or call `read_subscription`, to see which rows were "
-            f"added and removed. {_TERM_NOTATION_HELP}",
-            {"sparql": _string_schema("A SELECT, ASK or CONSTRUCT query."), "limit": _limit_schema(limits)},
+            f"added and removed. {_RDF_TERM_NOTATION_HELP}",
+            {
+                "sparql": _string_schema("A SELECT, ASK or CONSTRUCT query."),
+                "limit": _row_limit_argument_schema(limits),
+            },
             "sparql",
         ),
-        _read_only_tool(
+        _define_read_only_tool(
             "read_subscription",
             "Read the changes of a subscription",
             "Return the rows that were added to and removed from a subscription's results since the last read, and the "
@@ -145,11 +153,11 @@ def _subscription_tools(limits: McpLimits) -> list[Tool]:
                     "default": 0,
                     "description": "If nothing has changed, wait up to this many seconds for a change.",
                 },
-                "limit": _limit_schema(limits),
+                "limit": _row_limit_argument_schema(limits),
             },
             "subscription",
         ),
-        _read_only_tool(
+        _define_read_only_tool(
             "unsubscribe",
             "End a subscription",
             "End a subscription, and remove its resource.",
@@ -159,8 +167,8 @@ def _subscription_tools(limits: McpLimits) -> list[Tool]:
     ]
 
 
-def _explain_tool() -> Tool:
-    return _read_only_tool(
+def _define_explain_query_tool() -> Tool:
+    return _define_read_only_tool(
         "explain",
         "Explain the cost of a subscription",
         "Explain how the broker would keep a query's results up to date for a subscriber, how costly that is, and which "
@@ -170,15 +178,15 @@ def _explain_tool() -> Tool:
     )
 
 
-def _stream_tools(limits: McpLimits) -> list[Tool]:
+def _define_event_stream_tools(limits: McpLimits) -> list[Tool]:
     return [
-        _read_only_tool(
+        _define_read_only_tool(
             "list_streams",
             "List the event streams",
             "List the broker's event streams, with their names, their events per second, and the number of events kept.",
             {},
         ),
-        _read_only_tool(
+        _define_read_only_tool(
             "read_stream",
             "Read the latest events of a stream",
             "Return the newest events that the broker keeps of a stream, oldest first, or with last_seen those after "
@@ -200,61 +208,63 @@ def _stream_tools(limits: McpLimits) -> list[Tool]:
 
 
 @dataclass(frozen=True, slots=True)
-class ProfileTool:
+class JsapOperationTool:
     """An MCP tool and the query or update of the profile that it runs."""
 
-    tool: Tool
-    kind: OperationKind
-    entry: Entry
+    tool_definition: Tool
+    operation_kind: OperationKind
+    jsap_entry: Entry
 
 
-def profile_tools(
+def define_jsap_operation_tools(
     profile: Profile, limits: McpLimits, reserved_names: Iterable[str], *, read_only: bool
-) -> list[ProfileTool]:
+) -> list[JsapOperationTool]:
     """Return a query tool and a subscribe tool for each query of a profile and, unless read-only, a tool for each update."""
     names = set(reserved_names)
     tools = []
     for entry in profile.queries.values():
-        tools.append(_build_profile_tool("query", entry, profile, limits, names))
-        tools.append(_build_profile_tool("subscribe", entry, profile, limits, names))
+        tools.append(_define_jsap_operation_tool("query", entry, profile, limits, names))
+        tools.append(_define_jsap_operation_tool("subscribe", entry, profile, limits, names))
     if not read_only:
         tools += [
-            _build_profile_tool("update", entry, profile, limits, names) for entry in profile.updates.values()
+            _define_jsap_operation_tool("update", entry, profile, limits, names)
+            for entry in profile.updates.values()
         ]
     return tools
 
 
-def _build_profile_tool(
+def _define_jsap_operation_tool(
     kind: OperationKind, entry: Entry, profile: Profile, limits: McpLimits, names: set[str]
-) -> ProfileTool:
-    name = _reserve_tool_name(f"{kind}_{entry.id}", names)
+) -> JsapOperationTool:
+    name = _reserve_unique_tool_name(f"{kind}_{entry.id}", names)
     properties = {
-        variable: _binding_schema(binding, profile) for variable, binding in entry.forced_bindings.items()
+        variable: _variable_argument_schema(binding, profile)
+        for variable, binding in entry.forced_bindings.items()
     }
     required = tuple(name for name, binding in entry.forced_bindings.items() if binding.is_required)
     if kind != "update" and "limit" not in properties:
-        properties["limit"] = _limit_schema(limits)
+        properties["limit"] = _row_limit_argument_schema(limits)
     action = {
         "query": "Run the application's query",
         "subscribe": "Subscribe to the application's query",
         "update": "Apply the application's update",
     }[kind]
-    return ProfileTool(
+    return JsapOperationTool(
         Tool(
             name=name,
             title=f"{action} {entry.id}",
             description=f"{action} {entry.id}. In its SPARQL, each argument replaces the variable of the same "
             f"name:\n{entry.sparql[:4000]}",
-            input_schema=_arguments_schema(properties, required),
-            annotations=_choose_annotations(kind, entry.sparql),
+            input_schema=_tool_arguments_schema(properties, required),
+            annotations=_choose_tool_annotations(kind, entry.sparql),
         ),
         kind,
         entry,
     )
 
 
-def _reserve_tool_name(preferred_name: str, names: set[str]) -> str:
-    base = _INVALID_NAME_CHARACTERS.sub("_", preferred_name)[:_MAX_TOOL_NAME_CHARS]
+def _reserve_unique_tool_name(preferred_name: str, names: set[str]) -> str:
+    base = _INVALID_TOOL_NAME_CHARS_PATTERN.sub("_", preferred_name)[:_MAX_TOOL_NAME_CHARS]
     name, number = base, 1
     while name in names:
         number += 1
@@ -264,19 +274,19 @@ def _reserve_tool_name(preferred_name: str, names: set[str]) -> str:
     return name
 
 
-def _choose_annotations(kind: OperationKind, sparql: str) -> ToolAnnotations:
+def _choose_tool_annotations(kind: OperationKind, sparql: str) -> ToolAnnotations:
     if kind != "update":
-        return _READ_ONLY_ANNOTATIONS
+        return _READ_ONLY_TOOL_ANNOTATIONS
     keywords = {token.text.upper() for token in tokens(sparql) if token.kind == "word"}
     return ToolAnnotations(
         read_only_hint=False,
-        destructive_hint=not _DESTRUCTIVE_KEYWORDS.isdisjoint(keywords),
+        destructive_hint=not _DESTRUCTIVE_SPARQL_KEYWORDS.isdisjoint(keywords),
         idempotent_hint=False,
         open_world_hint=False,
     )
 
 
-def _binding_schema(binding: ForcedBinding, profile: Profile) -> dict[str, Any]:
+def _variable_argument_schema(binding: ForcedBinding, profile: Profile) -> dict[str, Any]:
     if binding.type == "uri":
         prefixes = ", ".join(f"{prefix}:" for prefix in list(profile.namespaces)[:20])
         json_type, description = "string", f"An IRI, or a name with one of the prefixes {prefixes}"

@@ -39,20 +39,20 @@ from mcp.types import (
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.settings import ClientSettings
 
-from .broker_client import BrokerRouting
+from .broker_client import BrokerRequestBuilder
 from .callers import McpCaller, McpCallerRegistry
 from .errors import ToolRefused, describe_error
 from .limits import McpLimits
 from .subscription import RESOURCE_URI_PREFIX
 from .tools import McpTools, to_json_text
 
-Context = ServerRequestContext[Any]
+McpRequestContext = ServerRequestContext[Any]
 
 logger = logging.getLogger("triplewire.clients.mcp")
 _JSON_MEDIA_TYPE = "application/json"
 
 
-def _build_instructions(*, read_only: bool) -> str:
+def _build_instructions_for_model(*, read_only: bool) -> str:
     updating = "" if read_only else "change it with `update`, "
     return (
         f"A SPARQL event broker with an RDF dataset. Read it with `query`, {updating}and watch it with `subscribe`, "
@@ -66,7 +66,7 @@ class BrokerMcpServer:
 
     def __init__(
         self,
-        addressing: BrokerRouting,
+        addressing: BrokerRequestBuilder,
         settings: ClientSettings,
         authorization: Authorization | None,
         limits: McpLimits,
@@ -74,39 +74,41 @@ class BrokerMcpServer:
         read_only: bool = False,
     ) -> None:
         self.limits = limits
-        self.has_credentials = authorization is not None  # used for callers that send no token
+        self.has_default_credentials = authorization is not None  # used for callers that send no token
         self.tools = McpTools(addressing, limits, read_only=read_only)
-        self._listeners = ResourceListeners(limits)
-        self._callers = McpCallerRegistry(settings, authorization, limits, self._listeners.publish)
-        self.server: Server[None] = Server(
+        self._resource_update_listeners = ResourceUpdateListeners(limits)
+        self._caller_registry = McpCallerRegistry(
+            settings, authorization, limits, self._resource_update_listeners.notify_resource_changed
+        )
+        self.sdk_server: Server[None] = Server(
             "triplewire",
             version=version("triplewire"),
             title="Triplewire",
-            instructions=_build_instructions(read_only=read_only),
+            instructions=_build_instructions_for_model(read_only=read_only),
             lifespan=self._lifespan,
             on_list_tools=self._list_tools,
             on_call_tool=self._call_tool,
             on_list_resources=self._list_resources,
-            on_list_resource_templates=self._list_templates,
+            on_list_resource_templates=self._list_resource_templates,
             on_read_resource=self._read_resource,
             on_subscribe_resource=self._subscribe_resource,
             on_unsubscribe_resource=self._unsubscribe_resource,
-            on_subscriptions_listen=self._listen,
+            on_subscriptions_listen=self._serve_resource_update_stream,
         )
 
-    def close_update_streams(self) -> None:
+    def close_resource_update_streams(self) -> None:
         """End the streams of resource updates, so that clients notice the shutdown."""
-        self._listeners.close()
+        self._resource_update_listeners.close()
 
     async def close(self) -> None:
         """End the streams of resource updates, all subscriptions and all connections."""
-        self.close_update_streams()
-        await self._callers.close()
+        self.close_resource_update_streams()
+        await self._caller_registry.close()
 
     @asynccontextmanager
     async def _lifespan(self, _: Server[None]) -> AsyncIterator[None]:
         async with anyio.create_task_group() as tasks:
-            tasks.start_soon(self._callers.evict_idle_forever)
+            tasks.start_soon(self._caller_registry.evict_idle_callers_periodically)
             try:
                 yield
             finally:
@@ -114,37 +116,39 @@ class BrokerMcpServer:
                 with anyio.move_on_after(5, shield=True):
                     await self.close()
 
-    async def _list_tools(self, _: Context, __: PaginatedRequestParams | None) -> ListToolsResult:
+    async def _list_tools(self, _: McpRequestContext, __: PaginatedRequestParams | None) -> ListToolsResult:
         return ListToolsResult(tools=self.tools.definitions)
 
-    async def _call_tool(self, ctx: Context, params: CallToolRequestParams) -> CallToolResult:
+    async def _call_tool(self, ctx: McpRequestContext, params: CallToolRequestParams) -> CallToolResult:
         try:
             caller = self._identify_caller(ctx)
-            caller.active_calls += 1
+            caller.active_tool_call_count += 1
             try:
-                document = await self.tools.call(caller, params.name, params.arguments or {})
+                document = await self.tools.call_tool(caller, params.name, params.arguments or {})
             finally:
-                caller.active_calls -= 1
+                caller.active_tool_call_count -= 1
         except Exception as error:  # noqa: BLE001 - MCP reports errors as results; internal details are hidden
             return CallToolResult(content=[TextContent(text=_describe_or_log_error(error))], is_error=True)
         return CallToolResult(content=[TextContent(text=to_json_text(document))], structured_content=document)
 
-    async def _list_resources(self, ctx: Context, _: PaginatedRequestParams | None) -> ListResourcesResult:
+    async def _list_resources(
+        self, ctx: McpRequestContext, _: PaginatedRequestParams | None
+    ) -> ListResourcesResult:
         return ListResourcesResult(
             resources=[
                 Resource(
-                    uri=subscription.uri,
+                    uri=subscription.resource_uri,
                     name=subscription.id,
                     title="The results of a subscription",
                     description=subscription.sparql[:1000],
                     mime_type=_JSON_MEDIA_TYPE,
                 )
-                for subscription in self._require_caller(ctx).subscriptions
+                for subscription in self._identify_caller_or_raise_mcp_error(ctx).subscriptions
             ]
         )
 
-    async def _list_templates(
-        self, _: Context, __: PaginatedRequestParams | None
+    async def _list_resource_templates(
+        self, _: McpRequestContext, __: PaginatedRequestParams | None
     ) -> ListResourceTemplatesResult:
         template = ResourceTemplate(
             uri_template=f"{RESOURCE_URI_PREFIX}{{subscription}}{{?since}}",
@@ -155,10 +159,16 @@ class BrokerMcpServer:
         )
         return ListResourceTemplatesResult(resource_templates=[template])
 
-    async def _read_resource(self, ctx: Context, params: ReadResourceRequestParams) -> ReadResourceResult:
+    async def _read_resource(
+        self, ctx: McpRequestContext, params: ReadResourceRequestParams
+    ) -> ReadResourceResult:
         try:
             name, since = _parse_resource_uri(params.uri)
-            document = self._require_caller(ctx).get_subscription(name).read(since, self.limits.rows)
+            document = (
+                self._identify_caller_or_raise_mcp_error(ctx)
+                .get_subscription(name)
+                .read_changes_and_results(since, self.limits.rows)
+            )
         except ToolRefused as error:
             raise MCPError(INVALID_PARAMS, str(error), {"uri": params.uri}) from error
         contents = TextResourceContents(
@@ -166,38 +176,47 @@ class BrokerMcpServer:
         )
         return ReadResourceResult(contents=[contents])
 
-    async def _subscribe_resource(self, ctx: Context, params: SubscribeRequestParams) -> EmptyResult:
-        caller = self._require_caller(ctx)
+    async def _subscribe_resource(
+        self, ctx: McpRequestContext, params: SubscribeRequestParams
+    ) -> EmptyResult:
+        caller = self._identify_caller_or_raise_mcp_error(ctx)
         try:
             subscription = caller.get_subscription(params.uri)
         except ToolRefused as error:
             raise MCPError(INVALID_PARAMS, str(error), {"uri": params.uri}) from error
-        self._listeners.add_session(subscription.uri, ctx.session)
+        self._resource_update_listeners.add_session(subscription.resource_uri, ctx.session)
         if ctx.request is None:
             # A stdio client listens as long as it runs. Over HTTP, the end of a session of these revisions cannot
             # be detected, so its subscriptions may become idle.
-            caller.pin(subscription.id)
+            caller.exempt_from_idle_expiry(subscription.id)
         return EmptyResult()
 
-    async def _unsubscribe_resource(self, ctx: Context, params: UnsubscribeRequestParams) -> EmptyResult:
-        if any(subscription.uri == params.uri for subscription in self._require_caller(ctx).subscriptions):
-            self._listeners.remove_session(params.uri)
+    async def _unsubscribe_resource(
+        self, ctx: McpRequestContext, params: UnsubscribeRequestParams
+    ) -> EmptyResult:
+        if any(
+            subscription.resource_uri == params.uri
+            for subscription in self._identify_caller_or_raise_mcp_error(ctx).subscriptions
+        ):
+            self._resource_update_listeners.remove_session(params.uri)
         return EmptyResult()
 
-    async def _listen(
-        self, ctx: Context, params: SubscriptionsListenRequestParams
+    async def _serve_resource_update_stream(
+        self, ctx: McpRequestContext, params: SubscriptionsListenRequestParams
     ) -> SubscriptionsListenResult:
-        return await self._listeners.listen(ctx, params, self._require_caller(ctx))
+        return await self._resource_update_listeners.serve_update_stream(
+            ctx, params, self._identify_caller_or_raise_mcp_error(ctx)
+        )
 
-    def _require_caller(self, ctx: Context) -> McpCaller:
+    def _identify_caller_or_raise_mcp_error(self, ctx: McpRequestContext) -> McpCaller:
         try:
             return self._identify_caller(ctx)
         except ToolRefused as error:
             raise MCPError(INVALID_PARAMS, str(error)) from error
 
-    def _identify_caller(self, ctx: Context) -> McpCaller:
+    def _identify_caller(self, ctx: McpRequestContext) -> McpCaller:
         header = None if ctx.request is None else ctx.request.headers.get("authorization")
-        return self._callers.get_or_create(None if header is None else _parse_bearer_token(header))
+        return self._caller_registry.get_or_create(None if header is None else _parse_bearer_token(header))
 
 
 def _parse_bearer_token(header: str) -> str:
@@ -236,22 +255,22 @@ def _describe_or_log_error(error: Exception) -> str:
     return message
 
 
-class ResourceListeners:
+class ResourceUpdateListeners:
     """The clients that listen for resource updates: update streams (revision 2026-07-28) and sessions of older revisions.
 
     Only the owner of a subscription is notified of its resource.
     """
 
     def __init__(self, limits: McpLimits) -> None:
-        self._bus = InMemorySubscriptionBus()
-        self._streams = ListenHandler(self._bus, max_subscriptions=limits.sessions)
+        self._notification_bus = InMemorySubscriptionBus()
+        self._update_stream_handler = ListenHandler(self._notification_bus, max_subscriptions=limits.sessions)
         # By resource URI. A resource has one caller, whose most recent session is notified.
-        self._sessions: dict[str, ServerSession] = {}
+        self._sessions_by_resource_uri: dict[str, ServerSession] = {}
 
-    async def publish(self, uri: str, is_gone: bool) -> None:
+    async def notify_resource_changed(self, uri: str, is_gone: bool) -> None:
         """Notify the listeners that a resource has changed. If it is gone, this is its last notification."""
-        await self._bus.publish(ResourceUpdated(uri=uri))
-        session = self._sessions.get(uri)
+        await self._notification_bus.publish(ResourceUpdated(uri=uri))
+        session = self._sessions_by_resource_uri.get(uri)
         if session is not None:
             try:
                 await session.send_resource_updated(uri)
@@ -261,36 +280,38 @@ class ResourceListeners:
         if is_gone:
             self.remove_session(uri)
 
-    async def listen(
+    async def serve_update_stream(
         self, ctx: ServerRequestContext[Any], params: SubscriptionsListenRequestParams, caller: McpCaller
     ) -> SubscriptionsListenResult:
         """Serve one stream of updates for the caller's own subscriptions, until the client ends it."""
-        ids_by_uri = {subscription.uri: subscription.id for subscription in caller.subscriptions}
+        ids_by_uri = {subscription.resource_uri: subscription.id for subscription in caller.subscriptions}
         requested_uris = params.notifications.resource_subscriptions or []
         owned_uris = [uri for uri in requested_uris if uri in ids_by_uri]
         allowed = params.notifications.model_copy(update={"resource_subscriptions": owned_uris})
         with ExitStack() as stack:
             for uri in owned_uris:
-                stack.enter_context(_count_as_listener(caller, ids_by_uri[uri]))
-            return await self._streams(ctx, params.model_copy(update={"notifications": allowed}))
+                stack.enter_context(_count_as_subscription_listener(caller, ids_by_uri[uri]))
+            return await self._update_stream_handler(
+                ctx, params.model_copy(update={"notifications": allowed})
+            )
 
     def add_session(self, uri: str, session: ServerSession) -> None:
         """Register a session of a revision before 2026-07-28 for the updates of a resource."""
-        self._sessions[uri] = session
+        self._sessions_by_resource_uri[uri] = session
 
     def remove_session(self, uri: str) -> None:
         """Stop notifying the session that is registered for a resource."""
-        self._sessions.pop(uri, None)
+        self._sessions_by_resource_uri.pop(uri, None)
 
     def close(self) -> None:
         """End every stream of updates gracefully."""
-        self._streams.close()
+        self._update_stream_handler.close()
 
 
 @contextmanager
-def _count_as_listener(caller: McpCaller, subscription_id: str) -> Iterator[None]:
-    caller.adjust_listener_count(subscription_id, 1)
+def _count_as_subscription_listener(caller: McpCaller, subscription_id: str) -> Iterator[None]:
+    caller.adjust_resource_listener_count(subscription_id, 1)
     try:
         yield
     finally:
-        caller.adjust_listener_count(subscription_id, -1)
+        caller.adjust_resource_listener_count(subscription_id, -1)

@@ -17,7 +17,7 @@ from mcp.server.transport_security import TransportSecuritySettings
 
 from .server import BrokerMcpServer
 
-HTTP_PATH = "/mcp"
+MCP_ENDPOINT_PATH = "/mcp"
 _LOOPBACK_HOSTS = ("127.0.0.1", "localhost", "[::1]")
 
 
@@ -42,7 +42,7 @@ class McpListenAddress:
     def build_security_settings(self) -> TransportSecuritySettings:
         """Return the allowed Host and Origin headers. `:*` stands for any port."""
         loopback_names = _LOOPBACK_HOSTS if self.is_local else ()
-        bound_names = () if self.host in {"0.0.0.0", "::"} else (_format_host(self.host),)  # noqa: S104 - only compared, not bound
+        bound_names = () if self.host in {"0.0.0.0", "::"} else (_format_host_for_url(self.host),)  # noqa: S104 - only compared, not bound
         names = tuple(dict.fromkeys((*loopback_names, *bound_names)))
         return TransportSecuritySettings(
             enable_dns_rebinding_protection=True,
@@ -93,8 +93,8 @@ def serve_stdio(mcp_server: BrokerMcpServer) -> None:
                 lambda: shutdown_tasks.add(asyncio.create_task(_shut_down_and_exit(mcp_server))),
             )
         async with stdio_server() as (read_stream, write_stream):
-            await mcp_server.server.run(
-                read_stream, write_stream, mcp_server.server.create_initialization_options()
+            await mcp_server.sdk_server.run(
+                read_stream, write_stream, mcp_server.sdk_server.create_initialization_options()
             )
 
     asyncio.run(serve())
@@ -118,8 +118,8 @@ def serve_http(
         OSError: The address cannot be bound.
     """
     limits = mcp_server.limits
-    app = mcp_server.server.streamable_http_app(
-        streamable_http_path=HTTP_PATH,
+    app = mcp_server.sdk_server.streamable_http_app(
+        streamable_http_path=MCP_ENDPOINT_PATH,
         max_request_body_size=limits.request_bytes,
         session_idle_timeout=limits.idle_s,
         max_sessions=limits.sessions,
@@ -137,8 +137,10 @@ def serve_http(
     )
     listener = _create_listening_socket(address)
     try:
-        on_ready(f"http://{_format_host(address.host)}:{listener.getsockname()[1]}{HTTP_PATH}")
-        _GracefulUvicornServer(config, mcp_server.close_update_streams).run(sockets=[listener])
+        on_ready(
+            f"http://{_format_host_for_url(address.host)}:{listener.getsockname()[1]}{MCP_ENDPOINT_PATH}"
+        )
+        _GracefulUvicornServer(config, mcp_server.close_resource_update_streams).run(sockets=[listener])
     finally:
         listener.close()
 
@@ -150,5 +152,5 @@ def _create_listening_socket(listen_address: McpListenAddress) -> socket.socket:
     return socket.create_server(address[:2], family=family, backlog=128)
 
 
-def _format_host(host: str) -> str:
+def _format_host_for_url(host: str) -> str:
     return f"[{host}]" if ":" in host else host

@@ -20,7 +20,7 @@ from triplewire.clients.live_query import LiveQuery
 
 from .errors import ToolRefused, describe_error
 from .limits import McpLimits
-from .truncation import json_size, take_within_limits
+from .truncation import json_size_bytes, take_rows_within_limits
 
 # Literals that need no quotes (SPARQL 1.1 Query, 19.8: signed INTEGER, DECIMAL and DOUBLE, and BooleanLiteral).
 _UNQUOTED_LITERAL_PATTERNS = {
@@ -33,22 +33,22 @@ RESOURCE_URI_PREFIX = "triplewire://subscriptions/"
 
 
 @dataclass(frozen=True, slots=True)
-class FormattedChange:
+class FormattedResultsChange:
     """The rows that one notification added and removed, formatted for display."""
 
-    number: int
+    sequence_number: int
     timestamp: str
-    added: list[list[str | None]]
-    removed: list[list[str | None]]
-    follows_reconnect: bool = False  # combines all changes made while the connection was lost
+    added_rows: list[list[str | None]]
+    removed_rows: list[list[str | None]]
+    is_first_after_reconnect: bool = False  # combines all changes made while the connection was lost
 
     @property
     def row_count(self) -> int:
         """The number of added and removed rows."""
-        return len(self.added) + len(self.removed)
+        return len(self.added_rows) + len(self.removed_rows)
 
 
-class ChangeHistory:
+class ResultsChangeHistory:
     """The recent changes of a subscription, limited to `max_changes` changes and `max_rows` rows in total.
 
     Changes are numbered from 1, and 0 stands for the initial results. A reader asks for the changes after a
@@ -59,32 +59,36 @@ class ChangeHistory:
     def __init__(self, max_changes: int, max_rows: int) -> None:
         self._max_changes = max_changes
         self._max_rows = max_rows
-        self._changes: deque[FormattedChange] = deque()
-        self._row_count = 0
-        self.last_number = 0
+        self._changes: deque[FormattedResultsChange] = deque()
+        self._stored_row_count = 0
+        self.last_sequence_number = 0
 
-    def add(self, change: FormattedChange) -> None:
+    def add(self, change: FormattedResultsChange) -> None:
         """Append the change with the next number, and drop the oldest changes beyond the limits."""
-        assert change.number == self.last_number + 1
-        self.last_number = change.number
+        assert change.sequence_number == self.last_sequence_number + 1
+        self.last_sequence_number = change.sequence_number
         self._changes.append(change)
-        self._row_count += change.row_count
-        while self._changes and (len(self._changes) > self._max_changes or self._row_count > self._max_rows):
-            self._row_count -= self._changes.popleft().row_count
+        self._stored_row_count += change.row_count
+        while self._changes and (
+            len(self._changes) > self._max_changes or self._stored_row_count > self._max_rows
+        ):
+            self._stored_row_count -= self._changes.popleft().row_count
 
-    def skip_change(self) -> None:
+    def skip_oversized_change(self) -> None:
         """Count a change that is too large to store, and drop all earlier ones. Readers see a gap."""
         self._changes.clear()
-        self._row_count = 0
-        self.last_number += 1
+        self._stored_row_count = 0
+        self.last_sequence_number += 1
 
-    def changes_after(self, number: int) -> Iterator[FormattedChange]:
+    def changes_after(self, number: int) -> Iterator[FormattedResultsChange]:
         """Return the stored changes after a number, in order."""
-        return (change for change in self._changes if change.number > number)
+        return (change for change in self._changes if change.sequence_number > number)
 
-    def describe_gap(self, number: int) -> dict[str, Any] | None:
+    def describe_dropped_changes(self, number: int) -> dict[str, Any] | None:
         """Return the range of changes after a number that are no longer stored, or None if all are stored."""
-        first_stored = next((change.number for change in self.changes_after(number)), self.last_number + 1)
+        first_stored = next(
+            (change.sequence_number for change in self.changes_after(number)), self.last_sequence_number + 1
+        )
         if first_stored <= number + 1:
             return None
         return {
@@ -117,38 +121,42 @@ class McpSubscription(Callbacks):
         super().__init__()
         self.id = subscription_id
         self.sparql = sparql
-        self.url = url
-        self.live: LiveQuery | None = None
+        self.broker_websocket_url = url
+        self.broker_subscription: LiveQuery | None = None
         self.end_reason: str | None = None
         self._limits = limits
         self._on_change = on_change
-        self._history = ChangeHistory(limits.history_changes, limits.history_rows)
-        self._last_read_number = 0
+        self._change_history = ResultsChangeHistory(limits.history_changes, limits.history_rows)
+        self._last_read_sequence_number = 0
         self._disconnected_at: str | None = None
         self._has_reconnected = False
-        self._wakeup = asyncio.Event()
+        self._reader_wakeup_event = asyncio.Event()
 
     @property
-    def uri(self) -> str:
+    def resource_uri(self) -> str:
         """The URI of the subscription's resource."""
         return f"{RESOURCE_URI_PREFIX}{self.id}"
 
     @property
     def exceeds_row_limit(self) -> bool:
         """Whether the results have more rows than a subscription may have."""
-        return self._count_rows() > self._limits.subscription_rows
+        return self._count_result_rows() > self._limits.subscription_rows
 
     def on_notification(self, notification: Notification) -> None:
         """Add a notification to the history, and wake the readers."""
         delta = notification.delta
-        number = self._history.last_number + 1
+        number = self._change_history.last_sequence_number + 1
         if delta.added.total() + delta.removed.total() > self._limits.history_rows:
-            self._history.skip_change()
+            self._change_history.skip_oversized_change()
         else:
             added, removed = _format_rows(delta.added.elements()), _format_rows(delta.removed.elements())
-            self._history.add(
-                FormattedChange(
-                    number, _current_timestamp(), added, removed, follows_reconnect=self._has_reconnected
+            self._change_history.add(
+                FormattedResultsChange(
+                    number,
+                    _current_timestamp(),
+                    added,
+                    removed,
+                    is_first_after_reconnect=self._has_reconnected,
                 )
             )
         self._has_reconnected = False
@@ -178,65 +186,70 @@ class McpSubscription(Callbacks):
 
     async def wait_for_change(self, since: int | None, timeout_s: float) -> None:
         """Wait until there is a change after `since`, the subscription has ended, or the timeout has passed."""
-        start_after = self._last_read_number if since is None else since
+        start_after = self._last_read_sequence_number if since is None else since
         try:
             async with asyncio.timeout(timeout_s):
-                while self._history.last_number <= start_after and self.end_reason is None:
-                    self._wakeup.clear()
-                    await self._wakeup.wait()
+                while self._change_history.last_sequence_number <= start_after and self.end_reason is None:
+                    self._reader_wakeup_event.clear()
+                    await self._reader_wakeup_event.wait()
         except TimeoutError:
             return
 
     def read_initial_results(self, max_rows: int) -> dict[str, Any]:
         """Return the response of the `subscribe` tool, and mark all changes so far as read."""
-        self._last_read_number = self._history.last_number
+        self._last_read_sequence_number = self._change_history.last_sequence_number
         return {
             "subscription": self.id,
-            "resource": self.uri,
-            "vars": list(self._variables()),
-            "number": self._history.last_number,
-            **self._build_results(max_rows, self._limits.answer_bytes),
+            "resource": self.resource_uri,
+            "vars": list(self._result_variables()),
+            "number": self._change_history.last_sequence_number,
+            **self._build_current_results_json(max_rows, self._limits.answer_bytes),
         }
 
-    def read(self, since: int | None, max_rows: int) -> dict[str, Any]:
+    def read_changes_and_results(self, since: int | None, max_rows: int) -> dict[str, Any]:
         """Return the current results and the changes after `since`, or after the last read if `since` is None.
 
         Raises:
             ToolRefused: There is no change with that number yet.
         """
-        start_after = self._last_read_number if since is None else since
-        if not 0 <= start_after <= self._history.last_number:
+        start_after = self._last_read_sequence_number if since is None else since
+        if not 0 <= start_after <= self._change_history.last_sequence_number:
             raise ToolRefused(
-                f"since: expected a number from 0 to {self._history.last_number}, not {start_after}"
+                f"since: expected a number from 0 to {self._change_history.last_sequence_number}, not {start_after}"
             )
-        changes, gap = self._build_changes(start_after, max_rows)
-        last_included = changes[-1]["number"] if changes else self._history.last_number
+        changes, gap = self._build_changes_json(start_after, max_rows)
+        last_included = changes[-1]["number"] if changes else self._change_history.last_sequence_number
         if since is None:
-            self._last_read_number = last_included
+            self._last_read_sequence_number = last_included
         document: dict[str, Any] = {
             "subscription": self.id,
             "state": self._describe_state(),
             "since": start_after,
             "number": last_included,
-            "vars": list(self._variables()),
+            "vars": list(self._result_variables()),
             "changes": changes,
         }
         if gap is not None:
             document["gap"] = gap
-        if last_included < self._history.last_number:
-            document["more"] = f"Changes up to {self._history.last_number} are waiting: read again."
+        if last_included < self._change_history.last_sequence_number:
+            document["more"] = (
+                f"Changes up to {self._change_history.last_sequence_number} are waiting: read again."
+            )
         if self.end_reason is not None:
             document["ended"] = self.end_reason
-        return {**document, "answer": self._build_results(max_rows, self._limits.answer_bytes // 2)}
+        return {
+            **document,
+            "answer": self._build_current_results_json(max_rows, self._limits.answer_bytes // 2),
+        }
 
-    def _build_changes(
+    def _build_changes_json(
         self, start_after: int, max_rows: int
     ) -> tuple[list[dict[str, Any]], dict[str, Any] | None]:
-        gap = self._history.describe_gap(start_after)
+        gap = self._change_history.describe_dropped_changes(start_after)
         remaining_bytes, remaining_rows = self._limits.answer_bytes // 2, min(max_rows, self._limits.rows)
         documents: list[dict[str, Any]] = []
-        for change in self._history.changes_after(start_after):
-            document, used_bytes = _build_change_document(change, remaining_rows, remaining_bytes)
+        for change in self._change_history.changes_after(start_after):
+            document, used_bytes = _build_change_json_object(change, remaining_rows, remaining_bytes)
             is_complete = len(document["added"]) + len(document["removed"]) == change.row_count
             if documents and not is_complete:
                 break  # the next read starts with this change
@@ -245,11 +258,13 @@ class McpSubscription(Callbacks):
             remaining_rows -= change.row_count
         return documents, gap
 
-    def _build_results(self, max_rows: int, max_bytes: int) -> dict[str, Any]:
-        count = self._count_rows()
+    def _build_current_results_json(self, max_rows: int, max_bytes: int) -> dict[str, Any]:
+        count = self._count_result_rows()
         row_limit = min(max_rows, self._limits.rows)
-        all_rows = () if self.live is None else self.live.results.rows.elements()
-        included_rows, _ = take_within_limits(map(format_row, all_rows), row_limit, max_bytes)
+        all_rows = (
+            () if self.broker_subscription is None else self.broker_subscription.results.rows.elements()
+        )
+        included_rows, _ = take_rows_within_limits(map(format_row, all_rows), row_limit, max_bytes)
         document: dict[str, Any] = {"rows": included_rows, "count": count}
         if len(included_rows) < count:
             document["note"] = (
@@ -266,14 +281,14 @@ class McpSubscription(Callbacks):
             else f"connection lost at {self._disconnected_at}, reconnecting"
         )
 
-    def _variables(self) -> tuple[str, ...]:
-        return () if self.live is None else self.live.results.vars
+    def _result_variables(self) -> tuple[str, ...]:
+        return () if self.broker_subscription is None else self.broker_subscription.results.vars
 
-    def _count_rows(self) -> int:
-        return 0 if self.live is None else self.live.results.rows.total()
+    def _count_result_rows(self) -> int:
+        return 0 if self.broker_subscription is None else self.broker_subscription.results.rows.total()
 
     def _notify_readers(self) -> None:
-        self._wakeup.set()
+        self._reader_wakeup_event.set()
         self._on_change()
 
 
@@ -281,21 +296,28 @@ def _format_rows(rows: Iterable[Row]) -> list[list[str | None]]:
     return [format_row(row) for row in rows]
 
 
-def _build_change_document(
-    change: FormattedChange, max_rows: int, max_bytes: int
+def _build_change_json_object(
+    change: FormattedResultsChange, max_rows: int, max_bytes: int
 ) -> tuple[dict[str, Any], int]:
     """Return the JSON object for a change, with its rows truncated to the limits, and the object's size in bytes."""
-    document: dict[str, Any] = {"number": change.number, "at": change.timestamp, "added": [], "removed": []}
-    if change.follows_reconnect:
+    document: dict[str, Any] = {
+        "number": change.sequence_number,
+        "at": change.timestamp,
+        "added": [],
+        "removed": [],
+    }
+    if change.is_first_after_reconnect:
         document["after_loss"] = "All that changed while the connection was lost, as one change."
-    max_bytes -= json_size(document)
-    document["added"], used_bytes = take_within_limits(change.added, max_rows, max_bytes)
-    document["removed"], _ = take_within_limits(
-        change.removed, max_rows - len(document["added"]), max_bytes - used_bytes
+    max_bytes -= json_size_bytes(document)
+    document["added"], used_bytes = take_rows_within_limits(change.added_rows, max_rows, max_bytes)
+    document["removed"], _ = take_rows_within_limits(
+        change.removed_rows, max_rows - len(document["added"]), max_bytes - used_bytes
     )
     if len(document["added"]) + len(document["removed"]) < change.row_count:
-        document["note"] = f"Cut: {len(change.added)} rows were added and {len(change.removed)} removed."
-    return document, json_size(document) + 1
+        document["note"] = (
+            f"Cut: {len(change.added_rows)} rows were added and {len(change.removed_rows)} removed."
+        )
+    return document, json_size_bytes(document) + 1
 
 
 def _current_timestamp() -> str:

@@ -14,21 +14,21 @@ from mcp.types import Tool
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import Query, Update
-from triplewire.clients.application import AddressedOperation
+from triplewire.clients.application import OperationWithEndpoint
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.explanation import explain_query
 
-from .broker_client import BrokerRouting
+from .broker_client import BrokerRequestBuilder
 from .callers import McpCaller
 from .errors import ToolRefused
 from .limits import McpLimits
-from .schemas import ProfileTool, base_tools, profile_tools
+from .schemas import JsapOperationTool, define_built_in_tools, define_jsap_operation_tools
 
 ToolHandler = Callable[[McpCaller, dict[str, Any]], Awaitable[dict[str, Any]]]
 _MAX_VALIDATION_ERROR_CHARS = 300
 
 
-def explain_as_dict(query: Query) -> dict[str, Any]:
+def explain_query_as_dict(query: Query) -> dict[str, Any]:
     """Return how a subscription to a query is evaluated (`followed`), and which quad patterns affect it (`touched_by`)."""
     config = SparqlConfig()
     analyze = partial(analyze_query, base_iri=config.base_iri, prefixes=config.prefixes)
@@ -38,30 +38,39 @@ def explain_as_dict(query: Query) -> dict[str, Any]:
 class McpTools:
     """The tools of one broker, and of an application profile if there is one."""
 
-    def __init__(self, routing: BrokerRouting, limits: McpLimits, *, read_only: bool) -> None:
-        self._routing = routing
+    def __init__(self, routing: BrokerRequestBuilder, limits: McpLimits, *, read_only: bool) -> None:
+        self._request_builder = routing
         self._limits = limits
-        base = base_tools(limits, read_only=read_only)
-        profile = routing.application.profile if routing.application is not None else None
+        base = define_built_in_tools(limits, read_only=read_only)
+        profile = routing.jsap_request_builder.profile if routing.jsap_request_builder is not None else None
         names = [tool.name for tool in base]
-        generated = profile_tools(profile, limits, names, read_only=read_only) if profile is not None else []
-        self.definitions: list[Tool] = [*base, *(generated_tool.tool for generated_tool in generated)]
-        self._profile_tools = {generated_tool.tool.name: generated_tool for generated_tool in generated}
-        self._validators = {
+        generated = (
+            define_jsap_operation_tools(profile, limits, names, read_only=read_only)
+            if profile is not None
+            else []
+        )
+        self.definitions: list[Tool] = [
+            *base,
+            *(generated_tool.tool_definition for generated_tool in generated),
+        ]
+        self._jsap_tools_by_name = {
+            generated_tool.tool_definition.name: generated_tool for generated_tool in generated
+        }
+        self._argument_validators_by_tool = {
             tool.name: jsonschema.Draft202012Validator(tool.input_schema) for tool in self.definitions
         }
-        self._handlers: dict[str, ToolHandler] = {
-            "query": self._query,
-            "update": self._update,
-            "subscribe": self._subscribe,
+        self._handlers_by_tool_name: dict[str, ToolHandler] = {
+            "query": self._run_query_tool,
+            "update": self._run_update_tool,
+            "subscribe": self._run_subscribe_tool,
             "read_subscription": self._read_subscription,
             "unsubscribe": self._unsubscribe,
-            "explain": self._explain,
+            "explain": self._run_explain_query_tool,
             "list_streams": self._list_streams,
             "read_stream": self._read_stream,
         }
 
-    async def call(self, caller: McpCaller, name: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def call_tool(self, caller: McpCaller, name: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Run a tool, and return its result.
 
         Raises:
@@ -70,21 +79,25 @@ class McpTools:
             ProfileError: A value does not fit its variable.
             TimeoutError: The call took too long.
         """
-        if name not in self._validators:
-            raise ToolRefused(f"there is no tool {name[:100]!r}; there are {', '.join(self._validators)}")
+        if name not in self._argument_validators_by_tool:
+            raise ToolRefused(
+                f"there is no tool {name[:100]!r}; there are {', '.join(self._argument_validators_by_tool)}"
+            )
         values = dict(arguments)
         self._validate_arguments(name, values)
         # The time that the caller asked to wait for a change does not count against the limit.
         async with asyncio.timeout(self._limits.time_s + values.get("wait_s", 0)):
-            profile_tool = self._profile_tools.get(name)
+            profile_tool = self._jsap_tools_by_name.get(name)
             return await (
-                self._handlers[name](caller, values)
+                self._handlers_by_tool_name[name](caller, values)
                 if profile_tool is None
-                else self._run_profile_tool(caller, profile_tool, values)
+                else self._run_jsap_operation_tool(caller, profile_tool, values)
             )
 
     def _validate_arguments(self, name: str, arguments: dict[str, Any]) -> None:
-        error = jsonschema.exceptions.best_match(self._validators[name].iter_errors(arguments))
+        error = jsonschema.exceptions.best_match(
+            self._argument_validators_by_tool[name].iter_errors(arguments)
+        )
         if error is not None:
             path = ".".join(map(str, error.absolute_path))
             raise ToolRefused(f"{name}: {path and f'{path}: '}{error.message[:_MAX_VALIDATION_ERROR_CHARS]}")
@@ -95,72 +108,76 @@ class McpTools:
                     f"{name}: {argument} has {length} bytes, more than the {self._limits.sparql_bytes} allowed"
                 )
 
-    async def _query(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
-        return await caller.broker.query(
-            self._routing.build_query(arguments["sparql"]), self._row_limit(arguments)
+    async def _run_query_tool(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
+        return await caller.broker_client.query(
+            self._request_builder.build_query(arguments["sparql"]), self._get_requested_row_limit(arguments)
         )
 
-    async def _update(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
-        return await self._send_update(caller, self._routing.build_update(arguments["sparql"]))
+    async def _run_update_tool(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
+        return await self._send_update(caller, self._request_builder.build_update(arguments["sparql"]))
 
-    async def _subscribe(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
-        subscription = await caller.subscribe(self._routing.build_subscription(arguments["sparql"]))
-        return subscription.read_initial_results(self._row_limit(arguments))
+    async def _run_subscribe_tool(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
+        subscription = await caller.subscribe(self._request_builder.build_subscription(arguments["sparql"]))
+        return subscription.read_initial_results(self._get_requested_row_limit(arguments))
 
     async def _read_subscription(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
         subscription = caller.get_subscription(arguments["subscription"])
         since = arguments.get("since")
         if arguments.get("wait_s"):
-            caller.adjust_listener_count(subscription.id, 1)
+            caller.adjust_resource_listener_count(subscription.id, 1)
             try:
                 await subscription.wait_for_change(since, arguments["wait_s"])
             finally:
-                caller.adjust_listener_count(subscription.id, -1)
-        return subscription.read(since, self._row_limit(arguments))
+                caller.adjust_resource_listener_count(subscription.id, -1)
+        return subscription.read_changes_and_results(since, self._get_requested_row_limit(arguments))
 
     async def _unsubscribe(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
         await caller.unsubscribe(arguments["subscription"])
         return {"unsubscribed": True}
 
-    async def _explain(self, _: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
+    async def _run_explain_query_tool(self, _: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
         # This adds the profile's prefixes, if there is a profile.
-        query = self._routing.build_query(arguments["sparql"]).operation
-        return await asyncio.to_thread(explain_as_dict, Query(query.sparql))
+        query = self._request_builder.build_query(arguments["sparql"]).operation
+        return await asyncio.to_thread(explain_query_as_dict, Query(query.sparql))
 
     async def _list_streams(self, caller: McpCaller, _: dict[str, Any]) -> dict[str, Any]:
-        return {"streams": await caller.broker.list_streams(self._routing.streams_url)}
+        return {"streams": await caller.broker_client.list_streams(self._request_builder.streams_url)}
 
     async def _read_stream(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
         count = arguments.get("limit", min(10, self._limits.items))
-        return await caller.broker.read_events(
-            self._routing.streams_url, arguments["stream"], count, arguments.get("last_seen")
+        return await caller.broker_client.read_stream_events(
+            self._request_builder.streams_url, arguments["stream"], count, arguments.get("last_seen")
         )
 
-    async def _run_profile_tool(
-        self, caller: McpCaller, profile_tool: ProfileTool, arguments: dict[str, Any]
+    async def _run_jsap_operation_tool(
+        self, caller: McpCaller, profile_tool: JsapOperationTool, arguments: dict[str, Any]
     ) -> dict[str, Any]:
-        values = {name: arguments[name] for name in profile_tool.entry.forced_bindings if name in arguments}
+        values = {
+            name: arguments[name] for name in profile_tool.jsap_entry.forced_bindings if name in arguments
+        }
         limit = (
-            self._limits.rows if "limit" in profile_tool.entry.forced_bindings else self._row_limit(arguments)
+            self._limits.rows
+            if "limit" in profile_tool.jsap_entry.forced_bindings
+            else self._get_requested_row_limit(arguments)
         )
-        match profile_tool.kind:
+        match profile_tool.operation_kind:
             case "query":
-                return await caller.broker.query(
-                    self._routing.build_query(profile_tool.entry.id, values), limit
+                return await caller.broker_client.query(
+                    self._request_builder.build_query(profile_tool.jsap_entry.id, values), limit
                 )
             case "subscribe":
-                request = self._routing.build_subscription(profile_tool.entry.id, values)
+                request = self._request_builder.build_subscription(profile_tool.jsap_entry.id, values)
                 return (await caller.subscribe(request)).read_initial_results(limit)
             case "update":
                 return await self._send_update(
-                    caller, self._routing.build_update(profile_tool.entry.id, values)
+                    caller, self._request_builder.build_update(profile_tool.jsap_entry.id, values)
                 )
 
-    async def _send_update(self, caller: McpCaller, request: AddressedOperation[Update]) -> dict[str, Any]:
-        await caller.broker.update(request)
+    async def _send_update(self, caller: McpCaller, request: OperationWithEndpoint[Update]) -> dict[str, Any]:
+        await caller.broker_client.update(request)
         return {"updated": True}
 
-    def _row_limit(self, arguments: dict[str, Any]) -> int:
+    def _get_requested_row_limit(self, arguments: dict[str, Any]) -> int:
         rows: int = arguments.get("limit", self._limits.rows)
         return rows
 

@@ -15,17 +15,17 @@ from .limits import McpLimits
 FormattedRow = list[str | None]
 
 
-def json_size(value: object) -> int:
+def json_size_bytes(value: object) -> int:
     """Return the size of a value as JSON, in bytes."""
     return len(json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode("utf-8", "replace"))
 
 
-def take_within_limits(rows: Iterable[Any], max_rows: int, max_bytes: int) -> tuple[list[Any], int]:
+def take_rows_within_limits(rows: Iterable[Any], max_rows: int, max_bytes: int) -> tuple[list[Any], int]:
     """Return the first rows that fit both limits, and their size as JSON in bytes."""
     included: list[Any] = []
     used_bytes = 0
     for row in rows:
-        row_bytes = json_size(row) + 1
+        row_bytes = json_size_bytes(row) + 1
         if len(included) >= max_rows or used_bytes + row_bytes > max_bytes:
             break
         included.append(row)
@@ -42,71 +42,71 @@ def describe_truncation(included: int, total: int, *, at_least: bool = False) ->
     )
 
 
-class TruncatedResults:
+class TruncatingResultsParser:
     """An incremental parser of TSV or N-Triples results that keeps only the rows within the limits."""
 
     def __init__(self, limits: McpLimits, max_rows: int, *, is_triples: bool) -> None:
         self._limits = limits
         self._max_rows = min(max_rows, limits.rows)
-        self._is_triples = is_triples
+        self._is_ntriples_input = is_triples
         self._vars: list[str] | None = None
-        self._boolean: bool | None = None
+        self._ask_result: bool | None = None
         self._included_rows: list[Any] = []
-        self._used_bytes = 0
-        self._row_count = 0
-        self._is_full = False
+        self._output_size_bytes = 0
+        self._total_row_count = 0
+        self._is_byte_limit_reached = False
         self._partial_line = bytearray()
-        self._scanned_bytes = 0
+        self._input_size_bytes = 0
 
     def feed(self, chunk: bytes) -> bool:
         """Parse a chunk of the response body. Return False once the limit of scanned bytes is exceeded."""
-        self._scanned_bytes += len(chunk)
+        self._input_size_bytes += len(chunk)
         self._partial_line += chunk
         *lines, partial_line = self._partial_line.split(b"\n")
         self._partial_line = bytearray(partial_line)
         for line in lines:
-            self._handle_line(bytes(line))
-        return self._scanned_bytes <= self._limits.scanned_bytes
+            self._parse_line(bytes(line))
+        return self._input_size_bytes <= self._limits.scanned_bytes
 
-    def build_document(self, *, is_complete: bool) -> dict[str, Any]:
+    def build_results_json(self, *, is_complete: bool) -> dict[str, Any]:
         """Return the results as a JSON object. `is_complete` says whether the entire body was fed."""
         if self._partial_line and is_complete:
-            self._handle_line(bytes(self._partial_line))
-        if self._boolean is not None:
-            return {"boolean": self._boolean}
+            self._parse_line(bytes(self._partial_line))
+        if self._ask_result is not None:
+            return {"boolean": self._ask_result}
         document: dict[str, Any] = (
             {"triples": self._included_rows}
-            if self._is_triples
+            if self._is_ntriples_input
             else {"vars": self._vars or [], "rows": self._included_rows}
         )
-        document["count"] = self._row_count
-        if not is_complete or len(self._included_rows) < self._row_count:
+        document["count"] = self._total_row_count
+        if not is_complete or len(self._included_rows) < self._total_row_count:
             document["count_is_exact"] = is_complete
             document["note"] = describe_truncation(
-                len(self._included_rows), self._row_count, at_least=not is_complete
+                len(self._included_rows), self._total_row_count, at_least=not is_complete
             )
         return document
 
-    def _handle_line(self, line: bytes) -> None:
-        if self._vars is None and not self._is_triples:
+    def _parse_line(self, line: bytes) -> None:
+        if self._vars is None and not self._is_ntriples_input:
             if line in {b"true", b"false"}:  # the result of ASK; variables would start with a question mark
-                self._boolean = line == b"true"
+                self._ask_result = line == b"true"
             names = line.decode("utf-8", "replace").split("\t") if line else []
             self._vars = [name.removeprefix("?") for name in names]
             return
-        if self._is_triples and not line:
+        if self._is_ntriples_input and not line:
             return
-        self._row_count += 1
-        if self._is_full or len(self._included_rows) >= self._max_rows:
+        self._total_row_count += 1
+        if self._is_byte_limit_reached or len(self._included_rows) >= self._max_rows:
             return
         row = self._parse_row(line.decode("utf-8", "replace"))
-        self._used_bytes += json_size(row) + 1
-        if self._used_bytes > self._limits.answer_bytes:
-            self._is_full = True
+        self._output_size_bytes += json_size_bytes(row) + 1
+        if self._output_size_bytes > self._limits.answer_bytes:
+            self._is_byte_limit_reached = True
         else:
             self._included_rows.append(row)
 
     def _parse_row(self, line: str) -> str | FormattedRow:
-        if self._is_triples:
+        if self._is_ntriples_input:
             return line
         return [cell or None for cell in line.split("\t")] if self._vars else []

@@ -29,15 +29,15 @@ except ImportError as missing:
 logger = logging.getLogger("triplewire.clients.mqtt")
 
 MAX_PACKET_BYTES = 268_435_455  # MQTT 5, 1.5.5
-_UNSUPPORTED_PROTOCOL_VERSION = 0x84
+_UNSUPPORTED_VERSION_REASON_CODE = 0x84
 _MAX_PACKETS_PER_READ = 200
-_V5_PROBE_TIMEOUT_S = 5.0  # some 3.1.1 servers never answer the CONNECT packet of MQTT 5
-_CANCEL_GRACE_S = 2.0
+_MQTT5_CONNECT_PROBE_TIMEOUT_S = 5.0  # some 3.1.1 servers never answer the CONNECT packet of MQTT 5
+_CONNECT_CANCEL_GRACE_S = 2.0
 
-OnMessage = Callable[["MqttClient", MQTTMessage], None]
+MqttMessageCallback = Callable[["MqttClient", MQTTMessage], None]
 
 
-class NoConnack(aiomqtt.MqttError):
+class MissingConnackError(aiomqtt.MqttError):
     """The server accepted the TCP connection, but did not answer CONNECT."""
 
 
@@ -46,45 +46,45 @@ class MqttClient(aiomqtt.Client):
 
     Attributes:
         is_v5: Whether the connection uses MQTT 5.
-        has_session: Whether the server resumed an existing session.
+        has_resumed_session: Whether the server resumed an existing session.
         max_packet_bytes: The size of the largest packet that the server accepts.
         disconnect_reason: Why the connection ended, if that is known.
     """
 
     def __init__(
-        self, settings: MqttSettings, timeout_s: float, on_message: OnMessage | None, *, is_v5: bool
+        self, settings: MqttSettings, timeout_s: float, on_message: MqttMessageCallback | None, *, is_v5: bool
     ) -> None:
-        session: dict[str, Any] = {"clean_session": settings.clean_session or not settings.client}
+        session: dict[str, Any] = {"clean_session": settings.clean_session or not settings.client_id}
         if is_v5:
             properties = Properties(PacketTypes.CONNECT)  # type: ignore[no-untyped-call]
             properties.ReceiveMaximum = settings.in_flight
-            properties.SessionExpiryInterval = settings.session_s
-            session = {"clean_start": not settings.client, "properties": properties}
+            properties.SessionExpiryInterval = settings.session_expiry_s
+            session = {"clean_start": not settings.client_id, "properties": properties}
         super().__init__(
             settings.host,
             settings.port,
             username=settings.username,
             password=settings.read_password(),
-            identifier=settings.client,
+            identifier=settings.client_id,
             timeout=timeout_s,
             protocol=aiomqtt.ProtocolVersion.V5 if is_v5 else aiomqtt.ProtocolVersion.V311,
-            tls_context=settings.tls.create_context() if settings.tls else None,
+            tls_context=settings.tls.create_ssl_context() if settings.tls else None,
             **session,
         )
         self.is_v5 = is_v5
-        self.has_session = False
+        self.has_resumed_session = False
         self.max_packet_bytes = MAX_PACKET_BYTES
         self.disconnect_reason: ReasonCode | None = None
         self._message_handler = on_message
         self._is_connecting = False
-        self._received_count = 0
-        self._acknowledgements: dict[int, asyncio.Future[ReasonCode]] = {}
+        self._received_message_count = 0
+        self._puback_futures_by_packet_id: dict[int, asyncio.Future[ReasonCode]] = {}
         self._client.manual_ack_set(True)
-        self._read_packet = self._client.loop_read
-        self._client.loop_read = self._read_available  # type: ignore[method-assign]
+        self._original_paho_loop_read = self._client.loop_read
+        self._client.loop_read = self._read_available_packets  # type: ignore[method-assign]
 
     @property
-    def closed(self) -> asyncio.Future[None]:
+    def closed_future(self) -> asyncio.Future[None]:
         """A future that is done when the connection has ended."""
         return self._disconnected
 
@@ -98,13 +98,13 @@ class MqttClient(aiomqtt.Client):
         self._is_connecting = True
         try:
             # If it is cancelled while it connects, aiomqtt leaves a socket behind.
-            await finish_before_cancel(self.__aenter__(), _CANCEL_GRACE_S)
+            await finish_before_cancel(self.__aenter__(), _CONNECT_CANCEL_GRACE_S)
         except BaseException as error:
             self._is_connecting = False
             is_silent = type(error) is aiomqtt.MqttError and self._client.socket() is not None
             await self._close_socket()
             if is_silent:
-                raise NoConnack("the server did not answer CONNECT in time") from error
+                raise MissingConnackError("the server did not answer CONNECT in time") from error
             raise
         self._is_connecting = False
 
@@ -125,10 +125,10 @@ class MqttClient(aiomqtt.Client):
     ) -> asyncio.Future[ReasonCode]:
         """Publish a message with QoS 1, and return a future for the reason code of its PUBACK.
 
-        The future never completes if the connection ends first, so wait for `closed` as well.
+        The future never completes if the connection ends first, so wait for `closed_future` as well.
         """
         packet_id = self._client.publish(topic, payload, 1, retain, properties).mid
-        acknowledgement = self._acknowledgements[packet_id] = self._loop.create_future()
+        acknowledgement = self._puback_futures_by_packet_id[packet_id] = self._loop.create_future()
         return acknowledgement
 
     async def _close_socket(self) -> None:
@@ -137,19 +137,19 @@ class MqttClient(aiomqtt.Client):
         if self._disconnected.done() and not self._disconnected.cancelled():
             self._disconnected.exception()  # otherwise asyncio logs that the exception was never retrieved
 
-    def _read_available(self, max_packets: int = 1) -> MQTTErrorCode:
+    def _read_available_packets(self, max_packets: int = 1) -> MQTTErrorCode:
         """Read the messages that have arrived. paho alone reads one per iteration of the event loop."""
         for _ in range(_MAX_PACKETS_PER_READ):
-            previous_count = self._received_count
-            result = self._read_packet(max_packets)
-            if result != MQTT_ERR_SUCCESS or self._received_count == previous_count:
+            previous_count = self._received_message_count
+            result = self._original_paho_loop_read(max_packets)
+            if result != MQTT_ERR_SUCCESS or self._received_message_count == previous_count:
                 break
         return result
 
     def _on_connect(
         self, client: Any, userdata: Any, flags: Any, reason_code: ReasonCode, properties: Any = None
     ) -> None:
-        self.has_session = flags.session_present
+        self.has_resumed_session = flags.session_present
         self.max_packet_bytes = getattr(properties, "MaximumPacketSize", MAX_PACKET_BYTES)
         super()._on_connect(client, userdata, flags, reason_code, properties)
 
@@ -158,12 +158,14 @@ class MqttClient(aiomqtt.Client):
     ) -> None:
         self.disconnect_reason = reason_code
         if self._is_connecting and not self._connected.done():
-            self._connected.set_exception(NoConnack("the server closed the connection after CONNECT"))
+            self._connected.set_exception(
+                MissingConnackError("the server closed the connection after CONNECT")
+            )
         elif not self._connected.cancelled():
             super()._on_disconnect(client, userdata, flags, reason_code, properties)
 
     def _on_message(self, client: Any, userdata: Any, message: MQTTMessage) -> None:  # noqa: ARG002
-        self._received_count += 1
+        self._received_message_count += 1
         if self._message_handler is not None:
             self._message_handler(self, message)
 
@@ -175,19 +177,21 @@ class MqttClient(aiomqtt.Client):
         reason_code: ReasonCode,
         properties: Any,  # noqa: ARG002
     ) -> None:
-        acknowledgement = self._acknowledgements.pop(mid, None)
+        acknowledgement = self._puback_futures_by_packet_id.pop(mid, None)
         if acknowledgement is not None and not acknowledgement.done():
             acknowledgement.set_result(reason_code)
 
 
-class MqttDialer:
+class MqttConnectionFactory:
     """A factory of connections to one server, which falls back from MQTT 5 to 3.1.1."""
 
-    def __init__(self, settings: MqttSettings, timeout_s: float, on_message: OnMessage | None = None) -> None:
+    def __init__(
+        self, settings: MqttSettings, timeout_s: float, on_message: MqttMessageCallback | None = None
+    ) -> None:
         self._settings = settings
         self._timeout_s = timeout_s
         self._on_message = on_message
-        self._has_used_v5 = False
+        self._has_connected_with_mqtt5 = False
 
     async def connect(self) -> MqttClient:
         """Open a new connection.
@@ -196,30 +200,34 @@ class MqttDialer:
             aiomqtt.MqttError: If the server is unreachable or refuses the client.
             OSError: If the file of a certificate or of the password cannot be read.
         """
-        version = self._settings.version
+        version = self._settings.protocol_version
         if version != "auto":
-            return await self._connect(self._timeout_s, is_v5=version == "5")
-        timeout_s = self._timeout_s if self._has_used_v5 else min(self._timeout_s, _V5_PROBE_TIMEOUT_S)
+            return await self._connect_with_protocol_version(self._timeout_s, is_v5=version == "5")
+        timeout_s = (
+            self._timeout_s
+            if self._has_connected_with_mqtt5
+            else min(self._timeout_s, _MQTT5_CONNECT_PROBE_TIMEOUT_S)
+        )
         try:
-            client = await self._connect(timeout_s, is_v5=True)
+            client = await self._connect_with_protocol_version(timeout_s, is_v5=True)
         except aiomqtt.MqttError as error:
-            if not self._may_lack_v5(error):
+            if not self._error_suggests_no_mqtt5_support(error):
                 raise
             logger.info(
                 "MQTT 5 failed at %s:%s (%s); trying 3.1.1", self._settings.host, self._settings.port, error
             )
-            return await self._connect(self._timeout_s, is_v5=False)
-        self._has_used_v5 = True
+            return await self._connect_with_protocol_version(self._timeout_s, is_v5=False)
+        self._has_connected_with_mqtt5 = True
         return client
 
-    async def _connect(self, connect_timeout_s: float, *, is_v5: bool) -> MqttClient:
+    async def _connect_with_protocol_version(self, connect_timeout_s: float, *, is_v5: bool) -> MqttClient:
         client = MqttClient(self._settings, connect_timeout_s, self._on_message, is_v5=is_v5)
         await client.connect()
         client.timeout = self._timeout_s
         return client
 
-    def _may_lack_v5(self, error: aiomqtt.MqttError) -> bool:
-        if isinstance(error, NoConnack):
+    def _error_suggests_no_mqtt5_support(self, error: aiomqtt.MqttError) -> bool:
+        if isinstance(error, MissingConnackError):
             # Some 3.1.1 servers fail to parse the packet. So does a proxy whose MQTT 5 server is restarting.
-            return not self._has_used_v5
-        return isinstance(error, aiomqtt.MqttCodeError) and error.rc == _UNSUPPORTED_PROTOCOL_VERSION
+            return not self._has_connected_with_mqtt5
+        return isinstance(error, aiomqtt.MqttCodeError) and error.rc == _UNSUPPORTED_VERSION_REASON_CODE

@@ -23,10 +23,10 @@ from datetime import UTC, datetime
 from typing import Any
 
 from triplewire.broker.runtime.tasks import finish_before_cancel
-from triplewire.clients.settings import ClientSettings, create_backoff
+from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
 
-from .client import MqttClient, MqttDialer
-from .settings import MqttSettings, strip_share_prefix
+from .client import MqttClient, MqttConnectionFactory
+from .settings import MqttSettings, strip_shared_subscription_prefix
 
 # isort: split
 # These come after `.client`, whose ImportError says what to install.
@@ -36,27 +36,29 @@ from paho.mqtt.subscribeoptions import SubscribeOptions
 
 logger = logging.getLogger("triplewire.clients.mqtt")
 
-_UNUSED_TOPIC = "triplewire/unused"
+_DUMMY_UNSUBSCRIBE_TOPIC = "triplewire/unused"
 
 
 @dataclass(slots=True, eq=False)
 class MqttMessage:
-    """A received MQTT message. `connection_number` identifies the connection on which it last arrived."""
+    """A received MQTT message. `arrival_connection_number` identifies the connection on which it last arrived."""
 
     topic: str
     payload: bytes
     qos: int
     packet_id: int
-    connection_number: int
-    is_done: bool = False
-    is_repeated: bool = False  # an earlier process may have handled it
+    arrival_connection_number: int
+    is_processed: bool = False
+    is_redelivered: bool = False  # an earlier process may have handled it
     received_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     is_retained: bool = False
     is_acknowledged: bool = False
 
 
-class MqttLink:
-    """A subscription that fills `inbox` while `run` runs. The consumer calls `mark_done` for each message, in order.
+class ReconnectingMqttSubscriber:
+    """An MQTT subscriber that stays connected and queues the received messages while `run` runs.
+
+    The consumer calls `mark_message_processed` for each message, in order.
 
     Args:
         settings: The server, the session and the topic filters.
@@ -74,23 +76,25 @@ class MqttLink:
         is_subscribed: bool = False,
     ) -> None:
         client_settings = client_settings or ClientSettings()
-        self.inbox: asyncio.Queue[MqttMessage] = asyncio.Queue()
-        self.connected = asyncio.Event()
+        self.received_message_queue: asyncio.Queue[MqttMessage] = asyncio.Queue()
+        self.connected_event = asyncio.Event()
         self.is_subscribed = is_subscribed
-        self.lost_count = 0  # messages of QoS 0
-        self.repeated_count = 0
-        self.last_error = ""  # why there is no connection
+        self.dropped_qos0_message_count = 0  # messages of QoS 0
+        self.duplicate_message_count = 0
+        self.last_connection_error = ""  # why there is no connection
         self._settings = settings
-        self._filters = [strip_share_prefix(topic) for topic in settings.topics]
-        self._stale_topics = list(stale_topics)
-        self._has_logged_stale_topic = False
-        self._backoff = create_backoff(client_settings)
-        self._dialer = MqttDialer(settings, client_settings.timeout_s, self._receive)
-        self._connection_number = 0
+        self._topic_filters = [strip_shared_subscription_prefix(topic) for topic in settings.topics]
+        self._old_topics_to_unsubscribe = list(stale_topics)
+        self._has_logged_unexpected_topic = False
+        self._reconnect_backoff = create_reconnect_backoff(client_settings)
+        self._connection_factory = MqttConnectionFactory(
+            settings, client_settings.timeout_s, self._handle_received_message
+        )
+        self._connection_attempt_number = 0
         self._client: MqttClient | None = None
         self._messages_by_packet_id: dict[int, MqttMessage] = {}
         # The most recently processed messages, whose acknowledgements may not have arrived.
-        self._recently_processed: deque[MqttMessage] = deque()
+        self._recently_processed_messages: deque[MqttMessage] = deque()
 
     async def run(self) -> None:
         """Connect and reconnect until cancelled.
@@ -102,60 +106,60 @@ class MqttLink:
         while True:
             started_at = loop.time()
             try:
-                await self._stay_connected()
+                await self._connect_and_wait_until_closed()
             except aiomqtt.MqttError as error:
                 # Log a string: a stored log record would keep the error's frames alive, and the socket in them.
-                reason = self.last_error = str(error)
+                reason = self.last_connection_error = str(error)
                 logger.warning(
                     "no connection to MQTT at %s:%s: %s", self._settings.host, self._settings.port, reason
                 )
             # Only a lasting connection resets the delay, because another client may be using the same session.
-            if loop.time() - started_at >= self._backoff.max_s:
-                self._backoff.reset()
-            await asyncio.sleep(self._backoff.next_s())
+            if loop.time() - started_at >= self._reconnect_backoff.max_s:
+                self._reconnect_backoff.reset()
+            await asyncio.sleep(self._reconnect_backoff.next_delay_s())
 
-    def mark_done(self, message: MqttMessage) -> None:
+    def mark_message_processed(self, message: MqttMessage) -> None:
         """Acknowledge a processed message, so that the server can discard it."""
-        message.is_done = True
+        message.is_processed = True
         if message.qos == 0:
             return
-        self._recently_processed.append(message)
-        if len(self._recently_processed) > self._settings.in_flight:
-            oldest = self._recently_processed.popleft()
+        self._recently_processed_messages.append(message)
+        if len(self._recently_processed_messages) > self._settings.in_flight:
+            oldest = self._recently_processed_messages.popleft()
             if self._messages_by_packet_id.get(oldest.packet_id) is oldest:
                 del self._messages_by_packet_id[oldest.packet_id]
         self._acknowledge(message)
 
-    async def _stay_connected(self) -> None:
-        self._connection_number += 1
+    async def _connect_and_wait_until_closed(self) -> None:
+        self._connection_attempt_number += 1
         client = None
         try:
-            client = await self._dialer.connect()
+            client = await self._connection_factory.connect()
             self._set_current_client(client)
             await finish_before_cancel(self._subscribe(client))
             logger.info("connected to MQTT at %s:%s", self._settings.host, self._settings.port)
-            self.connected.set()
-            self.last_error = ""
-            await asyncio.wait({client.closed})
+            self.connected_event.set()
+            self.last_connection_error = ""
+            await asyncio.wait({client.closed_future})
             raise aiomqtt.MqttError(f"the connection was lost: {client.disconnect_reason}")
         finally:
-            self.connected.clear()
+            self.connected_event.clear()
             if client is not None:
                 await self._disconnect(client)
             self._client = None
 
     def _set_current_client(self, client: MqttClient) -> None:
-        if client is not self._client and not client.has_session:
+        if client is not self._client and not client.has_resumed_session:
             self._messages_by_packet_id.clear()  # a new session reuses the packet identifiers
         self._client = client
 
     async def _disconnect(self, client: MqttClient) -> None:
         try:
-            if self._recently_processed and not client.closed.done():
+            if self._recently_processed_messages and not client.closed_future.done():
                 # Closing a socket with unread data discards the last acknowledgements.
                 # The response to this request shows that the server has read them.
                 with contextlib.suppress(aiomqtt.MqttError):
-                    await client.unsubscribe(_UNUSED_TOPIC)
+                    await client.unsubscribe(_DUMMY_UNSUBSCRIBE_TOPIC)
         finally:
             await client.close()
 
@@ -165,71 +169,73 @@ class MqttLink:
         Retained messages are wanted only for a new subscription. MQTT 5 has an option for that (3.8.3.1), whereas
         a 3.1.1 server sends them after every SUBSCRIBE.
         """
-        if not client.is_v5 and client.has_session and self.is_subscribed:
+        if not client.is_v5 and client.has_resumed_session and self.is_subscribed:
             return
         self.is_subscribed = False
         options: Any = 1
         if client.is_v5:
             options = SubscribeOptions(qos=1, retainHandling=SubscribeOptions.RETAIN_SEND_IF_NEW_SUB)
         # Both requests are sent at once: a topic of both the old and the new filter has no subscription in between.
-        requests: list[Any] = [client.unsubscribe(self._stale_topics)] if self._stale_topics else []
+        requests: list[Any] = (
+            [client.unsubscribe(self._old_topics_to_unsubscribe)] if self._old_topics_to_unsubscribe else []
+        )
         requests.append(client.subscribe([(topic, options) for topic in self._settings.topics]))
         codes = (await asyncio.gather(*requests))[-1]
         for topic, code in zip(self._settings.topics, codes, strict=True):
             if code.is_failure:
                 raise aiomqtt.MqttError(f"the broker refuses {topic}: {code}")
-        self._stale_topics = []
+        self._old_topics_to_unsubscribe = []
         self.is_subscribed = True
 
-    def _receive(self, client: MqttClient, message: MQTTMessage) -> None:
+    def _handle_received_message(self, client: MqttClient, message: MQTTMessage) -> None:
         self._set_current_client(client)  # the messages of a session can arrive before `connect` returns
         try:
             topic = message.topic
         except UnicodeDecodeError:
             topic = "\ufffd"
-        if not any(topic_matches_sub(topic_filter, topic) for topic_filter in self._filters):
-            if not self._has_logged_stale_topic:
-                self._has_logged_stale_topic = True
+        if not any(topic_matches_sub(topic_filter, topic) for topic_filter in self._topic_filters):
+            if not self._has_logged_unexpected_topic:
+                self._has_logged_unexpected_topic = True
                 logger.warning(
                     "dropping messages of topics that the settings do not name, such as %.200r", topic
                 )
             client.acknowledge(message.mid, message.qos)
             return
         if message.qos == 0:
-            if self.inbox.qsize() >= self._settings.queue:
-                self.lost_count += 1
+            if self.received_message_queue.qsize() >= self._settings.max_queued_qos0_messages:
+                self.dropped_qos0_message_count += 1
                 return
-        elif self._is_repetition(topic, message):
+        elif self._handle_if_duplicate_message(topic, message):
             return
         received = MqttMessage(
             topic,
             bytes(message.payload),
             message.qos,
             message.mid,
-            self._connection_number,
-            is_repeated=message.dup,
+            self._connection_attempt_number,
+            is_redelivered=message.dup,
             is_retained=bool(message.retain),
         )
         if message.qos:
             self._messages_by_packet_id[message.mid] = received
-        self.inbox.put_nowait(received)
+        self.received_message_queue.put_nowait(received)
 
-    def _is_repetition(self, topic: str, message: MQTTMessage) -> bool:
-        """Recognize a message that still waits in the inbox, or whose acknowledgement was lost."""
+    def _handle_if_duplicate_message(self, topic: str, message: MQTTMessage) -> bool:
+        """Return whether a message duplicates one already received. If that was processed, acknowledge it."""
         original = self._messages_by_packet_id.get(message.mid)
         if original is None or (original.topic, original.payload) != (topic, message.payload):
             return False
         # Some servers omit the DUP flag, but none reuses the identifier of an unacknowledged message.
         if original.is_acknowledged and not message.dup:
             return False
-        self.repeated_count += 1
-        original.connection_number = self._connection_number
-        if original.is_done:
+        self.duplicate_message_count += 1
+        original.arrival_connection_number = self._connection_attempt_number
+        if original.is_processed:
             self._acknowledge(original)
         return True
 
     def _acknowledge(self, message: MqttMessage) -> None:
         # A message of an earlier connection will be sent again, and is acknowledged then.
-        if self._client is not None and message.connection_number == self._connection_number:
+        if self._client is not None and message.arrival_connection_number == self._connection_attempt_number:
             self._client.acknowledge(message.packet_id, message.qos)
-            message.is_acknowledged |= not self._client.closed.done()
+            message.is_acknowledged |= not self._client.closed_future.done()

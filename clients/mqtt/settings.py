@@ -11,12 +11,12 @@ from typing import Any
 
 from triplewire.broker.errors import ProfileError
 from triplewire.jsap.endpoints import parse_port
-from triplewire.jsap.json_members import get_boolean, get_object, get_string, get_strings, join_path
+from triplewire.jsap.json_members import get_boolean, get_object, get_string, get_strings, join_dotted_path
 
-PROFILE_PATH = "extended.mqtt"
+JSAP_MQTT_SECTION_PATH = "extended.mqtt"
 _DEFAULT_PORT, _DEFAULT_TLS_PORT = 1883, 8883
 _DEFAULT_CLIENT_ID = "triplewire-monitoring"
-_SHARE_PREFIX = re.compile(r"^\$(?:share/[^/]+|queue|exclusive)/")
+_SHARED_SUBSCRIPTION_PREFIX = re.compile(r"^\$(?:share/[^/]+|queue|exclusive)/")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,7 +27,7 @@ class MqttTlsFiles:
     certificate: str | None = None
     key: str | None = None
 
-    def create_context(self) -> ssl.SSLContext:
+    def create_ssl_context(self) -> ssl.SSLContext:
         """Create the TLS context. Raise `OSError`, which includes `ssl.SSLError`, if a file is unusable."""
         context = ssl.create_default_context(cafile=self.authority)
         if self.certificate is not None:
@@ -42,37 +42,39 @@ class MqttSettings:
     host: str = "localhost"
     port: int = _DEFAULT_PORT
     topics: tuple[str, ...] = ("#",)  # topic filters, which may contain wildcards
-    client: str = _DEFAULT_CLIENT_ID  # the client ID, which names the session; each adapter needs its own
+    client_id: str = _DEFAULT_CLIENT_ID  # the client ID, which names the session; each adapter needs its own
     username: str | None = None
     password_file: str | None = None
     tls: MqttTlsFiles | None = None
     in_flight: int = 100  # the maximum number of unacknowledged messages
-    queue: int = 10_000  # the maximum number of waiting QoS 0 messages; more are lost and counted
-    session_s: int = 86_400  # how long the server retains messages for a disconnected client
-    version: str = "auto"  # "5", "3.1.1", or "auto": 5 if the server supports it
+    max_queued_qos0_messages: int = (
+        10_000  # the maximum number of waiting QoS 0 messages; more are lost and counted
+    )
+    session_expiry_s: int = 86_400  # how long the server retains messages for a disconnected client
+    protocol_version: str = "auto"  # "5", "3.1.1", or "auto": 5 if the server supports it
     clean_session: bool = False  # for 3.1.1, whose sessions never expire: end the session with the connection
 
     @classmethod
-    def from_profile(cls, extended: Mapping[str, Any]) -> MqttSettings:
+    def from_jsap_profile(cls, extended: Mapping[str, Any]) -> MqttSettings:
         """Read the settings from the `extended` section of an application profile.
 
         Raises:
             ProfileError: A field is invalid.
         """
         section = get_object(extended, "mqtt", "extended")
-        tls = _read_tls_files(get_object(section, "tls", PROFILE_PATH))
+        tls = _read_tls_files(get_object(section, "tls", JSAP_MQTT_SECTION_PATH))
         return cls(
-            host=get_string(section, "host", PROFILE_PATH) or "localhost",
-            port=parse_port(section.get("port"), PROFILE_PATH)
+            host=get_string(section, "host", JSAP_MQTT_SECTION_PATH) or "localhost",
+            port=parse_port(section.get("port"), JSAP_MQTT_SECTION_PATH)
             or (_DEFAULT_TLS_PORT if tls else _DEFAULT_PORT),
-            topics=get_strings(section, "topics", PROFILE_PATH) or ("#",),
-            client=get_string(section, "client", PROFILE_PATH) or _DEFAULT_CLIENT_ID,
-            username=get_string(section, "username", PROFILE_PATH),
-            password_file=get_string(section, "password-file", PROFILE_PATH),
+            topics=get_strings(section, "topics", JSAP_MQTT_SECTION_PATH) or ("#",),
+            client_id=get_string(section, "client", JSAP_MQTT_SECTION_PATH) or _DEFAULT_CLIENT_ID,
+            username=get_string(section, "username", JSAP_MQTT_SECTION_PATH),
+            password_file=get_string(section, "password-file", JSAP_MQTT_SECTION_PATH),
             tls=tls,
             in_flight=_read_positive_int(section, "in-flight", 100, 65_535),
-            queue=_read_positive_int(section, "queue", 10_000, 1_000_000_000),
-            session_s=_read_positive_int(section, "session-s", 86_400, 2**32 - 1),
+            max_queued_qos0_messages=_read_positive_int(section, "queue", 10_000, 1_000_000_000),
+            session_expiry_s=_read_positive_int(section, "session-s", 86_400, 2**32 - 1),
         )
 
     def read_password(self) -> str | None:
@@ -82,13 +84,13 @@ class MqttSettings:
         return Path(self.password_file).read_text(encoding="utf-8-sig").partition("\n")[0]
 
 
-def strip_share_prefix(topic: str) -> str:
+def strip_shared_subscription_prefix(topic: str) -> str:
     """Return a topic filter without the prefix of a shared subscription (MQTT 5, 4.8.2, or one of EMQX's)."""
-    return _SHARE_PREFIX.sub("", topic)
+    return _SHARED_SUBSCRIPTION_PREFIX.sub("", topic)
 
 
 def _read_tls_files(section: Mapping[str, Any]) -> MqttTlsFiles | None:
-    path = join_path(PROFILE_PATH, "tls")
+    path = join_dotted_path(JSAP_MQTT_SECTION_PATH, "tls")
     if not get_boolean(section, "enable", path, default=bool(section)):
         return None
     return MqttTlsFiles(
@@ -102,6 +104,7 @@ def _read_positive_int(section: Mapping[str, Any], name: str, default: int, maxi
     value = section.get(name, default)
     if isinstance(value, bool) or not isinstance(value, int) or not 0 < value <= maximum:
         raise ProfileError(
-            join_path(PROFILE_PATH, name), f"expected an integer from 1 to {maximum}, not {value!r}"
+            join_dotted_path(JSAP_MQTT_SECTION_PATH, name),
+            f"expected an integer from 1 to {maximum}, not {value!r}",
         )
     return value

@@ -20,17 +20,17 @@ from triplewire.broker.runtime.files import write_atomically
 
 from . import plotting
 from .live import Live
-from .plotting import ChartSelection
+from .plotting import ChartDataSelection
 
 logger = logging.getLogger("triplewire.clients")
-_STOP_POLL_INTERVAL_S = 0.5  # how often an idle chart checks whether it was stopped
+_CHART_STOP_POLL_INTERVAL_S = 0.5  # how often an idle chart checks whether it was stopped
 
 
-class CellScreen:
+class NotebookCellChartOutput:
     """The output area of the notebook cell that first shows a chart. Any thread can update it, through its display ID."""
 
     def __init__(self) -> None:
-        self._display_id = uuid.uuid4().hex
+        self._ipython_display_id = uuid.uuid4().hex
         self._is_displayed = False
 
     def show(self, png: bytes, alt_text: str) -> None:
@@ -40,11 +40,11 @@ class CellScreen:
         data = {"image/png": base64.b64encode(png).decode("ascii"), "text/plain": alt_text}
         metadata = {"image/png": {"alt": alt_text}}
         publish: Any = update_display if self._is_displayed else display
-        publish(data, raw=True, metadata=metadata, display_id=self._display_id)
+        publish(data, raw=True, metadata=metadata, display_id=self._ipython_display_id)
         self._is_displayed = True
 
 
-class FileScreen:
+class PngFileChartOutput:
     """A PNG file that is replaced atomically, so that a reader never sees a partial image."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
@@ -98,14 +98,14 @@ def chart(  # noqa: PLR0913 - all but the live query are keyword-only
         ValueError: A variable is not in the query, or `y` is not numeric.
         OSError: The file cannot be written.
     """
-    selection = ChartSelection(x, (y,) if isinstance(y, str) else tuple(y), by, points)
-    if not selection.y or points < 1 or every_s <= 0:
+    selection = ChartDataSelection(x, (y,) if isinstance(y, str) else tuple(y), by, points)
+    if not selection.y_variables or points < 1 or every_s <= 0:
         raise ValueError("y names at least one variable, points is at least 1, and every_s more than 0")
-    screen: CellScreen | FileScreen | None = None
+    screen: NotebookCellChartOutput | PngFileChartOutput | None = None
     if to is not None:
-        screen = FileScreen(to)
+        screen = PngFileChartOutput(to)
     elif in_notebook():
-        screen = CellScreen()
+        screen = NotebookCellChartOutput()
     return Chart(live, selection, screen, title=title, every_s=every_s, size=size)
 
 
@@ -115,44 +115,44 @@ class Chart:
     def __init__(  # noqa: PLR0913 - only called by `chart`
         self,
         live: Live,
-        choice: ChartSelection,
-        screen: CellScreen | FileScreen | None,
+        choice: ChartDataSelection,
+        screen: NotebookCellChartOutput | PngFileChartOutput | None,
         *,
         title: str,
         every_s: float,
         size: tuple[float, float],
     ) -> None:
-        self._live = live
-        self._selection = choice
-        self._screen = screen
+        self._live_query = live
+        self._plotted_variables = choice
+        self._image_output = screen
         self._title = title
-        self._min_interval_s = every_s
+        self._min_redraw_interval_s = every_s
         self._draw_lock = threading.Lock()
-        self._stopped = threading.Event()
+        self._stop_event = threading.Event()
         self._figure = plotting.create_figure(size)
         self.drawn = 0  # the number of times the chart was drawn
         version = live.version
         if live.vars:  # empty results may not name their variables yet
-            choice.validate(choice.select_data(live))
+            choice.validate_variables(choice.select_rows_to_plot(live))
         self.draw()
-        self._thread: threading.Thread | None = None
+        self._redraw_thread: threading.Thread | None = None
         if screen is not None:
             # Use an empty context. Free-threaded Python would copy this cell's, and the images would be attributed
             # to a finished cell.
-            self._thread = threading.Thread(
+            self._redraw_thread = threading.Thread(
                 target=Context().run,
-                args=(self._redraw_on_changes, version),
+                args=(self._redraw_on_result_changes, version),
                 name="triplewire-chart",
                 daemon=True,
             )
-            self._thread.start()
+            self._redraw_thread.start()
 
     def draw(self) -> Figure:
         """Draw and show the current data, and return the figure. Each call reuses the same figure."""
         with self._draw_lock:
-            self._render()
-            if self._screen is not None:
-                self._screen.show(plotting.render_png(self._figure), self._alt_text())
+            self._render_figure()
+            if self._image_output is not None:
+                self._image_output.show(plotting.render_png(self._figure), self._alt_text())
             self.drawn += 1
             return self._figure
 
@@ -163,15 +163,15 @@ class Chart:
             OSError: The file cannot be written.
         """
         with self._draw_lock:
-            self._render()
+            self._render_figure()
             self._figure.savefig(path)
 
     def stop(self) -> None:
         """Stop redrawing. The last image stays."""
-        self._stopped.set()
-        thread = self._thread
+        self._stop_event.set()
+        thread = self._redraw_thread
         if thread is not None and thread is not threading.current_thread():
-            thread.join(_STOP_POLL_INTERVAL_S * 4)
+            thread.join(_CHART_STOP_POLL_INTERVAL_S * 4)
 
     def __enter__(self) -> Self:
         return self
@@ -180,21 +180,21 @@ class Chart:
         self.stop()
 
     def __repr__(self) -> str:
-        state = "stopped" if self._stopped.is_set() or self._live.closed else "live"
-        return f"<Chart of {', '.join(self._selection.y)}: {state}>"
+        state = "stopped" if self._stop_event.is_set() or self._live_query.closed else "live"
+        return f"<Chart of {', '.join(self._plotted_variables.y_variables)}: {state}>"
 
-    def _redraw_on_changes(self, version: int) -> None:
+    def _redraw_on_result_changes(self, version: int) -> None:
         """Redraw until the chart is stopped, once for all changes since the previous image."""
-        while not self._stopped.is_set():
-            was_closed = self._live.closed  # read first, so that the last changes are still drawn
-            latest_version = self._live.changed(version, _STOP_POLL_INTERVAL_S)
+        while not self._stop_event.is_set():
+            was_closed = self._live_query.closed  # read first, so that the last changes are still drawn
+            latest_version = self._live_query.changed(version, _CHART_STOP_POLL_INTERVAL_S)
             if latest_version != version:
                 version = latest_version
                 started_at = time.monotonic()
                 self._try_redraw()
                 duration_s = time.monotonic() - started_at
                 # Draw at most half of the time.
-                self._stopped.wait(max(self._min_interval_s - duration_s, duration_s))
+                self._stop_event.wait(max(self._min_redraw_interval_s - duration_s, duration_s))
             elif was_closed:
                 return
 
@@ -204,24 +204,31 @@ class Chart:
         except Exception:  # the disk is full or the notebook is gone; the next attempt may succeed
             logger.exception("a chart could not be drawn")
 
-    def _render(self) -> None:
-        live, selection = self._live, self._selection
+    def _render_figure(self) -> None:
+        live, selection = self._live_query, self._plotted_variables
         try:
-            data = selection.select_data(live)
+            data = selection.select_rows_to_plot(live)
             series = [] if data.empty else selection.build_series(data)
         except ValueError as error:  # some rows are not numeric; they may be removed again
-            plotting.draw_message(self._figure, str(error))
+            plotting.draw_message_instead_of_plot(self._figure, str(error))
             return
-        labels = ("received at (UTC)" if selection.x is None else selection.x, ", ".join(selection.y))
-        plotting.plot_series(self._figure, series, labels, self._title, self._status_note())
+        labels = (
+            "received at (UTC)" if selection.x_variable is None else selection.x_variable,
+            ", ".join(selection.y_variables),
+        )
+        plotting.plot_series(self._figure, series, labels, self._title, self._connection_status_text())
 
-    def _status_note(self) -> str:
-        live = self._live
+    def _connection_status_text(self) -> str:
+        live = self._live_query
         if live.error is not None:
             return f"ended: {live.error}"
         return "" if live.connected or live.closed else "the connection is lost; reconnecting"
 
     def _alt_text(self) -> str:
         title = f"{self._title}: " if self._title else ""
-        x_name = "the time of arrival" if self._selection.x is None else self._selection.x
-        return f"{title}{', '.join(self._selection.y)} over {x_name}"
+        x_name = (
+            "the time of arrival"
+            if self._plotted_variables.x_variable is None
+            else self._plotted_variables.x_variable
+        )
+        return f"{title}{', '.join(self._plotted_variables.y_variables)} over {x_name}"

@@ -48,24 +48,24 @@ _DATE_TIME_PATTERN: Final = re.compile(
     r"(?:(Z)|([+-])(\d\d):([0-5]\d))?",
     re.ASCII,
 )
-_EPOCH_ORDINAL: Final = date(1970, 1, 1).toordinal()
+_UNIX_EPOCH_DATE_ORDINAL: Final = date(1970, 1, 1).toordinal()
 _NANOSECONDS_PER_SECOND: Final = 1_000_000_000
 
-Terms: TypeAlias = "Sequence[Term | None]"
+ColumnTerms: TypeAlias = "Sequence[Term | None]"
 Number: TypeAlias = int | Decimal | float
 # A term's datatype and text. The datatype is "" for a term that is not a literal, and None means unbound.
-Cell: TypeAlias = tuple[str, str] | None
+DatatypeAndText: TypeAlias = tuple[str, str] | None
 
 _XSD_DECIMAL: Final = f"{XSD}decimal"
 _INTEGER_PATTERN: Final = re.compile(r"[+-]?\d+", re.ASCII)
 _DECIMAL_PATTERN: Final = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)", re.ASCII)
 _DOUBLE_PATTERN: Final = re.compile(r"[+-]?((\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?|INF)|NaN", re.ASCII)
-_BOOLEAN_VALUES: Final = {"true": True, "1": True, "false": False, "0": False}
+_BOOLEAN_BY_LEXICAL_FORM: Final = {"true": True, "1": True, "false": False, "0": False}
 _INT64_BOUND: Final = 2**63
-_MAX_EXACT_INTEGER: Final = 2**53
-_MAX_EXACT_DIGITS: Final = 15  # the decimal digits that a double always preserves
-_MAX_EXACT_EXPONENT: Final = 300
-_NOT_A_TIME: Final = np.iinfo(np.int64).min  # NumPy's representation of NaT
+_MAX_EXACT_DOUBLE_INTEGER: Final = 2**53
+_MAX_EXACT_DOUBLE_DIGITS: Final = 15  # the decimal digits that a double always preserves
+_MAX_EXACT_DOUBLE_EXPONENT: Final = 300
+_NUMPY_NAT_AS_INT64: Final = np.iinfo(np.int64).min  # NumPy's representation of NaT
 
 
 def frame(
@@ -128,7 +128,10 @@ def rows_to_frame(variables: tuple[str, ...], rows: Sequence[Row]) -> pd.DataFra
     index = pd.RangeIndex(len(rows))
     columns: Iterable[Any] = zip(*rows, strict=True) if rows else ([] for _ in variables)
     return pd.DataFrame(
-        {name: pd.Series(build_column(terms), index) for name, terms in zip(variables, columns, strict=True)},
+        {
+            name: pd.Series(build_dataframe_column(terms), index)
+            for name, terms in zip(variables, columns, strict=True)
+        },
         index=index,
         columns=pd.Index(variables, dtype=object),
     )
@@ -158,8 +161,8 @@ def _extract_variables_and_rows(results: Any) -> tuple[tuple[str, ...], Sequence
 class ParsedTimestamp:
     """A timestamp in nanoseconds since 1970: in UTC if it has a time zone, and otherwise in local time."""
 
-    nanoseconds: int
-    has_zone: bool
+    nanoseconds_since_epoch: int
+    has_time_zone: bool
 
     @classmethod
     def parse(cls, text: str) -> ParsedTimestamp | None:
@@ -180,7 +183,7 @@ class ParsedTimestamp:
         ):
             return None
         try:
-            days = date(int(year), int(month), int(day)).toordinal() - _EPOCH_ORDINAL
+            days = date(int(year), int(month), int(day)).toordinal() - _UNIX_EPOCH_DATE_ORDINAL
         except ValueError:
             return None
         epoch_seconds = days * 86400 + seconds - (-offset_s if sign == "-" else offset_s)
@@ -190,11 +193,12 @@ class ParsedTimestamp:
         )
 
 
-def build_column(terms: Terms) -> Any:
+def build_dataframe_column(terms: ColumnTerms) -> Any:
     """Convert the terms of one variable to a pandas or NumPy array of the most specific type."""
-    cells = [None if term is None else _term_to_cell(term) for term in terms]
+    cells = [None if term is None else _term_to_datatype_and_text(term) for term in terms]
     builders = {
-        _COLUMN_BUILDERS.get(datatype) for datatype in {cell[0] for cell in cells if cell is not None}
+        _COLUMN_BUILDERS_BY_DATATYPE.get(datatype)
+        for datatype in {cell[0] for cell in cells if cell is not None}
     }
     if len(builders) == 1:
         (build,) = builders
@@ -204,14 +208,14 @@ def build_column(terms: Terms) -> Any:
     return pd.array([pd.NA if cell is None else cell[1] for cell in cells], dtype="string")
 
 
-def _term_to_cell(term: Term) -> Cell:
+def _term_to_datatype_and_text(term: Term) -> DatatypeAndText:
     """Return a term's datatype and its plain text, without quotes, brackets or language tag."""
     if isinstance(term, Literal):
         return term.datatype.value, term.value
     return "", term.value if isinstance(term, NamedNode) else str(term)
 
 
-def _build_number_column(cells: Sequence[Cell]) -> Any:
+def _build_number_column(cells: Sequence[DatatypeAndText]) -> Any:
     values = [None if cell is None else _parse_number(*cell) for cell in cells]
     if any(value is None and cell is not None for value, cell in zip(values, cells, strict=True)):
         return None
@@ -244,12 +248,14 @@ def _fits_double(value: Number) -> bool:
     if isinstance(value, float):
         return True
     if isinstance(value, int):
-        return abs(value) <= _MAX_EXACT_INTEGER
+        return abs(value) <= _MAX_EXACT_DOUBLE_INTEGER
     _, digits, exponent = value.as_tuple()
-    if len(digits) <= _MAX_EXACT_DIGITS:
-        return int(exponent) >= -_MAX_EXACT_EXPONENT
+    if len(digits) <= _MAX_EXACT_DOUBLE_DIGITS:
+        return int(exponent) >= -_MAX_EXACT_DOUBLE_EXPONENT
     significant = "".join(map(str, digits)).strip("0")  # `normalize` would round
-    return len(significant) <= _MAX_EXACT_DIGITS and abs(value.adjusted()) <= _MAX_EXACT_EXPONENT
+    return (
+        len(significant) <= _MAX_EXACT_DOUBLE_DIGITS and abs(value.adjusted()) <= _MAX_EXACT_DOUBLE_EXPONENT
+    )
 
 
 def _build_object_column(values: Sequence[Any]) -> Any:
@@ -258,16 +264,16 @@ def _build_object_column(values: Sequence[Any]) -> Any:
     return array
 
 
-def _build_boolean_column(cells: Sequence[Cell]) -> Any:
-    if any(cell is not None and cell[1] not in _BOOLEAN_VALUES for cell in cells):
+def _build_boolean_column(cells: Sequence[DatatypeAndText]) -> Any:
+    if any(cell is not None and cell[1] not in _BOOLEAN_BY_LEXICAL_FORM for cell in cells):
         return None
     values: np.ndarray[Any, np.dtype[np.bool_]] = np.array(
-        [cell is not None and _BOOLEAN_VALUES[cell[1]] for cell in cells], dtype=np.bool_
+        [cell is not None and _BOOLEAN_BY_LEXICAL_FORM[cell[1]] for cell in cells], dtype=np.bool_
     )
     return pd.arrays.BooleanArray(values, np.array([cell is None for cell in cells], dtype=np.bool_))
 
 
-def _build_timestamp_column(cells: Sequence[Cell]) -> Any:
+def _build_timestamp_column(cells: Sequence[DatatypeAndText]) -> Any:
     timestamps = [None if cell is None else ParsedTimestamp.parse(cell[1]) for cell in cells]
     present = [timestamp for timestamp in timestamps if timestamp is not None]
     has_invalid = any(
@@ -276,13 +282,20 @@ def _build_timestamp_column(cells: Sequence[Cell]) -> Any:
     if has_invalid:
         return None
     unit, step = (
-        ("us", 1000) if all(timestamp.nanoseconds % 1000 == 0 for timestamp in present) else ("ns", 1)
+        ("us", 1000)
+        if all(timestamp.nanoseconds_since_epoch % 1000 == 0 for timestamp in present)
+        else ("ns", 1)
     )
-    counts = [_NOT_A_TIME if timestamp is None else timestamp.nanoseconds // step for timestamp in timestamps]
-    if any(not -_INT64_BOUND < timestamp.nanoseconds // step < _INT64_BOUND for timestamp in present):
+    counts = [
+        _NUMPY_NAT_AS_INT64 if timestamp is None else timestamp.nanoseconds_since_epoch // step
+        for timestamp in timestamps
+    ]
+    if any(
+        not -_INT64_BOUND < timestamp.nanoseconds_since_epoch // step < _INT64_BOUND for timestamp in present
+    ):
         return None  # nanosecond timestamps only cover the years 1677 to 2262
     index = pd.DatetimeIndex(np.array(counts, dtype=np.int64).view(f"datetime64[{unit}]"))
-    zoned_count = sum(timestamp.has_zone for timestamp in present)
+    zoned_count = sum(timestamp.has_time_zone for timestamp in present)
     if (
         0 < zoned_count < len(present)
     ):  # one sensor without a time zone must not turn the whole column into text
@@ -293,7 +306,7 @@ def _build_timestamp_column(cells: Sequence[Cell]) -> Any:
     return (index.tz_localize("UTC") if zoned_count else index).array
 
 
-_COLUMN_BUILDERS: Final[dict[str, Callable[[Sequence[Cell]], Any]]] = {
+_COLUMN_BUILDERS_BY_DATATYPE: Final[dict[str, Callable[[Sequence[DatatypeAndText]], Any]]] = {
     **dict.fromkeys((*INTEGER_DATATYPES, _XSD_DECIMAL, f"{XSD}double", f"{XSD}float"), _build_number_column),
     f"{XSD}boolean": _build_boolean_column,
     **dict.fromkeys((f"{XSD}dateTime", f"{XSD}dateTimeStamp", f"{XSD}date"), _build_timestamp_column),

@@ -14,17 +14,17 @@ from triplewire.broker.model import Query
 from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import Closing
+from triplewire.clients.protocol.closing import CloseOnExitMixin
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.subscriber import Subscriber
 
 from .frames import frame
-from .live_state import LiveState, changes_to_frame
+from .live_state import NotebookSubscriptionState, changes_to_frame
 
 _MAX_DISPLAYED_ROWS = 20  # when a notebook displays a `Live`
 
 
-class Live(Closing):
+class Live(CloseOnExitMixin):
     """A subscription whose results are a DataFrame. It ends when it is closed or garbage collected.
 
     ::
@@ -63,7 +63,7 @@ class Live(Closing):
     ) -> None:
         if rows_limit < 1 or history < 0:
             raise ValueError("rows_limit must be at least 1, and history at least 0")
-        state = LiveState(rows_limit, history)
+        state = NotebookSubscriptionState(rows_limit, history)
         subscriber = Subscriber(
             subscribe_url(url),
             settings=settings,
@@ -71,28 +71,30 @@ class Live(Closing):
             on_disconnect=state.on_disconnect,
             on_reconnect=state.on_reconnect,
         )
-        state.disconnect = subscriber.close
-        self._live_state = state
-        self._finalizer = weakref.finalize(self, _end_subscription, subscriber, state)
+        state.close_subscriber = subscriber.close
+        self._subscription_state = state
+        self._subscription_finalizer = weakref.finalize(self, _end_subscription, subscriber, state)
         try:
-            self._subscription = subscriber.subscribe(sparql, **state.callbacks())
+            self._subscription = subscriber.subscribe(sparql, **state.subscription_callbacks())
         except ClientError:
-            self._finalizer()
+            self._subscription_finalizer()
             raise
         if state.error is not None:  # the initial results exceed `rows_limit`
-            self._finalizer()
+            self._subscription_finalizer()
             raise state.error
         self._lock = threading.Lock()
-        self._cached_frame: tuple[int, pd.DataFrame] | None = None
+        self._cached_version_and_dataframe: tuple[int, pd.DataFrame] | None = None
 
     @property
     def frame(self) -> pd.DataFrame:
         """A copy of the current results, with the newest rows last. After the subscription ends, the last results."""
-        version = self._live_state.version  # read first, so that a concurrent change invalidates the cache
+        version = (
+            self._subscription_state.state_version
+        )  # read first, so that a concurrent change invalidates the cache
         with self._lock:
-            if self._cached_frame is None or self._cached_frame[0] != version:
-                self._cached_frame = version, frame(self._subscription)
-            return self._cached_frame[1].copy()
+            if self._cached_version_and_dataframe is None or self._cached_version_and_dataframe[0] != version:
+                self._cached_version_and_dataframe = version, frame(self._subscription)
+            return self._cached_version_and_dataframe[1].copy()
 
     @property
     def changes(self) -> pd.DataFrame:
@@ -101,13 +103,13 @@ class Live(Closing):
         `at` is the time of arrival. `live.changes.xs("+", level="change")` selects the added rows. Old
         changes are eventually dropped, and `dropped` counts them.
         """
-        changes, _ = self._live_state.read_log()
+        changes, _ = self._subscription_state.read_change_log()
         return changes_to_frame(self.vars, changes)
 
     @property
     def dropped(self) -> int:
         """The number of old changes that are no longer in `changes`."""
-        return self._live_state.read_log()[1]
+        return self._subscription_state.read_change_log()[1]
 
     @property
     def vars(self) -> tuple[str, ...]:
@@ -117,22 +119,22 @@ class Live(Closing):
     @property
     def version(self) -> int:
         """A counter that increases with every change of the results or of the connection's state."""
-        return self._live_state.version
+        return self._subscription_state.state_version
 
     @property
     def connected(self) -> bool:
         """Whether the broker is connected. While it is not, the frame shows the results from before the loss."""
-        return self._live_state.connected and not self._live_state.closed
+        return self._subscription_state.is_connected and not self._subscription_state.is_closed
 
     @property
     def closed(self) -> bool:
         """Whether the subscription has ended."""
-        return self._live_state.closed
+        return self._subscription_state.is_closed
 
     @property
     def error(self) -> Exception | None:
         """The error that ended the subscription, or None."""
-        return self._live_state.error
+        return self._subscription_state.error
 
     def wait(self, changes: int = 1, timeout_s: float | None = 30.0) -> pd.DataFrame:
         """Wait until the results have changed, and return them.
@@ -148,26 +150,26 @@ class Live(Closing):
         """
         if changes < 1:
             raise ValueError(f"there is nothing to wait for: changes={changes}")
-        self._live_state.wait(changes, timeout_s)
+        self._subscription_state.wait_for_changes(changes, timeout_s)
         return self.frame
 
     def changed(self, since: int, timeout_s: float) -> int:
         """Wait until `version` differs from `since`, the subscription ends, or the timeout passes. Return `version`."""
-        return self._live_state.wait_for_version(since, timeout_s)
+        return self._subscription_state.wait_for_new_state_version(since, timeout_s)
 
     def close(self) -> None:
         """End the subscription, and close its connection. `frame` and `changes` stay available."""
-        self._finalizer()
+        self._subscription_finalizer()
 
     def __repr__(self) -> str:
-        return f"<Live {', '.join(f'?{name}' for name in self.vars)}: {self._describe_state()}>"
+        return f"<Live {', '.join(f'?{name}' for name in self.vars)}: {self._describe_subscription_state()}>"
 
     def _repr_html_(self) -> str:
         results = self.frame
         table = results.to_html(max_rows=_MAX_DISPLAYED_ROWS, border=0)
-        return f"{table}<p>{len(results)} rows, {escape(self._describe_state())}</p>"
+        return f"{table}<p>{len(results)} rows, {escape(self._describe_subscription_state())}</p>"
 
-    def _describe_state(self) -> str:
+    def _describe_subscription_state(self) -> str:
         if self.error is not None:
             return f"ended: {self.error}"
         if self.closed:
@@ -175,7 +177,7 @@ class Live(Closing):
         return "live" if self.connected else "the connection is lost; reconnecting"
 
 
-def _end_subscription(subscriber: Subscriber, state: LiveState) -> None:
+def _end_subscription(subscriber: Subscriber, state: NotebookSubscriptionState) -> None:
     state.close()
     with contextlib.suppress(ClientError):
         subscriber.close()

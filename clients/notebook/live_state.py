@@ -17,55 +17,55 @@ from triplewire.clients.solutions import Solution, rows_to_solutions
 
 from .frames import solutions_to_frame
 
-CHANGES_INDEX_NAMES = ("number", "at", "change")
+CHANGES_DATAFRAME_INDEX_NAMES = ("number", "at", "change")
 
 
 @dataclass(frozen=True, slots=True)
-class LoggedChange:
+class LoggedResultsChange:
     """The rows that one notification added and removed. Number 0 is the initial results."""
 
-    number: int
+    sequence_number: int
     received_at: datetime
-    added: list[Solution]
-    removed: list[Solution]
+    added_rows: list[Solution]
+    removed_rows: list[Solution]
 
     @property
     def row_count(self) -> int:
         """The number of added and removed rows."""
-        return len(self.added) + len(self.removed)
+        return len(self.added_rows) + len(self.removed_rows)
 
 
-class ChangeLog:
+class ResultsChangeLog:
     """The most recent changes, in order. The oldest are dropped when the total number of rows exceeds `max_rows`."""
 
     def __init__(self, max_rows: int) -> None:
         self._max_rows = max_rows
-        self._row_count = 0
-        self._changes: deque[LoggedChange] = deque()
-        self.dropped = 0  # the number of dropped changes
+        self._stored_row_count = 0
+        self._changes: deque[LoggedResultsChange] = deque()
+        self.dropped_change_count = 0  # the number of dropped changes
 
-    def add(self, change: LoggedChange) -> None:
+    def add(self, change: LoggedResultsChange) -> None:
         """Append a change. A change that exceeds the limit by itself is dropped immediately, with all earlier ones."""
         self._changes.append(change)
-        self._row_count += change.row_count
-        while self._row_count > self._max_rows:
-            self._row_count -= self._changes.popleft().row_count
-            self.dropped += 1
+        self._stored_row_count += change.row_count
+        while self._stored_row_count > self._max_rows:
+            self._stored_row_count -= self._changes.popleft().row_count
+            self.dropped_change_count += 1
 
-    def snapshot(self) -> tuple[LoggedChange, ...]:
+    def retained_changes(self) -> tuple[LoggedResultsChange, ...]:
         """Return the changes that have not been dropped."""
         return tuple(self._changes)
 
 
-def changes_to_frame(variables: tuple[str, ...], changes: Iterable[LoggedChange]) -> pd.DataFrame:
+def changes_to_frame(variables: tuple[str, ...], changes: Iterable[LoggedResultsChange]) -> pd.DataFrame:
     """Return a DataFrame with one row for each added (`+`) or removed (`-`) row.
 
     The change's number, its time and the sign form the index, so that they cannot clash with a variable's name.
     """
     signed_rows = [
-        (change.number, change.received_at, sign, row)
+        (change.sequence_number, change.received_at, sign, row)
         for change in changes
-        for sign, rows in (("+", change.added), ("-", change.removed))
+        for sign, rows in (("+", change.added_rows), ("-", change.removed_rows))
         for row in rows
     ]
     result = solutions_to_frame(variables, [row for *_, row in signed_rows])
@@ -77,34 +77,34 @@ def changes_to_frame(variables: tuple[str, ...], changes: Iterable[LoggedChange]
             ),
             pd.Index([sign for *_, sign, _ in signed_rows], dtype=object),
         ],
-        names=CHANGES_INDEX_NAMES,
+        names=CHANGES_DATAFRAME_INDEX_NAMES,
     )
     return result
 
 
-class LiveState:
+class NotebookSubscriptionState:
     """The thread-safe state of a `Live` query: it counts and logs changes, and lets threads wait for them.
 
-    `version` increases with every change of the results or of the connection's state.
+    `state_version` increases with every change of the results or of the connection's state.
     """
 
     def __init__(self, rows_limit: int, history: int) -> None:
-        self._state_changed = threading.Condition()
-        self._log = ChangeLog(history)
-        self._rows_limit = rows_limit
-        self._row_count = 0
-        self._change_count = 0
-        self._awaited_count = 0  # the changes that calls of `wait` have consumed
-        self.version = 0
-        self.connected = True
-        self.closed = False
+        self._state_change_condition = threading.Condition()
+        self._change_log = ResultsChangeLog(history)
+        self._max_result_rows = rows_limit
+        self._result_row_count = 0
+        self._received_change_count = 0
+        self._consumed_change_count = 0  # the changes that calls of `wait` have consumed
+        self.state_version = 0
+        self.is_connected = True
+        self.is_closed = False
         self.error: Exception | None = None
-        self.disconnect: Callable[[], object] = lambda: None
+        self.close_subscriber: Callable[[], object] = lambda: None
 
-    def callbacks(self) -> CallbackOptions:
+    def subscription_callbacks(self) -> CallbackOptions:
         """Return the subscription callbacks that update this state."""
         return {
-            "on_first_results": self._on_first_results,
+            "on_first_results": self._on_initial_results,
             "on_notification": self._on_notification,
             "on_error": self._on_error,
             "on_unsubscribe": lambda _: self.close(),
@@ -120,81 +120,87 @@ class LiveState:
 
     def close(self) -> None:
         """Mark the subscription as ended, and wake all waiting threads."""
-        with self._state_changed:
-            self.closed = True
-            self._notify_readers()
+        with self._state_change_condition:
+            self.is_closed = True
+            self._notify_waiting_threads()
 
-    def read_log(self) -> tuple[tuple[LoggedChange, ...], int]:
+    def read_change_log(self) -> tuple[tuple[LoggedResultsChange, ...], int]:
         """Return the logged changes and the number of dropped ones."""
-        with self._state_changed:
-            return self._log.snapshot(), self._log.dropped
+        with self._state_change_condition:
+            return self._change_log.retained_changes(), self._change_log.dropped_change_count
 
-    def wait(self, changes: int, timeout_s: float | None) -> None:
-        """Wait for a number of changes that no earlier `wait` has consumed.
+    def wait_for_changes(self, changes: int, timeout_s: float | None) -> None:
+        """Block until `changes` more notifications have arrived than earlier calls have waited for.
 
         Raises:
             TimeoutError: Too few changes arrived in time. Those that did arrive count for the next call.
             ClientError: The subscription has ended.
         """
-        with self._state_changed:
-            target_count = self._awaited_count + changes
-            self._state_changed.wait_for(lambda: self._change_count >= target_count or self.closed, timeout_s)
-            if self._change_count >= target_count:
-                self._awaited_count = target_count
+        with self._state_change_condition:
+            target_count = self._consumed_change_count + changes
+            self._state_change_condition.wait_for(
+                lambda: self._received_change_count >= target_count or self.is_closed, timeout_s
+            )
+            if self._received_change_count >= target_count:
+                self._consumed_change_count = target_count
                 return
-            received = self._change_count - self._awaited_count
+            received = self._received_change_count - self._consumed_change_count
             if self.error is not None:
                 raise ClientError(f"the live query has ended: {self.error}") from self.error
-            if self.closed:
+            if self.is_closed:
                 raise ClientError(
                     f"the live query is closed, and {received} of {changes} changes arrived before that"
                 )
             raise TimeoutError(f"{received} of {changes} changes arrived within {timeout_s:g} s")
 
-    def wait_for_version(self, since: int, timeout_s: float) -> int:
-        """Wait until `version` differs from `since`, the subscription ends, or the timeout passes. Return `version`."""
-        with self._state_changed:
-            self._state_changed.wait_for(lambda: self.version != since or self.closed, timeout_s)
-            return self.version
+    def wait_for_new_state_version(self, since: int, timeout_s: float) -> int:
+        """Wait until `state_version` differs from `since`, the subscription ends, or the timeout passes. Return `state_version`."""
+        with self._state_change_condition:
+            self._state_change_condition.wait_for(
+                lambda: self.state_version != since or self.is_closed, timeout_s
+            )
+            return self.state_version
 
-    def _on_first_results(self, rows: list[Solution]) -> None:
-        self._record_change(0, rows, [])
+    def _on_initial_results(self, rows: list[Solution]) -> None:
+        self._record_results_change(0, rows, [])
 
     def _on_notification(self, notification: Notification) -> None:
         delta = notification.delta
         added, removed = (
             rows_to_solutions(delta.vars, bag.elements()) for bag in (delta.added, delta.removed)
         )
-        self._record_change(1, added, removed)
+        self._record_results_change(1, added, removed)
 
-    def _record_change(self, changes: int, added: list[Solution], removed: list[Solution]) -> None:
-        with self._state_changed:
-            self._change_count += changes
-            self._row_count += len(added) - len(removed)
-            self._log.add(LoggedChange(self._change_count, datetime.now(UTC), added, removed))
-            exceeds_limit = self._row_count > self._rows_limit
+    def _record_results_change(self, changes: int, added: list[Solution], removed: list[Solution]) -> None:
+        with self._state_change_condition:
+            self._received_change_count += changes
+            self._result_row_count += len(added) - len(removed)
+            self._change_log.add(
+                LoggedResultsChange(self._received_change_count, datetime.now(UTC), added, removed)
+            )
+            exceeds_limit = self._result_row_count > self._max_result_rows
             if exceeds_limit:
                 self._record_error(
-                    ClientError(f"the results have more than {self._rows_limit} rows (`rows_limit`)")
+                    ClientError(f"the results have more than {self._max_result_rows} rows (`rows_limit`)")
                 )
-            self._notify_readers()
+            self._notify_waiting_threads()
         if exceeds_limit:
-            self.disconnect()
+            self.close_subscriber()
 
     def _on_error(self, error: Exception) -> None:
-        with self._state_changed:
+        with self._state_change_condition:
             self._record_error(error)
-            self._notify_readers()
+            self._notify_waiting_threads()
 
     def _record_error(self, error: Exception) -> None:
         self.error = self.error or error
-        self.closed = True
+        self.is_closed = True
 
     def _set_connected(self, connected: bool) -> None:
-        with self._state_changed:
-            self.connected = connected
-            self._notify_readers()
+        with self._state_change_condition:
+            self.is_connected = connected
+            self._notify_waiting_threads()
 
-    def _notify_readers(self) -> None:
-        self.version += 1
-        self._state_changed.notify_all()
+    def _notify_waiting_threads(self) -> None:
+        self.state_version += 1
+        self._state_change_condition.notify_all()

@@ -22,12 +22,12 @@ from matplotlib.figure import Figure
 
 from .live import Live
 
-MAX_SERIES: Final = 50  # more series cannot be told apart
+MAX_PLOTTED_SERIES: Final = 50  # more series cannot be told apart
 ARRIVAL_TIME_COLUMN: Final = "received at"
 _MAX_POINTS_WITH_MARKERS: Final = 200
 _MAX_LEGEND_ENTRIES: Final = 12  # a longer legend would cover the plot
 _IRI_PATTERN: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S")
-_MAX_HORIZONTAL_LABELS: Final = 6  # more labels are rotated
+_MAX_UNROTATED_AXIS_LABELS: Final = 6  # more labels are rotated
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,60 +40,64 @@ class PlotSeries:
 
 
 @dataclass(frozen=True, slots=True)
-class ChartSelection:
+class ChartDataSelection:
     """The variables that a chart shows, named without question marks.
 
-    Without `x`, added rows are plotted at their time of arrival. `by` gives one series for each of its
-    values. Each series shows its last `points` points.
+    Without `x_variable`, added rows are plotted at their time of arrival. `group_by_variable` gives one series for each of its
+    values. Each series shows its last `max_points_per_series` points.
     """
 
-    x: str | None
-    y: tuple[str, ...]
-    by: str | None = None
-    points: int = 5_000
+    x_variable: str | None
+    y_variables: tuple[str, ...]
+    group_by_variable: str | None = None
+    max_points_per_series: int = 5_000
 
-    def select_data(self, live: Live) -> pd.DataFrame:
-        """Return the rows of a live query to plot: its current results or, without `x`, the added rows."""
-        if self.x is not None:
+    def select_rows_to_plot(self, live: Live) -> pd.DataFrame:
+        """Return the rows of a live query to plot: its current results or, without `x_variable`, the added rows."""
+        if self.x_variable is not None:
             return live.frame
         changes = live.changes
         changes = changes[changes.index.get_level_values("change") == "+"]
         return changes.assign(**{ARRIVAL_TIME_COLUMN: changes.index.get_level_values("at")})
 
-    def validate(self, data: pd.DataFrame) -> None:
-        """Raise `ValueError` if a variable is missing from the data, or a `y` variable is not numeric."""
-        required = [name for name in (self.x, *self.y, self.by) if name is not None]
+    def validate_variables(self, data: pd.DataFrame) -> None:
+        """Raise `ValueError` if a variable is missing from the data, or a `y_variables` variable is not numeric."""
+        required = [
+            name for name in (self.x_variable, *self.y_variables, self.group_by_variable) if name is not None
+        ]
         unknown = [name for name in required if name not in data.columns]
         if unknown:
             available = ", ".join(name for name in data.columns if name != ARRIVAL_TIME_COLUMN) or "none"
             raise ValueError(f"{', '.join(unknown)}: not a variable of the query; there are {available}")
-        for name in self.y:
+        for name in self.y_variables:
             _to_float_array(name, data[name])
 
     def build_series(self, data: pd.DataFrame) -> list[PlotSeries]:
-        """Return the series to plot, each sorted by x and without incomplete points. Raises like `validate`."""
-        self.validate(data)
-        x = ARRIVAL_TIME_COLUMN if self.x is None else self.x
+        """Return the series to plot, each sorted by x and without incomplete points. Raises like `validate_variables`."""
+        self.validate_variables(data)
+        x = ARRIVAL_TIME_COLUMN if self.x_variable is None else self.x_variable
         series = []
-        for value, group in self._group_rows(data):
-            for name in self.y:
+        for value, group in self._group_rows_into_series(data):
+            for name in self.y_variables:
                 points = pd.DataFrame({"x": group[x].array, "y": _to_float_array(name, group[name])}).dropna()
-                points = _sort_by_x(points).tail(self.points)
+                points = _sort_by_x(points).tail(self.max_points_per_series)
                 series.append(
                     PlotSeries(
-                        _name_series(name, value, len(self.y)), _to_numpy(points["x"]), points["y"].to_numpy()
+                        _build_series_label(name, value, len(self.y_variables)),
+                        _column_to_numpy_array(points["x"]),
+                        points["y"].to_numpy(),
                     )
                 )
         return series
 
-    def _group_rows(self, data: pd.DataFrame) -> Iterator[tuple[Any, pd.DataFrame]]:
-        if self.by is None:
+    def _group_rows_into_series(self, data: pd.DataFrame) -> Iterator[tuple[Any, pd.DataFrame]]:
+        if self.group_by_variable is None:
             yield None, data
             return
-        yield from data.groupby(self.by, sort=True, observed=True)
+        yield from data.groupby(self.group_by_variable, sort=True, observed=True)
 
 
-def _name_series(variable: str, value: Any, variable_count: int) -> str:
+def _build_series_label(variable: str, value: Any, variable_count: int) -> str:
     if value is None:
         return variable
     return str(value) if variable_count == 1 else f"{value} {variable}"
@@ -117,7 +121,7 @@ def _sort_by_x(points: pd.DataFrame) -> pd.DataFrame:
     return points.sort_values("x", kind="stable")
 
 
-def _to_numpy(cells: pd.Series[Any]) -> Any:
+def _column_to_numpy_array(cells: pd.Series[Any]) -> Any:
     """Convert a column to a NumPy array, because matplotlib does not accept pandas' own types."""
     if isinstance(cells.dtype, pd.DatetimeTZDtype):
         return cells.dt.tz_convert("UTC").dt.tz_localize(None).to_numpy()
@@ -144,7 +148,7 @@ def plot_series(
     """Plot lines over numbers and timestamps, or bars over text. `note` is a status line in small print."""
     figure.clear()
     axes = figure.subplots()
-    visible = [line for line in series if len(line.y)][:MAX_SERIES]
+    visible = [line for line in series if len(line.y)][:MAX_PLOTTED_SERIES]
     if any(line.x.dtype == object for line in visible):
         _draw_bars(axes, visible)
     else:
@@ -167,7 +171,7 @@ def plot_series(
         figure.supxlabel("; ".join(notes), fontsize="small", x=0.01, ha="left")
 
 
-def draw_message(figure: Figure, text: str) -> None:
+def draw_message_instead_of_plot(figure: Figure, text: str) -> None:
     """Replace the content of a figure with a message."""
     figure.clear()
     figure.text(0.5, 0.5, text, ha="center", va="center", wrap=True)
@@ -212,5 +216,5 @@ def _draw_bars(axes: Axes, series: Sequence[PlotSeries]) -> None:
     axes.set_xticks(
         range(len(positions)),
         strip_common_namespace(list(positions)),
-        rotation=90 if len(positions) > _MAX_HORIZONTAL_LABELS else 0,
+        rotation=90 if len(positions) > _MAX_UNROTATED_AXIS_LABELS else 0,
     )

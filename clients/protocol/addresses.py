@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from urllib.parse import urlsplit, urlunsplit
 
-_WEBSOCKET_SCHEMES = {"http": "ws", "https": "wss", "ws": "ws", "wss": "wss"}
-_URL_SEPARATOR = re.compile(r"\s*,\s*(?=\w+://)")
+_WEBSOCKET_SCHEME_BY_URL_SCHEME = {"http": "ws", "https": "wss", "ws": "ws", "wss": "wss"}
+_URL_LIST_SEPARATOR_PATTERN = re.compile(r"\s*,\s*(?=\w+://)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,9 +20,9 @@ class EndpointUrls:
     update: str
     subscribe: str
     graph_store: str
-    register: str
-    token: str
-    revoke: str
+    oauth_register: str
+    oauth_token: str
+    oauth_revoke: str
 
     @classmethod
     def from_url(cls, url: str) -> EndpointUrls:
@@ -67,37 +67,37 @@ def to_websocket_url(url: str) -> str:
         ValueError: The scheme is not ws, wss, http or https.
     """
     parts = urlsplit(url)
-    if parts.scheme not in _WEBSOCKET_SCHEMES or not parts.hostname:
+    if parts.scheme not in _WEBSOCKET_SCHEME_BY_URL_SCHEME or not parts.hostname:
         raise ValueError(f"a WebSocket URL starts with ws:// or wss:// and a host; {url!r} does not")
     path = f"{parts.path}subscribe" if parts.path.endswith("/") else parts.path or "/subscribe"
-    return urlunsplit((_WEBSOCKET_SCHEMES[parts.scheme], parts.netloc, path, parts.query, ""))
+    return urlunsplit((_WEBSOCKET_SCHEME_BY_URL_SCHEME[parts.scheme], parts.netloc, path, parts.query, ""))
 
 
-class Failover:
-    """A rotation of brokers that share a dataset. The first in `urls` is the current one.
+class BrokerFailover:
+    """The URLs of brokers that share a dataset, to be tried in turn. The first in `urls` is the one in use.
 
     Args:
         urls: The brokers' URLs, separated by commas.
     """
 
     def __init__(self, urls: str) -> None:
-        self.urls = deque(_URL_SEPARATOR.split(urls.strip()))
+        self.urls = deque(_URL_LIST_SEPARATOR_PATTERN.split(urls.strip()))
 
     def __iter__(self) -> Iterator[str]:
         """Yield each URL once. If the loop ends early, the last URL yielded stays the current one."""
         for _ in range(len(self.urls)):
             yield self.urls[0]
-            self.rotate()
+            self.switch_to_next_broker()
 
-    def rotate(self) -> None:
+    def switch_to_next_broker(self) -> None:
         """Switch to the next broker, because the current one is unavailable."""
         self.urls.rotate(-1)
 
-    def at_current_broker(self, url: str) -> str:
+    def url_at_current_broker(self, url: str) -> str:
         """Return `url` with the host and port of the current broker."""
         return _replace_host(self.urls[0], url) if len(self.urls) > 1 else url
 
-    def at_all_brokers(self, url: str) -> str:
+    def urls_at_all_brokers(self, url: str) -> str:
         """Return `url` with the host and port of each broker, separated by commas."""
         return (
             ",".join(_replace_host(broker_url, url) for broker_url in self.urls)

@@ -2,7 +2,7 @@
 
 Tokens come from a user's function or from `ClientCredentials`. Protocol code first calls `known()`, which
 does no I/O. If that returns no token, the code that does the I/O calls `token()`, or `token_async()` under
-asyncio. An HTTP flow requests this by yielding `FetchToken`.
+asyncio. An HTTP flow requests this by yielding `FetchTokenStep`.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Protocol, TypeAlias
 
-from triplewire.broker.wire.subscribe import RenewMessage, encode_client_message
+from triplewire.broker.wire.subscribe import RenewTokenMessage, encode_client_message
 
 # The alias of renewal requests. No subscription gets it as its wire alias.
-RENEWAL_ALIAS = "renew#"
-_MAX_REFUSED_RENEWALS = 3
+RENEWAL_REQUEST_ALIAS = "renew#"
+_MAX_REFUSED_TOKEN_RENEWALS = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,27 +59,27 @@ class FunctionTokenSource:
     """A token source that calls a function for every token. The function must not block."""
 
     def __init__(self, function: Callable[[], str | None]) -> None:
-        self._function = function
+        self._token_function = function
 
     def known(self, refused: str | None = None) -> BearerToken | None:  # noqa: ARG002 - the function takes no arguments
         """Return the function's token."""
-        return BearerToken(self._function())
+        return BearerToken(self._token_function())
 
     def token(self, refused: str | None = None) -> BearerToken:  # noqa: ARG002 - the function takes no arguments
         """Return the function's token."""
-        return BearerToken(self._function())
+        return BearerToken(self._token_function())
 
     async def token_async(self, refused: str | None = None) -> BearerToken:  # noqa: ARG002 - the function takes no arguments
         """Return the function's token."""
-        return BearerToken(self._function())
+        return BearerToken(self._token_function())
 
 
 @dataclass(frozen=True, slots=True)
-class FetchToken:
-    """A step of a flow that asks the driver to fetch a token other than `refused`."""
+class FetchTokenStep:
+    """An instruction, yielded by I/O-free protocol code, to fetch a bearer token other than the refused one."""
 
-    source: TokenSource
-    refused: str | None = field(default=None, repr=False)
+    token_source: TokenSource
+    refused_token: str | None = field(default=None, repr=False)
 
 
 def as_token_source(authorization: Authorization | None) -> TokenSource:
@@ -91,22 +91,22 @@ def as_token_source(authorization: Authorization | None) -> TokenSource:
 
 def obtain_token(
     source: TokenSource, refused: str | None = None
-) -> Generator[FetchToken, BearerToken, BearerToken]:
-    """Return a token within a flow. Yield `FetchToken` only if the source has no cached token."""
+) -> Generator[FetchTokenStep, BearerToken, BearerToken]:
+    """Return the source's cached token, or else yield a `FetchTokenStep` and return the token sent back."""
     cached = source.known(refused)
-    return cached if cached is not None else (yield FetchToken(source, refused))
+    return cached if cached is not None else (yield FetchTokenStep(source, refused))
 
 
 class SessionTokenState:
     """The token state of one session: the last token sent, the need for a new one, and the progress of a renewal.
 
     This class does no I/O and has no clock. If a token must be fetched, it sets `needs_token`, and the runner
-    supplies one. The broker confirms a renewal with `RenewedMessage`. If the broker does not support renewals, the
+    supplies one. The broker confirms a renewal with `TokenRenewedMessage`. If the broker does not support renewals, the
     session resubscribes instead. All of this state applies to the current connection only.
     """
 
     def __init__(self, source: TokenSource) -> None:
-        self.source = source
+        self.token_source = source
         # A message is waiting for a token, or the current token is about to expire.
         self.needs_token = False
         self.refused_token: str | None = None
@@ -115,7 +115,7 @@ class SessionTokenState:
         self.broker_supports_renewal = True
         self._sent_token: BearerToken | None = None
         self._fetched_token: BearerToken | None = None
-        self._refused_renewals = 0
+        self._refused_renewal_count = 0
 
     @property
     def renew_at(self) -> float | None:
@@ -132,7 +132,7 @@ class SessionTokenState:
         """Whether any token was sent to the broker on this connection."""
         return self.sent_token_text is not None
 
-    def cancel_fetch(self) -> None:
+    def cancel_token_fetch(self) -> None:
         """Stop waiting for a token, because none can be obtained."""
         self.needs_token = False
         self.refused_token = self._fetched_token = None
@@ -142,13 +142,13 @@ class SessionTokenState:
         self.needs_token = self.is_renewing = self.expects_renewal_response = False
         self.broker_supports_renewal = True
         self.refused_token = self._sent_token = self._fetched_token = None
-        self._refused_renewals = 0
+        self._refused_renewal_count = 0
 
-    def token_for_message(self) -> BearerToken | None:
+    def token_for_outgoing_message(self) -> BearerToken | None:
         """Return the token to send with a message, or None if the message must wait for `set_fetched_token`."""
         token = self._fetched_token
         if token is None and self.refused_token is None:
-            token = self.source.known()
+            token = self.token_source.known()
         if token is None:
             self.needs_token = True
         else:
@@ -156,7 +156,7 @@ class SessionTokenState:
         return token
 
     def set_fetched_token(self, token: BearerToken | None) -> bool:
-        """Use a fetched token until this is called with None. Return False if it is the token that was refused."""
+        """Set the token for outgoing messages, or clear it with None. Return False if the broker has refused it."""
         self._fetched_token = token
         if token is None:
             return True
@@ -164,7 +164,7 @@ class SessionTokenState:
         self.needs_token, self.refused_token = False, None
         return not was_refused
 
-    def mark_refused(self, text: str | None) -> bool:
+    def mark_token_refused(self, text: str | None) -> bool:
         """Record that the broker refused a token. Return whether another token could help."""
         if text is None:
             return False
@@ -184,15 +184,17 @@ class SessionTokenState:
         if self.is_renewing or (not has_suspended and previous is not None and previous.text == token.text):
             return None
         self.is_renewing = self.expects_renewal_response = True
-        return encode_client_message(RenewMessage(token.text, RENEWAL_ALIAS))
+        return encode_client_message(RenewTokenMessage(token.text, RENEWAL_REQUEST_ALIAS))
 
     def confirm_renewal(self) -> None:
         """Record that the broker accepted the renewal."""
         self.is_renewing = self.expects_renewal_response = False
-        self._refused_renewals = 0
+        self._refused_renewal_count = 0
 
     def handle_refused_renewal(self) -> bool:
         """Record that the broker refused the renewal. Return whether to retry with another token."""
         self.is_renewing = self.expects_renewal_response = False
-        self._refused_renewals += 1
-        return self._refused_renewals < _MAX_REFUSED_RENEWALS and self.mark_refused(self.sent_token_text)
+        self._refused_renewal_count += 1
+        return self._refused_renewal_count < _MAX_REFUSED_TOKEN_RENEWALS and self.mark_token_refused(
+            self.sent_token_text
+        )

@@ -19,28 +19,30 @@ from triplewire.broker.errors import (
     BrokerRefused,
     ClientError,
     ConnectionLost,
-    KeyOutOfOrder,
+    IdempotencyKeyOutOfOrder,
 )
 from triplewire.broker.model import Query
 
 from .flows import (
     RESULTS_ACCEPT_HEADER,
-    Flow,
+    HttpFlow,
     HttpReply,
     Method,
-    SparqlFlows,
-    build_query_call,
+    SparqlRequestFlows,
+    build_query_request,
     parse_query_response,
 )
 
-UNAVAILABLE_STATUSES = frozenset({429, 502, 503})
+UNAVAILABLE_HTTP_STATUSES = frozenset({429, 502, 503})
 # Errors of the broker that any other update of this client would get as well
-_ACCESS_STATUSES = frozenset({401, 404, 405})
-_ACCESS_CODES = frozenset({"insufficient_scope"})
-_UPDATE_CODES = frozenset({"graph_not_found"})  # has one of those statuses, but concerns the update
+_ACCESS_DENIED_HTTP_STATUSES = frozenset({401, 404, 405})
+_ACCESS_DENIED_ERROR_CODES = frozenset({"insufficient_scope"})
+_UPDATE_REFUSED_ERROR_CODES = frozenset(
+    {"graph_not_found"}
+)  # has one of those statuses, but concerns the update
 
 
-class UpdateVerdict(Enum):
+class UpdateDeliveryOutcome(Enum):
     """The meaning of a response to an update."""
 
     APPLIED = auto()
@@ -51,69 +53,73 @@ class UpdateVerdict(Enum):
     UNKNOWN = auto()  # the response is not the broker's
 
 
-def confirms_update(status: int, body: bytes) -> bool:
+def is_update_confirmation(status: int, body: bytes) -> bool:
     """Return whether a response is the broker's confirmation of an update."""
     return status == 200 and isinstance(_parse_json_object(body).get("response"), dict)
 
 
-def classify_response(reply: HttpReply) -> UpdateVerdict:
+def classify_update_response(reply: HttpReply) -> UpdateDeliveryOutcome:
     """Classify a response to an update that was sent to a broker."""
-    if confirms_update(reply.status, reply.body):
-        return UpdateVerdict.APPLIED
+    if is_update_confirmation(reply.status, reply.body):
+        return UpdateDeliveryOutcome.APPLIED
     error = _parse_json_object(reply.body)
     code = error.get("error")
     is_brokers_error = (
         isinstance(code, str) and "error_description" in error and error.get("status_code") == reply.status
     )
     if reply.status < 400 or not is_brokers_error:
-        return UpdateVerdict.UNKNOWN
-    if code == KeyOutOfOrder.code:
+        return UpdateDeliveryOutcome.UNKNOWN
+    if code == IdempotencyKeyOutOfOrder.code:
         # An outbox numbers its updates in ascending order, so the broker has already finished this one. A power
         # failure restored the entry.
-        return UpdateVerdict.APPLIED
+        return UpdateDeliveryOutcome.APPLIED
     if code == "store_error":  # a full disk
-        return UpdateVerdict.UNAVAILABLE
-    if code in _ACCESS_CODES:
-        return UpdateVerdict.DENIED
-    return UpdateVerdict.REFUSED if code in _UPDATE_CODES else classify_status(reply.status)
-
-
-def classify_status(status: int) -> UpdateVerdict:
-    """Classify a response by its status, which is known to come from the server."""
-    if 200 <= status < 300:
-        return UpdateVerdict.APPLIED
-    if status in UNAVAILABLE_STATUSES:
-        return UpdateVerdict.UNAVAILABLE
-    if status in _ACCESS_STATUSES:
-        return UpdateVerdict.DENIED
-    return UpdateVerdict.TIMED_OUT if status == 504 else UpdateVerdict.REFUSED
-
-
-def classify_error(error: Exception) -> UpdateVerdict:
-    """Classify a failure to get any response to an update: a network error, or an error in getting a token."""
-    if isinstance(error, BrokerRefused):  # by the token endpoint, or by a proxy in front of it
-        is_final = error.code != "http_error" and error.status < 500 and error.status != 429
-        return UpdateVerdict.DENIED if is_final else UpdateVerdict.UNAVAILABLE
+        return UpdateDeliveryOutcome.UNAVAILABLE
+    if code in _ACCESS_DENIED_ERROR_CODES:
+        return UpdateDeliveryOutcome.DENIED
     return (
-        UpdateVerdict.UNAVAILABLE
-        if isinstance(error, ConnectionLost | BrokerMisbehaved)
-        else UpdateVerdict.DENIED
+        UpdateDeliveryOutcome.REFUSED
+        if code in _UPDATE_REFUSED_ERROR_CODES
+        else classify_update_http_status(reply.status)
     )
 
 
-def detect_other_server(flows: SparqlFlows, query_url: str) -> Flow[bool]:
-    """Return whether a SPARQL server answers at a URL, and is not a broker.
+def classify_update_http_status(status: int) -> UpdateDeliveryOutcome:
+    """Return the outcome of an update from its HTTP status, which must be the server's and not a proxy's."""
+    if 200 <= status < 300:
+        return UpdateDeliveryOutcome.APPLIED
+    if status in UNAVAILABLE_HTTP_STATUSES:
+        return UpdateDeliveryOutcome.UNAVAILABLE
+    if status in _ACCESS_DENIED_HTTP_STATUSES:
+        return UpdateDeliveryOutcome.DENIED
+    return UpdateDeliveryOutcome.TIMED_OUT if status == 504 else UpdateDeliveryOutcome.REFUSED
+
+
+def classify_update_send_error(error: Exception) -> UpdateDeliveryOutcome:
+    """Classify a failure to get any response to an update: a network error, or an error in getting a token."""
+    if isinstance(error, BrokerRefused):  # by the token endpoint, or by a proxy in front of it
+        is_final = error.code != "http_error" and error.status < 500 and error.status != 429
+        return UpdateDeliveryOutcome.DENIED if is_final else UpdateDeliveryOutcome.UNAVAILABLE
+    return (
+        UpdateDeliveryOutcome.UNAVAILABLE
+        if isinstance(error, ConnectionLost | BrokerMisbehaved)
+        else UpdateDeliveryOutcome.DENIED
+    )
+
+
+def detect_third_party_sparql_server(flows: SparqlRequestFlows, query_url: str) -> HttpFlow[bool]:
+    """Return whether a SPARQL server other than a Triplewire broker answers at a URL.
 
     Such a server reports a syntax error in its own words. Valid results before and after that error show that no proxy
     was answering in the server's place.
     """
     valid, malformed = (
-        build_query_call(query_url, Query(text), Method.URL_ENCODED_POST) for text in ("ASK {}", "ASK {")
+        build_query_request(query_url, Query(text), Method.URL_ENCODED_POST) for text in ("ASK {}", "ASK {")
     )
     try:
         parse_query_response((yield from flows.request_or_raise(valid, RESULTS_ACCEPT_HEADER)))
         reply = yield from flows.request(malformed, RESULTS_ACCEPT_HEADER)
-        if reply.status != 400 or classify_response(reply) is not UpdateVerdict.UNKNOWN:
+        if reply.status != 400 or classify_update_response(reply) is not UpdateDeliveryOutcome.UNKNOWN:
             return False
         parse_query_response((yield from flows.request_or_raise(valid, RESULTS_ACCEPT_HEADER)))
     except ClientError:

@@ -24,19 +24,19 @@ from pyoxigraph import RdfFormat, Triple, parse
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProtocolError
 from triplewire.broker.model import Bindings, Query, Update
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.wire.media import JSON, N_TRIPLES, bare_media_type
+from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, bare_media_type
 from triplewire.broker.wire.results import parse_results
 from triplewire.broker.wire.subscribe import decode_failure, failure_to_exception
 from triplewire.clients.settings import ClientSettings
 
-from .authorization import Authorization, BearerToken, FetchToken, as_token_source, obtain_token
+from .authorization import Authorization, BearerToken, FetchTokenStep, as_token_source, obtain_token
 
 T = TypeVar("T")
 QueryResults: TypeAlias = Bindings | list[Triple]
 
 # One Accept header serves all four query forms, because only one of the two formats fits any given results.
-RESULTS_ACCEPT_HEADER = f"{JSON.media_type}, {N_TRIPLES.media_type};q=0.9"
-BUSY_STATUSES = {429, 503}
+RESULTS_ACCEPT_HEADER = f"{JSON_RESULTS_FORMAT.media_type}, {N_TRIPLES.media_type};q=0.9"
+SERVER_BUSY_HTTP_STATUSES = {429, 503}
 _FIRST_RETRY_DELAY_S = 0.5
 _FORM_MEDIA_TYPE = "application/x-www-form-urlencoded"
 
@@ -57,48 +57,51 @@ class ConnectionDropped(ConnectionLost):
 
 
 @dataclass(frozen=True, slots=True)
-class HttpCall:
-    """A step of a flow that sends one HTTP request.
+class HttpRequestStep:
+    """An instruction, yielded by I/O-free protocol code, to send one HTTP request.
 
     Attributes:
-        is_repeatable: Whether the request changes nothing, so that it can be sent again.
-        streamed: Whether the response body is read in chunks.
+        is_safe_to_retry: Whether the request changes nothing, so that it can be sent again.
+        is_response_streamed: Whether the response body is read in chunks.
         response_timeout_s: The time limit for connecting and for the headers of a streamed response. None
             means the driver's limit.
     """
 
     method: str
     url: str
-    params: tuple[tuple[str, str], ...] = ()
+    query_params: tuple[tuple[str, str], ...] = ()
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)  # may contain secrets and tokens
     body: bytes = field(default=b"", repr=False)
-    is_repeatable: bool = False
-    streamed: bool = False
+    is_safe_to_retry: bool = False
+    is_response_streamed: bool = False
     response_timeout_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class HttpReply:
-    """An HTTP response, with header names in lowercase. For a streamed call, `stream` is the driver's response object."""
+    """An HTTP response, with header names in lowercase. For a streamed call, `streamed_response` is the driver's response object."""
 
     status: int
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes = field(default=b"", repr=False)
-    stream: Any = None
+    streamed_response: Any = None
 
 
 @dataclass(frozen=True, slots=True)
-class Wait:
-    """A step of a flow that sleeps for a number of seconds."""
+class SleepStep:
+    """An instruction, yielded by I/O-free protocol code, to sleep for a number of seconds."""
 
     seconds: float
 
 
-Flow: TypeAlias = Generator[HttpCall | Wait | FetchToken, Any, T]
+HttpFlow: TypeAlias = Generator[HttpRequestStep | SleepStep | FetchTokenStep, Any, T]
 
 
-class HttpFlows:
-    """A factory of flows that send a request with a token, and retry it if that is safe. It holds no connection."""
+class HttpRequestFlows:
+    """A factory of flows (generators without I/O) that send an HTTP request with a token and retry it if safe.
+
+    It holds no connection.
+    """
 
     def __init__(
         self, settings: ClientSettings | None = None, authorization: Authorization | None = None
@@ -106,7 +109,7 @@ class HttpFlows:
         self._settings = settings or ClientSettings()
         self._token_source = as_token_source(authorization)
 
-    def request_or_raise(self, call: HttpCall, accept: str) -> Flow[HttpReply]:
+    def request_or_raise(self, call: HttpRequestStep, accept: str) -> HttpFlow[HttpReply]:
         """Send a request as `request` does, and return its successful response.
 
         Raises:
@@ -117,7 +120,7 @@ class HttpFlows:
             raise parse_error_response(reply)
         return reply
 
-    def request(self, call: HttpCall, accept: str) -> Flow[HttpReply]:
+    def request(self, call: HttpRequestStep, accept: str) -> HttpFlow[HttpReply]:
         """Send a request with a token, and return the last response, whatever its status.
 
         The request is retried if the broker is busy, once if it is a query and its connection broke, and once with a new
@@ -133,51 +136,59 @@ class HttpFlows:
             try:
                 reply: HttpReply = yield self._add_headers(call, accept, token)
             except ConnectionDropped:
-                if not call.is_repeatable or retries:
+                if not call.is_safe_to_retry or retries:
                     raise
                 retries += 1
                 continue
             if reply.status == 401 and token.text is not None and refused_token is None:
                 refused_token = token.text
                 continue
-            if reply.status not in BUSY_STATUSES or retries >= self._settings.retries:
+            if reply.status not in SERVER_BUSY_HTTP_STATUSES or retries >= self._settings.retries:
                 break
-            yield Wait(retry_delay_s(reply, backoff.next_s(), self._settings))
+            yield SleepStep(retry_delay_s(reply, backoff.next_delay_s(), self._settings))
             retries += 1
         return reply
 
-    def _add_headers(self, call: HttpCall, accept: str, token: BearerToken) -> HttpCall:
+    def _add_headers(self, call: HttpRequestStep, accept: str, token: BearerToken) -> HttpRequestStep:
         headers = {**call.headers, "accept": accept}
         if token.text is not None:
             headers["authorization"] = f"Bearer {token.text}"
-        if self._settings.urgency is not None and not call.is_repeatable:
+        if self._settings.urgency is not None and not call.is_safe_to_retry:
             headers["priority"] = f"u={self._settings.urgency}"
-        return HttpCall(
-            call.method, call.url, call.params, headers, call.body, call.is_repeatable, call.streamed
+        return HttpRequestStep(
+            call.method,
+            call.url,
+            call.query_params,
+            headers,
+            call.body,
+            call.is_safe_to_retry,
+            call.is_response_streamed,
         )
 
 
-class SparqlFlows(HttpFlows):
-    """A factory of flows for SPARQL queries, updates and Graph Store requests."""
+class SparqlRequestFlows(HttpRequestFlows):
+    """A factory of flows (generators without I/O) that send SPARQL queries, updates and Graph Store requests."""
 
-    def query(self, url: str, query: Query, method: Method = Method.POST) -> Flow[QueryResults]:
+    def query(self, url: str, query: Query, method: Method = Method.POST) -> HttpFlow[QueryResults]:
         """Run a query. Return `Bindings` for SELECT and ASK, or triples for CONSTRUCT and DESCRIBE."""
-        reply = yield from self.request_or_raise(build_query_call(url, query, method), RESULTS_ACCEPT_HEADER)
+        reply = yield from self.request_or_raise(
+            build_query_request(url, query, method), RESULTS_ACCEPT_HEADER
+        )
         return parse_query_response(reply)
 
-    def download(self, url: str, query: Query, accept: str) -> Flow[HttpReply]:
+    def download(self, url: str, query: Query, accept: str) -> HttpFlow[HttpReply]:
         """Run a query, and return the response with its body unread, for streaming."""
-        call = build_query_call(url, query, Method.POST, streamed=True)
+        call = build_query_request(url, query, Method.POST, streamed=True)
         return (yield from self.request_or_raise(call, accept))
 
-    def update(self, url: str, update: Update, method: Method = Method.POST) -> Flow[None]:
+    def update(self, url: str, update: Update, method: Method = Method.POST) -> HttpFlow[None]:
         """Send an update. The flow ends when the broker has applied it and notified its subscribers."""
-        yield from self.request_or_raise(build_update_call(url, update, method), "application/json")
+        yield from self.request_or_raise(build_update_request(url, update, method), "application/json")
 
-    def add_to_graph(self, url: str, graph: str | None, triples: bytes) -> Flow[None]:
+    def add_to_graph(self, url: str, graph: str | None, triples: bytes) -> HttpFlow[None]:
         """Add N-Triples to a graph, or to the default graph if `graph` is None (Graph Store Protocol, 5.5)."""
         params = (("default", ""),) if graph is None else (("graph", graph),)
-        call = HttpCall("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
+        call = HttpRequestStep("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
         yield from self.request_or_raise(call, "application/json")
 
 
@@ -194,26 +205,44 @@ def retry_delay_s(reply: HttpReply, default_s: float, settings: ClientSettings) 
     return min(seconds, settings.retry_after_max_s)
 
 
-def build_query_call(url: str, query: Query, method: Method, *, streamed: bool = False) -> HttpCall:
+def build_query_request(url: str, query: Query, method: Method, *, streamed: bool = False) -> HttpRequestStep:
     """Build the HTTP request for a query (SPARQL 1.1 Protocol, 2.1)."""
     graphs = (
         *(("default-graph-uri", graph) for graph in query.default_graphs),
         *(("named-graph-uri", graph) for graph in query.named_graphs),
     )
     if method is Method.GET:
-        return HttpCall("GET", url, (("query", query.sparql), *graphs), is_repeatable=True, streamed=streamed)
+        return HttpRequestStep(
+            "GET",
+            url,
+            (("query", query.sparql), *graphs),
+            is_safe_to_retry=True,
+            is_response_streamed=streamed,
+        )
     if method is Method.URL_ENCODED_POST:
         body = urlencode((("query", query.sparql), *graphs)).encode()
-        return HttpCall(
-            "POST", url, (), {"content-type": _FORM_MEDIA_TYPE}, body, is_repeatable=True, streamed=streamed
+        return HttpRequestStep(
+            "POST",
+            url,
+            (),
+            {"content-type": _FORM_MEDIA_TYPE},
+            body,
+            is_safe_to_retry=True,
+            is_response_streamed=streamed,
         )
     headers = {"content-type": "application/sparql-query"}
-    return HttpCall(
-        "POST", url, graphs, headers, query.sparql.encode(), is_repeatable=True, streamed=streamed
+    return HttpRequestStep(
+        "POST",
+        url,
+        graphs,
+        headers,
+        query.sparql.encode(),
+        is_safe_to_retry=True,
+        is_response_streamed=streamed,
     )
 
 
-def build_update_call(url: str, update: Update, method: Method) -> HttpCall:
+def build_update_request(url: str, update: Update, method: Method) -> HttpRequestStep:
     """Build the HTTP request for an update (SPARQL 1.1 Protocol, 2.2).
 
     Raises:
@@ -225,12 +254,12 @@ def build_update_call(url: str, update: Update, method: Method) -> HttpCall:
         *(("using-graph-uri", graph) for graph in update.using_graphs),
         *(("using-named-graph-uri", graph) for graph in update.using_named_graphs),
     )
-    headers = {"idempotency-key": update.key} if update.key else {}
+    headers = {"idempotency-key": update.idempotency_key} if update.idempotency_key else {}
     if method is Method.URL_ENCODED_POST:
         body = urlencode((("update", update.sparql), *graphs)).encode()
-        return HttpCall("POST", url, (), {"content-type": _FORM_MEDIA_TYPE} | headers, body)
+        return HttpRequestStep("POST", url, (), {"content-type": _FORM_MEDIA_TYPE} | headers, body)
     headers |= {"content-type": "application/sparql-update"}
-    return HttpCall("POST", url, graphs, headers, update.sparql.encode())
+    return HttpRequestStep("POST", url, graphs, headers, update.sparql.encode())
 
 
 def parse_query_response(reply: HttpReply) -> QueryResults:
@@ -243,7 +272,10 @@ def parse_query_response(reply: HttpReply) -> QueryResults:
     try:
         if media_type == N_TRIPLES.media_type:
             return [quad.triple for quad in parse(reply.body, RdfFormat.N_TRIPLES)]
-        if media_type == JSON.media_type or media_type in JSON.aliases:
+        if (
+            media_type == JSON_RESULTS_FORMAT.media_type
+            or media_type in JSON_RESULTS_FORMAT.media_type_aliases
+        ):
             return parse_results(reply.body)
     except (ProtocolError, SyntaxError) as error:
         raise BrokerMisbehaved(f"the response is not valid {media_type}: {error}") from error

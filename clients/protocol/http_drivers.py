@@ -13,14 +13,17 @@ from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLo
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.settings import ClientSettings
 
-from .authorization import BearerToken, FetchToken
-from .flows import ConnectionDropped, Flow, HttpCall, HttpReply, Wait
+from .authorization import BearerToken, FetchTokenStep
+from .flows import ConnectionDropped, HttpFlow, HttpReply, HttpRequestStep, SleepStep
 
 T = TypeVar("T")
 
 
 class HttpDriver:
-    """A blocking driver that performs the steps of HTTP flows, with pooled connections. `sleep` is for tests."""
+    """A blocking HTTP client that performs the I/O which a flow (a generator without I/O) asks for.
+
+    Connections are pooled. `sleep` is for tests.
+    """
 
     def __init__(
         self,
@@ -29,15 +32,15 @@ class HttpDriver:
         transport: httpx.BaseTransport | None = None,
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
-        self._http = httpx.Client(
+        self._httpx_client = httpx.Client(
             timeout=settings.timeout_s,
             transport=transport,
             verify=client_context(settings.ca_file, verify=settings.verify),
         )
-        self._sleep = sleep
+        self._sleep_function = sleep
 
-    def run(self, flow: Flow[T]) -> T:
-        """Perform the steps of a flow, and return its result.
+    def run_flow(self, flow: HttpFlow[T]) -> T:
+        """Perform each request, sleep or token fetch that a generator yields, and return the generator's result.
 
         Raises:
             ClientError: The flow failed.
@@ -46,7 +49,7 @@ class HttpDriver:
             step = next(flow)
             while True:
                 try:
-                    result = self._perform_step(step)
+                    result = self._perform_io_step(step)
                 except ClientError as error:
                     step = flow.throw(error)
                 else:
@@ -55,9 +58,9 @@ class HttpDriver:
             value: T = stop.value
             return value
 
-    def iter_body(self, reply: HttpReply) -> Generator[bytes]:
+    def iter_response_body(self, reply: HttpReply) -> Generator[bytes]:
         """Yield the body of a streamed response in chunks. Exhausting or closing the generator closes the response."""
-        response: httpx.Response = reply.stream
+        response: httpx.Response = reply.streamed_response
         try:
             yield from response.iter_bytes()
         except httpx.HTTPError as error:
@@ -67,17 +70,19 @@ class HttpDriver:
 
     def close(self) -> None:
         """Close every pooled connection."""
-        self._http.close()
+        self._httpx_client.close()
 
-    def _perform_step(self, step: HttpCall | Wait | FetchToken) -> HttpReply | BearerToken | None:
-        if isinstance(step, Wait):
-            self._sleep(step.seconds)
+    def _perform_io_step(
+        self, step: HttpRequestStep | SleepStep | FetchTokenStep
+    ) -> HttpReply | BearerToken | None:
+        if isinstance(step, SleepStep):
+            self._sleep_function(step.seconds)
             return None
-        if isinstance(step, FetchToken):
-            return step.source.token(step.refused)
+        if isinstance(step, FetchTokenStep):
+            return step.token_source.token(step.refused_token)
         try:
-            response = self._http.send(build_httpx_request(self._http, step), stream=True)
-            if step.streamed and response.is_success:
+            response = self._httpx_client.send(build_httpx_request(self._httpx_client, step), stream=True)
+            if step.is_response_streamed and response.is_success:
                 return convert_httpx_response(response, streamed=True)
             try:
                 return convert_httpx_response(response, response.read())
@@ -88,7 +93,10 @@ class HttpDriver:
 
 
 class AsyncHttpDriver:
-    """An asyncio driver that performs the steps of HTTP flows, with pooled connections. `sleep` is for tests."""
+    """An asyncio HTTP client that performs the I/O which a flow (a generator without I/O) asks for.
+
+    Connections are pooled. `sleep` is for tests.
+    """
 
     def __init__(
         self,
@@ -97,15 +105,15 @@ class AsyncHttpDriver:
         transport: httpx.AsyncBaseTransport | None = None,
         sleep: Callable[[float], Awaitable[object]] = asyncio.sleep,
     ) -> None:
-        self._http = httpx.AsyncClient(
+        self._httpx_client = httpx.AsyncClient(
             timeout=settings.timeout_s,
             transport=transport,
             verify=client_context(settings.ca_file, verify=settings.verify),
         )
-        self._sleep = sleep
+        self._sleep_function = sleep
 
-    async def run(self, flow: Flow[T]) -> T:
-        """Perform the steps of a flow, and return its result.
+    async def run_flow(self, flow: HttpFlow[T]) -> T:
+        """Perform each request, sleep or token fetch that a generator yields, and return the generator's result.
 
         Raises:
             ClientError: The flow failed.
@@ -114,7 +122,7 @@ class AsyncHttpDriver:
             step = next(flow)
             while True:
                 try:
-                    result = await self._perform_step(step)
+                    result = await self._perform_io_step(step)
                 except ClientError as error:
                     step = flow.throw(error)
                 else:
@@ -123,9 +131,9 @@ class AsyncHttpDriver:
             value: T = stop.value
             return value
 
-    async def iter_body(self, reply: HttpReply) -> AsyncGenerator[bytes]:
+    async def iter_response_body(self, reply: HttpReply) -> AsyncGenerator[bytes]:
         """Yield the body of a streamed response in chunks. Exhausting or closing the generator closes the response."""
-        response: httpx.Response = reply.stream
+        response: httpx.Response = reply.streamed_response
         try:
             async for chunk in response.aiter_bytes():
                 yield chunk
@@ -136,17 +144,21 @@ class AsyncHttpDriver:
 
     async def close(self) -> None:
         """Close every pooled connection."""
-        await self._http.aclose()
+        await self._httpx_client.aclose()
 
-    async def _perform_step(self, step: HttpCall | Wait | FetchToken) -> HttpReply | BearerToken | None:
-        if isinstance(step, Wait):
-            await self._sleep(step.seconds)
+    async def _perform_io_step(
+        self, step: HttpRequestStep | SleepStep | FetchTokenStep
+    ) -> HttpReply | BearerToken | None:
+        if isinstance(step, SleepStep):
+            await self._sleep_function(step.seconds)
             return None
-        if isinstance(step, FetchToken):
-            return await step.source.token_async(step.refused)
+        if isinstance(step, FetchTokenStep):
+            return await step.token_source.token_async(step.refused_token)
         try:
-            response = await self._http.send(build_httpx_request(self._http, step), stream=True)
-            if step.streamed and response.is_success:
+            response = await self._httpx_client.send(
+                build_httpx_request(self._httpx_client, step), stream=True
+            )
+            if step.is_response_streamed and response.is_success:
                 return convert_httpx_response(response, streamed=True)
             try:
                 return convert_httpx_response(response, await response.aread())
@@ -156,14 +168,14 @@ class AsyncHttpDriver:
             raise translate_httpx_error(error, step.url) from error
 
 
-def build_httpx_request(http: httpx.Client | httpx.AsyncClient, call: HttpCall) -> httpx.Request:
-    """Build the httpx request for a flow's `HttpCall`."""
+def build_httpx_request(http: httpx.Client | httpx.AsyncClient, call: HttpRequestStep) -> httpx.Request:
+    """Build the httpx request for a flow's `HttpRequestStep`."""
     # Merge the parameters, because an endpoint may have a query string, which httpx would replace even with empty
     # `params`.
     url = httpx.URL(call.url)
     return http.build_request(
         call.method,
-        url.copy_merge_params(call.params) if call.params else url,
+        url.copy_merge_params(call.query_params) if call.query_params else url,
         headers=dict(call.headers),
         content=call.body or None,
         timeout=http.timeout if call.response_timeout_s is None else call.response_timeout_s,
@@ -175,7 +187,7 @@ def convert_httpx_response(
 ) -> HttpReply:
     """Convert an httpx response to an `HttpReply`. If `streamed`, the reply keeps the response for reading its body."""
     headers = {name.lower(): value for name, value in response.headers.items()}
-    return HttpReply(response.status_code, headers, body, stream=response if streamed else None)
+    return HttpReply(response.status_code, headers, body, streamed_response=response if streamed else None)
 
 
 def translate_httpx_error(error: httpx.HTTPError, url: str) -> ClientError:

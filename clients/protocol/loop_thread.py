@@ -12,20 +12,20 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 
-class LoopThread:
+class EventLoopThread:
     """An event loop and its daemon thread, which starts on first use and ends with the process."""
 
     def __init__(self) -> None:
-        self._reset()
+        self._reset_loop_and_lock()
         if hasattr(os, "register_at_fork"):  # a forked child does not inherit the thread
-            os.register_at_fork(after_in_child=self._reset)
+            os.register_at_fork(after_in_child=self._reset_loop_and_lock)
 
-    def _reset(self) -> None:
+    def _reset_loop_and_lock(self) -> None:
         self._lock = threading.RLock()  # reentrant, because a finalizer may close a client at any point
         self._loop: asyncio.AbstractEventLoop | None = None
 
     @property
-    def is_current(self) -> bool:
+    def is_current_thread(self) -> bool:
         """Whether the caller runs on the loop's thread, and so must not wait for the loop."""
         try:
             return asyncio.get_running_loop() is self._loop
@@ -46,13 +46,15 @@ class LoopThread:
         with self._lock:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
-                self._loop.set_default_executor(_LastingExecutor(thread_name_prefix="triplewire-worker"))
+                self._loop.set_default_executor(
+                    _ShutdownTolerantExecutor(thread_name_prefix="triplewire-worker")
+                )
                 threading.Thread(target=self._loop.run_forever, name="triplewire-loop", daemon=True).start()
             loop = self._loop
         return asyncio.run_coroutine_threadsafe(coroutine, loop)
 
 
-class _LastingExecutor(ThreadPoolExecutor):
+class _ShutdownTolerantExecutor(ThreadPoolExecutor):
     """A thread pool that still accepts work after the main thread has ended.
 
     Python shuts all pools down at that point, but other threads of the program may still use their clients, and the loop
@@ -77,5 +79,5 @@ class _LastingExecutor(ThreadPoolExecutor):
         return future
 
 
-SHARED_LOOP = LoopThread()
+SHARED_EVENT_LOOP_THREAD = EventLoopThread()
 """The loop that all blocking clients share."""

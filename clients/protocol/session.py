@@ -1,7 +1,7 @@
 """The client's state machine for the SPARQL 1.1 Secure Event Protocol, without I/O.
 
 A session outlives its connections. The runner calls `handle_connected`, `handle_message` and
-`handle_disconnected`. The last two return events for the user's callbacks. `pop_outgoing` returns the
+`handle_disconnected`. The last two return events for the user's callbacks. `pop_outgoing_messages` returns the
 messages to send on the current connection.
 
 The invariant: for each subscription, the initial results plus all reported changes equal the broker's results
@@ -27,10 +27,10 @@ from dataclasses import replace
 from itertools import count
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost, ProtocolError
-from triplewire.broker.model import Failure, Notification, Query, ResumePoint, Unsubscribed
+from triplewire.broker.model import Failure, Notification, Query, SubscriptionResumePoint, Unsubscribed
 from triplewire.broker.wire.subscribe import (
-    RenewedMessage,
     SubscribeMessage,
+    TokenRenewedMessage,
     UnsubscribeMessage,
     decode_broker_message,
     encode_client_message,
@@ -47,7 +47,7 @@ from triplewire.clients.callbacks import (
 from triplewire.clients.live_query import LiveQuery, SubscriptionState
 
 from .authorization import (
-    RENEWAL_ALIAS,
+    RENEWAL_REQUEST_ALIAS,
     Authorization,
     BearerToken,
     SessionTokenState,
@@ -57,11 +57,11 @@ from .authorization import (
 
 MAX_SUBSCRIBES_IN_FLIGHT = 64
 # The alias of unsubscribe requests for replaced subscriptions. Their responses are ignored.
-REPLACED_ALIAS = "left#"
+STALE_UNSUBSCRIBE_REQUEST_ALIAS = "left#"
 
-_BUSY_STATUSES = {429, 503, 504}
+_BROKER_BUSY_STATUSES = {429, 503, 504}
 # On a WebSocket, SEPA sends too_many_requests with status 500, so the error code counts as well.
-_BUSY_CODES = {"too_many_requests", "overloaded", "shutting_down", "timeout"}
+_BROKER_BUSY_ERROR_CODES = {"too_many_requests", "overloaded", "shutting_down", "timeout"}
 
 
 class SubscriberSession:
@@ -74,31 +74,37 @@ class SubscriberSession:
         authorization: Authorization | None = None,
         max_in_flight: int = MAX_SUBSCRIBES_IN_FLIGHT,
     ) -> None:
-        self.reconnect = reconnect
+        self.should_reconnect = reconnect
         self.is_connected = False
-        self._can_resume = True  # false after an invalid message, which may have been a notification
+        self._can_resume_subscriptions = (
+            True  # false after an invalid message, which may have been a notification
+        )
         self._token_state = SessionTokenState(as_token_source(authorization))
-        self._max_in_flight = max_in_flight
-        self._subscriptions: dict[str, LiveQuery] = {}  # by wire alias, in the order of creation
-        self._by_spuid: dict[str, LiveQuery] = {}
+        self._max_subscribes_in_flight = max_in_flight
+        self._subscriptions_by_alias: dict[str, LiveQuery] = {}  # by wire alias, in the order of creation
+        self._subscriptions_by_id: dict[str, LiveQuery] = {}
         self._queued_subscribes: dict[
             str, LiveQuery
         ] = {}  # waiting for a token, or for other requests to be answered
         self._subscribes_in_flight: dict[str, str | None] = {}  # the token sent, by wire alias
         self._queued_unsubscribes: dict[str, LiveQuery] = {}  # waiting for a token
-        self._replaced_spuids: list[str] = []  # to be unsubscribed when there is a token
-        self._suspended: dict[str, LiveQuery] = {}  # the broker sends nothing for these until it gets a token
-        self._retried_with_new_token: set[str] = set()  # wire aliases of requests whose token was refused
+        self._old_ids_to_unsubscribe: list[str] = []  # to be unsubscribed when there is a token
+        self._subscriptions_awaiting_token: dict[
+            str, LiveQuery
+        ] = {}  # the broker sends nothing for these until it gets a token
+        self._aliases_retried_with_new_token: set[str] = (
+            set()
+        )  # wire aliases of requests whose token was refused
         self._last_token_refusal: Failure | None = None
-        self._postponed_subscribes: dict[str, LiveQuery] = {}
-        self._outgoing: list[str] = []
-        self._alias_numbers = count(1)
+        self._subscribes_to_retry: dict[str, LiveQuery] = {}
+        self._outgoing_messages: list[str] = []
+        self._alias_suffix_counter = count(1)
 
     def subscribe(self, query: Query, alias: str | None, callbacks: Callbacks) -> LiveQuery:
         """Create a subscription, and request it now or as soon as there is a connection."""
         subscription = LiveQuery(query, alias, callbacks)
-        subscription.wire_alias = self._choose_wire_alias(alias)
-        self._subscriptions[subscription.wire_alias] = subscription
+        subscription.wire_alias = self._choose_unique_subscription_alias(alias)
+        self._subscriptions_by_alias[subscription.wire_alias] = subscription
         self._queue_subscribe(subscription)
         return subscription
 
@@ -108,93 +114,95 @@ class SubscriberSession:
         A subscription that has ended, or that belongs to another session, is ignored.
         """
         if (
-            self._subscriptions.get(subscription.wire_alias) is not subscription
+            self._subscriptions_by_alias.get(subscription.wire_alias) is not subscription
             or subscription.state is SubscriptionState.UNSUBSCRIBING
         ):
             return []
         if (
             not self.is_connected
-            or subscription.wire_alias in self._postponed_subscribes
+            or subscription.wire_alias in self._subscribes_to_retry
             or subscription.wire_alias in self._queued_subscribes
         ):
             return [self._end_subscription(subscription)]
         if subscription.state is SubscriptionState.LIVE:
             self._send_unsubscribe(subscription)
-        self._release_request_slot(subscription)
+        self._finish_subscribe_and_send_next(subscription)
         # If the initial results have not arrived yet, the unsubscribe request waits for the ID that they carry.
         subscription.state = SubscriptionState.UNSUBSCRIBING
         return []
 
-    def discard(self, subscription: LiveQuery) -> None:
+    def discard_unsent_subscription(self, subscription: LiveQuery) -> None:
         """Remove a subscription whose request could not be sent. There is no event, because the caller has the error."""
-        if self._subscriptions.get(subscription.wire_alias) is subscription:
+        if self._subscriptions_by_alias.get(subscription.wire_alias) is subscription:
             self._remove_subscription(subscription)
 
     def handle_connected(self) -> None:
-        """Request every subscription on a new connection."""
-        self.is_connected = self._can_resume = True
+        """Queue a subscribe request for every subscription, because a new WebSocket connection has opened."""
+        self.is_connected = self._can_resume_subscriptions = True
         for collection in (
             self._queued_subscribes,
             self._subscribes_in_flight,
-            self._postponed_subscribes,
+            self._subscribes_to_retry,
             self._queued_unsubscribes,
-            self._suspended,
+            self._subscriptions_awaiting_token,
         ):
             collection.clear()
-        self._retried_with_new_token.clear()
-        self._replaced_spuids.clear()
-        for subscription in self._subscriptions.values():
+        self._aliases_retried_with_new_token.clear()
+        self._old_ids_to_unsubscribe.clear()
+        for subscription in self._subscriptions_by_alias.values():
             self._queue_subscribe(subscription)
 
     def handle_disconnected(self, error: ConnectionLost) -> list[SubscriptionEvent]:
         """Prepare the subscriptions to resume after a lost connection, or fail them if reconnecting is disabled."""
         self.is_connected = False
         self._token_state.reset()
-        self._by_spuid.clear()
-        self._outgoing.clear()
+        self._subscriptions_by_id.clear()
+        self._outgoing_messages.clear()
         events: list[SubscriptionEvent] = []
-        for subscription in tuple(self._subscriptions.values()):
+        for subscription in tuple(self._subscriptions_by_alias.values()):
             if subscription.state is SubscriptionState.UNSUBSCRIBING:
                 events.append(self._end_subscription(subscription))
-            elif self.reconnect:
+            elif self.should_reconnect:
                 if subscription.state is SubscriptionState.LIVE and subscription.spuid is not None:
-                    subscription.resume_point = ResumePoint(subscription.spuid, subscription.sequence)
-                if not self._can_resume:
+                    subscription.resume_point = SubscriptionResumePoint(
+                        subscription.spuid, subscription.sequence
+                    )
+                if not self._can_resume_subscriptions:
                     subscription.resume_point = None
                 subscription.state = SubscriptionState.WAITING
             else:
                 events.append(self._fail_subscription(subscription, error))
         return events
 
-    def fail_all(self, error: Exception) -> list[SubscriptionFailed]:
-        """Fail every subscription, because the runner will not connect again."""
+    def fail_all_subscriptions(self, error: Exception) -> list[SubscriptionFailed]:
+        """Fail every subscription with `error`, because the client will not connect again."""
         self.is_connected = False
-        self._outgoing.clear()
+        self._outgoing_messages.clear()
         return [
             self._fail_subscription(subscription, error)
-            for subscription in tuple(self._subscriptions.values())
+            for subscription in tuple(self._subscriptions_by_alias.values())
         ]
 
     @property
     def subscriptions(self) -> list[LiveQuery]:
         """The subscriptions, in the order of their creation."""
-        return list(self._subscriptions.values())
+        return list(self._subscriptions_by_alias.values())
 
     @property
-    def has_postponed_subscribes(self) -> bool:
-        """Whether the broker was too busy to restore a subscription, so that `retry_postponed` is due after a delay."""
-        return bool(self._postponed_subscribes)
+    def has_subscribes_to_retry(self) -> bool:
+        """Whether the broker was too busy to restore a subscription, so that its request must be retried later."""
+        return bool(self._subscribes_to_retry)
 
-    def retry_postponed(self) -> None:
+    def retry_subscribe_requests(self) -> None:
         """Request again the subscriptions that the broker was too busy for."""
-        postponed, self._postponed_subscribes = self._postponed_subscribes, {}
+        postponed, self._subscribes_to_retry = self._subscribes_to_retry, {}
         for subscription in postponed.values():
             self._queue_subscribe(subscription)
 
     @property
     def token_source(self) -> TokenSource:
         """The source of the session's tokens."""
-        return self._token_state.source
+        return self._token_state.token_source
 
     @property
     def refused_token(self) -> str | None:
@@ -203,37 +211,42 @@ class SubscriberSession:
 
     @property
     def needs_token(self) -> bool:
-        """Whether the runner must fetch a token, and then call `handle_token` or `handle_token_denied`."""
+        """Whether the runner must fetch a token, and then call `handle_fetched_token` or `handle_token_denied`."""
         return self.is_connected and self._token_state.needs_token
 
     @property
-    def renew_at(self) -> float | None:
+    def renew_token_at(self) -> float | None:
         """The monotonic time at which to call `request_new_token`, or None if no token needs renewing."""
-        return self._token_state.renew_at if self._by_spuid else None
+        return self._token_state.renew_at if self._subscriptions_by_id else None
 
     @property
-    def is_renewing(self) -> bool:
-        """Whether a renewal is unanswered. If it stays so, the runner calls `handle_unsupported_renewal`."""
+    def is_renewing_token(self) -> bool:
+        """Whether the broker has yet to answer a request to renew the token.
+
+        If no answer comes, the runner calls `handle_token_renewal_unsupported`.
+        """
         return self._token_state.is_renewing
 
     def request_new_token(self) -> None:
         """Mark the current token as due for renewal."""
         self._token_state.needs_token = True
 
-    def handle_token(self, token: BearerToken) -> list[SubscriptionEvent]:
+    def handle_fetched_token(self, token: BearerToken) -> list[SubscriptionEvent]:
         """Send the requests that waited for a token, and a renewal if the broker does not have this token yet."""
         if not self._token_state.set_fetched_token(token):
             # A token is only marked as refused after such a failure.
             assert self._last_token_refusal is not None
             affected = [
-                *self._suspended.values(),
+                *self._subscriptions_awaiting_token.values(),
                 *self._queued_subscribes.values(),
                 *self._queued_unsubscribes.values(),
             ]
-            return self._fail_without_token(affected, failure_to_exception(self._last_token_refusal))
+            return self._fail_subscriptions_without_token(
+                affected, failure_to_exception(self._last_token_refusal)
+            )
         if self.is_connected:
-            self._send_renewal()
-            self._unsubscribe_replaced()
+            self._send_token_renewal()
+            self._unsubscribe_old_subscription_ids()
             goodbyes, self._queued_unsubscribes = self._queued_unsubscribes, {}
             for subscription in goodbyes.values():
                 self._send_unsubscribe(subscription)
@@ -243,19 +256,19 @@ class SubscriberSession:
 
     def handle_token_denied(self, error: Exception) -> list[SubscriptionEvent]:
         """Fail every subscription, because no token can be obtained."""
-        return self._fail_without_token(list(self._subscriptions.values()), error)
+        return self._fail_subscriptions_without_token(list(self._subscriptions_by_alias.values()), error)
 
-    def handle_unsupported_renewal(self) -> None:
-        """Replace all subscriptions, because the broker does not seem to support renewals."""
+    def handle_token_renewal_unsupported(self) -> None:
+        """Resubscribe to every query, because the broker seems unable to renew the token of open subscriptions."""
         self._token_state.is_renewing = self._token_state.broker_supports_renewal = False
-        self._replace_subscriptions(list(self._by_spuid.values()))
+        self._resubscribe_with_new_ids(list(self._subscriptions_by_id.values()))
 
-    def pop_outgoing(self) -> list[str]:
+    def pop_outgoing_messages(self) -> list[str]:
         """Remove and return the messages to send, in order."""
-        outgoing, self._outgoing = self._outgoing, []
+        outgoing, self._outgoing_messages = self._outgoing_messages, []
         return outgoing
 
-    def handle_message(self, text: str | bytes) -> list[SubscriptionEvent]:
+    def handle_broker_message(self, text: str | bytes) -> list[SubscriptionEvent]:
         """Process a message from the broker, and return the resulting events.
 
         Raises:
@@ -264,23 +277,23 @@ class SubscriberSession:
         try:
             message = decode_broker_message(text)
         except ProtocolError as error:
-            self._can_resume = False
+            self._can_resume_subscriptions = False
             raise BrokerMisbehaved(str(error)) from error
         match message:
             case Notification():
                 return self._handle_notification(message)
             case Unsubscribed(spuid):
-                subscription = self._by_spuid.get(spuid)
+                subscription = self._subscriptions_by_id.get(spuid)
                 return [self._end_subscription(subscription)] if subscription is not None else []
-            case RenewedMessage():
+            case TokenRenewedMessage():
                 self._token_state.confirm_renewal()
-                self._suspended.clear()
+                self._subscriptions_awaiting_token.clear()
                 return []
             case Failure():
-                return self._handle_failure(message)
+                return self._handle_error_message(message)
 
     def _handle_notification(self, message: Notification) -> list[SubscriptionEvent]:
-        subscription = self._by_spuid.get(message.spuid)
+        subscription = self._subscriptions_by_id.get(message.spuid)
         if subscription is None:
             subscription = self._match_subscribe_response(message)
         if subscription is None:
@@ -293,37 +306,37 @@ class SubscriberSession:
         subscription.state = SubscriptionState.LIVE
         subscription.resume_point = None
         subscription.spuid = message.spuid
-        self._retried_with_new_token.discard(subscription.wire_alias)
-        self._suspended.pop(subscription.wire_alias, None)
-        self._release_request_slot(subscription)
+        self._aliases_retried_with_new_token.discard(subscription.wire_alias)
+        self._subscriptions_awaiting_token.pop(subscription.wire_alias, None)
+        self._finish_subscribe_and_send_next(subscription)
         return self._apply_notification(subscription, message)
 
     def _match_subscribe_response(self, message: Notification) -> LiveQuery | None:
         """Return the subscription whose request a notification answers, or None for a late one of an ended subscription."""
-        subscription = self._subscriptions.get(message.alias or "")
+        subscription = self._subscriptions_by_alias.get(message.alias or "")
         if subscription is None or subscription.state is SubscriptionState.LIVE:
             return None
         if (
             message.sequence != 0
-            and ResumePoint(message.spuid, message.sequence - 1) != subscription.resume_point
+            and SubscriptionResumePoint(message.spuid, message.sequence - 1) != subscription.resume_point
         ):
             return None
-        self._by_spuid[message.spuid] = subscription
+        self._subscriptions_by_id[message.spuid] = subscription
         return subscription
 
     def _apply_notification(self, subscription: LiveQuery, message: Notification) -> list[SubscriptionEvent]:
         subscription.sequence = message.sequence
         if not subscription.has_initial_results:
             subscription.has_initial_results = True
-            change = subscription.results.apply(message.delta)
+            change = subscription.results.apply_delta(message.delta)
             return [
                 InitialResultsReceived(subscription, replace(message, alias=subscription.alias, delta=change))
             ]
         # Sequence 0 means new initial results: the broker could not resume the subscription.
         change = (
-            subscription.results.apply(message.delta)
+            subscription.results.apply_delta(message.delta)
             if message.sequence
-            else subscription.results.replace(message.delta)
+            else subscription.results.replace_all_rows(message.delta)
         )
         return (
             [ResultsChanged(subscription, replace(message, alias=subscription.alias, delta=change))]
@@ -331,10 +344,12 @@ class SubscriberSession:
             else []
         )
 
-    def _handle_failure(self, failure: Failure) -> list[SubscriptionEvent]:
+    def _handle_error_message(self, failure: Failure) -> list[SubscriptionEvent]:
         has_no_id = failure.alias is None and failure.spuid is None
-        if failure.alias == RENEWAL_ALIAS or (self._token_state.expects_renewal_response and has_no_id):
-            return self._handle_renewal_failure(failure)
+        if failure.alias == RENEWAL_REQUEST_ALIAS or (
+            self._token_state.expects_renewal_response and has_no_id
+        ):
+            return self._handle_token_renewal_failure(failure)
         subscription = self._find_failed_subscription(failure)
         if subscription is None:
             # The broker could not parse one of the client's messages. No subscription is affected, and the
@@ -347,10 +362,10 @@ class SubscriberSession:
         if (
             subscription.state is SubscriptionState.WAITING
             and subscription.has_initial_results
-            and _is_busy_error(failure)
+            and _is_broker_busy_error(failure)
         ):
-            self._postponed_subscribes[subscription.wire_alias] = subscription
-            self._release_request_slot(subscription)
+            self._subscribes_to_retry[subscription.wire_alias] = subscription
+            self._finish_subscribe_and_send_next(subscription)
             return []
         return [self._fail_subscription(subscription, failure_to_exception(failure))]
 
@@ -358,7 +373,7 @@ class SubscriberSession:
         """Handle a 401 by waiting for another token. Return False if another token cannot help."""
         self._last_token_refusal = failure
         if subscription.state is SubscriptionState.LIVE:
-            return self._token_state.is_authenticated and self._suspend(subscription)
+            return self._token_state.is_authenticated and self._suspend_until_new_token(subscription)
         if subscription.state is SubscriptionState.UNSUBSCRIBING and failure.spuid is not None:
             return True  # the response to the unsubscribe request is still to come
         if subscription.state is SubscriptionState.UNSUBSCRIBING and subscription.spuid is None:
@@ -366,35 +381,36 @@ class SubscriberSession:
         sent_token = self._subscribes_in_flight.get(
             subscription.wire_alias, self._token_state.sent_token_text
         )
-        if subscription.wire_alias in self._retried_with_new_token or not self._token_state.mark_refused(
-            sent_token
+        if (
+            subscription.wire_alias in self._aliases_retried_with_new_token
+            or not self._token_state.mark_token_refused(sent_token)
         ):
             return False
-        self._retried_with_new_token.add(subscription.wire_alias)
+        self._aliases_retried_with_new_token.add(subscription.wire_alias)
         (
             self._queued_subscribes
             if subscription.state is SubscriptionState.WAITING
             else self._queued_unsubscribes
         )[subscription.wire_alias] = subscription
-        self._release_request_slot(subscription)
+        self._finish_subscribe_and_send_next(subscription)
         return True
 
-    def _suspend(self, subscription: LiveQuery) -> bool:
+    def _suspend_until_new_token(self, subscription: LiveQuery) -> bool:
         if (
-            subscription.wire_alias in self._suspended
+            subscription.wire_alias in self._subscriptions_awaiting_token
         ):  # a second 401 means that the broker has dropped the subscription
-            self._replace_subscriptions([subscription])
+            self._resubscribe_with_new_ids([subscription])
         else:
-            self._suspended[subscription.wire_alias] = subscription
+            self._subscriptions_awaiting_token[subscription.wire_alias] = subscription
             self._token_state.needs_token = True
         return True
 
-    def _handle_renewal_failure(self, failure: Failure) -> list[SubscriptionEvent]:
+    def _handle_token_renewal_failure(self, failure: Failure) -> list[SubscriptionEvent]:
         if not self._token_state.is_renewing:
             self._token_state.expects_renewal_response = False
             return []  # a late response: the subscriptions have already been replaced
         if failure.status != 401:
-            self.handle_unsupported_renewal()
+            self.handle_token_renewal_unsupported()
             self._token_state.expects_renewal_response = False
             return []
         return (
@@ -403,61 +419,66 @@ class SubscriberSession:
             else self.handle_token_denied(failure_to_exception(failure))
         )
 
-    def _send_renewal(self) -> None:
-        if not self._by_spuid:
+    def _send_token_renewal(self) -> None:
+        if not self._subscriptions_by_id:
             return
-        text = self._token_state.start_renewal(has_suspended=bool(self._suspended))
+        text = self._token_state.start_renewal(has_suspended=bool(self._subscriptions_awaiting_token))
         if text is not None and self._token_state.broker_supports_renewal:
-            self._outgoing.append(text)
+            self._outgoing_messages.append(text)
         elif text is not None:
-            self.handle_unsupported_renewal()
+            self.handle_token_renewal_unsupported()
 
-    def _replace_subscriptions(self, subscriptions: list[LiveQuery]) -> None:
+    def _resubscribe_with_new_ids(self, subscriptions: list[LiveQuery]) -> None:
         """Subscribe again, and unsubscribe the old IDs. Notifications for the old IDs are ignored from now on."""
         for subscription in subscriptions:
-            self._suspended.pop(subscription.wire_alias, None)
+            self._subscriptions_awaiting_token.pop(subscription.wire_alias, None)
             if subscription.state is not SubscriptionState.LIVE or subscription.spuid is None:
                 continue
-            self._by_spuid.pop(subscription.spuid, None)
-            self._replaced_spuids.append(subscription.spuid)
+            self._subscriptions_by_id.pop(subscription.spuid, None)
+            self._old_ids_to_unsubscribe.append(subscription.spuid)
             subscription.state, subscription.resume_point = SubscriptionState.WAITING, None
             self._queue_subscribe(subscription)
-        self._unsubscribe_replaced()
+        self._unsubscribe_old_subscription_ids()
 
-    def _unsubscribe_replaced(self) -> None:
-        while self._replaced_spuids:
-            token = self._token_state.token_for_message()
+    def _unsubscribe_old_subscription_ids(self) -> None:
+        while self._old_ids_to_unsubscribe:
+            token = self._token_state.token_for_outgoing_message()
             if token is None:
                 return
-            self._outgoing.append(
+            self._outgoing_messages.append(
                 encode_client_message(
-                    UnsubscribeMessage(self._replaced_spuids.pop(), REPLACED_ALIAS, token.text)
+                    UnsubscribeMessage(
+                        self._old_ids_to_unsubscribe.pop(), STALE_UNSUBSCRIBE_REQUEST_ALIAS, token.text
+                    )
                 )
             )
 
     def _find_failed_subscription(self, failure: Failure) -> LiveQuery | None:
-        if failure.spuid is not None and failure.spuid in self._by_spuid:
-            return self._by_spuid[failure.spuid]
+        if failure.spuid is not None and failure.spuid in self._subscriptions_by_id:
+            return self._subscriptions_by_id[failure.spuid]
         if failure.alias is not None:
-            subscription = self._subscriptions.get(failure.alias)
+            subscription = self._subscriptions_by_alias.get(failure.alias)
             return (
                 None
-                if subscription is not None and _concerns_replaced_subscription(subscription, failure)
+                if subscription is not None and _is_error_for_old_subscription_id(subscription, failure)
                 else subscription
             )
         # SEPA's engine omits the alias of a query that it cannot parse. If only one subscription is waiting, the
         # failure is for that one.
         waiting = [
             subscription
-            for subscription in self._subscriptions.values()
+            for subscription in self._subscriptions_by_alias.values()
             if subscription.state is SubscriptionState.WAITING
         ]
         return waiting[0] if len(waiting) == 1 else None
 
-    def _choose_wire_alias(self, alias: str | None) -> str:
-        wire_alias = alias or f"q{next(self._alias_numbers)}"
-        while wire_alias in self._subscriptions or wire_alias in {REPLACED_ALIAS, RENEWAL_ALIAS}:
-            wire_alias = f"{alias or 'q'}#{next(self._alias_numbers)}"
+    def _choose_unique_subscription_alias(self, alias: str | None) -> str:
+        wire_alias = alias or f"q{next(self._alias_suffix_counter)}"
+        while wire_alias in self._subscriptions_by_alias or wire_alias in {
+            STALE_UNSUBSCRIBE_REQUEST_ALIAS,
+            RENEWAL_REQUEST_ALIAS,
+        }:
+            wire_alias = f"{alias or 'q'}#{next(self._alias_suffix_counter)}"
         return wire_alias
 
     def _queue_subscribe(self, subscription: LiveQuery) -> None:
@@ -467,36 +488,36 @@ class SubscriberSession:
             self._send_queued_subscribes()
 
     def _send_queued_subscribes(self) -> None:
-        while self._queued_subscribes and len(self._subscribes_in_flight) < self._max_in_flight:
-            token = self._token_state.token_for_message()
+        while self._queued_subscribes and len(self._subscribes_in_flight) < self._max_subscribes_in_flight:
+            token = self._token_state.token_for_outgoing_message()
             if token is None:
                 return
             wire_alias = next(iter(self._queued_subscribes))
             subscription = self._queued_subscribes.pop(wire_alias)
             self._subscribes_in_flight[wire_alias] = token.text
             message = SubscribeMessage(
-                subscription.query, wire_alias, token.text, self.reconnect, subscription.resume_point
+                subscription.query, wire_alias, token.text, self.should_reconnect, subscription.resume_point
             )
-            self._outgoing.append(encode_client_message(message))
+            self._outgoing_messages.append(encode_client_message(message))
 
-    def _release_request_slot(self, subscription: LiveQuery) -> None:
+    def _finish_subscribe_and_send_next(self, subscription: LiveQuery) -> None:
         """Stop counting a subscription's request as in flight, and send the next queued request."""
         self._subscribes_in_flight.pop(subscription.wire_alias, None)
         self._send_queued_subscribes()
 
     def _send_unsubscribe(self, subscription: LiveQuery) -> None:
         assert subscription.spuid is not None
-        token = self._token_state.token_for_message()
+        token = self._token_state.token_for_outgoing_message()
         if token is None:
             self._queued_unsubscribes[subscription.wire_alias] = subscription
         else:
-            self._outgoing.append(
+            self._outgoing_messages.append(
                 encode_client_message(
                     UnsubscribeMessage(subscription.spuid, subscription.wire_alias, token.text)
                 )
             )
 
-    def _fail_without_token(
+    def _fail_subscriptions_without_token(
         self, subscriptions: list[LiveQuery], error: Exception
     ) -> list[SubscriptionEvent]:
         events: list[SubscriptionEvent] = [
@@ -505,7 +526,7 @@ class SubscriberSession:
             else self._fail_subscription(subscription, error)
             for subscription in dict.fromkeys(subscriptions)
         ]
-        self._token_state.cancel_fetch()
+        self._token_state.cancel_token_fetch()
         return events
 
     def _end_subscription(self, subscription: LiveQuery) -> SubscriptionEnded:
@@ -518,23 +539,23 @@ class SubscriberSession:
 
     def _remove_subscription(self, subscription: LiveQuery) -> None:
         subscription.state = SubscriptionState.ENDED
-        self._subscriptions.pop(subscription.wire_alias, None)
+        self._subscriptions_by_alias.pop(subscription.wire_alias, None)
         if subscription.spuid is not None:
-            self._by_spuid.pop(subscription.spuid, None)
+            self._subscriptions_by_id.pop(subscription.spuid, None)
         for collection in (
             self._queued_subscribes,
-            self._postponed_subscribes,
+            self._subscribes_to_retry,
             self._queued_unsubscribes,
-            self._suspended,
+            self._subscriptions_awaiting_token,
         ):
             collection.pop(subscription.wire_alias, None)
-        self._retried_with_new_token.discard(subscription.wire_alias)
+        self._aliases_retried_with_new_token.discard(subscription.wire_alias)
         if self.is_connected:
-            self._release_request_slot(subscription)
+            self._finish_subscribe_and_send_next(subscription)
 
 
-def _concerns_replaced_subscription(subscription: LiveQuery, failure: Failure) -> bool:
-    """Return whether a failure refers to the old ID of a subscription that has been replaced."""
+def _is_error_for_old_subscription_id(subscription: LiveQuery, failure: Failure) -> bool:
+    """Return whether an error message refers to the ID that a subscription had before it was resubscribed."""
     resumed_spuid = subscription.resume_point.spuid if subscription.resume_point is not None else None
     return (
         subscription.has_initial_results
@@ -543,5 +564,5 @@ def _concerns_replaced_subscription(subscription: LiveQuery, failure: Failure) -
     )
 
 
-def _is_busy_error(failure: Failure) -> bool:
-    return failure.status in _BUSY_STATUSES or failure.code in _BUSY_CODES
+def _is_broker_busy_error(failure: Failure) -> bool:
+    return failure.status in _BROKER_BUSY_STATUSES or failure.code in _BROKER_BUSY_ERROR_CODES

@@ -1,6 +1,6 @@
 """Runs a subscriber's session over one WebSocket after another.
 
-`SubscriberSession` decides what to send and what a message means, but does no I/O and has no clock. `SessionRunner` supplies
+`SubscriberSession` decides what to send and what a message means, but does no I/O and has no clock. `SubscriberSessionRunner` supplies
 both. Its `run` method is the only reader of the WebSocket, and repeats these steps:
 
 1. Fetch a token if the session needs one, and send the session's outgoing messages.
@@ -36,13 +36,13 @@ logger = logging.getLogger("triplewire.clients")
 Callback: TypeAlias = Callable[[Any], object]
 
 # A broker that supports token renewal responds immediately.
-_RENEWAL_TIMEOUT_S = 10.0
-_TOKEN_PATTERN = re.compile(r'("authorization"\s*:\s*")[^"]*')
+_TOKEN_RENEWAL_TIMEOUT_S = 10.0
+_TOKEN_REDACTION_PATTERN = re.compile(r'("authorization"\s*:\s*")[^"]*')
 # These do nothing, so they are skipped: for a blocking subscriber each call costs two thread switches.
-_DEFAULT_CALLBACKS = {method for name, method in vars(Callbacks).items() if name.startswith("on_")}
+_NO_OP_DEFAULT_CALLBACKS = {method for name, method in vars(Callbacks).items() if name.startswith("on_")}
 
 
-class _Timer(Enum):
+class _SessionTimerKind(Enum):
     """An action that the runner schedules while a connection is open."""
 
     RETRY_SUBSCRIBES = auto()  # those that the broker was too busy for
@@ -51,7 +51,7 @@ class _Timer(Enum):
     RENEWAL_TIMEOUT = auto()
 
 
-class SessionRunner:
+class SubscriberSessionRunner:
     """The I/O of a subscriber's session: it connects, sends, receives, calls the callbacks, and reconnects.
 
     Args:
@@ -80,14 +80,14 @@ class SessionRunner:
         self.socket: ClientWebSocket | None = None
         self.is_closed = False  # once this is set, no callback starts, and `run` returns as soon as it can
         self._session = session
-        self._backoff = backoff
+        self._retry_backoff = backoff
         self._open_socket = open_socket
-        self._call = call
+        self._call_user_callback = call
         self._on_disconnect = on_disconnect
         self._on_reconnect = on_reconnect
-        self._sleep = sleep
-        self._now = now
-        self._deadlines: dict[_Timer, float] = {}
+        self._sleep_function = sleep
+        self._monotonic_clock = now
+        self._deadlines_by_timer: dict[_SessionTimerKind, float] = {}
 
     async def connect(self) -> None:
         """Open a WebSocket, or raise `ConnectionLost`."""
@@ -99,31 +99,33 @@ class SessionRunner:
         If `connect` was not called before, wait for the broker as long as it takes.
         """
         if self.socket is None:
-            await self._connect_patiently()
+            await self._connect_retrying_forever()
         while self.socket is not None:
-            started_at = self._now()
-            error = await self._serve_connection(self.socket)
+            started_at = self._monotonic_clock()
+            error = await self._exchange_messages_until_closed(self.socket)
             if self.is_closed:
                 return
             logger.warning("connection lost: %s", error)
             events = self._session.handle_disconnected(error)
             await self.close_socket()
-            await self._invoke(self._on_disconnect, error)
+            await self._call_callback_logging_errors(self._on_disconnect, error)
             for subscription in self._session.subscriptions:
-                await self._invoke(
+                await self._call_callback_logging_errors(
                     subscription.callbacks.on_disconnect, error, subscription.callbacks.on_error
                 )
-            await self.deliver(events)
-            if self.is_closed or not self._session.reconnect:
+            await self.deliver_events_to_callbacks(events)
+            if self.is_closed or not self._session.should_reconnect:
                 return
             # Only a lasting connection resets the delay, because a broker may accept connections just to drop them.
-            if self._now() - started_at >= self._backoff.max_s:
-                self._backoff.reset()
+            if self._monotonic_clock() - started_at >= self._retry_backoff.max_s:
+                self._retry_backoff.reset()
             await self._reconnect()
             logger.info("connected again")
-            await self._invoke(self._on_reconnect, None)
+            await self._call_callback_logging_errors(self._on_reconnect, None)
             for subscription in self._session.subscriptions:
-                await self._invoke(subscription.callbacks.on_reconnect, None, subscription.callbacks.on_error)
+                await self._call_callback_logging_errors(
+                    subscription.callbacks.on_reconnect, None, subscription.callbacks.on_error
+                )
 
     async def close_socket(self) -> None:
         """Close the current WebSocket, if there is one."""
@@ -131,20 +133,20 @@ class SessionRunner:
             socket, self.socket = self.socket, None
             await socket.close()
 
-    async def flush(self) -> None:
+    async def send_outgoing_messages(self) -> None:
         """Send the session's outgoing messages, or raise `ConnectionLost`."""
         # The messages belong to this connection, even if another one replaces it during an `await`.
         socket = self.socket
-        for text in self._session.pop_outgoing():
+        for text in self._session.pop_outgoing_messages():
             if socket is None:
                 raise ConnectionLost("the connection is closed")
-            logger.debug("> %.75s", _TOKEN_PATTERN.sub(r"\1..", text))
+            logger.debug("> %.75s", _TOKEN_REDACTION_PATTERN.sub(r"\1..", text))
             await socket.send(text)
 
-    async def deliver(self, events: Iterable[SubscriptionEvent]) -> None:
+    async def deliver_events_to_callbacks(self, events: Iterable[SubscriptionEvent]) -> None:
         """Call the callbacks of each event in order, then wake the caller that waits for its subscription."""
         for event in events:
-            subscription = event.live
+            subscription = event.subscription
             if self.is_closed:
                 subscription.settle(ConnectionLost("the subscriber was closed"))
                 continue
@@ -153,21 +155,23 @@ class SessionRunner:
             # An exception in `on_error` is not passed to `on_error` again.
             on_error = None if isinstance(event, SubscriptionFailed) else subscription.callbacks.on_error
             for callback, argument in subscription.callbacks.told(event):
-                await self._invoke(callback, argument, on_error)
+                await self._call_callback_logging_errors(callback, argument, on_error)
             subscription.settle()
 
-    async def _invoke(self, callback: Callback, argument: Any, on_error: Callback | None = None) -> None:
+    async def _call_callback_logging_errors(
+        self, callback: Callback, argument: Any, on_error: Callback | None = None
+    ) -> None:
         """Call a callback. If it raises an exception, log the exception and pass it to `on_error`."""
-        if self.is_closed or getattr(callback, "__func__", None) in _DEFAULT_CALLBACKS:
+        if self.is_closed or getattr(callback, "__func__", None) in _NO_OP_DEFAULT_CALLBACKS:
             return
         try:
-            await self._call(callback, argument)
+            await self._call_user_callback(callback, argument)
         except Exception as error:
             logger.exception("a callback raised an exception")
             if on_error is not None:
-                await self._invoke(on_error, error)
+                await self._call_callback_logging_errors(on_error, error)
 
-    async def _connect_patiently(self) -> None:
+    async def _connect_retrying_forever(self) -> None:
         try:
             await self.connect()
         except ConnectionLost as error:
@@ -177,22 +181,25 @@ class SessionRunner:
 
     async def _reconnect(self) -> None:
         while True:
-            await self._sleep(self._backoff.next_s())
+            await self._sleep_function(self._retry_backoff.next_delay_s())
             try:
                 return await self.connect()
             except ConnectionLost as error:
                 logger.info("still not connected: %s", error)
 
-    async def _serve_connection(self, socket: ClientWebSocket) -> ConnectionLost:
+    async def _exchange_messages_until_closed(self, socket: ClientWebSocket) -> ConnectionLost:
         """Exchange messages until the connection ends, and return the reason."""
-        self._deadlines.clear()
+        self._deadlines_by_timer.clear()
         try:
             self._session.handle_connected()
             while not self.is_closed:
-                if self._session.needs_token and _Timer.RETRY_TOKEN_FETCH not in self._deadlines:
+                if (
+                    self._session.needs_token
+                    and _SessionTimerKind.RETRY_TOKEN_FETCH not in self._deadlines_by_timer
+                ):
                     await self._fetch_token()
-                await self.flush()
-                await self._receive(socket)
+                await self.send_outgoing_messages()
+                await self._handle_next_message_or_timer(socket)
         except ConnectionLost as error:
             return error
         except ClientError as error:
@@ -202,21 +209,23 @@ class SessionRunner:
             return lost
         return ConnectionLost("the subscriber was closed")
 
-    async def _receive(self, socket: ClientWebSocket) -> None:
+    async def _handle_next_message_or_timer(self, socket: ClientWebSocket) -> None:
         """Handle the next message or the next timer."""
-        self._update_timers()
-        timer = min(self._deadlines, key=self._deadlines.__getitem__)
-        deadline = self._deadlines[timer]
-        text = await socket.receive(None if deadline == math.inf else max(0.0, deadline - self._now()))
+        self._update_timer_deadlines()
+        timer = min(self._deadlines_by_timer, key=self._deadlines_by_timer.__getitem__)
+        deadline = self._deadlines_by_timer[timer]
+        text = await socket.receive(
+            None if deadline == math.inf else max(0.0, deadline - self._monotonic_clock())
+        )
         if text is None:
-            self._fire(timer)
+            self._handle_expired_timer(timer)
             return
         logger.debug("< %.75s", text)
-        await self.deliver(self._session.handle_message(text))
+        await self.deliver_events_to_callbacks(self._session.handle_broker_message(text))
         # A broker that sends without a pause must not starve the timers.
-        for timer, deadline in list(self._deadlines.items()):
-            if deadline <= self._now():
-                self._fire(timer)
+        for timer, deadline in list(self._deadlines_by_timer.items()):
+            if deadline <= self._monotonic_clock():
+                self._handle_expired_timer(timer)
 
     async def _fetch_token(self) -> None:
         """Pass a token to the session. If the token endpoint is unavailable, schedule a retry."""
@@ -229,33 +238,41 @@ class SessionRunner:
             )
             if is_temporary:
                 logger.info("cannot get a token yet: %s", error)
-                self._deadlines[_Timer.RETRY_TOKEN_FETCH] = self._now() + self._backoff.next_s()
+                self._deadlines_by_timer[_SessionTimerKind.RETRY_TOKEN_FETCH] = (
+                    self._monotonic_clock() + self._retry_backoff.next_delay_s()
+                )
             else:
                 logger.warning("cannot get a token: %s", error)
-                await self.deliver(self._session.handle_token_denied(error))
+                await self.deliver_events_to_callbacks(self._session.handle_token_denied(error))
         else:
-            await self.deliver(self._session.handle_token(token))
+            await self.deliver_events_to_callbacks(self._session.handle_fetched_token(token))
 
-    def _update_timers(self) -> None:
-        session, deadlines = self._session, self._deadlines
+    def _update_timer_deadlines(self) -> None:
+        session, deadlines = self._session, self._deadlines_by_timer
         if not session.needs_token:
-            deadlines.pop(_Timer.RETRY_TOKEN_FETCH, None)
-        if session.has_postponed_subscribes and _Timer.RETRY_SUBSCRIBES not in deadlines:
-            deadlines[_Timer.RETRY_SUBSCRIBES] = self._now() + self._backoff.next_s()
-        deadlines[_Timer.RENEW_TOKEN] = math.inf if session.renew_at is None else session.renew_at
-        if session.is_renewing:
-            deadlines.setdefault(_Timer.RENEWAL_TIMEOUT, self._now() + _RENEWAL_TIMEOUT_S)
+            deadlines.pop(_SessionTimerKind.RETRY_TOKEN_FETCH, None)
+        if session.has_subscribes_to_retry and _SessionTimerKind.RETRY_SUBSCRIBES not in deadlines:
+            deadlines[_SessionTimerKind.RETRY_SUBSCRIBES] = (
+                self._monotonic_clock() + self._retry_backoff.next_delay_s()
+            )
+        deadlines[_SessionTimerKind.RENEW_TOKEN] = (
+            math.inf if session.renew_token_at is None else session.renew_token_at
+        )
+        if session.is_renewing_token:
+            deadlines.setdefault(
+                _SessionTimerKind.RENEWAL_TIMEOUT, self._monotonic_clock() + _TOKEN_RENEWAL_TIMEOUT_S
+            )
         else:
-            deadlines.pop(_Timer.RENEWAL_TIMEOUT, None)
+            deadlines.pop(_SessionTimerKind.RENEWAL_TIMEOUT, None)
 
-    def _fire(self, timer: _Timer) -> None:
-        del self._deadlines[timer]
+    def _handle_expired_timer(self, timer: _SessionTimerKind) -> None:
+        del self._deadlines_by_timer[timer]
         match timer:
-            case _Timer.RETRY_SUBSCRIBES:
-                self._session.retry_postponed()
-            case _Timer.RENEW_TOKEN:
+            case _SessionTimerKind.RETRY_SUBSCRIBES:
+                self._session.retry_subscribe_requests()
+            case _SessionTimerKind.RENEW_TOKEN:
                 self._session.request_new_token()
-            case _Timer.RENEWAL_TIMEOUT:
-                self._session.handle_unsupported_renewal()
-            case _Timer.RETRY_TOKEN_FETCH:
+            case _SessionTimerKind.RENEWAL_TIMEOUT:
+                self._session.handle_token_renewal_unsupported()
+            case _SessionTimerKind.RETRY_TOKEN_FETCH:
                 pass  # the next iteration fetches a token if one is still needed

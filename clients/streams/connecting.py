@@ -16,20 +16,26 @@ from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.protocol.authorization import (
     Authorization,
     BearerToken,
-    FetchToken,
+    FetchTokenStep,
     as_token_source,
     obtain_token,
 )
-from triplewire.clients.protocol.flows import HttpCall, HttpReply, Wait, parse_error_response, retry_delay_s
+from triplewire.clients.protocol.flows import (
+    HttpReply,
+    HttpRequestStep,
+    SleepStep,
+    parse_error_response,
+    retry_delay_s,
+)
 
-from .servers import REDIRECT_STATUSES, RedirectRoute, StreamServers
+from .servers import REDIRECT_STATUSES, RequestRedirectChain, StreamServerSelector
 from .settings import StreamSettings
 
 QueryParameters: TypeAlias = tuple[tuple[str, str], ...]
-ConnectFlow: TypeAlias = Generator[HttpCall | Wait | FetchToken, Any, HttpReply]
+ConnectStepGenerator: TypeAlias = Generator[HttpRequestStep | SleepStep | FetchTokenStep, Any, HttpReply]
 
 # Statuses that a single faulty relay can cause.
-_RELAY_SPECIFIC_STATUSES = REDIRECT_STATUSES | {401, 403, 404}
+_STATUSES_WORTH_ANOTHER_RELAY = REDIRECT_STATUSES | {401, 403, 404}
 
 
 class StreamConnector:
@@ -37,7 +43,7 @@ class StreamConnector:
 
     def __init__(  # noqa: PLR0913 - all but two are keywords
         self,
-        servers: StreamServers,
+        servers: StreamServerSelector,
         settings: StreamSettings,
         *,
         backoff: Backoff,
@@ -48,14 +54,14 @@ class StreamConnector:
         self._servers = servers
         self._settings = settings
         self._backoff = backoff
-        self._resume_parameters = resume_parameters
+        self._get_resume_query_parameters = resume_parameters
         self._token_source = as_token_source(authorization)
         self._accept_encoding = "deflate, identity;q=0.5" if compressed else "identity"
         # Refusals since the last connection, by status: the relay, and whether a tracker redirected to it.
-        self._unconfirmed_refusals: dict[int, tuple[str, bool]] = {}
+        self._first_refusing_relay_by_status: dict[int, tuple[str, bool]] = {}
         self.has_connected = False  # at least once
 
-    def connect(self) -> ConnectFlow:
+    def connect(self) -> ConnectStepGenerator:
         """Connect to the first server that accepts, and return the response whose body is the stream.
 
         Raises:
@@ -67,25 +73,25 @@ class StreamConnector:
             should_retry = self.has_connected
             was_redirected = False
             retry_after_s = 0.0
-            for route in self._servers.iter_routes():
+            for route in self._servers.iter_servers_to_try():
                 try:
                     reply, refusal = yield from self._request_stream(route)
                 except ConnectionLost as error:
-                    self._servers.record_failure(route)
+                    self._servers.record_connection_failure(route)
                     failures.append(error)
                     should_retry |= route.was_redirected  # A working tracker will find another relay.
                     was_redirected |= route.was_redirected
                     continue
                 was_redirected |= route.was_redirected
                 if refusal is None:
-                    self._servers.record_success(route)
-                    self._unconfirmed_refusals.clear()
+                    self._servers.record_connection_success(route)
+                    self._first_refusing_relay_by_status.clear()
                     self.has_connected = True
                     return reply
-                self._servers.record_failure(route)
-                if reply.status == 404 and not self._servers.is_last_route(route):
+                self._servers.record_connection_failure(route)
+                if reply.status == 404 and not self._servers.is_last_configured_server(route):
                     continue  # Another server may have the stream.
-                if reply.status < 500 and not self._may_be_relay_specific(reply, route):
+                if reply.status < 500 and not self._might_other_relay_accept(reply, route):
                     raise refusal
                 # The server is busy. Honor Retry-After, and add jitter so that consumers do not retry together.
                 failures.append(refusal)
@@ -96,11 +102,11 @@ class StreamConnector:
                 self._servers.clear_avoided_relays()
             if not (should_retry and self._settings.reconnect):
                 raise failures[0]
-            yield Wait(retry_after_s + self._backoff.next_s())
+            yield SleepStep(retry_after_s + self._backoff.next_delay_s())
 
     def _request_stream(
-        self, route: RedirectRoute
-    ) -> Generator[HttpCall | FetchToken, Any, tuple[HttpReply, BrokerRefused | None]]:
+        self, route: RequestRedirectChain
+    ) -> Generator[HttpRequestStep | FetchTokenStep, Any, tuple[HttpReply, BrokerRefused | None]]:
         """Request the stream, following redirects and retrying once with a new token after a 401.
 
         Returns:
@@ -118,38 +124,40 @@ class StreamConnector:
             reply: HttpReply = yield call
             if reply.status in REDIRECT_STATUSES:
                 try:
-                    route.follow_redirect(reply, (name for name, _ in call.params))
+                    route.follow_redirect(reply, (name for name, _ in call.query_params))
                 except BrokerRefused as error:
                     return reply, error
             elif reply.status == 401 and token.text is not None and refusal is None:
                 refusal, refused_token = reply, token.text
             else:
-                return reply, None if 200 <= reply.status < 300 else self._build_refusal(reply, route)
+                return reply, None if 200 <= reply.status < 300 else self._build_refusal_error(reply, route)
 
-    def _may_be_relay_specific(self, reply: HttpReply, route: RedirectRoute) -> bool:
+    def _might_other_relay_accept(self, reply: HttpReply, route: RequestRedirectChain) -> bool:
         """Return whether another relay might accept the request that this relay refused."""
         status = reply.status
         if status == 404 and route.was_redirected and self.has_connected:
             return True  # The relay has left the stream.
-        if not route.relay_id or status not in _RELAY_SPECIFIC_STATUSES:
+        if not route.relay_id or status not in _STATUSES_WORTH_ANOTHER_RELAY:
             return False
         if status == 401 and not route.may_send_token:
             return False  # No other relay would receive the token either.
-        relay, was_chosen_by_tracker = self._unconfirmed_refusals.get(status, (route.relay_id, False))
+        relay, was_chosen_by_tracker = self._first_refusing_relay_by_status.get(
+            status, (route.relay_id, False)
+        )
         if relay != route.relay_id or (was_chosen_by_tracker and route.was_redirected):
             return False
-        self._unconfirmed_refusals[status] = (relay, was_chosen_by_tracker or route.was_redirected)
+        self._first_refusing_relay_by_status[status] = (relay, was_chosen_by_tracker or route.was_redirected)
         return True
 
     @staticmethod
-    def _build_refusal(reply: HttpReply, route: RedirectRoute) -> BrokerRefused:
+    def _build_refusal_error(reply: HttpReply, route: RequestRedirectChain) -> BrokerRefused:
         error = parse_error_response(reply)
         if reply.status == 401 and not route.may_send_token:
             description = f"{error.description}; no token is sent on to {route.url} (trusted_redirects)"
             return BrokerRefused(error.code, error.status, description)
         return error
 
-    def _build_request(self, route: RedirectRoute, token: BearerToken) -> HttpCall:
+    def _build_request(self, route: RequestRedirectChain, token: BearerToken) -> HttpRequestStep:
         headers = {
             "accept": "application/ztreamy-stream, */*;q=0.1",
             "accept-encoding": self._accept_encoding,
@@ -157,12 +165,15 @@ class StreamConnector:
         }
         if token.text is not None:
             headers["authorization"] = f"Bearer {token.text}"
-        params = (*self._resume_parameters(route.url), *self._servers.tracker_parameters(route))
-        return HttpCall(
+        params = (
+            *self._get_resume_query_parameters(route.url),
+            *self._servers.tracker_query_parameters(route),
+        )
+        return HttpRequestStep(
             "GET",
             route.url,
             params,
             headers,
-            streamed=True,
+            is_response_streamed=True,
             response_timeout_s=self._servers.response_timeout_s(route),
         )

@@ -12,11 +12,11 @@ import httpx
 from triplewire.broker.errors import ClientError
 from triplewire.broker.wire.items import Item
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncClosing, Closing
+from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
 
-from .driver import AsyncConsumerDriver, ConsumerDriver
+from .driver import AsyncConsumerHttpDriver, ConsumerHttpDriver
 from .following import ConsumerHooks, ConsumerSession, Gap
-from .last_seen import LastSeen, LastSeenFile
+from .last_seen import LastSeen, LastSeenPositionFile
 from .settings import StreamSettings
 from .urls import consume_url
 
@@ -50,12 +50,12 @@ class _BaseStreamConsumer:
             rng=SystemRandom(),
             authorization=authorization,
             last_seen=last_seen,
-            state=LastSeenFile(state) if state is not None else None,
+            state=LastSeenPositionFile(state) if state is not None else None,
             compressed=compressed,
         )
-        self._create_driver()
+        self._create_http_driver()
 
-    def _create_driver(self) -> None:
+    def _create_http_driver(self) -> None:
         raise NotImplementedError
 
     @property
@@ -68,10 +68,10 @@ class _BaseStreamConsumer:
 
         Requesting the next event does this implicitly. Call `done` if the program may stop or crash before then.
         """
-        self._session.done()
+        self._session.mark_processed_and_save_position()
 
 
-class StreamConsumer(_BaseStreamConsumer, Closing):
+class StreamConsumer(_BaseStreamConsumer, CloseOnExitMixin):
     """Iterator over the events of a stream, which yields each event once and in order, even across reconnects.
 
     ::
@@ -105,42 +105,42 @@ class StreamConsumer(_BaseStreamConsumer, Closing):
         ConnectionLost: While iterating: the first connection cannot be opened.
     """
 
-    def _create_driver(self) -> None:
-        self._driver = ConsumerDriver(self._settings, self._transport)
+    def _create_http_driver(self) -> None:
+        self._http_driver = ConsumerHttpDriver(self._settings, self._transport)
 
     def __iter__(self) -> Generator[Item]:
         for batch in self.batches():
             for event in batch:
-                self._session.mark_delivered(event)
+                self._session.mark_event_delivered(event)
                 yield event
-                self._session.mark_processed()
+                self._session.mark_delivered_events_processed()
 
     def batches(self) -> Generator[tuple[Item, ...]]:
         """Yield the events in batches as they arrive. Requesting a batch marks the previous batch as processed."""
-        return self._driver.iter_batches(self._session.flow())
+        return self._http_driver.iter_event_batches(self._session.iter_steps())
 
     def close(self) -> None:
         """Stop the iteration and close the connection. May be called from any thread."""
-        self._driver.close()
+        self._http_driver.close()
 
 
-class AsyncStreamConsumer(_BaseStreamConsumer, AsyncClosing):
+class AsyncStreamConsumer(_BaseStreamConsumer, AsyncCloseOnExitMixin):
     """The asyncio version of `StreamConsumer`, for `async with` and `async for`. It takes the same arguments."""
 
-    def _create_driver(self) -> None:
-        self._driver = AsyncConsumerDriver(self._settings, self._transport)
+    def _create_http_driver(self) -> None:
+        self._http_driver = AsyncConsumerHttpDriver(self._settings, self._transport)
 
     async def __aiter__(self) -> AsyncGenerator[Item]:
         async for batch in self.batches():
             for event in batch:
-                self._session.mark_delivered(event)
+                self._session.mark_event_delivered(event)
                 yield event
-                self._session.mark_processed()
+                self._session.mark_delivered_events_processed()
 
     def batches(self) -> AsyncGenerator[tuple[Item, ...]]:
         """Yield the events in batches as they arrive. Requesting a batch marks the previous batch as processed."""
-        return self._driver.iter_batches(self._session.flow())
+        return self._http_driver.iter_event_batches(self._session.iter_steps())
 
     async def close(self) -> None:
         """Stop the iteration, even if it runs in another task, and close the connection."""
-        await self._driver.close()
+        await self._http_driver.close()

@@ -18,21 +18,26 @@ from contextlib import suppress
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.protocol.authorization import Authorization, as_token_source
-from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.flows import BUSY_STATUSES, HttpReply, parse_error_response, retry_delay_s
-from triplewire.clients.protocol.loop_thread import LoopThread
-from triplewire.clients.settings import create_backoff
+from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
+from triplewire.clients.protocol.flows import (
+    SERVER_BUSY_HTTP_STATUSES,
+    HttpReply,
+    parse_error_response,
+    retry_delay_s,
+)
+from triplewire.clients.protocol.loop_thread import EventLoopThread
+from triplewire.clients.settings import create_reconnect_backoff
 
 from .chunked_post import ChunkedPost, EarlyResponse
 from .settings import StreamSettings
 from .urls import publish_url
 
 # Shared by all blocking publishers of the process.
-_LOOP_THREAD = LoopThread()
+_SHARED_EVENT_LOOP_THREAD = EventLoopThread()
 _STREAM_MEDIA_TYPE = "application/ztreamy-stream"
 
 
-class SendBuffer:
+class UnacknowledgedEventBuffer:
     """The encoded events that a continuous publisher has accepted and the server has not yet acknowledged.
 
     An event is queued, moves into a POST, and is dropped when that POST succeeds. The counters count all
@@ -41,14 +46,14 @@ class SendBuffer:
 
     def __init__(self, settings: StreamSettings) -> None:
         self._max_queued_events = settings.waiting_items
-        self._max_post_events = settings.post_items
-        self._max_post_bytes = settings.post_bytes
+        self._max_events_per_post = settings.post_items
+        self._max_bytes_per_post = settings.post_bytes
         self._queued_events: deque[bytes] = deque()
         self._posted_events: list[bytes] = []
         self._posted_bytes = 0
-        self.published_count = 0
-        self.acknowledged_count = 0
-        self.flush_target = 0  # the `acknowledged_count` that a flush waits for
+        self.published_event_count = 0
+        self.acknowledged_event_count = 0
+        self.flush_until_event_count = 0  # the `acknowledged_count` that a flush waits for
 
     @property
     def is_queue_full(self) -> bool:
@@ -56,9 +61,9 @@ class SendBuffer:
         return len(self._queued_events) >= self._max_queued_events
 
     @property
-    def is_idle(self) -> bool:
+    def is_fully_acknowledged(self) -> bool:
         """Whether all published events have been acknowledged."""
-        return self.published_count == self.acknowledged_count
+        return self.published_event_count == self.acknowledged_event_count
 
     @property
     def is_queue_empty(self) -> bool:
@@ -66,43 +71,48 @@ class SendBuffer:
         return not self._queued_events
 
     @property
-    def is_post_full(self) -> bool:
+    def is_current_post_full(self) -> bool:
         """Whether the current POST has reached its size limit and must end."""
-        return len(self._posted_events) >= self._max_post_events or self._posted_bytes >= self._max_post_bytes
+        return (
+            len(self._posted_events) >= self._max_events_per_post
+            or self._posted_bytes >= self._max_bytes_per_post
+        )
 
     @property
-    def is_flush_ready(self) -> bool:
+    def has_posted_all_events_to_flush(self) -> bool:
         """Whether a flush is waiting and all of its events are in the current POST."""
         return (
-            self.acknowledged_count < self.flush_target <= self.acknowledged_count + len(self._posted_events)
+            self.acknowledged_event_count
+            < self.flush_until_event_count
+            <= self.acknowledged_event_count + len(self._posted_events)
         )
 
     def enqueue(self, encoded_event: bytes) -> None:
         """Add an encoded event to the queue."""
         self._queued_events.append(encoded_event)
-        self.published_count += 1
+        self.published_event_count += 1
 
-    def fill_post(self) -> bytes:
+    def move_queued_events_to_post(self) -> bytes:
         """Move as many queued events as fit into the current POST, and return their bytes."""
         start = len(self._posted_events)
-        while self._queued_events and not self.is_post_full:
+        while self._queued_events and not self.is_current_post_full:
             encoded_event = self._queued_events.popleft()
             self._posted_events.append(encoded_event)
             self._posted_bytes += len(encoded_event)
         return b"".join(self._posted_events[start:])
 
-    def unacknowledged_data(self) -> bytes:
+    def current_post_body(self) -> bytes:
         """Return the bytes of all events in the current POST, for sending them again."""
         return b"".join(self._posted_events)
 
     def acknowledge_post(self) -> None:
         """Drop the events of the current POST, which the server has accepted."""
-        self.acknowledged_count += len(self._posted_events)
+        self.acknowledged_event_count += len(self._posted_events)
         self._posted_events.clear()
         self._posted_bytes = 0
 
 
-class AsyncContinuousPublisher(AsyncClosing):
+class AsyncContinuousPublisher(AsyncCloseOnExitMixin):
     """Publisher for asyncio that sends events to one stream in the background.
 
     Failed requests are retried indefinitely with growing delays, while up to `waiting_items` events are
@@ -120,20 +130,20 @@ class AsyncContinuousPublisher(AsyncClosing):
         self._settings = settings or StreamSettings()
         self._url = publish_url(url, "publish-cont")
         self._token_source = as_token_source(authorization)
-        self._backoff = create_backoff(self._settings)
-        self._send_buffer = SendBuffer(self._settings)
-        self._wake_sender = asyncio.Event()  # set for new events and for a flush
+        self._backoff = create_reconnect_backoff(self._settings)
+        self._send_buffer = UnacknowledgedEventBuffer(self._settings)
+        self._sender_wakeup_event = asyncio.Event()  # set for new events and for a flush
         # Notified when the queue shrinks, events are acknowledged, or the sender fails.
-        self._progress = asyncio.Condition()
+        self._send_progress_condition = asyncio.Condition()
         self._sender_task: asyncio.Task[None] | None = None
         self._fatal_error: Exception | None = None
         self._last_connection_error: ConnectionLost | None = None
-        self._refused_token: str | None = None
+        self._token_rejected_by_server: str | None = None
 
     @property
     def unanswered(self) -> int:
         """The number of published events that the server has not acknowledged yet."""
-        return self._send_buffer.published_count - self._send_buffer.acknowledged_count
+        return self._send_buffer.published_event_count - self._send_buffer.acknowledged_event_count
 
     async def publish(self, *items: Item) -> None:
         """Queue events for sending in order. Wait while the queue is full.
@@ -148,7 +158,7 @@ class AsyncContinuousPublisher(AsyncClosing):
                 await self._wait_until(lambda: not self._send_buffer.is_queue_full)
             self._raise_if_failed()
             self._send_buffer.enqueue(encode_event(event))
-            self._wake_sender.set()
+            self._sender_wakeup_event.set()
 
     async def flush(self, timeout_s: float | None = None) -> None:
         """Wait until the server has acknowledged all events published so far.
@@ -157,11 +167,11 @@ class AsyncContinuousPublisher(AsyncClosing):
             BrokerRefused: The server rejected a request.
             ConnectionLost: The timeout expired. The publisher keeps retrying.
         """
-        flush_target = self._send_buffer.flush_target = self._send_buffer.published_count
-        self._wake_sender.set()
+        flush_target = self._send_buffer.flush_until_event_count = self._send_buffer.published_event_count
+        self._sender_wakeup_event.set()
         try:
             async with asyncio.timeout(timeout_s):
-                await self._wait_until(lambda: self._send_buffer.acknowledged_count >= flush_target)
+                await self._wait_until(lambda: self._send_buffer.acknowledged_event_count >= flush_target)
         except TimeoutError as error:
             cause = f": {self._last_connection_error}" if self._last_connection_error is not None else ""
             raise ConnectionLost(f"{self.unanswered} events were not acknowledged in time{cause}") from error
@@ -184,12 +194,12 @@ class AsyncContinuousPublisher(AsyncClosing):
                 await asyncio.wait([self._sender_task])
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
-        async with self._progress:
-            await self._progress.wait_for(lambda: condition() or self._fatal_error is not None)
+        async with self._send_progress_condition:
+            await self._send_progress_condition.wait_for(lambda: condition() or self._fatal_error is not None)
 
-    async def _notify_progress(self) -> None:
-        async with self._progress:
-            self._progress.notify_all()
+    async def _wake_publish_and_flush_waiters(self) -> None:
+        async with self._send_progress_condition:
+            self._send_progress_condition.notify_all()
 
     def _raise_if_failed(self) -> None:
         if self._fatal_error is not None:
@@ -198,42 +208,42 @@ class AsyncContinuousPublisher(AsyncClosing):
     async def _run_sender(self) -> None:
         try:
             while True:
-                while self._send_buffer.is_idle:
-                    await self._wake_sender.wait()
-                    self._wake_sender.clear()
+                while self._send_buffer.is_fully_acknowledged:
+                    await self._sender_wakeup_event.wait()
+                    self._sender_wakeup_event.clear()
                 await self._attempt_post()
         except Exception as error:  # noqa: BLE001 - any error is passed on to the callers
             self._fatal_error = error
-            await self._notify_progress()
+            await self._wake_publish_and_flush_waiters()
 
     async def _attempt_post(self) -> None:
         """Send one POST with the unacknowledged and newly queued events, and back off if it fails."""
         try:
-            reply = await self._post()
+            reply = await self._send_post_request()
         except ConnectionLost as error:
             self._last_connection_error = error
-            await asyncio.sleep(self._backoff.next_s())
+            await asyncio.sleep(self._backoff.next_delay_s())
             return
         if reply is None:
             return
         if 200 <= reply.status < 300:
             self._send_buffer.acknowledge_post()
             self._backoff.reset()
-            self._refused_token = self._last_connection_error = None
-            await self._notify_progress()
+            self._token_rejected_by_server = self._last_connection_error = None
+            await self._wake_publish_and_flush_waiters()
             return
         self._last_connection_error = ConnectionLost(str(parse_error_response(reply)))
         retry_after_s = retry_delay_s(reply, 0, self._settings) if "retry-after" in reply.headers else 0.0
-        await asyncio.sleep(retry_after_s + self._backoff.next_s())
+        await asyncio.sleep(retry_after_s + self._backoff.next_delay_s())
 
-    async def _post(self) -> HttpReply | None:
+    async def _send_post_request(self) -> HttpReply | None:
         """Send one POST and return its response, or None if it should be retried immediately with a new token.
 
         Raises:
             BrokerRefused: The failure is permanent.
             ConnectionLost: The failure may be temporary.
         """
-        refused_token = self._refused_token
+        refused_token = self._token_rejected_by_server
         token = self._token_source.known(refused_token) or await self._token_source.token_async(refused_token)
         headers = {"Content-Type": _STREAM_MEDIA_TYPE, "Accept": "application/json, */*;q=0.1"}
         if token.text is not None:
@@ -246,9 +256,11 @@ class AsyncContinuousPublisher(AsyncClosing):
         finally:
             await post.close()
         if reply.status == 401 and token.text is not None and refused_token is None:
-            self._refused_token = token.text
+            self._token_rejected_by_server = token.text
             return None
-        if reply.status < 200 or (300 <= reply.status < 500 and reply.status not in BUSY_STATUSES):
+        if reply.status < 200 or (
+            300 <= reply.status < 500 and reply.status not in SERVER_BUSY_HTTP_STATUSES
+        ):
             raise parse_error_response(reply)
         return reply
 
@@ -256,51 +268,51 @@ class AsyncContinuousPublisher(AsyncClosing):
         """Resend the events of a failed attempt, then send new events until the POST must end."""
         loop = asyncio.get_running_loop()
         ends_at = loop.time() + self._settings.post_s
-        data = self._send_buffer.unacknowledged_data() + self._send_buffer.fill_post()
+        data = self._send_buffer.current_post_body() + self._send_buffer.move_queued_events_to_post()
         while True:
             if data:
                 await post.send(data)
-                await self._notify_progress()
-            if self._send_buffer.is_post_full or self._send_buffer.is_flush_ready:
+                await self._wake_publish_and_flush_waiters()
+            if self._send_buffer.is_current_post_full or self._send_buffer.has_posted_all_events_to_flush:
                 return
             try:
                 async with asyncio.timeout_at(ends_at):
                     await self._wait_for_events()
             except TimeoutError:
                 return
-            data = self._send_buffer.fill_post()
+            data = self._send_buffer.move_queued_events_to_post()
 
     async def _wait_for_events(self) -> None:
         """Wait for an event, and then `buffering_s` for more events unless a flush is waiting."""
-        self._wake_sender.clear()
-        while self._send_buffer.is_queue_empty and not self._send_buffer.is_flush_ready:
-            await self._wake_sender.wait()
-            self._wake_sender.clear()
-        if self._send_buffer.flush_target <= self._send_buffer.acknowledged_count:
+        self._sender_wakeup_event.clear()
+        while self._send_buffer.is_queue_empty and not self._send_buffer.has_posted_all_events_to_flush:
+            await self._sender_wakeup_event.wait()
+            self._sender_wakeup_event.clear()
+        if self._send_buffer.flush_until_event_count <= self._send_buffer.acknowledged_event_count:
             await asyncio.sleep(self._settings.buffering_s)
 
 
-class ContinuousPublisher(Closing):
+class ContinuousPublisher(CloseOnExitMixin):
     """The blocking version of `AsyncContinuousPublisher`, with the same arguments. Threads may share a publisher."""
 
     def __init__(
         self, url: str, *, settings: StreamSettings | None = None, authorization: Authorization | None = None
     ) -> None:
-        self._publisher = AsyncContinuousPublisher(url, settings=settings, authorization=authorization)
+        self._async_publisher = AsyncContinuousPublisher(url, settings=settings, authorization=authorization)
 
     @property
     def unanswered(self) -> int:
         """The number of published events that the server has not acknowledged yet."""
-        return self._publisher.unanswered
+        return self._async_publisher.unanswered
 
     def publish(self, *items: Item) -> None:
         """Queue events for sending in order, blocking while the queue is full. See `AsyncContinuousPublisher.publish`."""
-        _LOOP_THREAD.run(self._publisher.publish(*items))
+        _SHARED_EVENT_LOOP_THREAD.run(self._async_publisher.publish(*items))
 
     def flush(self, timeout_s: float | None = None) -> None:
         """Block until the server has acknowledged all published events. See `AsyncContinuousPublisher.flush`."""
-        _LOOP_THREAD.run(self._publisher.flush(timeout_s))
+        _SHARED_EVENT_LOOP_THREAD.run(self._async_publisher.flush(timeout_s))
 
     def close(self, timeout_s: float | None = None) -> None:
         """Flush and stop the publisher. See `AsyncContinuousPublisher.close`."""
-        _LOOP_THREAD.run(self._publisher.close(timeout_s))
+        _SHARED_EVENT_LOOP_THREAD.run(self._async_publisher.close(timeout_s))

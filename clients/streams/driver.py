@@ -19,58 +19,64 @@ import httpx
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.runtime.tls import client_context
-from triplewire.clients.protocol.authorization import BearerToken, FetchToken
-from triplewire.clients.protocol.flows import HttpCall, HttpReply, Wait
+from triplewire.clients.protocol.authorization import BearerToken, FetchTokenStep
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, SleepStep
 from triplewire.clients.protocol.http_drivers import (
     build_httpx_request,
     convert_httpx_response,
     translate_httpx_error,
 )
 
-from .following import ConsumerFlow, EventBatch, ReadChunk
+from .following import ConsumerStepGenerator, EventBatch, ReadResponseChunkStep
 from .settings import StreamSettings
 
 _MAX_ERROR_BODY_BYTES = 64 * 1024
 # httpcore's trace events for a new socket. More sockets are tracked than a tracker and its relays need at one time.
-_SOCKET_OPENED_EVENTS = {"connection.connect_tcp.complete", "connection.start_tls.complete"}
+_SOCKET_OPENED_TRACE_EVENTS = {"connection.connect_tcp.complete", "connection.start_tls.complete"}
 _MAX_TRACKED_SOCKETS = 16
 # A server can announce its heartbeat interval in seconds. A busy server may be late, so the connection counts as
 # lost only after several intervals.
-_HEARTBEAT_HEADER = "triplewire-sign-of-life"
+_HEARTBEAT_INTERVAL_HEADER = "triplewire-sign-of-life"
 _SECONDS_PATTERN = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?")
 _MAX_MISSED_HEARTBEATS = 3
 _MIN_IDLE_TIMEOUT_S = 5.0
 
 
-class ConsumerDriver:
-    """Blocking driver of a consumer's flow, with one connection at a time. `transport` is for tests."""
+class ConsumerHttpDriver:
+    """Blocking executor of the HTTP requests, reads and waits that a stream consumer's generator yields.
+
+    It has one connection at a time. `transport` is for tests.
+    """
 
     def __init__(self, settings: StreamSettings, transport: httpx.BaseTransport | None = None) -> None:
         self._settings = settings
-        self._http = httpx.Client(
+        self._http_client = httpx.Client(
             timeout=_build_timeout(settings),
             transport=transport,
             verify=client_context(settings.ca_file, verify=settings.verify),
         )
-        self._stopped = threading.Event()
+        self._stop_event = threading.Event()
         self._response: httpx.Response | None = None
-        self._chunks: Iterator[bytes] = iter(())
+        self._response_body_chunks: Iterator[bytes] = iter(())
         # Opened by httpcore, newest last.
-        self._network_streams: deque[Any] = deque(maxlen=_MAX_TRACKED_SOCKETS)
+        self._opened_httpcore_streams: deque[Any] = deque(maxlen=_MAX_TRACKED_SOCKETS)
 
-    def iter_batches(self, flow: ConsumerFlow) -> Generator[EventBatch]:
-        """Run the flow and yield its batches of events until it returns or `stop` is called. Its errors propagate."""
+    def iter_event_batches(self, flow: ConsumerStepGenerator) -> Generator[EventBatch]:
+        """Perform the I/O that the generator `flow` requests, and yield the batches of events that it produces.
+
+        This continues until the generator returns or `stop` is called. Its errors propagate.
+        """
         try:
             step = next(flow)
-            while not self._stopped.is_set():
+            while not self._stop_event.is_set():
                 if isinstance(step, tuple):
                     yield step
                     step = next(flow)
                     continue
                 try:
-                    result = self._perform_step(step)
+                    result = self._perform_io_step(step)
                 except ClientError as error:
-                    if self._stopped.is_set():
+                    if self._stop_event.is_set():
                         return
                     step = flow.throw(error)
                 else:
@@ -83,8 +89,8 @@ class ConsumerDriver:
 
     def stop(self) -> None:
         """Stop the iteration from any thread, interrupting a blocked read."""
-        self._stopped.set()
-        for stream in tuple(self._network_streams):
+        self._stop_event.set()
+        for stream in tuple(self._opened_httpcore_streams):
             # shutdown() wakes a blocked reader; close() does not.
             connection = stream.get_extra_info("socket")
             if connection is not None:
@@ -94,40 +100,44 @@ class ConsumerDriver:
     def close(self) -> None:
         """Stop the iteration and close the connection."""
         self.stop()
-        self._http.close()
+        self._http_client.close()
 
-    def _perform_step(
-        self, step: HttpCall | Wait | FetchToken | ReadChunk
+    def _perform_io_step(
+        self, step: HttpRequestStep | SleepStep | FetchTokenStep | ReadResponseChunkStep
     ) -> HttpReply | BearerToken | bytes | None:
-        if isinstance(step, Wait):
-            self._stopped.wait(step.seconds)
+        if isinstance(step, SleepStep):
+            self._stop_event.wait(step.seconds)
             return None
-        if isinstance(step, FetchToken):
-            return step.source.token(step.refused)
+        if isinstance(step, FetchTokenStep):
+            return step.token_source.token(step.refused_token)
         try:
-            return self._open_response(step) if isinstance(step, HttpCall) else next(self._chunks, b"")
+            return (
+                self._open_response(step)
+                if isinstance(step, HttpRequestStep)
+                else next(self._response_body_chunks, b"")
+            )
         except httpx.HTTPError as error:
-            raise translate_httpx_error(error, _step_url(step)) from error
+            raise translate_httpx_error(error, _get_io_step_url(step)) from error
 
-    def _open_response(self, call: HttpCall) -> HttpReply:
+    def _open_response(self, call: HttpRequestStep) -> HttpReply:
         self._close_response()
-        request = build_httpx_request(self._http, call)
+        request = build_httpx_request(self._http_client, call)
         request.extensions["trace"] = self._track_socket
-        response = self._http.send(request, stream=True)
-        _set_body_timeout(request, response, call, self._settings)
+        response = self._http_client.send(request, stream=True)
+        _set_body_read_timeout(request, response, call, self._settings)
         self._response = response
         # An empty chunk would look like the end.
-        self._chunks = (chunk for chunk in response.iter_raw() if chunk)
+        self._response_body_chunks = (chunk for chunk in response.iter_raw() if chunk)
         body = b""
-        error_body_limit = _ErrorBodyLimit(response, call, self._settings)
-        while error_body_limit.allows_more(body) and (data := next(self._chunks, b"")):
+        error_body_limit = _ErrorResponseReadLimit(response, call, self._settings)
+        while error_body_limit.should_read_more(body) and (data := next(self._response_body_chunks, b"")):
             body += data
         return convert_httpx_response(response, body, streamed=True)
 
     def _track_socket(self, event: str, info: dict[str, Any]) -> None:
-        if event in _SOCKET_OPENED_EVENTS:
-            self._network_streams.append(info["return_value"])
-            if self._stopped.is_set():
+        if event in _SOCKET_OPENED_TRACE_EVENTS:
+            self._opened_httpcore_streams.append(info["return_value"])
+            if self._stop_event.is_set():
                 self.stop()
 
     def _close_response(self) -> None:
@@ -136,33 +146,39 @@ class ConsumerDriver:
             response.close()
 
 
-class AsyncConsumerDriver:
-    """Driver of a consumer's flow for asyncio, with one connection at a time. `transport` is for tests."""
+class AsyncConsumerHttpDriver:
+    """Executor for asyncio of the HTTP requests, reads and waits that a stream consumer's generator yields.
+
+    It has one connection at a time. `transport` is for tests.
+    """
 
     def __init__(self, settings: StreamSettings, transport: httpx.AsyncBaseTransport | None = None) -> None:
         self._settings = settings
-        self._http = httpx.AsyncClient(
+        self._http_client = httpx.AsyncClient(
             timeout=_build_timeout(settings),
             transport=transport,
             verify=client_context(settings.ca_file, verify=settings.verify),
         )
-        self._stopped = asyncio.Event()
+        self._stop_event = asyncio.Event()
         self._response: httpx.Response | None = None
-        self._chunks: AsyncIterator[bytes] | None = None
+        self._response_body_chunks: AsyncIterator[bytes] | None = None
 
-    async def iter_batches(self, flow: ConsumerFlow) -> AsyncGenerator[EventBatch]:
-        """Run the flow and yield its batches of events until it returns or `close` is called. Its errors propagate."""
+    async def iter_event_batches(self, flow: ConsumerStepGenerator) -> AsyncGenerator[EventBatch]:
+        """Perform the I/O that the generator `flow` requests, and yield the batches of events that it produces.
+
+        This continues until the generator returns or `close` is called. Its errors propagate.
+        """
         try:
             step = next(flow)
-            while not self._stopped.is_set():
+            while not self._stop_event.is_set():
                 if isinstance(step, tuple):
                     yield step
                     step = next(flow)
                     continue
                 try:
-                    result = await self._perform_step(step)
+                    result = await self._perform_io_step(step)
                 except ClientError as error:
-                    if self._stopped.is_set():
+                    if self._stop_event.is_set():
                         return
                     step = flow.throw(error)
                 else:
@@ -175,39 +191,43 @@ class AsyncConsumerDriver:
 
     async def close(self) -> None:
         """Stop the iteration, even if it runs in another task, and close the connection."""
-        self._stopped.set()
+        self._stop_event.set()
         await self._close_response()
-        await self._http.aclose()
+        await self._http_client.aclose()
 
-    async def _perform_step(
-        self, step: HttpCall | Wait | FetchToken | ReadChunk
+    async def _perform_io_step(
+        self, step: HttpRequestStep | SleepStep | FetchTokenStep | ReadResponseChunkStep
     ) -> HttpReply | BearerToken | bytes | None:
-        if isinstance(step, Wait):
+        if isinstance(step, SleepStep):
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._stopped.wait(), step.seconds)
+                await asyncio.wait_for(self._stop_event.wait(), step.seconds)
             return None
-        if isinstance(step, FetchToken):
-            return await step.source.token_async(step.refused)
+        if isinstance(step, FetchTokenStep):
+            return await step.token_source.token_async(step.refused_token)
         try:
-            return await self._open_response(step) if isinstance(step, HttpCall) else await self._read_chunk()
+            return (
+                await self._open_response(step)
+                if isinstance(step, HttpRequestStep)
+                else await self._read_chunk()
+            )
         except httpx.HTTPError as error:
-            raise translate_httpx_error(error, _step_url(step)) from error
+            raise translate_httpx_error(error, _get_io_step_url(step)) from error
 
-    async def _open_response(self, call: HttpCall) -> HttpReply:
+    async def _open_response(self, call: HttpRequestStep) -> HttpReply:
         await self._close_response()
-        request = build_httpx_request(self._http, call)
-        response = await self._http.send(request, stream=True)
-        _set_body_timeout(request, response, call, self._settings)
-        self._response, self._chunks = response, response.aiter_raw()
+        request = build_httpx_request(self._http_client, call)
+        response = await self._http_client.send(request, stream=True)
+        _set_body_read_timeout(request, response, call, self._settings)
+        self._response, self._response_body_chunks = response, response.aiter_raw()
         body = b""
-        error_body_limit = _ErrorBodyLimit(response, call, self._settings)
-        while error_body_limit.allows_more(body) and (data := await self._read_chunk()):
+        error_body_limit = _ErrorResponseReadLimit(response, call, self._settings)
+        while error_body_limit.should_read_more(body) and (data := await self._read_chunk()):
             body += data
         return convert_httpx_response(response, body, streamed=True)
 
     async def _read_chunk(self) -> bytes:
-        assert self._chunks is not None  # a Read comes after a Call
-        async for chunk in self._chunks:
+        assert self._response_body_chunks is not None  # a Read comes after a Call
+        async for chunk in self._response_body_chunks:
             if chunk:
                 return chunk
         return b""
@@ -223,30 +243,34 @@ def _build_timeout(settings: StreamSettings) -> httpx.Timeout:
     return httpx.Timeout(settings.timeout_s, read=settings.silence_s)
 
 
-class _ErrorBodyLimit:
+class _ErrorResponseReadLimit:
     """Size and time limit for reading the body of an error response, which might never end."""
 
-    def __init__(self, response: httpx.Response, call: HttpCall, settings: StreamSettings) -> None:
-        self._is_error = not response.is_success
+    def __init__(self, response: httpx.Response, call: HttpRequestStep, settings: StreamSettings) -> None:
+        self._is_error_response = not response.is_success
         self._deadline = time.monotonic() + _error_body_timeout_s(call, settings)
 
-    def allows_more(self, body: bytes) -> bool:
+    def should_read_more(self, body: bytes) -> bool:
         """Return whether to continue reading an error response after `body`."""
-        return self._is_error and len(body) < _MAX_ERROR_BODY_BYTES and time.monotonic() < self._deadline
+        return (
+            self._is_error_response
+            and len(body) < _MAX_ERROR_BODY_BYTES
+            and time.monotonic() < self._deadline
+        )
 
 
-def _error_body_timeout_s(call: HttpCall, settings: StreamSettings) -> float:
+def _error_body_timeout_s(call: HttpRequestStep, settings: StreamSettings) -> float:
     return settings.timeout_s if call.response_timeout_s is None else call.response_timeout_s
 
 
-def _set_body_timeout(
-    request: httpx.Request, response: httpx.Response, call: HttpCall, settings: StreamSettings
+def _set_body_read_timeout(
+    request: httpx.Request, response: httpx.Response, call: HttpRequestStep, settings: StreamSettings
 ) -> None:
     """Set the read timeout for the response body. httpcore takes it from the request when it reads the body."""
     if not response.is_success:
         request.extensions["timeout"]["read"] = _error_body_timeout_s(call, settings)
         return
-    heartbeat_header = response.headers.get(_HEARTBEAT_HEADER, "")
+    heartbeat_header = response.headers.get(_HEARTBEAT_INTERVAL_HEADER, "")
     idle_timeout_s = settings.silence_s
     if _SECONDS_PATTERN.fullmatch(heartbeat_header):
         idle_timeout_s = min(
@@ -255,5 +279,5 @@ def _set_body_timeout(
     request.extensions["timeout"]["read"] = idle_timeout_s
 
 
-def _step_url(step: HttpCall | ReadChunk) -> str:
-    return step.url if isinstance(step, HttpCall) else str(step.reply.stream.url)
+def _get_io_step_url(step: HttpRequestStep | ReadResponseChunkStep) -> str:
+    return step.url if isinstance(step, HttpRequestStep) else str(step.reply.streamed_response.url)

@@ -32,32 +32,32 @@ from triplewire.broker.wire.media import rdf_format
 EventPredicate: TypeAlias = Callable[[Item], bool]
 
 FILTER_NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
-_WILDCARD = re.compile(r"(?<!\S)\*(?!\S)")
+_TRIPLE_WILDCARD_PATTERN = re.compile(r"(?<!\S)\*(?!\S)")
 
 
-def from_sources(*source_ids: str) -> EventPredicate:
+def make_source_id_filter(*source_ids: str) -> EventPredicate:
     """Return a filter for events with one of the given source IDs."""
     return lambda event: event.source_id in source_ids
 
 
-def of_applications(*application_ids: str) -> EventPredicate:
+def make_application_id_filter(*application_ids: str) -> EventPredicate:
     """Return a filter for events with one of the given application IDs."""
     return lambda event: event.application_id in application_ids
 
 
-def of_types(*event_types: str) -> EventPredicate:
+def make_event_type_filter(*event_types: str) -> EventPredicate:
     """Return a filter for events with one of the given event types."""
     return lambda event: event.event_type in event_types
 
 
-def with_vocabulary(*prefixes: str) -> EventPredicate:
+def make_iri_prefix_filter(*prefixes: str) -> EventPredicate:
     """Return a filter for events whose RDF has an IRI, or datatype IRI, that starts with one of `prefixes`."""
     return lambda event: any(
         iri.startswith(prefixes) for quad in event_quads(event) for iri in iter_iris(quad)
     )
 
 
-def with_triple(pattern: str) -> EventPredicate:
+def make_triple_pattern_filter(pattern: str) -> EventPredicate:
     """Return a filter for events that contain a triple matching `pattern`.
 
     The pattern is three terms in SPARQL syntax. `*` matches any term, and a repeated `?x` must match the same term.
@@ -67,16 +67,16 @@ def with_triple(pattern: str) -> EventPredicate:
         ValueError: The pattern is invalid.
     """
     numbers = iter(range(3))
-    terms = _WILDCARD.sub(lambda _: f"?any{next(numbers, 0)}", pattern)
+    terms = _TRIPLE_WILDCARD_PATTERN.sub(lambda _: f"?any{next(numbers, 0)}", pattern)
     if any(brace in terms for brace in "{}"):
         raise ValueError(f"not a triple's pattern: {pattern!r}")
     try:
-        return matching_ask(f"ASK {{ {terms} }}")
+        return make_ask_query_filter(f"ASK {{ {terms} }}")
     except ValueError as error:
         raise ValueError(f"not a triple's pattern, as `* <http://example.org/p> ?v`: {pattern!r}") from error
 
 
-def matching_ask(ask: str) -> EventPredicate:
+def make_ask_query_filter(ask: str) -> EventPredicate:
     """Return a filter for events whose RDF, as the default graph, satisfies a SPARQL ASK query.
 
     The query comes from the local user, so its cost is not limited.
@@ -125,17 +125,17 @@ def build_filters(parameters: Iterable[tuple[str, str]]) -> list[EventPredicate]
 def _build_filter(name: str, values: list[str]) -> EventPredicate:
     match name:
         case "source":
-            return from_sources(*values)
+            return make_source_id_filter(*values)
         case "application":
-            return of_applications(*values)
+            return make_application_id_filter(*values)
         case "event-type":
-            return of_types(*values)
+            return make_event_type_filter(*values)
         case "vocabulary":
-            return with_vocabulary(*values)
+            return make_iri_prefix_filter(*values)
         case "triple":
-            return any_of(*map(with_triple, values))
+            return any_of(*map(make_triple_pattern_filter, values))
         case _:
-            return any_of(*map(matching_ask, values))
+            return any_of(*map(make_ask_query_filter, values))
 
 
 class _LastParsedEvent(threading.local):
@@ -145,15 +145,15 @@ class _LastParsedEvent(threading.local):
     quads: tuple[Quad, ...] = ()
 
 
-_LAST_PARSED = _LastParsedEvent()
+_LAST_PARSED_EVENT_CACHE = _LastParsedEvent()
 
 
 def event_quads(event: Item) -> tuple[Quad, ...]:
     """Return the quads in an event's body, or an empty tuple if the body is not valid RDF or is nested too deeply."""
-    if _LAST_PARSED.event is not event:
-        _LAST_PARSED.quads = _parse_quads(event)
-        _LAST_PARSED.event = event
-    return _LAST_PARSED.quads
+    if _LAST_PARSED_EVENT_CACHE.event is not event:
+        _LAST_PARSED_EVENT_CACHE.quads = _parse_quads(event)
+        _LAST_PARSED_EVENT_CACHE.event = event
+    return _LAST_PARSED_EVENT_CACHE.quads
 
 
 def _parse_quads(event: Item) -> tuple[Quad, ...]:

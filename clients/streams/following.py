@@ -34,30 +34,36 @@ from typing import Any, TypeAlias
 from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE, MissingEvents, parse_gap_marker
-from triplewire.broker.wire.items import CONSUMER_LIMITS, STREAM_FINISHED, TEST_CONNECTION, Item, ItemError
-from triplewire.clients.protocol.authorization import Authorization, FetchToken
-from triplewire.clients.protocol.flows import HttpCall, HttpReply, Wait
-from triplewire.clients.settings import create_backoff
+from triplewire.broker.wire.items import (
+    CONSUMED_EVENT_SIZE_LIMITS,
+    HEARTBEAT_COMMAND,
+    STREAM_FINISHED_COMMAND,
+    Item,
+    ItemError,
+)
+from triplewire.clients.protocol.authorization import Authorization, FetchTokenStep
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, SleepStep
+from triplewire.clients.settings import create_reconnect_backoff
 
 from .connecting import StreamConnector
-from .last_seen import LastSeen, LastSeenFile
+from .last_seen import LastSeen, LastSeenPositionFile
 from .progress import ConsumerProgress
 from .seen_events import monotonic_time_s
-from .servers import StreamServers
+from .servers import StreamServerSelector
 from .settings import StreamSettings
 
 logger = logging.getLogger("triplewire.clients")
 
 # These commands concern only the connection and are not in any history. The consumer does not need them.
-_CONNECTION_COMMANDS = {TEST_CONNECTION, STREAM_FINISHED}
+_IGNORED_CONNECTION_COMMANDS = {HEARTBEAT_COMMAND, STREAM_FINISHED_COMMAND}
 
 _MAX_INFLATED_CHUNK_BYTES = 256 * 1024
 _ZLIB_WINDOW_BITS = {"deflate": zlib.MAX_WBITS, "gzip": 16 + zlib.MAX_WBITS, "x-gzip": 16 + zlib.MAX_WBITS}
 
 
 @dataclass(frozen=True, slots=True)
-class ReadChunk:
-    """Flow step that reads the next chunk of a streamed response. The result is b"" at the end."""
+class ReadResponseChunkStep:
+    """Request to the I/O driver to read the next chunk of a streamed response. The result is b"" at the end."""
 
     reply: HttpReply
 
@@ -78,15 +84,17 @@ class Gap:
 
 
 EventBatch: TypeAlias = tuple[Item, ...]
-ConsumerStep: TypeAlias = HttpCall | Wait | FetchToken | ReadChunk | EventBatch
-ConsumerFlow: TypeAlias = Generator[ConsumerStep, Any, None]
+ConsumerIoStepOrBatch: TypeAlias = (
+    HttpRequestStep | SleepStep | FetchTokenStep | ReadResponseChunkStep | EventBatch
+)
+ConsumerStepGenerator: TypeAlias = Generator[ConsumerIoStepOrBatch, Any, None]
 
 
 @dataclass(frozen=True, slots=True)
 class ConsumerHooks:
     """The application's filters and callbacks. They run on the consumer's thread, and an exception stops the consumer.
 
-    `filters` are applied in order until one rejects the event. With `deliver_commands`, source commands and
+    `filters` are applied in order until one rejects the event. With `deliver_command_events`, source commands and
     gap markers are delivered like events, without filtering.
     """
 
@@ -94,7 +102,7 @@ class ConsumerHooks:
     on_gap: Callable[[Gap], object] | None = None
     on_disconnect: Callable[[ClientError | None], object] | None = None
     on_reconnect: Callable[[], object] | None = None
-    deliver_commands: bool = False
+    deliver_command_events: bool = False
 
 
 class ConsumerSession:
@@ -109,7 +117,7 @@ class ConsumerSession:
         rng: Random,
         authorization: Authorization | None = None,
         last_seen: str | LastSeen | None = None,
-        state: LastSeenFile | None = None,
+        state: LastSeenPositionFile | None = None,
         compressed: bool = True,
         clock: Callable[[], float] = monotonic_time_s,
         wall_clock: Callable[[], float] = time.time,
@@ -124,32 +132,34 @@ class ConsumerSession:
         """
         self._settings = settings
         self._hooks = hooks
-        self._backoff = create_backoff(settings, rng)
+        self._backoff = create_reconnect_backoff(settings, rng)
         if isinstance(last_seen, str):
             last_seen = LastSeen(last_seen)
         seen = (state.read() if state is not None else None) or last_seen
-        self._servers = StreamServers(urls, settings, seen.relay_url if seen is not None else None)
-        self._progress = ConsumerProgress(
+        self._servers = StreamServerSelector(urls, settings, seen.relay_url if seen is not None else None)
+        self._stream_progress = ConsumerProgress(
             settings, self._servers, seen, state=state, clock=clock, wall_clock=wall_clock
         )
         self._connector = StreamConnector(
             self._servers,
             settings,
             backoff=self._backoff,
-            resume_parameters=self._progress.resume_parameters,
+            resume_parameters=self._stream_progress.build_resume_query_parameters,
             authorization=authorization,
             compressed=compressed,
         )
-        self._relay_misbehaved = False  # A relay sent invalid data, and no new event has arrived since.
+        self._has_relay_sent_invalid_data = (
+            False  # A relay sent invalid data, and no new event has arrived since.
+        )
         self._unprocessed_events: deque[Item] = deque()  # including those that the filters rejected
-        self._delivered_event: Item | None = None  # the event that the application is processing
+        self._event_being_processed: Item | None = None  # the event that the application is processing
 
     @property
     def last_seen(self) -> str | None:
         """The ID of the last event that was processed."""
-        return self._progress.last_seen
+        return self._stream_progress.last_seen_event_id
 
-    def flow(self) -> ConsumerFlow:
+    def iter_steps(self) -> ConsumerStepGenerator:
         """Yield I/O steps and batches of events. Return only if the stream ends and `reconnect` is off.
 
         Raises:
@@ -162,7 +172,7 @@ class ConsumerSession:
         while True:
             is_reconnect = self._connector.has_connected
             reply = yield from self._connector.connect()
-            self._progress.on_connected(reply)
+            self._stream_progress.on_connected(reply)
             if is_reconnect and self._hooks.on_reconnect is not None:
                 self._hooks.on_reconnect()
             connection_error: ClientError | None = None
@@ -171,12 +181,12 @@ class ConsumerSession:
             except ConnectionLost as error:
                 connection_error = error
             except BrokerMisbehaved as error:
-                if self._relay_misbehaved or not self._servers.is_chosen_by_tracker:
+                if self._has_relay_sent_invalid_data or not self._servers.was_relay_chosen_by_tracker:
                     raise
-                self._relay_misbehaved = True
+                self._has_relay_sent_invalid_data = True
                 connection_error = error
             finally:
-                self._progress.save()
+                self._stream_progress.save_position()
             if not self._settings.reconnect:
                 if connection_error is not None:
                     raise connection_error
@@ -184,92 +194,97 @@ class ConsumerSession:
             self._servers.record_disconnect()
             if self._hooks.on_disconnect is not None:
                 self._hooks.on_disconnect(connection_error)
-            yield Wait(self._backoff.next_s())
+            yield SleepStep(self._backoff.next_delay_s())
 
-    def mark_delivered(self, event: Item) -> None:
+    def mark_event_delivered(self, event: Item) -> None:
         """Record that the application is now processing `event` from the current batch."""
-        self._delivered_event = event
+        self._event_being_processed = event
 
-    def mark_processed(self) -> None:
+    def mark_delivered_events_processed(self) -> None:
         """Mark all events up to the last delivered event as processed."""
-        delivered, self._delivered_event = self._delivered_event, None
+        delivered, self._event_being_processed = self._event_being_processed, None
         while delivered is not None and self._unprocessed_events:
             event = self._unprocessed_events.popleft()
-            self._record_processed(event)
+            self._record_processed_event(event)
             if event is delivered:
                 return
 
-    def done(self) -> None:
+    def mark_processed_and_save_position(self) -> None:
         """Mark the last delivered event as processed, and save the position to the state file."""
-        self.mark_processed()
-        self._progress.save()
+        self.mark_delivered_events_processed()
+        self._stream_progress.save_position()
 
-    def _read_stream(self, reply: HttpReply) -> ConsumerFlow:
-        reader = EventReader(CONSUMER_LIMITS, self._log_invalid_event)
+    def _read_stream(self, reply: HttpReply) -> ConsumerStepGenerator:
+        reader = EventReader(CONSUMED_EVENT_SIZE_LIMITS, self._log_invalid_event)
         decompressor = StreamDecompressor(reply.headers.get("content-encoding", ""))
-        while data := (yield ReadChunk(reply)):
+        while data := (yield ReadResponseChunkStep(reply)):
             self._backoff.reset()
-            self._progress.on_data_received()
+            self._stream_progress.on_data_received()
             for chunk in decompressor.decompress(data):
                 try:
                     events = reader.feed(chunk)
                 except ItemError as error:
                     raise self._build_protocol_error(error) from error
-                for part in _split_at_gap_markers(events):
-                    if selected := self._select_events(part):
-                        self._delivered_event = selected[-1]
+                for part in _split_events_at_gap_markers(events):
+                    if selected := self._select_events_to_deliver(part):
+                        self._event_being_processed = selected[-1]
                         yield selected
-                    self._mark_all_processed()
+                    self._mark_all_events_processed()
                 if reader.error is not None:
                     raise self._build_protocol_error(reader.error)
-            self._progress.save()
+            self._stream_progress.save_position()
         # An event that was truncated by the end of the connection is sent again.
 
     def _log_invalid_event(self, error: ItemError) -> None:
         """Log and skip an invalid event. Raising would not help, because every reconnect would deliver it again."""
-        logger.warning("skipping an invalid event from %s: %s", self._servers.relay_url, error)
+        logger.warning("skipping an invalid event from %s: %s", self._servers.current_relay_url, error)
 
     def _build_protocol_error(self, error: ItemError) -> BrokerMisbehaved:
-        return BrokerMisbehaved(f"{self._servers.relay_url} did not send a stream of events: {error}")
+        return BrokerMisbehaved(f"{self._servers.current_relay_url} did not send a stream of events: {error}")
 
-    def _select_events(self, events: list[Item]) -> EventBatch:
-        """Report gaps, add the new events to the unprocessed ones, and return the events to deliver."""
+    def _select_events_to_deliver(self, events: list[Item]) -> EventBatch:
+        """Drop duplicates and filtered events from the received ones, and return those to give the application.
+
+        Gaps are reported, and all new events are added to the unprocessed ones.
+        """
         new_events: dict[str, Item] = {}
         for event in events:
-            if event.command in _CONNECTION_COMMANDS:
+            if event.command in _IGNORED_CONNECTION_COMMANDS:
                 continue
-            is_duplicate = event.event_id in self._progress
+            is_duplicate = event.event_id in self._stream_progress
             missing = parse_gap_marker(event)
             if missing is not None:
                 if not is_duplicate and event.event_id not in new_events:
-                    self._report_gap(event, missing)
-            elif self._progress.reveals_gap(event, is_duplicate=is_duplicate or event.event_id in new_events):
-                self._report_gap(event)
+                    self._report_missed_events(event, missing)
+            elif self._stream_progress.may_have_missed_events_before(
+                event, is_duplicate=is_duplicate or event.event_id in new_events
+            ):
+                self._report_missed_events(event)
             if not is_duplicate:
                 new_events.setdefault(event.event_id, event)
         self._unprocessed_events.extend(new_events.values())
-        return tuple(event for event in new_events.values() if self._should_deliver(event))
+        return tuple(event for event in new_events.values() if self._should_deliver_event(event))
 
-    def _mark_all_processed(self) -> None:
+    def _mark_all_events_processed(self) -> None:
         """Mark all received events as processed."""
         while self._unprocessed_events:
-            self._record_processed(self._unprocessed_events.popleft())
+            self._record_processed_event(self._unprocessed_events.popleft())
 
-    def _should_deliver(self, event: Item) -> bool:
+    def _should_deliver_event(self, event: Item) -> bool:
         if event.command is not None or parse_gap_marker(event) is not None:
-            return self._hooks.deliver_commands
+            return self._hooks.deliver_command_events
         return all(passes(event) for passes in self._hooks.filters)
 
-    def _report_gap(self, first: Item, missing: MissingEvents | None = None) -> None:
+    def _report_missed_events(self, first: Item, missing: MissingEvents | None = None) -> None:
         if self._hooks.on_gap is not None:
             self._hooks.on_gap(Gap(self.last_seen or "", first, missing))
 
-    def _record_processed(self, event: Item) -> None:
-        self._progress.add(event)
-        self._relay_misbehaved = False
+    def _record_processed_event(self, event: Item) -> None:
+        self._stream_progress.record_processed_event(event)
+        self._has_relay_sent_invalid_data = False
 
 
-def _split_at_gap_markers(events: list[Item]) -> Iterator[list[Item]]:
+def _split_events_at_gap_markers(events: list[Item]) -> Iterator[list[Item]]:
     """Split events before each gap marker, so that earlier events are processed before `on_gap` is called.
 
     Always yields at least one list, which may be empty.
@@ -300,7 +315,7 @@ class StreamDecompressor:
             raise BrokerMisbehaved(f"the stream is encoded as {name!r}, which was not asked for")
         self._window_bits = _ZLIB_WINDOW_BITS.get(name)
         self._inflater = None if self._window_bits is None else zlib.decompressobj(self._window_bits)
-        self._has_input = False
+        self._has_received_input = False
 
     def decompress(self, data: bytes) -> Iterator[bytes]:
         """Yield the decompressed data in chunks of at most 256 KiB, which bounds the memory that a small input can use.
@@ -323,7 +338,7 @@ class StreamDecompressor:
 
     def _inflate_chunk(self, data: bytes) -> bytes:
         assert self._inflater is not None
-        had_input, self._has_input = self._has_input, self._has_input or bool(data)
+        had_input, self._has_received_input = self._has_received_input, self._has_received_input or bool(data)
         try:
             return self._inflater.decompress(data, _MAX_INFLATED_CHUNK_BYTES)
         except zlib.error as error:

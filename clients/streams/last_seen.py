@@ -19,21 +19,21 @@ class LastSeen:
     """A consumer's position in a stream.
 
     Attributes:
-        last_id: ID of the last processed event.
-        previous_id: ID of the event before it, if known. The consumer resumes after this one, so that
+        last_event_id: ID of the last processed event.
+        previous_event_id: ID of the event before it, if known. The consumer resumes after this one, so that
             receiving the last event again proves that the server's history has no gap.
         relay_url: URL of the relay that sent the event, if there are several. Relays order the events of
             different publishers differently.
         published_at: Unix time at or before which the last event was published, if known.
     """
 
-    last_id: str
-    previous_id: str | None = None
+    last_event_id: str
+    previous_event_id: str | None = None
     relay_url: str | None = None
     published_at: float | None = None
 
 
-class LastSeenFile:
+class LastSeenPositionFile:
     """State file with a consumer's position. It has mode 600 and is replaced atomically.
 
     The file is not synced: after a power loss, the events of the last seconds may be delivered again. All
@@ -71,8 +71,8 @@ class LastSeenFile:
     def save(self, position: LastSeen) -> None:
         """Replace the saved position."""
         document: dict[str, str | float | None] = {
-            "last_seen": position.last_id,
-            "before": position.previous_id,
+            "last_seen": position.last_event_id,
+            "before": position.previous_event_id,
         }
         if position.relay_url is not None:
             document["relay"] = position.relay_url

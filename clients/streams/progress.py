@@ -19,18 +19,18 @@ from triplewire.broker.wire.items import Item
 from triplewire.clients.protocol.flows import HttpReply
 
 from .connecting import QueryParameters
-from .last_seen import LastSeen, LastSeenFile
+from .last_seen import LastSeen, LastSeenPositionFile
 from .seen_events import RelayResumePoint, SeenEvents, monotonic_time_s
-from .servers import StreamServers
+from .servers import StreamServerSelector
 from .settings import StreamSettings
 
 # Seconds of overlap that the server covers. Present only if the server has the `last-seen` event.
-_OVERLAP_HEADER = "triplewire-overlap"
+_REPLAY_OVERLAP_HEADER = "triplewire-overlap"
 # Start position of a connection without `last-seen`, in case the connection is lost before its first event.
-_POSITION_HEADER = "triplewire-position"
+_RESUME_POSITION_HEADER = "triplewire-position"
 _SECONDS_PATTERN = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?")
-_OVERLAP_ROUNDING_S = 0.001  # The header has millisecond precision.
-_MAX_AWAY_S = 999_999_999  # The protocol allows nine digits.
+_OVERLAP_HEADER_PRECISION_S = 0.001  # The header has millisecond precision.
+_MAX_LAST_SEEN_AGE_S = 999_999_999  # The protocol allows nine digits.
 
 
 class ConsumerProgress:
@@ -43,119 +43,134 @@ class ConsumerProgress:
     def __init__(  # noqa: PLR0913 - all but three are keywords
         self,
         settings: StreamSettings,
-        servers: StreamServers,
+        servers: StreamServerSelector,
         position: LastSeen | None,
         *,
-        state: LastSeenFile | None = None,
+        state: LastSeenPositionFile | None = None,
         clock: Callable[[], float] = monotonic_time_s,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
-        self._overlap_s = settings.overlap_s
+        self._resume_replay_overlap_s = settings.overlap_s
         self._servers = servers
         self._state_file = state
         self._wall_clock = wall_clock
-        self._position = self._saved_position = position
-        previous_ids = filter(None, (position.previous_id, position.last_id)) if position is not None else ()
-        self._seen_events = SeenEvents(settings.remembered_ids, clock, previous_ids, self._position_age_s())
-        self._received_at = math.inf  # Unix time of the current chunk
+        self._last_seen_position = self._saved_position = position
+        previous_ids = (
+            filter(None, (position.previous_event_id, position.last_event_id)) if position is not None else ()
+        )
+        self._seen_events = SeenEvents(
+            settings.remembered_ids, clock, previous_ids, self._saved_position_age_s()
+        )
+        self._chunk_received_at = math.inf  # Unix time of the current chunk
         self._publisher_clock_skew_s = 0.0  # lower bound of how far a publisher's clock is ahead
-        self._requested_event_id: str | None = None  # `last-seen` of the current connection
+        self._resume_after_event_id: str | None = None  # `last-seen` of the current connection
         self._resume_point: RelayResumePoint | None = None
         self._first_event_may_follow_gap = False
-        self._origins_outside_overlap: set[str] = set()  # Their first event may also follow a gap.
+        self._origin_streams_with_possible_gap: set[str] = set()  # Their first event may also follow a gap.
 
     def __contains__(self, event_id: str) -> bool:
         """Return whether the event was processed and is still remembered."""
         return event_id in self._seen_events
 
     @property
-    def last_seen(self) -> str | None:
+    def last_seen_event_id(self) -> str | None:
         """The ID of the last event that was processed."""
-        return self._position.last_id if self._position is not None else None
+        return self._last_seen_position.last_event_id if self._last_seen_position is not None else None
 
-    def resume_parameters(self, url: str) -> QueryParameters:
-        """Return the query parameters for resuming at `url`, with an overlap if the order of events may differ there."""
-        position, servers = self._position, self._servers
-        self._requested_event_id = self._resume_point = None
+    def build_resume_query_parameters(self, url: str) -> QueryParameters:
+        """Return the query parameters with which the consumer resumes after its last event at the server `url`.
+
+        If that server may order events differently, they also request some seconds of earlier events (the overlap).
+        """
+        position, servers = self._last_seen_position, self._servers
+        self._resume_after_event_id = self._resume_point = None
         if position is None:
             return ()
-        is_other_relay = servers.relay_url is not None and url != servers.relay_url
+        is_other_relay = servers.current_relay_url is not None and url != servers.current_relay_url
         resume_point = (
-            self._seen_events.choose_resume_point(self._overlap_s) if servers.has_several_servers else None
+            self._seen_events.choose_resume_point(self._resume_replay_overlap_s)
+            if servers.has_several_servers
+            else None
         )
         self._resume_point = resume_point
-        self._requested_event_id = (
-            resume_point.event_id if resume_point is not None else position.previous_id or position.last_id
+        self._resume_after_event_id = (
+            resume_point.event_id
+            if resume_point is not None
+            else position.previous_event_id or position.last_event_id
         )
         if resume_point is None and not is_other_relay:
-            return (("last-seen", self._requested_event_id),)
-        overlap_s = self._overlap_s if resume_point is None else resume_point.overlap_s
-        age_s = self._seen_events.age_s(resume_point)
+            return (("last-seen", self._resume_after_event_id),)
+        overlap_s = (
+            self._resume_replay_overlap_s if resume_point is None else resume_point.replay_before_event_s
+        )
+        age_s = self._seen_events.max_resume_event_age_s(resume_point)
         # The same relay has evicted an event that it does not know, so its whole history is newer and is needed.
-        should_send_away = is_other_relay and age_s <= _MAX_AWAY_S
+        should_send_away = is_other_relay and age_s <= _MAX_LAST_SEEN_AGE_S
         return (
-            ("last-seen", self._requested_event_id),
+            ("last-seen", self._resume_after_event_id),
             ("overlap", f"{overlap_s:.3f}".rstrip("0").rstrip(".")),
             *([("away", str(math.ceil(age_s)))] if should_send_away else []),
         )
 
     def on_connected(self, reply: HttpReply) -> None:
-        """Record a new connection that was opened with the most recent `resume_parameters`."""
-        last_position, resume_point = self._position, self._resume_point
-        overlap_header = reply.headers.get(_OVERLAP_HEADER)
+        """Record a new connection that was opened with the most recent `build_resume_query_parameters`."""
+        last_position, resume_point = self._last_seen_position, self._resume_point
+        overlap_header = reply.headers.get(_REPLAY_OVERLAP_HEADER)
         # If the server knows the `last-seen` event, it also has all later events.
         self._first_event_may_follow_gap = (
             last_position is not None
-            and self._requested_event_id != last_position.last_id
+            and self._resume_after_event_id != last_position.last_event_id
             and overlap_header is None
         )
-        self._origins_outside_overlap.clear()
+        self._origin_streams_with_possible_gap.clear()
         if (
             resume_point is not None
             and overlap_header is not None
             and _SECONDS_PATTERN.fullmatch(overlap_header)
         ):
-            covered_s = float(overlap_header) + _OVERLAP_ROUNDING_S
-            if covered_s < resume_point.overlap_s:
-                self._origins_outside_overlap = self._seen_events.idle_origins(
-                    resume_point.received_at - covered_s
+            covered_s = float(overlap_header) + _OVERLAP_HEADER_PRECISION_S
+            if covered_s < resume_point.replay_before_event_s:
+                self._origin_streams_with_possible_gap = self._seen_events.origin_streams_idle_since(
+                    resume_point.event_received_at - covered_s
                 )
         self._seen_events.on_connected(
-            self._seen_events.age_s(resume_point) if last_position is not None else None
+            self._seen_events.max_resume_event_age_s(resume_point) if last_position is not None else None
         )
-        position_header = reply.headers.get(_POSITION_HEADER)
+        position_header = reply.headers.get(_RESUME_POSITION_HEADER)
         # Another relay would not know this position, and would send its whole history.
         if last_position is None and position_header and not self._servers.has_several_servers:
-            self._position = LastSeen(unquote(position_header))
+            self._last_seen_position = LastSeen(unquote(position_header))
 
     def on_data_received(self) -> None:
         """Record the arrival time of the events that are added next."""
         self._seen_events.on_data_received()
-        self._received_at = self._wall_clock()
+        self._chunk_received_at = self._wall_clock()
 
-    def reveals_gap(self, event: Item, *, is_duplicate: bool) -> bool:
+    def may_have_missed_events_before(self, event: Item, *, is_duplicate: bool) -> bool:
         """Return whether events may be missing before `event`. Must be called for every event except gap markers."""
         first_may_follow_gap, self._first_event_may_follow_gap = self._first_event_may_follow_gap, False
-        origin = _event_origin(event)
-        is_outside_overlap = origin in self._origins_outside_overlap
-        self._origins_outside_overlap.discard(origin)
+        origin = _get_origin_stream_id(event)
+        is_outside_overlap = origin in self._origin_streams_with_possible_gap
+        self._origin_streams_with_possible_gap.discard(origin)
         return not is_duplicate and (first_may_follow_gap or is_outside_overlap)
 
-    def add(self, event: Item) -> None:
+    def record_processed_event(self, event: Item) -> None:
         """Record an event as processed."""
         if parse_gap_marker(event) is not None:
-            self._seen_events.add_marker(event.event_id)  # Not a position: another relay may have no gap.
+            self._seen_events.add_gap_marker_id(
+                event.event_id
+            )  # Not a position: another relay may have no gap.
             return
-        self._seen_events.add(event.event_id, _event_origin(event), self._delivery_delay_s(event))
-        if event.command is None and self.last_seen != event.event_id:
-            relay = self._servers.relay_url if self._servers.has_several_servers else None
-            self._position = LastSeen(event.event_id, self.last_seen, relay)
+        self._seen_events.add(event.event_id, _get_origin_stream_id(event), self._delivery_delay_s(event))
+        if event.command is None and self.last_seen_event_id != event.event_id:
+            relay = self._servers.current_relay_url if self._servers.has_several_servers else None
+            self._last_seen_position = LastSeen(event.event_id, self.last_seen_event_id, relay)
 
-    def save(self) -> None:
+    def save_position(self) -> None:
         """Write the position to the state file if it has changed."""
-        position = self._position
+        position = self._last_seen_position
         if self._state_file is not None and position is not None and position != self._saved_position:
-            age_s = self._seen_events.age_s() if position.relay_url is not None else math.inf
+            age_s = self._seen_events.max_resume_event_age_s() if position.relay_url is not None else math.inf
             timestamp = round(self._wall_clock() - age_s, 3) if math.isfinite(age_s) else None
             self._state_file.save(replace(position, published_at=timestamp))
             self._saved_position = position
@@ -165,13 +180,13 @@ class ConsumerProgress:
         published = parse_event_timestamp(event)
         if published is None:
             return math.inf
-        delay_s = self._received_at - published
+        delay_s = self._chunk_received_at - published
         self._publisher_clock_skew_s = max(self._publisher_clock_skew_s, -delay_s)
         return delay_s + self._publisher_clock_skew_s
 
-    def _position_age_s(self) -> float:
+    def _saved_position_age_s(self) -> float:
         """Return the age of the position that a previous process saved, or infinity if it is unknown."""
-        timestamp = self._position.published_at if self._position is not None else None
+        timestamp = self._last_seen_position.published_at if self._last_seen_position is not None else None
         age_s = self._wall_clock() - timestamp if timestamp is not None else math.inf
         return age_s if age_s >= 0 else math.inf  # Negative if the clock was set back.
 
@@ -185,6 +200,6 @@ def parse_event_timestamp(event: Item) -> float | None:
     return timestamp.timestamp() if timestamp.tzinfo is not None else None
 
 
-def _event_origin(event: Item) -> str:
+def _get_origin_stream_id(event: Item) -> str:
     """Return the ID of the stream where an event was first published. All relays order one origin's events alike."""
     return event.aggregator_ids[0] if event.aggregator_ids else event.source_id

@@ -12,11 +12,11 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import httpx
 
-from triplewire.broker.wire.event_json import encode_array
+from triplewire.broker.wire.event_json import encode_events_as_json_array
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.flows import Flow, HttpCall, HttpFlows
+from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
+from triplewire.clients.protocol.flows import HttpFlow, HttpRequestFlows, HttpRequestStep
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
 
 from .settings import StreamSettings
@@ -26,8 +26,11 @@ EVENT_MEDIA_TYPE = "application/ztreamy-event"
 _ACCEPT_HEADER = "application/json, */*;q=0.1"
 
 
-class PublishFlows(HttpFlows):
-    """Factory of the I/O-free flows that publish events. `as_json` selects JSON, and `compressed` gzip."""
+class PublishRequestFlows(HttpRequestFlows):
+    """Factory of generators that yield the HTTP requests for publishing events, and do no I/O themselves.
+
+    `as_json` selects JSON, and `compressed` gzip.
+    """
 
     def __init__(
         self,
@@ -38,31 +41,31 @@ class PublishFlows(HttpFlows):
         compressed: bool,
     ) -> None:
         super().__init__(settings, authorization)
-        self._max_post_events = settings.post_items
-        self._max_post_bytes = settings.post_bytes
-        self._as_json = as_json
-        self._compressed = compressed
+        self._max_events_per_post = settings.post_items
+        self._max_bytes_per_post = settings.post_bytes
+        self._sends_json = as_json
+        self._uses_gzip = compressed
 
-    def publish(self, url: str, events: Iterable[Item]) -> Flow[None]:
+    def publish(self, url: str, events: Iterable[Item]) -> HttpFlow[None]:
         """Publish events in one or more POST requests, and return when the last request has been accepted.
 
         Raises:
             BrokerRefused: A request was rejected, and no later request was sent.
             ConnectionLost: A request may or may not have been accepted.
         """
-        for batch in split_into_batches(events, self._max_post_events, self._max_post_bytes):
+        for batch in split_into_batches(events, self._max_events_per_post, self._max_bytes_per_post):
             yield from self.request_or_raise(self._build_request(url, batch), _ACCEPT_HEADER)
 
-    def _build_request(self, url: str, events: Sequence[Item]) -> HttpCall:
-        if self._as_json:
-            body, media_type = encode_array(events), "application/json"
+    def _build_request(self, url: str, events: Sequence[Item]) -> HttpRequestStep:
+        if self._sends_json:
+            body, media_type = encode_events_as_json_array(events), "application/json"
         else:
             body, media_type = b"".join(map(encode_event, events)), EVENT_MEDIA_TYPE
         headers = {"content-type": media_type}
-        if self._compressed:
+        if self._uses_gzip:
             body = gzip.compress(body, 6, mtime=0)
             headers["content-encoding"] = "gzip"
-        return HttpCall("POST", url, (), headers, body, is_repeatable=True)
+        return HttpRequestStep("POST", url, (), headers, body, is_safe_to_retry=True)
 
 
 def split_into_batches(events: Iterable[Item], max_events: int, max_bytes: int) -> Iterator[list[Item]]:
@@ -80,7 +83,7 @@ def split_into_batches(events: Iterable[Item], max_events: int, max_bytes: int) 
         yield batch
 
 
-class StreamPublisher(Closing):
+class StreamPublisher(CloseOnExitMixin):
     """Blocking publisher of events to a stream. It reuses connections, and threads may share it.
 
     Args:
@@ -104,8 +107,10 @@ class StreamPublisher(Closing):
     ) -> None:
         settings = settings or StreamSettings()
         self._url = publish_url(url)
-        self._flows = PublishFlows(settings, authorization, as_json=as_json, compressed=compressed)
-        self._driver = HttpDriver(settings, transport=transport)
+        self._publish_request_flows = PublishRequestFlows(
+            settings, authorization, as_json=as_json, compressed=compressed
+        )
+        self._http_driver = HttpDriver(settings, transport=transport)
 
     def publish(self, *items: Item) -> None:
         """Publish events in order, and return when the server has accepted them.
@@ -117,14 +122,14 @@ class StreamPublisher(Closing):
             ConnectionLost: The server is unreachable or did not respond, and may have accepted the events.
                 Publishing them again is harmless while their IDs are in the server's history.
         """
-        self._driver.run(self._flows.publish(self._url, items))
+        self._http_driver.run_flow(self._publish_request_flows.publish(self._url, items))
 
     def close(self) -> None:
         """Close the connections."""
-        self._driver.close()
+        self._http_driver.close()
 
 
-class AsyncStreamPublisher(AsyncClosing):
+class AsyncStreamPublisher(AsyncCloseOnExitMixin):
     """The asyncio version of `StreamPublisher`. It takes the same arguments."""
 
     def __init__(  # noqa: PLR0913 - all but one are keywords
@@ -139,13 +144,15 @@ class AsyncStreamPublisher(AsyncClosing):
     ) -> None:
         settings = settings or StreamSettings()
         self._url = publish_url(url)
-        self._flows = PublishFlows(settings, authorization, as_json=as_json, compressed=compressed)
-        self._driver = AsyncHttpDriver(settings, transport=transport)
+        self._publish_request_flows = PublishRequestFlows(
+            settings, authorization, as_json=as_json, compressed=compressed
+        )
+        self._http_driver = AsyncHttpDriver(settings, transport=transport)
 
     async def publish(self, *items: Item) -> None:
         """Publish events in order, and return when the server has accepted them. See `StreamPublisher.publish`."""
-        await self._driver.run(self._flows.publish(self._url, items))
+        await self._http_driver.run_flow(self._publish_request_flows.publish(self._url, items))
 
     async def close(self) -> None:
         """Close the connections."""
-        await self._driver.close()
+        await self._http_driver.close()

@@ -29,21 +29,21 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 # An event that arrived this long before the last one has reached the other relays.
-PROPAGATION_TIME_S = 2.0
+RELAY_PROPAGATION_TIME_S = 2.0
 # Maximum difference between the times at which two relays receive an event.
-RELAY_SKEW_S = 1.0
+MAX_RELAY_ARRIVAL_SKEW_S = 1.0
 # An origin without events for longer counts as idle. This is also the maximum overlap that servers accept.
-_ORIGIN_IDLE_TIMEOUT_S = 60.0
+_ORIGIN_STREAM_IDLE_TIMEOUT_S = 60.0
 # The overlap grows in steps, so that consumers request the same range and the server encodes it once.
-_OVERLAP_STEP_S = 10.0
+_REPLAY_OVERLAP_INCREMENT_S = 10.0
 # A server has finished replaying its history after this time.
 _MAX_REPLAY_DURATION_S = 60.0
 _MAX_TRACKED_CONNECTIONS = 32  # Several connections without events may lie between two with events.
 # Origins come from the events, so their number must be bounded.
-_MAX_TRACKED_ORIGINS = 1024
+_MAX_TRACKED_ORIGIN_STREAMS = 1024
 # Publishers choose the length of IDs. If the average is longer than this, fewer IDs are remembered.
-_MAX_AVERAGE_ID_CHARS = 256
-_MAX_TRACKED_MARKERS = 2048
+_MAX_AVERAGE_EVENT_ID_CHARS = 256
+_MAX_TRACKED_GAP_MARKERS = 2048
 
 
 def monotonic_time_s() -> float:
@@ -52,11 +52,11 @@ def monotonic_time_s() -> float:
 
 
 class RelayResumePoint(NamedTuple):
-    """Position to resume at: `overlap_s` seconds before the event `event_id`, which arrived at `received_at`."""
+    """Position to resume at: `replay_before_event_s` seconds before the event `event_id`, which arrived at `event_received_at`."""
 
     event_id: str
-    overlap_s: float
-    received_at: float
+    replay_before_event_s: float
+    event_received_at: float
 
 
 class SeenEvents:
@@ -70,41 +70,47 @@ class SeenEvents:
         age_s: float = math.inf,
     ) -> None:
         """Start with the `previous_ids` that an earlier process handled `age_s` seconds ago (infinite if unknown)."""
-        self._max_ids = max_ids
+        self._max_remembered_event_ids = max_ids
         self._clock = clock
-        self._previous_process_at = clock() - age_s
+        self._last_event_before_restart_at = clock() - age_s
         # Arrival time of each event, and its earliest possible publication time according to its timestamp.
-        self._times_by_event_id: OrderedDict[str, tuple[float, float]] = OrderedDict(
-            (event_id, (self._previous_process_at, -math.inf)) for event_id in previous_ids
+        self._arrival_and_publish_times_by_id: OrderedDict[str, tuple[float, float]] = OrderedDict(
+            (event_id, (self._last_event_before_restart_at, -math.inf)) for event_id in previous_ids
         )
-        self._total_id_chars = sum(map(len, self._times_by_event_id))
+        self._total_id_chars = sum(map(len, self._arrival_and_publish_times_by_id))
         self._gap_marker_ids: OrderedDict[str, None] = OrderedDict()
-        self._complete_since: float | None = None  # All events that arrived since then are remembered.
-        self._last_received_at: float | None = None
-        self._last_published_at = -math.inf
-        self._chunk_received_at = self._resumed_after_at = math.inf
+        self._all_events_remembered_since: float | None = (
+            None  # All events that arrived since then are remembered.
+        )
+        self._last_event_received_at: float | None = None
+        self._last_event_published_at = -math.inf
+        self._chunk_received_at = self._resume_event_published_at = math.inf
         # Events up to this time were evicted, or precede the first connection.
-        self._unknown_until = -math.inf
+        self._no_events_remembered_until = -math.inf
         # For each recent connection: when it was opened, and the maximum age of its first event.
-        self._connections: deque[tuple[float, float]] = deque(maxlen=_MAX_TRACKED_CONNECTIONS)
-        self._last_received_by_origin: OrderedDict[str, float] = OrderedDict()  # most recent last
+        self._connection_times_and_delays: deque[tuple[float, float]] = deque(maxlen=_MAX_TRACKED_CONNECTIONS)
+        self._last_arrival_by_origin_stream: OrderedDict[str, float] = OrderedDict()  # most recent last
 
     def __contains__(self, event_id: str) -> bool:
-        return event_id in self._times_by_event_id or event_id in self._gap_marker_ids
+        return event_id in self._arrival_and_publish_times_by_id or event_id in self._gap_marker_ids
 
     def on_connected(self, age_s: float | None = None) -> None:
         """Record a new connection that resumes after an event of age `age_s`, or starts afresh if that is None."""
         now = self._chunk_received_at = self._clock()
-        self._resumed_after_at = now - (age_s or 0.0)
+        self._resume_event_published_at = now - (age_s or 0.0)
         if age_s is None:
-            self._unknown_until = now
-        if self._last_received_at is not None:
-            delay_s = now - self._last_received_at + self._replay_delay_s(self._last_received_at)
+            self._no_events_remembered_until = now
+        if self._last_event_received_at is not None:
+            delay_s = (
+                now
+                - self._last_event_received_at
+                + self._delay_caused_by_reconnect_s(self._last_event_received_at)
+            )
         else:
             delay_s = age_s if age_s is not None and math.isfinite(age_s) else 0.0
-        self._connections.append((now, delay_s))
-        if self._complete_since is None:
-            self._complete_since = now - delay_s
+        self._connection_times_and_delays.append((now, delay_s))
+        if self._all_events_remembered_since is None:
+            self._all_events_remembered_since = now - delay_s
 
     def on_data_received(self) -> None:
         """Record the current time as the arrival time of the events that are added next."""
@@ -112,90 +118,125 @@ class SeenEvents:
 
     def add(self, event_id: str, origin: str = "", delay_s: float = math.inf) -> None:
         """Remember an event from `origin` that was published at most `delay_s` before it arrived (infinite if unknown)."""
-        now = self._last_received_at = self._chunk_received_at
-        self._last_published_at = now - delay_s
-        if event_id not in self._times_by_event_id:
+        now = self._last_event_received_at = self._chunk_received_at
+        self._last_event_published_at = now - delay_s
+        if event_id not in self._arrival_and_publish_times_by_id:
             self._total_id_chars += len(event_id)
-        self._times_by_event_id[event_id] = (now, self._last_published_at)
-        self._last_received_by_origin[origin] = now
-        self._last_received_by_origin.move_to_end(origin)
-        if len(self._last_received_by_origin) > _MAX_TRACKED_ORIGINS:
-            self._last_received_by_origin.popitem(last=False)
+        self._arrival_and_publish_times_by_id[event_id] = (now, self._last_event_published_at)
+        self._last_arrival_by_origin_stream[origin] = now
+        self._last_arrival_by_origin_stream.move_to_end(origin)
+        if len(self._last_arrival_by_origin_stream) > _MAX_TRACKED_ORIGIN_STREAMS:
+            self._last_arrival_by_origin_stream.popitem(last=False)
         while (
-            len(self._times_by_event_id) > self._max_ids
-            or self._total_id_chars > self._max_ids * _MAX_AVERAGE_ID_CHARS
+            len(self._arrival_and_publish_times_by_id) > self._max_remembered_event_ids
+            or self._total_id_chars > self._max_remembered_event_ids * _MAX_AVERAGE_EVENT_ID_CHARS
         ):
-            evicted_id, (received_at, _) = self._times_by_event_id.popitem(last=False)
+            evicted_id, (received_at, _) = self._arrival_and_publish_times_by_id.popitem(last=False)
             self._total_id_chars -= len(evicted_id)
-            self._complete_since = max(
-                received_at, self._complete_since if self._complete_since is not None else now
+            self._all_events_remembered_since = max(
+                received_at,
+                self._all_events_remembered_since if self._all_events_remembered_since is not None else now,
             )
-            self._unknown_until = max(received_at, self._unknown_until)
+            self._no_events_remembered_until = max(received_at, self._no_events_remembered_until)
 
-    def add_marker(self, event_id: str) -> None:
-        """Remember a gap marker. It exists at only one relay, so it is never used as a resume point."""
+    def add_gap_marker_id(self, event_id: str) -> None:
+        """Remember the ID of an event that reports missing events, so that a duplicate of it is dropped.
+
+        Such a gap marker exists at only one relay, so it is never used as a resume point.
+        """
         self._gap_marker_ids[event_id] = None
-        if len(self._gap_marker_ids) > _MAX_TRACKED_MARKERS:
+        if len(self._gap_marker_ids) > _MAX_TRACKED_GAP_MARKERS:
             self._gap_marker_ids.popitem(last=False)
 
     def choose_resume_point(self, overlap_s: float) -> RelayResumePoint | None:
         """Return the position to resume at on another relay, or None if no event has arrived yet."""
-        if self._last_received_at is None or self._complete_since is None or not self._times_by_event_id:
+        if (
+            self._last_event_received_at is None
+            or self._all_events_remembered_since is None
+            or not self._arrival_and_publish_times_by_id
+        ):
             return None
-        remembered_s = self._last_received_at - self._complete_since
-        propagated_until = self._last_received_at - min(PROPAGATION_TIME_S, remembered_s / 4)
+        remembered_s = self._last_event_received_at - self._all_events_remembered_since
+        propagated_until = self._last_event_received_at - min(RELAY_PROPAGATION_TIME_S, remembered_s / 4)
         anchor_id = next(
             (
                 event_id
-                for event_id, (received_at, _) in reversed(self._times_by_event_id.items())
+                for event_id, (received_at, _) in reversed(self._arrival_and_publish_times_by_id.items())
                 if received_at <= propagated_until
             ),
-            next(iter(self._times_by_event_id)),
+            next(iter(self._arrival_and_publish_times_by_id)),
         )
-        received_at, _ = self._times_by_event_id[anchor_id]
+        received_at, _ = self._arrival_and_publish_times_by_id[anchor_id]
         max_overlap_s = (
             received_at
-            - self._replay_delay_s(received_at)
-            - self._complete_since
-            - min(RELAY_SKEW_S, remembered_s / 2)
+            - self._delay_caused_by_reconnect_s(received_at)
+            - self._all_events_remembered_since
+            - min(MAX_RELAY_ARRIVAL_SKEW_S, remembered_s / 2)
         )
-        steps = math.ceil(max(received_at - self._oldest_origin_activity(), 0.0) / _OVERLAP_STEP_S)
-        desired_overlap_s = max(overlap_s, min(overlap_s + steps * _OVERLAP_STEP_S, _ORIGIN_IDLE_TIMEOUT_S))
+        steps = math.ceil(
+            max(received_at - self._most_idle_origin_last_event_at(), 0.0) / _REPLAY_OVERLAP_INCREMENT_S
+        )
+        desired_overlap_s = max(
+            overlap_s, min(overlap_s + steps * _REPLAY_OVERLAP_INCREMENT_S, _ORIGIN_STREAM_IDLE_TIMEOUT_S)
+        )
         return RelayResumePoint(anchor_id, min(max(max_overlap_s, 0.0), desired_overlap_s), received_at)
 
-    def age_s(self, resume_point: RelayResumePoint | None = None) -> float:
-        """Return the maximum age of the resume point's event, by default the last event, or infinity if it is unknown.
+    def max_resume_event_age_s(self, resume_point: RelayResumePoint | None = None) -> float:
+        """Return an upper bound on the seconds since the event to resume from was published, or infinity.
+
+        That is the event of `resume_point`, by default the last event. Infinity means that its age is unknown.
 
         The age plus the overlap never reaches back beyond the remembered events.
         """
-        received_at, published_at, overlap_s = self._last_received_at, self._last_published_at, 0.0
+        received_at, published_at, overlap_s = (
+            self._last_event_received_at,
+            self._last_event_published_at,
+            0.0,
+        )
         if resume_point is not None:
-            received_at, published_at = self._times_by_event_id[resume_point.event_id]
-            overlap_s = resume_point.overlap_s
+            received_at, published_at = self._arrival_and_publish_times_by_id[resume_point.event_id]
+            overlap_s = resume_point.replay_before_event_s
         if received_at is None:
-            received_at = self._previous_process_at
+            received_at = self._last_event_before_restart_at
         return self._clock() - max(
-            published_at, min(received_at, max(self._resumed_after_at, self._unknown_until + overlap_s))
+            published_at,
+            min(
+                received_at,
+                max(self._resume_event_published_at, self._no_events_remembered_until + overlap_s),
+            ),
         )
 
-    def _replay_delay_s(self, received_at: float) -> float:
-        """Return how much earlier other relays may have had an event that was replayed to the consumer at `received_at`."""
-        for opened_at, delay_s in reversed(self._connections):
+    def _delay_caused_by_reconnect_s(self, received_at: float) -> float:
+        """Return how late an event that arrived at `received_at` may be, because it was replayed after a reconnect.
+
+        Other relays may have had the event that much earlier.
+        """
+        for opened_at, delay_s in reversed(self._connection_times_and_delays):
             if opened_at <= received_at:
                 return delay_s if received_at - opened_at < _MAX_REPLAY_DURATION_S else 0.0
         return 0.0
 
-    def idle_origins(self, since: float) -> set[str]:
-        """Return the recently active origins that have sent no event since the time `since`."""
+    def origin_streams_idle_since(self, since: float) -> set[str]:
+        """Return the IDs of the recently active origin streams that have sent no event since the time `since`.
+
+        An event's origin is the stream to which it was first published.
+        """
         return {
-            origin for origin, received_at in self._last_received_by_origin.items() if received_at < since
+            origin
+            for origin, received_at in self._last_arrival_by_origin_stream.items()
+            if received_at < since
         }
 
-    def _oldest_origin_activity(self) -> float:
-        """Return the earliest last-event time among the active origins, and evict origins that have been idle too long."""
-        assert self._last_received_at is not None  # checked by the caller
+    def _most_idle_origin_last_event_at(self) -> float:
+        """Return when the last event arrived from the origin stream that has been silent for the longest time.
+
+        Origins that have been idle for too long are evicted first.
+        """
+        assert self._last_event_received_at is not None  # checked by the caller
         while (
-            received_at := next(iter(self._last_received_by_origin.values()), self._last_received_at)
-        ) < self._last_received_at - _ORIGIN_IDLE_TIMEOUT_S:
-            self._last_received_by_origin.popitem(last=False)
+            received_at := next(
+                iter(self._last_arrival_by_origin_stream.values()), self._last_event_received_at
+            )
+        ) < self._last_event_received_at - _ORIGIN_STREAM_IDLE_TIMEOUT_S:
+            self._last_arrival_by_origin_stream.popitem(last=False)
         return received_at

@@ -25,11 +25,11 @@ from .urls import is_tracker_url
 
 REDIRECT_STATUSES = frozenset({301, 302, 303, 307, 308})
 MAX_REDIRECTS = 5
-_MAX_LOCATION_CHARS = 65_536  # The URL may contain an event ID of maximum header size.
+_MAX_LOCATION_HEADER_CHARS = 65_536  # The URL may contain an event ID of maximum header size.
 _DEFAULT_PORTS = {"http": 80, "https": 443}
-_NODE_HEADER = "triplewire-node"
+_RELAY_ID_HEADER = "triplewire-node"
 # A tracker learns about failed relays within seconds, so a short list is enough.
-_MAX_AVOIDED_RELAYS = 8
+_MAX_FAILED_RELAYS_TO_AVOID = 8
 
 
 class Origin(NamedTuple):
@@ -56,7 +56,7 @@ class Origin(NamedTuple):
         return f"{self.scheme}://{host}:{self.port}"
 
 
-class TokenPolicy:
+class TokenForwardingPolicy:
     """Rule for which servers may receive the consumer's token after a redirect.
 
     Raises:
@@ -76,8 +76,8 @@ class TokenPolicy:
         )
 
 
-class RedirectRoute:
-    """The path of one request through redirects.
+class RequestRedirectChain:
+    """The URLs that one request has visited by following redirects, and whether the token may be sent on.
 
     Attributes:
         url: URL to request next.
@@ -87,13 +87,18 @@ class RedirectRoute:
     """
 
     def __init__(
-        self, url: str, token_policy: TokenPolicy, *, may_send_token: bool = True, relay_id: str = ""
+        self,
+        url: str,
+        token_policy: TokenForwardingPolicy,
+        *,
+        may_send_token: bool = True,
+        relay_id: str = "",
     ) -> None:
         self.url = url
         self.may_send_token = may_send_token
         self.relay_id = relay_id
         self.was_redirected = False
-        self._token_policy = token_policy
+        self._token_forwarding_policy = token_policy
         self._visited_urls = [url]
 
     @property
@@ -108,13 +113,13 @@ class RedirectRoute:
             BrokerRefused: The redirect is invalid, unsafe, circular, or one too many.
         """
         self.was_redirected = True
-        self.relay_id = reply.headers.get(_NODE_HEADER, "")[:200] or self.relay_id
-        url = _strip_parameters(self._validate_location(reply), frozenset(added_parameters))
+        self.relay_id = reply.headers.get(_RELAY_ID_HEADER, "")[:200] or self.relay_id
+        url = _strip_query_parameters(self._validate_location(reply), frozenset(added_parameters))
         if url in self._visited_urls:
             self._reject_redirect(reply, f"circular redirect to {url}")
         if len(self._visited_urls) > MAX_REDIRECTS:
             self._reject_redirect(reply, f"redirected more than {MAX_REDIRECTS} times")
-        self.may_send_token = self._token_policy.allows_forwarding(
+        self.may_send_token = self._token_forwarding_policy.allows_forwarding(
             url, self.url if self.may_send_token else ""
         )
         self.url = url
@@ -124,7 +129,7 @@ class RedirectRoute:
         location = reply.headers.get("location", "")
         if (
             not location
-            or len(location) > _MAX_LOCATION_CHARS
+            or len(location) > _MAX_LOCATION_HEADER_CHARS
             or not location.isascii()
             or not location.isprintable()
         ):
@@ -145,7 +150,7 @@ class RedirectRoute:
         raise BrokerRefused("bad_redirect", reply.status, f"{self.start_url}: {reason}")
 
 
-def _strip_parameters(url: str, names: frozenset[str]) -> str:
+def _strip_query_parameters(url: str, names: frozenset[str]) -> str:
     """Return a URL without its fragment and without the query parameters in `names`."""
     parts = urlsplit(url)
     query = parts.query
@@ -155,8 +160,8 @@ def _strip_parameters(url: str, names: frozenset[str]) -> str:
     return urlunsplit((parts.scheme, parts.netloc, parts.path, query, ""))
 
 
-class StreamServers:
-    """The servers that one consumer can connect to. `relay_url` is the current or most recent one, or None."""
+class StreamServerSelector:
+    """The servers that one consumer can connect to. `current_relay_url` is the current or most recent one, or None."""
 
     def __init__(self, urls: Sequence[str], settings: StreamSettings, relay_url: str | None = None) -> None:
         """Start with the user's `urls`, and with the `relay_url` that a previous process used.
@@ -164,88 +169,93 @@ class StreamServers:
         Raises:
             ValueError: An entry of `settings.trusted_redirects` is not a server URL.
         """
-        self._urls = tuple(dict.fromkeys(urls))
-        self._region = settings.region
+        self._configured_urls = tuple(dict.fromkeys(urls))
+        self._preferred_relay_region = settings.region
         self._tracker_timeout_s = settings.tracker_s
-        self._token_policy = TokenPolicy(self._urls, settings.trusted_redirects)
-        self._last_redirected_route: RedirectRoute | None = None
-        self._avoided_relays: dict[str, None] = {}
-        self.relay_url = relay_url
+        self._token_forwarding_policy = TokenForwardingPolicy(
+            self._configured_urls, settings.trusted_redirects
+        )
+        self._last_successful_redirect_chain: RequestRedirectChain | None = None
+        self._failed_relays_to_avoid: dict[str, None] = {}
+        self.current_relay_url = relay_url
 
     @property
     def has_several_servers(self) -> bool:
         """Whether the stream is known to be available from more than one server."""
         return (
-            len(self._urls) > 1
-            or self._last_redirected_route is not None
-            or self.relay_url not in {None, self._urls[0]}
+            len(self._configured_urls) > 1
+            or self._last_successful_redirect_chain is not None
+            or self.current_relay_url not in {None, self._configured_urls[0]}
         )
 
     @property
-    def is_chosen_by_tracker(self) -> bool:
+    def was_relay_chosen_by_tracker(self) -> bool:
         """Whether a tracker chose the current relay, and can therefore offer another one."""
         return (
-            self._last_redirected_route is not None
-            and self._last_redirected_route.url == self.relay_url
-            and bool(self._last_redirected_route.relay_id)
+            self._last_successful_redirect_chain is not None
+            and self._last_successful_redirect_chain.url == self.current_relay_url
+            and bool(self._last_successful_redirect_chain.relay_id)
         )
 
-    def iter_routes(self) -> Iterator[RedirectRoute]:
-        """Yield a route for each server, in the order in which to try them."""
-        first, *others = self._urls
-        yield RedirectRoute(first, self._token_policy)
-        last_route = self._last_redirected_route
-        if last_route is not None and last_route.url not in self._urls:
-            yield RedirectRoute(
+    def iter_servers_to_try(self) -> Iterator[RequestRedirectChain]:
+        """Yield a new redirect chain that starts at each server, in the order in which to try the servers."""
+        first, *others = self._configured_urls
+        yield RequestRedirectChain(first, self._token_forwarding_policy)
+        last_route = self._last_successful_redirect_chain
+        if last_route is not None and last_route.url not in self._configured_urls:
+            yield RequestRedirectChain(
                 last_route.url,
-                self._token_policy,
+                self._token_forwarding_policy,
                 may_send_token=last_route.may_send_token,
                 relay_id=last_route.relay_id,
             )
         for url in others:
-            yield RedirectRoute(url, self._token_policy)
+            yield RequestRedirectChain(url, self._token_forwarding_policy)
 
-    def is_last_route(self, route: RedirectRoute) -> bool:
-        """Return whether a route started at the last of the user's URLs."""
-        return route.start_url == self._urls[-1]
+    def is_last_configured_server(self, route: RequestRedirectChain) -> bool:
+        """Return whether a request started at the last of the URLs that the user configured."""
+        return route.start_url == self._configured_urls[-1]
 
-    def response_timeout_s(self, route: RedirectRoute) -> float | None:
+    def response_timeout_s(self, route: RequestRedirectChain) -> float | None:
         """Return the timeout for the response head on a route, or None for no special limit.
 
         Trackers and their relays respond immediately. Some other servers respond only when they have an event.
         """
-        is_tracker_or_relay = is_tracker_url(route.url) or route.url not in self._urls
+        is_tracker_or_relay = is_tracker_url(route.url) or route.url not in self._configured_urls
         return self._tracker_timeout_s if is_tracker_or_relay else None
 
-    def tracker_parameters(self, route: RedirectRoute) -> tuple[tuple[str, str], ...]:
+    def tracker_query_parameters(self, route: RequestRedirectChain) -> tuple[tuple[str, str], ...]:
         """Return the `region` and `avoid` query parameters if the route leads to a tracker, and otherwise none."""
         if not is_tracker_url(route.url):
             return ()
-        region = (("region", self._region),) if self._region else ()
-        return (*region, *(("avoid", relay) for relay in self._avoided_relays))
+        region = (("region", self._preferred_relay_region),) if self._preferred_relay_region else ()
+        return (*region, *(("avoid", relay) for relay in self._failed_relays_to_avoid))
 
-    def record_success(self, route: RedirectRoute) -> None:
-        """Record that the consumer has connected over a route."""
-        self.relay_url = route.url
-        self._avoided_relays.clear()
+    def record_connection_success(self, route: RequestRedirectChain) -> None:
+        """Record that the consumer has connected to the server at the end of a redirect chain."""
+        self.current_relay_url = route.url
+        self._failed_relays_to_avoid.clear()
         if route.was_redirected:
-            self._last_redirected_route = route
+            self._last_successful_redirect_chain = route
 
-    def record_failure(self, route: RedirectRoute) -> None:
-        """Record that a route failed, so that the tracker is asked to avoid its relay."""
+    def record_connection_failure(self, route: RequestRedirectChain) -> None:
+        """Record that connecting to a relay failed, so that the tracker is asked to choose another relay."""
         if route.was_redirected:
-            self._avoided_relays[route.relay_id or _relay_base_url(route.url)] = None
-            if len(self._avoided_relays) > _MAX_AVOIDED_RELAYS:
-                del self._avoided_relays[next(iter(self._avoided_relays))]
+            self._failed_relays_to_avoid[route.relay_id or _relay_base_url(route.url)] = None
+            if len(self._failed_relays_to_avoid) > _MAX_FAILED_RELAYS_TO_AVOID:
+                del self._failed_relays_to_avoid[next(iter(self._failed_relays_to_avoid))]
 
     def clear_avoided_relays(self) -> None:
         """Allow all relays again. Called when no other relay is available, since a failed relay may have recovered."""
-        self._avoided_relays.clear()
+        self._failed_relays_to_avoid.clear()
 
     def record_disconnect(self) -> None:
         """Record that the connection to the current relay was lost."""
-        if self._last_redirected_route is not None and self._last_redirected_route.url == self.relay_url:
-            self.record_failure(self._last_redirected_route)
+        if (
+            self._last_successful_redirect_chain is not None
+            and self._last_successful_redirect_chain.url == self.current_relay_url
+        ):
+            self.record_connection_failure(self._last_successful_redirect_chain)
 
 
 def _relay_base_url(url: str) -> str:

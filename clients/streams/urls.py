@@ -6,8 +6,8 @@ import re
 from urllib.parse import urlsplit, urlunsplit
 
 CONSUME_ENDPOINTS = ("stream", "compressed", "priority")
-_TRACKER_PATH = re.compile(rf"/consume/[^/]+/(?:{'|'.join(CONSUME_ENDPOINTS)})\Z")
-_ALL_ENDPOINTS = {*CONSUME_ENDPOINTS, "long-polling", "publish", "publish-cont"}
+_TRACKER_URL_PATH_PATTERN = re.compile(rf"/consume/[^/]+/(?:{'|'.join(CONSUME_ENDPOINTS)})\Z")
+_ALL_STREAM_ENDPOINTS = {*CONSUME_ENDPOINTS, "long-polling", "publish", "publish-cont"}
 
 
 def consume_url(url: str, endpoint: str = "compressed") -> str:
@@ -16,7 +16,7 @@ def consume_url(url: str, endpoint: str = "compressed") -> str:
     Raises:
         ValueError: `url` is not the http or https URL of a stream.
     """
-    return _with_endpoint(url, endpoint, CONSUME_ENDPOINTS)
+    return _build_stream_endpoint_url(url, endpoint, CONSUME_ENDPOINTS)
 
 
 def publish_url(url: str, endpoint: str = "publish") -> str:
@@ -25,15 +25,15 @@ def publish_url(url: str, endpoint: str = "publish") -> str:
     Raises:
         ValueError: `url` is not the http or https URL of a stream.
     """
-    return _with_endpoint(url, endpoint, ())
+    return _build_stream_endpoint_url(url, endpoint, ())
 
 
 def is_tracker_url(url: str) -> bool:
     """Return whether a URL is a tracker's redirect to a relay, such as /consume/NAME/compressed under any prefix."""
-    return _TRACKER_PATH.search(urlsplit(url).path) is not None
+    return _TRACKER_URL_PATH_PATTERN.search(urlsplit(url).path) is not None
 
 
-def _with_endpoint(url: str, endpoint: str, accepted_endpoints: tuple[str, ...]) -> str:
+def _build_stream_endpoint_url(url: str, endpoint: str, accepted_endpoints: tuple[str, ...]) -> str:
     parts = urlsplit(url)
     stream_path, _, last_segment = parts.path.rstrip("/").rpartition("/")
     if parts.scheme not in {"http", "https"} or not parts.hostname or not last_segment:
@@ -41,5 +41,9 @@ def _with_endpoint(url: str, endpoint: str, accepted_endpoints: tuple[str, ...])
     # A single segment is always the stream's name, because a stream may be called `stream`.
     if stream_path and last_segment in accepted_endpoints:
         return url
-    path = stream_path if stream_path and last_segment in _ALL_ENDPOINTS else f"{stream_path}/{last_segment}"
+    path = (
+        stream_path
+        if stream_path and last_segment in _ALL_STREAM_ENDPOINTS
+        else f"{stream_path}/{last_segment}"
+    )
     return urlunsplit((parts.scheme, parts.netloc, f"{path}/{endpoint}", parts.query, ""))

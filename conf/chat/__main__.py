@@ -17,23 +17,23 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ClientError
 from triplewire.conf.command_line import (
-    broker_options,
-    build_broker_overrides,
+    add_broker_options,
+    build_broker_address_overrides,
     run_command,
-    run_until_stopped,
+    run_until_done_or_signal,
 )
 from triplewire.jsap import Profile
 
-from .all_to_all import run_all_to_all
+from .all_to_all import run_all_to_all_benchmark
 from .client import ChatClient
 from .messages import ChatListener, ChatMessage
 
-BUNDLED_PROFILE = Path(__file__).with_name("chat.jsap")
+BUNDLED_JSAP_PATH = Path(__file__).with_name("chat.jsap")
 USAGE_HINT = "write `name: text` to send, /users to see who is there, /leave to unregister; Ctrl-D ends and stays registered"
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
-@broker_options
+@add_broker_options
 @click.option("--name", help="Chat as this user; lines like `bob: hello` are read from standard input.")
 @click.option("--clients", type=click.IntRange(2), help="Number of users; each writes to every other user.")
 @click.option(
@@ -54,24 +54,25 @@ def chat(
     Without --name, the exit code is 1 if a message or an event is missing or duplicated.
     """
     profile = Profile.load(
-        broker["jsap"] or BUNDLED_PROFILE, overrides=build_broker_overrides(broker["url"], broker["ws"])
+        broker["jsap"] or BUNDLED_JSAP_PATH,
+        overrides=build_broker_address_overrides(broker["url"], broker["ws"]),
     )
     if name is not None:
         if clients is not None or messages is not None:
             raise click.UsageError("--name is for one user, --clients and --messages are for many")
-        return run_until_stopped(run_interactive_chat(profile, name))
+        return run_until_done_or_signal(run_interactive_chat(profile, name))
     clients = clients or profile.extended.get("clients", 10)
     messages = messages or profile.extended.get("messages", 10)
-    return run_until_stopped(_run_benchmark(profile, clients, messages, patience))
+    return run_until_done_or_signal(_run_benchmark(profile, clients, messages, patience))
 
 
 async def _run_benchmark(profile: Profile, clients: int, messages: int, idle_timeout_s: float) -> int:
     started_at = time.monotonic()
-    totals = await run_all_to_all(profile, clients, messages, idle_timeout_s=idle_timeout_s)
+    totals = await run_all_to_all_benchmark(profile, clients, messages, idle_timeout_s=idle_timeout_s)
     message_count = clients * (clients - 1) * messages
     print(f"{clients} users, {messages} messages from each to every other: {message_count} in all")
-    print(*totals.format_lines(), f"{'seconds':<10}{time.monotonic() - started_at:.1f}", sep="\n")
-    return 0 if totals.is_complete(message_count) else 1
+    print(*totals.format_report_lines(), f"{'seconds':<10}{time.monotonic() - started_at:.1f}", sep="\n")
+    return 0 if totals.matches_expected_counts(message_count) else 1
 
 
 class ConsoleListener(ChatListener):
@@ -85,7 +86,7 @@ class ConsoleListener(ChatListener):
         """Print an incoming message with its sender's name."""
         self.print_line(f"{message.sender_name}: {message.text}")
 
-    def on_delivered(self, _: NamedNode) -> None:
+    def on_message_delivered(self, _: NamedNode) -> None:
         """Print a delivery receipt."""
         self.print_line("(delivered)")
 

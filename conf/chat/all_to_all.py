@@ -22,7 +22,7 @@ NOTIFICATIONS_PER_MESSAGE = 4
 
 
 @dataclass(slots=True)
-class ChatTotals:
+class ChatMessageCounts:
     """Message, notification and error counts, summed over all chat clients."""
 
     sent: int = 0
@@ -33,9 +33,9 @@ class ChatTotals:
     events: int = 0
     errors: int = 0
 
-    def is_complete(self, messages: int) -> bool:
+    def matches_expected_counts(self, messages: int) -> bool:
         """Return whether the counts are exactly those expected for the given number of messages."""
-        expected = ChatTotals(
+        expected = ChatMessageCounts(
             sent=messages,
             received=messages,
             delivered=messages,
@@ -45,7 +45,7 @@ class ChatTotals:
         )
         return self == expected
 
-    def format_lines(self) -> list[str]:
+    def format_report_lines(self) -> list[str]:
         """Format each count as a line of the benchmark report."""
         return [f"{field.name:<10}{getattr(self, field.name)}" for field in fields(self)]
 
@@ -54,56 +54,58 @@ class CountingListener(ChatListener):
     """Listener that counts the events of all chat clients."""
 
     def __init__(self) -> None:
-        self.totals = ChatTotals()
-        self.progress_made = asyncio.Event()
+        self.totals = ChatMessageCounts()
+        self.progress_event = asyncio.Event()
 
     def on_message(self, _: ChatMessage) -> None:
         """Count a message that reached its recipient."""
         self.totals.received += 1
 
-    def on_receipt_seen(self, _: NamedNode) -> None:
+    def on_receipt_seen_by_sender(self, _: NamedNode) -> None:
         """Count a message whose recipient has learned that the sender saw the receipt."""
         self.totals.known += 1
 
-    def on_delivered(self, _: NamedNode) -> None:
+    def on_message_delivered(self, _: NamedNode) -> None:
         """Count a delivery receipt."""
         self.totals.delivered += 1
 
-    def on_removed(self, _: NamedNode) -> None:
+    def on_message_deleted(self, _: NamedNode) -> None:
         """Count a message that was deleted from the store."""
         self.totals.removed += 1
-        self.progress_made.set()
+        self.progress_event.set()
 
-    def on_event(self) -> None:
+    def on_broker_notification(self) -> None:
         """Count a notification from the broker."""
         self.totals.events += 1
-        self.progress_made.set()
+        self.progress_event.set()
 
     def on_error(self, _: Exception) -> None:
         """Count an agent's error."""
         self.totals.errors += 1
-        self.progress_made.set()
+        self.progress_event.set()
 
-    async def wait_until(self, condition: Callable[[ChatTotals], bool], idle_timeout_s: float) -> bool:
+    async def wait_until_totals_satisfy(
+        self, condition: Callable[[ChatMessageCounts], bool], idle_timeout_s: float
+    ) -> bool:
         """Wait until the totals satisfy `condition`; return False after `idle_timeout_s` without progress."""
         while not condition(self.totals):
-            self.progress_made.clear()
+            self.progress_event.clear()
             try:
                 async with asyncio.timeout(idle_timeout_s):
-                    await self.progress_made.wait()
+                    await self.progress_event.wait()
             except TimeoutError:
                 return condition(self.totals)
         return True
 
 
-async def run_all_to_all(
+async def run_all_to_all_benchmark(
     profile: Profile,
     clients: int,
     messages: int,
     *,
     idle_timeout_s: float = 30.0,
     settings: ClientSettings | None = None,
-) -> ChatTotals:
+) -> ChatMessageCounts:
     """Send `messages` messages from every user to every other user, and return the totals.
 
     Returns when all messages are delivered and removed, or after `idle_timeout_s` without progress. User names are
@@ -121,7 +123,9 @@ async def run_all_to_all(
         ]
         await _gather_or_cancel([_send_to_all_others(user, users, messages, listener) for user in users])
         message_count = clients * (clients - 1) * messages
-        await listener.wait_until(lambda totals: totals.is_complete(message_count), idle_timeout_s)
+        await listener.wait_until_totals_satisfy(
+            lambda totals: totals.matches_expected_counts(message_count), idle_timeout_s
+        )
         # Copy the totals first: unregistering removes any remaining messages from the results, which causes more
         # events.
         final_totals = replace(listener.totals)
@@ -148,6 +152,6 @@ async def _send_to_all_others(
         for recipient in users:
             if recipient is not user:
                 await user.send_message(
-                    recipient.user, f"message {number} from {user.name} to {recipient.name}"
+                    recipient.user_iri, f"message {number} from {user.user_name} to {recipient.user_name}"
                 )
                 listener.totals.sent += 1

@@ -18,15 +18,21 @@ from triplewire.clients import (
     Solution,
     solutions_of,
 )
-from triplewire.clients.protocol.closing import AsyncClosing
+from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin
 from triplewire.clients.solutions import rows_to_solutions
 from triplewire.conf.retries import retry_update
 from triplewire.jsap import Profile
 
-from .messages import ChatListener, ChatMessage, MessageTracker, require_iri, require_text
+from .messages import (
+    ChatListener,
+    ChatMessage,
+    MessagePresenceTracker,
+    require_iri_binding,
+    require_literal_text,
+)
 
 
-class ChatClient(AsyncClosing):
+class ChatClient(AsyncCloseOnExitMixin):
     """Chat client for one user. `async with` joins the chat and closes the connections on exit."""
 
     def __init__(
@@ -36,19 +42,19 @@ class ChatClient(AsyncClosing):
         listener: ChatListener | None = None,
         settings: ClientSettings | None = None,
     ) -> None:
-        self.name = name
-        self._user: NamedNode | None = None
+        self.user_name = name
+        self._user_iri: NamedNode | None = None
         listener = listener or ChatListener()
-        self._sender = AsyncProducer(profile, "SEND", settings=settings)
-        self._receiver = MessageReceiver(profile, listener, settings)
-        self._remover = MessageRemover(profile, listener, settings)
-        self._registry = AsyncGenericClient(profile, settings=settings)
+        self._message_sender = AsyncProducer(profile, "SEND", settings=settings)
+        self._message_receiver = MessageReceiver(profile, listener, settings)
+        self._delivered_message_remover = DeliveredMessageRemover(profile, listener, settings)
+        self._user_registry_client = AsyncGenericClient(profile, settings=settings)
 
     @property
-    def user(self) -> NamedNode:
+    def user_iri(self) -> NamedNode:
         """The user's IRI, available after `join`."""
-        assert self._user is not None
-        return self._user
+        assert self._user_iri is not None
+        return self._user_iri
 
     async def join(self) -> None:
         """Register the user if necessary, and subscribe to incoming messages and delivery receipts.
@@ -56,19 +62,22 @@ class ChatClient(AsyncClosing):
         Raises:
             ClientError: The broker is unreachable or rejects a request.
         """
-        await self._registry.update("REGISTER_USER", userName=self.name)
+        await self._user_registry_client.update("REGISTER_USER", userName=self.user_name)
         users = await self.fetch_users()
-        if self.name not in users:
-            raise BrokerMisbehaved(f"{self.name} was registered, but is not among the users")
-        self._user = users[self.name]
-        await self._receiver.subscribe(receiver=self._user)
-        await self._remover.subscribe(sender=self._user)
+        if self.user_name not in users:
+            raise BrokerMisbehaved(f"{self.user_name} was registered, but is not among the users")
+        self._user_iri = users[self.user_name]
+        await self._message_receiver.subscribe(receiver=self._user_iri)
+        await self._delivered_message_remover.subscribe(sender=self._user_iri)
 
     async def fetch_users(self) -> dict[str, NamedNode]:
         """Return the IRIs of all registered users, by user name."""
-        results = await self._registry.query("USERS")
+        results = await self._user_registry_client.query("USERS")
         assert isinstance(results, Bindings)  # USERS is a SELECT
-        return {require_text(row, "userName"): require_iri(row, "user") for row in solutions_of(results)}
+        return {
+            require_literal_text(row, "userName"): require_iri_binding(row, "user")
+            for row in solutions_of(results)
+        }
 
     async def send_message(self, receiver: NamedNode, message_text: str) -> None:
         """Send a message to a registered user. Nothing is sent to an unregistered user.
@@ -77,18 +86,18 @@ class ChatClient(AsyncClosing):
             ClientError: The message may or may not have been sent. It is not retried, because that could
                 duplicate it.
         """
-        await self._sender.update(sender=self.user, receiver=receiver, text=message_text)
+        await self._message_sender.update(sender=self.user_iri, receiver=receiver, text=message_text)
 
     async def leave(self) -> None:
         """Unregister the user, who then receives no more messages."""
-        await self._registry.update("UNREGISTER_USER", user=self.user)
+        await self._user_registry_client.update("UNREGISTER_USER", user=self.user_iri)
 
     async def close(self) -> None:
         """Close all connections; the user stays registered."""
-        await self._receiver.close()
-        await self._remover.close()
-        await self._sender.close()
-        await self._registry.close()
+        await self._message_receiver.close()
+        await self._delivered_message_remover.close()
+        await self._message_sender.close()
+        await self._user_registry_client.close()
 
     async def __aenter__(self) -> Self:
         try:
@@ -99,7 +108,7 @@ class ChatClient(AsyncClosing):
         return self
 
 
-class _MessageAggregator(AsyncAggregator):
+class _MessageReactingAgent(AsyncAggregator):
     """Aggregator that runs one idempotent update for each message that appears in its query's results."""
 
     def __init__(
@@ -112,27 +121,29 @@ class _MessageAggregator(AsyncAggregator):
     ) -> None:
         super().__init__(profile, query_id, update_id, settings=settings)
         self._listener = listener
-        self._messages = MessageTracker()
-        self._stopping = asyncio.Event()
+        self._message_tracker = MessagePresenceTracker()
+        self._stopping_event = asyncio.Event()
 
     async def on_first_results(self, rows: list[Solution]) -> None:
         """Process the messages that arrived while the user was offline like new messages."""
-        await self._process_added_rows(rows)
+        await self._run_update_for_new_messages(rows)
 
     async def on_notification(self, notification: Notification) -> None:
         """Process added rows before removed rows, so that renaming a sender does not make its messages vanish."""
-        self._listener.on_event()
+        self._listener.on_broker_notification()
         delta = notification.delta
-        await self._process_added_rows(rows_to_solutions(delta.vars, delta.added.elements()))
-        for message in self._messages.remove_rows(rows_to_solutions(delta.vars, delta.removed.elements())):
-            self.on_message_vanished(message)
+        await self._run_update_for_new_messages(rows_to_solutions(delta.vars, delta.added.elements()))
+        for message in self._message_tracker.remove_result_rows(
+            rows_to_solutions(delta.vars, delta.removed.elements())
+        ):
+            self.on_message_left_results(message)
 
-    async def _process_added_rows(self, rows: list[Solution]) -> None:
+    async def _run_update_for_new_messages(self, rows: list[Solution]) -> None:
         """Run the update for each new message in turn. The next notification waits until all updates are done."""
-        for row in self._messages.add_rows(rows):
-            self.on_message_appeared(row)
-            update = partial(self.update, message=require_iri(row, "message"))
-            await retry_update(update, self._settings, self._stopping)
+        for row in self._message_tracker.add_result_rows(rows):
+            self.on_message_entered_results(row)
+            update = partial(self.update, message=require_iri_binding(row, "message"))
+            await retry_update(update, self._settings, self._stopping_event)
 
     def on_error(self, error: Exception) -> None:
         """Pass an error of the agent or the broker to the listener."""
@@ -140,17 +151,17 @@ class _MessageAggregator(AsyncAggregator):
 
     async def close(self) -> None:
         """Close both connections, abandoning any update that is waiting for a retry."""
-        self._stopping.set()
+        self._stopping_event.set()
         await super().close()
 
-    def on_message_appeared(self, row: Solution) -> None:
+    def on_message_entered_results(self, row: Solution) -> None:
         """Handle a message that has entered the query results."""
 
-    def on_message_vanished(self, message: NamedNode) -> None:
+    def on_message_left_results(self, message: NamedNode) -> None:
         """Handle a message that has left the query results."""
 
 
-class MessageReceiver(_MessageAggregator):
+class MessageReceiver(_MessageReactingAgent):
     """Agent that subscribes to its user's incoming messages and marks them as received."""
 
     def __init__(
@@ -158,16 +169,16 @@ class MessageReceiver(_MessageAggregator):
     ) -> None:
         super().__init__(profile, "SENT", "SET_RECEIVED", listener, settings)
 
-    def on_message_appeared(self, row: Solution) -> None:
+    def on_message_entered_results(self, row: Solution) -> None:
         """Report an incoming message to the listener."""
         self._listener.on_message(ChatMessage.from_row(row))
 
-    def on_message_vanished(self, message: NamedNode) -> None:
+    def on_message_left_results(self, message: NamedNode) -> None:
         """Report that the sender has deleted a message, and has therefore seen the receipt."""
-        self._listener.on_receipt_seen(message)
+        self._listener.on_receipt_seen_by_sender(message)
 
 
-class MessageRemover(_MessageAggregator):
+class DeliveredMessageRemover(_MessageReactingAgent):
     """Agent that deletes its user's outgoing messages once they have been received."""
 
     def __init__(
@@ -175,10 +186,10 @@ class MessageRemover(_MessageAggregator):
     ) -> None:
         super().__init__(profile, "RECEIVED", "REMOVE", listener, settings)
 
-    def on_message_appeared(self, row: Solution) -> None:
+    def on_message_entered_results(self, row: Solution) -> None:
         """Report that a message has reached its recipient."""
-        self._listener.on_delivered(require_iri(row, "message"))
+        self._listener.on_message_delivered(require_iri_binding(row, "message"))
 
-    def on_message_vanished(self, message: NamedNode) -> None:
+    def on_message_left_results(self, message: NamedNode) -> None:
         """Report that a message has been deleted from the store."""
-        self._listener.on_removed(message)
+        self._listener.on_message_deleted(message)

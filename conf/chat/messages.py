@@ -26,11 +26,11 @@ class ChatMessage:
     def from_row(cls, row: Solution) -> ChatMessage:
         """Build a message from a result row of the SENT query."""
         return cls(
-            require_iri(row, "message"),
-            require_iri(row, "sender"),
-            require_text(row, "name"),
-            require_text(row, "text"),
-            require_text(row, "time"),
+            require_iri_binding(row, "message"),
+            require_iri_binding(row, "sender"),
+            require_literal_text(row, "name"),
+            require_literal_text(row, "text"),
+            require_literal_text(row, "time"),
         )
 
 
@@ -40,23 +40,23 @@ class ChatListener:
     def on_message(self, message: ChatMessage) -> None:
         """Handle an incoming message."""
 
-    def on_receipt_seen(self, message: NamedNode) -> None:
+    def on_receipt_seen_by_sender(self, message: NamedNode) -> None:
         """Handle the confirmation that the sender of an incoming message has seen its delivery receipt."""
 
-    def on_delivered(self, message: NamedNode) -> None:
+    def on_message_delivered(self, message: NamedNode) -> None:
         """Handle the delivery receipt of an outgoing message."""
 
-    def on_removed(self, message: NamedNode) -> None:
+    def on_message_deleted(self, message: NamedNode) -> None:
         """Handle the deletion of an outgoing message from the store."""
 
-    def on_event(self) -> None:
+    def on_broker_notification(self) -> None:
         """Handle any notification from the broker, except the initial results."""
 
     def on_error(self, error: Exception) -> None:
         """Handle the failure of one of the client's agents."""
 
 
-class MessageTracker:
+class MessagePresenceTracker:
     """Tracker of which messages are present in a subscription's results.
 
     A message may have several rows, for example if its sender has two names, and these rows are added and removed
@@ -64,31 +64,31 @@ class MessageTracker:
     """
 
     def __init__(self) -> None:
-        self._row_counts: Counter[NamedNode] = Counter()
+        self._row_counts_by_message_iri: Counter[NamedNode] = Counter()
 
-    def add_rows(self, rows: Iterable[Solution]) -> list[Solution]:
+    def add_result_rows(self, rows: Iterable[Solution]) -> list[Solution]:
         """Record added rows, and return the first row of each message that has appeared."""
         appeared = []
         for row in rows:
-            message = require_iri(row, "message")
-            if not self._row_counts[message]:
+            message = require_iri_binding(row, "message")
+            if not self._row_counts_by_message_iri[message]:
                 appeared.append(row)
-            self._row_counts[message] += 1
+            self._row_counts_by_message_iri[message] += 1
         return appeared
 
-    def remove_rows(self, rows: Iterable[Solution]) -> list[NamedNode]:
+    def remove_result_rows(self, rows: Iterable[Solution]) -> list[NamedNode]:
         """Record removed rows, and return the IRIs of the messages that have vanished."""
         vanished = []
         for row in rows:
-            message = require_iri(row, "message")
-            self._row_counts[message] -= 1
-            if self._row_counts[message] <= 0:
-                del self._row_counts[message]
+            message = require_iri_binding(row, "message")
+            self._row_counts_by_message_iri[message] -= 1
+            if self._row_counts_by_message_iri[message] <= 0:
+                del self._row_counts_by_message_iri[message]
                 vanished.append(message)
         return vanished
 
 
-def require_iri(row: Solution, name: str) -> NamedNode:
+def require_iri_binding(row: Solution, name: str) -> NamedNode:
     """Return the IRI bound to the variable `name` in a row.
 
     Raises:
@@ -100,7 +100,7 @@ def require_iri(row: Solution, name: str) -> NamedNode:
     raise BrokerMisbehaved(f"?{name} is not an IRI, but {term}")
 
 
-def require_text(row: Solution, name: str) -> str:
+def require_literal_text(row: Solution, name: str) -> str:
     """Return the text of the literal bound to the variable `name` in a row.
 
     Raises:

@@ -16,14 +16,14 @@ from pyoxigraph import NamedNode
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.clients import AsyncProducer, ClientSettings
-from triplewire.clients.mqtt.link import MqttLink, MqttMessage
+from triplewire.clients.mqtt.link import MqttMessage, ReconnectingMqttSubscriber
 from triplewire.clients.mqtt.settings import MqttSettings
 from triplewire.conf.retries import retry_update
 from triplewire.jsap import Profile
 
 from .formats import PayloadFormats, SensorReading
 from .services import run_until_first_exit
-from .topics_manager import TopicIndex
+from .topics_manager import TopicToObservationIndex
 
 logger = logging.getLogger("triplewire.conf.monitoring")
 
@@ -32,7 +32,7 @@ _SHUTDOWN_GRACE_S = 5.0  # time for the update in progress to finish
 
 
 @dataclass(slots=True)
-class AdapterCounts:
+class MqttMessageCounts:
     """Counts of the MQTT adapter's messages by outcome. One message may contain several readings."""
 
     messages: int = 0
@@ -47,13 +47,13 @@ class MqttAdapter:
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
         extended = profile.extended
-        self.counts = AdapterCounts()
-        self.link = MqttLink(MqttSettings.from_profile(extended), settings)
-        self._formats = PayloadFormats.from_extended(extended)
-        self._topic_index = TopicIndex(profile, settings)
-        self._producer = AsyncProducer(profile, "UPDATE_VALUE", settings=settings)
+        self.message_counts = MqttMessageCounts()
+        self.mqtt_connection = ReconnectingMqttSubscriber(MqttSettings.from_jsap_profile(extended), settings)
+        self._payload_formats = PayloadFormats.from_jsap_extended_section(extended)
+        self._topic_to_observation_index = TopicToObservationIndex(profile, settings)
+        self._sparql_update_producer = AsyncProducer(profile, "UPDATE_VALUE", settings=settings)
         self._settings = settings
-        self._clock = UniqueTimestamps()
+        self._timestamp_generator = UniqueTimestamps()
         self._warned_topics: set[str] = set()
 
     async def run(self) -> None:
@@ -64,39 +64,41 @@ class MqttAdapter:
             OSError: A certificate or password file cannot be read.
         """
         try:
-            await self._topic_index.subscribe()  # before MQTT, so the first topics are mapped
+            await self._topic_to_observation_index.subscribe()  # before MQTT, so the first topics are mapped
             # The tasks stop in this order, so a processed message can still be acknowledged.
             await run_until_first_exit(
-                self._topic_index.wait_for_failure(), self._process_inbox(), self.link.run()
+                self._topic_to_observation_index.wait_for_failure(),
+                self._process_incoming_messages(),
+                self.mqtt_connection.run(),
             )
         finally:
-            await self._topic_index.close()
-            await self._producer.close()
+            await self._topic_to_observation_index.close()
+            await self._sparql_update_producer.close()
 
-    async def _process_inbox(self) -> None:
+    async def _process_incoming_messages(self) -> None:
         while True:
-            message = await self.link.inbox.get()
+            message = await self.mqtt_connection.received_message_queue.get()
             # The next run would repeat a partly processed message.
             await finish_before_cancel(self._process_message(message), _SHUTDOWN_GRACE_S)
 
     async def _process_message(self, message: MqttMessage) -> None:
-        self.counts.messages += 1
-        readings = self._formats.extract_readings(message.topic, message.payload)
+        self.message_counts.messages += 1
+        readings = self._payload_formats.extract_readings(message.topic, message.payload)
         if not readings:
-            self.counts.unparsable += 1
-            self._warn_once(
+            self.message_counts.unparsable += 1
+            self._warn_once_per_topic(
                 message.topic, "no format finds a number in %.75r of topic %s", message.payload, message.topic
             )
         for reading in readings:
-            observations = self._topic_index.get_observations(reading.name)
+            observations = self._topic_to_observation_index.get_observations(reading.name)
             if not observations:
-                self.counts.unknown += 1
-                self._warn_once(
+                self.message_counts.unknown += 1
+                self._warn_once_per_topic(
                     reading.name, "no observation is mapped to %s (topic %s)", reading.name, message.topic
                 )
             for observation in observations:
                 await self._update_observation(observation, reading, message)
-        self.link.mark_done(message)
+        self.mqtt_connection.mark_message_processed(message)
 
     async def _update_observation(
         self, observation: NamedNode, reading: SensorReading, message: MqttMessage
@@ -104,17 +106,19 @@ class MqttAdapter:
         values = {
             "observation": observation,
             "value": reading.value,
-            "time": self._clock.next_timestamp(message.received_at).isoformat(timespec="microseconds"),
+            "time": self._timestamp_generator.next_timestamp(message.received_at).isoformat(
+                timespec="microseconds"
+            ),
         }
         try:
-            await retry_update(lambda: self._producer.update(values), self._settings)
+            await retry_update(lambda: self._sparql_update_producer.update(values), self._settings)
         except BrokerRefused as error:
-            self.counts.refused += 1
-            self._warn_once(message.topic, "the broker rejected %s: %s", reading, error)
+            self.message_counts.refused += 1
+            self._warn_once_per_topic(message.topic, "the broker rejected %s: %s", reading, error)
         else:
-            self.counts.updates += 1
+            self.message_counts.updates += 1
 
-    def _warn_once(self, topic: str, log_format: str, *arguments: object) -> None:
+    def _warn_once_per_topic(self, topic: str, log_format: str, *arguments: object) -> None:
         if topic not in self._warned_topics and len(self._warned_topics) < _MAX_WARNED_TOPICS:
             self._warned_topics.add(topic)
             logger.warning(f"{log_format} (logged once per topic)", *arguments)  # noqa: G004 - both parts are constants

@@ -25,11 +25,11 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.namespaces import XSD
-from triplewire.jsap.json_members import get_object, get_string, join_path
+from triplewire.jsap.json_members import get_object, get_string, join_dotted_path
 
 Groups: TypeAlias = Mapping[str, str]
 
-FORMATS_PATH = "extended.formats"
+FORMATS_JSAP_KEY_PATH = "extended.formats"
 
 # Sensor messages are smaller than this, and a regular expression can be slow on a large payload.
 _MAX_PAYLOAD_BYTES = 64 * 1024
@@ -40,9 +40,9 @@ _MAX_DOUBLE_EXPONENT = 308  # 1e308 is the largest power of ten that fits in a d
 
 _XSD_DECIMAL, _XSD_DOUBLE = NamedNode(XSD + "decimal"), NamedNode(XSD + "double")
 _NUMBER_PATTERN = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?")
-_PLACEHOLDER = re.compile(r"\{(\w+)\}")
+_PLACEHOLDER_PATTERN = re.compile(r"\{(\w+)\}")
 # Other languages write (?<name>...) for Python's (?P<name>...); (?<= and (?<! are the same in all of them.
-_NAMED_GROUP = re.compile(r"\(\?<(?=[A-Za-z_])")
+_NAMED_GROUP_START_PATTERN = re.compile(r"\(\?<(?=[A-Za-z_])")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class PayloadFormats:
         self._formats = formats
 
     @classmethod
-    def from_extended(cls, extended: Mapping[str, Any]) -> PayloadFormats:
+    def from_jsap_extended_section(cls, extended: Mapping[str, Any]) -> PayloadFormats:
         """Parse the formats in the `extended` member of a profile.
 
         Raises:
@@ -68,9 +68,12 @@ class PayloadFormats:
         """
         entries = extended.get("formats")
         if not isinstance(entries, list) or not all(isinstance(item, dict) for item in entries):
-            raise ProfileError(FORMATS_PATH, "expected an array of objects")
+            raise ProfileError(FORMATS_JSAP_KEY_PATH, "expected an array of objects")
         return cls(
-            [PayloadFormat.from_json(item, f"{FORMATS_PATH}[{index}]") for index, item in enumerate(entries)]
+            [
+                PayloadFormat.from_json(item, f"{FORMATS_JSAP_KEY_PATH}[{index}]")
+                for index, item in enumerate(entries)
+            ]
         )
 
     def extract_readings(self, topic: str, payload: bytes) -> list[SensorReading]:
@@ -91,13 +94,13 @@ class PayloadFormats:
 
 @dataclass(frozen=True, slots=True)
 class PayloadFormat:
-    """Rule that locates numbers in an MQTT payload, by a regular expression (`value`) or by JSON paths (`json`)."""
+    """Rule that locates numbers in an MQTT payload, by a regular expression (`value_pattern`) or by JSON paths (`json_paths_by_reading_name`)."""
 
-    topic: re.Pattern[str]
-    name: str = "{topic}"
-    value: re.Pattern[str] | None = None
-    json: Mapping[str, str] | None = None
-    id: str | None = None
+    topic_pattern: re.Pattern[str]
+    reading_name_template: str = "{topic}"
+    value_pattern: re.Pattern[str] | None = None
+    json_paths_by_reading_name: Mapping[str, str] | None = None
+    sensor_id_json_path: str | None = None
 
     @classmethod
     def from_json(cls, item: Mapping[str, Any], path: str) -> PayloadFormat:
@@ -106,66 +109,71 @@ class PayloadFormat:
         Raises:
             ProfileError: The entry is invalid.
         """
-        topic = _compile_pattern(get_string(item, "topic", path) or ".*", join_path(path, "topic"))
+        topic = _compile_pattern(get_string(item, "topic", path) or ".*", join_dotted_path(path, "topic"))
         pattern, paths = get_string(item, "value", path), get_object(item, "json", path)
         if bool(pattern) == bool(paths):
             raise ProfileError(path, "expected either value or json")
         if pattern:
             value, name = (
-                _compile_pattern(pattern, join_path(path, "value")),
+                _compile_pattern(pattern, join_dotted_path(path, "value")),
                 get_string(item, "name", path) or "{topic}",
             )
             if "value" not in value.groupindex:
-                raise ProfileError(join_path(path, "value"), "it has no group (?<value>...)")
-            _check_placeholders(
-                name, {"topic", *topic.groupindex, *value.groupindex}, join_path(path, "name")
+                raise ProfileError(join_dotted_path(path, "value"), "it has no group (?<value>...)")
+            _check_template_placeholders(
+                name, {"topic", *topic.groupindex, *value.groupindex}, join_dotted_path(path, "name")
             )
             return cls(topic, name, value)
         identifier = get_string(item, "id", path)
         for template in paths:
-            get_string(paths, template, join_path(path, "json"))
+            get_string(paths, template, join_dotted_path(path, "json"))
             placeholders = {"topic", *topic.groupindex, *(["id"] if identifier else [])}
-            _check_placeholders(template, placeholders, join_path(path, "json"))
-        return cls(topic, json=paths, id=identifier)
+            _check_template_placeholders(template, placeholders, join_dotted_path(path, "json"))
+        return cls(topic, json_paths_by_reading_name=paths, sensor_id_json_path=identifier)
 
     def extract_readings(self, topic: str, content: str) -> list[SensorReading]:
         """Return the readings in a message, or an empty list if the message is not in this format."""
-        topic_match = self.topic.fullmatch(topic)
+        topic_match = self.topic_pattern.fullmatch(topic)
         if topic_match is None:
             return []
         groups = {"topic": topic, **_named_groups(topic_match)}
         candidates = (
             self._extract_from_json(content, groups)
-            if self.json
+            if self.json_paths_by_reading_name
             else self._extract_from_text(content, groups)
         )
         return [SensorReading(name, value) for name, value in candidates if value is not None]
 
     def _extract_from_text(self, content: str, groups: Groups) -> Iterator[tuple[str, Literal | None]]:
-        assert self.value is not None
-        for value_match in self.value.finditer(content):
+        assert self.value_pattern is not None
+        for value_match in self.value_pattern.finditer(content):
             yield (
-                _fill_template(self.name, {**groups, **_named_groups(value_match)}),
-                parse_number(value_match["value"] or ""),
+                _fill_reading_name_template(
+                    self.reading_name_template, {**groups, **_named_groups(value_match)}
+                ),
+                parse_numeric_literal(value_match["value"] or ""),
             )
 
     def _extract_from_json(self, content: str, groups: Groups) -> Iterator[tuple[str, Literal | None]]:
-        assert self.json is not None
+        assert self.json_paths_by_reading_name is not None
         try:
             # Keep numbers as text, so that 0.1 is not rounded to a float.
             document = json.loads(content, parse_float=str, parse_int=str, parse_constant=str)
         except (ValueError, RecursionError):
             return
-        if self.id is not None:
-            identifier = _get_json_member(document, self.id)
+        if self.sensor_id_json_path is not None:
+            identifier = _get_json_member(document, self.sensor_id_json_path)
             if identifier is None:
                 return
             groups = {**groups, "id": identifier}
-        for template, path in self.json.items():
-            yield _fill_template(template, groups), parse_number(_get_json_member(document, path) or "")
+        for template, path in self.json_paths_by_reading_name.items():
+            yield (
+                _fill_reading_name_template(template, groups),
+                parse_numeric_literal(_get_json_member(document, path) or ""),
+            )
 
 
-def parse_number(number_text: str) -> Literal | None:
+def parse_numeric_literal(number_text: str) -> Literal | None:
     """Parse a number into an xsd:decimal or xsd:double literal; return None for other text, NaN and infinity."""
     if _NUMBER_PATTERN.fullmatch(number_text.strip()) is None:  # Decimal would also accept NaN and 1_000
         return None
@@ -181,13 +189,13 @@ def parse_number(number_text: str) -> Literal | None:
 
 def _compile_pattern(pattern: str, path: str) -> re.Pattern[str]:
     try:
-        return re.compile(_NAMED_GROUP.sub("(?P<", pattern))
+        return re.compile(_NAMED_GROUP_START_PATTERN.sub("(?P<", pattern))
     except re.error as error:
         raise ProfileError(path, f"{pattern!r} is not a regular expression: {error}") from error
 
 
-def _check_placeholders(template: str, allowed: set[str], path: str) -> None:
-    unknown = set(_PLACEHOLDER.findall(template)) - allowed
+def _check_template_placeholders(template: str, allowed: set[str], path: str) -> None:
+    unknown = set(_PLACEHOLDER_PATTERN.findall(template)) - allowed
     if unknown:
         raise ProfileError(
             path, f"{template!r} has {', '.join(sorted(unknown))}; there are {', '.join(sorted(allowed))}"
@@ -198,8 +206,8 @@ def _named_groups(match: re.Match[str]) -> Groups:
     return {name: group or "" for name, group in match.groupdict().items()}
 
 
-def _fill_template(template: str, groups: Groups) -> str:
-    return _PLACEHOLDER.sub(lambda match: groups[match[1]], template)
+def _fill_reading_name_template(template: str, groups: Groups) -> str:
+    return _PLACEHOLDER_PATTERN.sub(lambda match: groups[match[1]], template)
 
 
 def _get_json_member(document: Any, path: str) -> str | None:

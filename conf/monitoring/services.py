@@ -14,12 +14,12 @@ class MonitoringConsumer(AsyncConsumer):
 
     def __init__(self, profile: Profile, query_id: str, *, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, query_id, settings=settings)
-        self.subscribed = asyncio.Event()
-        self.stopping = asyncio.Event()
-        self._failed = asyncio.Event()
-        self._error: Exception | None = None
+        self.subscribed_event = asyncio.Event()
+        self.stopping_event = asyncio.Event()
+        self._failed_event = asyncio.Event()
+        self._first_error: Exception | None = None
 
-    async def follow(self) -> None:
+    async def stay_subscribed(self) -> None:
         """Stay subscribed to the query until canceled, reconnecting when the connection is lost.
 
         Raises:
@@ -27,17 +27,17 @@ class MonitoringConsumer(AsyncConsumer):
         """
         try:
             await self.subscribe()
-            self.subscribed.set()
+            self.subscribed_event.set()
             await self.wait_for_failure()
         finally:
-            self.stopping.set()
+            self.stopping_event.set()
             await self.close()
 
     async def wait_for_failure(self) -> None:
         """Wait until the subscription or a callback fails, and raise that error."""
-        await self._failed.wait()
-        assert self._error is not None
-        raise self._error
+        await self._failed_event.wait()
+        assert self._first_error is not None
+        raise self._first_error
 
     def on_first_results(self, rows: list[Solution]) -> object:
         """Treat the initial results as added rows."""
@@ -45,11 +45,11 @@ class MonitoringConsumer(AsyncConsumer):
 
     def on_error(self, error: Exception) -> None:
         """Record the first error, which stops the consumer."""
-        self._error = self._error or error
-        self._failed.set()
+        self._first_error = self._first_error or error
+        self._failed_event.set()
 
 
-async def run_unless_set(event: asyncio.Event, awaitable: Awaitable[object]) -> bool:
+async def run_until_done_or_event_set(event: asyncio.Event, awaitable: Awaitable[object]) -> bool:
     """Run an awaitable, canceling it if `event` is set first, and return whether it finished."""
     tasks = asyncio.ensure_future(awaitable), asyncio.create_task(event.wait())
     try:

@@ -19,22 +19,22 @@ from triplewire.clients import AsyncProducer, ClientSettings, Solution
 from triplewire.conf.retries import retry_update
 from triplewire.jsap import Profile
 
-from .services import MonitoringConsumer, run_unless_set, run_until_first_exit
+from .services import MonitoringConsumer, run_until_done_or_event_set, run_until_first_exit
 
 logger = logging.getLogger("triplewire.conf.monitoring")
 
 MAX_QUEUED_ROWS = 10_000
-_DRAIN_TIMEOUT_S = 10.0  # time to store the queued rows at shutdown
+_QUEUE_DRAIN_TIMEOUT_S = 10.0  # time to store the queued rows at shutdown
 
 
-class StoringService(MonitoringConsumer):
+class ObservationHistoryWriter(MonitoringConsumer):
     """Agent that runs STORE_OBSERVATION for each row added to the results of OBSERVATIONS_VALUES."""
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "OBSERVATIONS_VALUES", settings=settings)
-        self.stored_count = 0
-        self.rejected_count = 0
-        self._producer = AsyncProducer(profile, "STORE_OBSERVATION", settings=settings)
+        self.stored_value_count = 0
+        self.rejected_value_count = 0
+        self._history_update_producer = AsyncProducer(profile, "STORE_OBSERVATION", settings=settings)
         self._queued_rows: asyncio.Queue[Solution] = asyncio.Queue(MAX_QUEUED_ROWS)
 
     async def run(self) -> None:
@@ -45,21 +45,21 @@ class StoringService(MonitoringConsumer):
         """
         store_task = asyncio.create_task(self._store_queued_rows())
         try:
-            await run_until_first_exit(self.follow(), asyncio.shield(store_task))
+            await run_until_first_exit(self.stay_subscribed(), asyncio.shield(store_task))
         finally:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(0 if store_task.done() else _DRAIN_TIMEOUT_S):
+                async with asyncio.timeout(0 if store_task.done() else _QUEUE_DRAIN_TIMEOUT_S):
                     await self._queued_rows.join()
             store_task.cancel()
             await asyncio.gather(store_task, return_exceptions=True)
-            await self._producer.close()
+            await self._history_update_producer.close()
 
     async def on_added(self, rows: list[Solution]) -> None:
         """Queue new values for storing, waiting if the queue is full."""
         for row in rows:
             if not self._queued_rows.full():
                 self._queued_rows.put_nowait(row)
-            elif not await run_unless_set(self.stopping, self._queued_rows.put(row)):
+            elif not await run_until_done_or_event_set(self.stopping_event, self._queued_rows.put(row)):
                 return
 
     async def _store_queued_rows(self) -> None:
@@ -89,9 +89,9 @@ class StoringService(MonitoringConsumer):
             case _:
                 raise BrokerMisbehaved(f"a value without observation, unit, number or time: {row}")
         try:
-            await retry_update(lambda: self._producer.update(values), self._settings)
+            await retry_update(lambda: self._history_update_producer.update(values), self._settings)
         except BrokerRefused:
-            self.rejected_count += 1
+            self.rejected_value_count += 1
             logger.exception("the history endpoint rejected %s", values)
         else:
-            self.stored_count += 1
+            self.stored_value_count += 1

@@ -15,23 +15,23 @@ from triplewire.jsap import Profile
 
 from .services import MonitoringConsumer
 
-COLUMNS = ("location", "label", "value", "unit", "time")
+DISPLAY_COLUMN_NAMES = ("location", "label", "value", "unit", "time")
 # Added to the profile at load time, so that a profile without this query also works.
-SILENCE_QUERY_OVERRIDES = {
+STALE_OBSERVATION_QUERY_OVERRIDES = {
     "queries.SILENT_OBSERVATIONS.sparql": "SELECT ?observation ?location ?label ?time WHERE {"
     " ?observation a sosa:Observation ; rdfs:label ?label ; sosa:hasFeatureOfInterest ?location ; sosa:resultTime ?time"
     " FILTER(?time < NOW() - 'PT5M'^^xsd:duration) }"
 }
 
 
-class ValuesDisplay(MonitoringConsumer):
+class ObservationValuesDisplay(MonitoringConsumer):
     """Display of the current observation values: a live table on a terminal, otherwise one line per change."""
 
     def __init__(self, profile: Profile, out: IO[str], settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "OBSERVATIONS_VALUES", settings=settings)
         self._console = Console(file=out)
-        self._out = out
-        self._rows: dict[tuple[Term | None, ...], list[str]] = {}
+        self._output_file = out
+        self._table_cells_by_row_key: dict[tuple[Term | None, ...], list[str]] = {}
 
     async def run(self) -> None:
         """Display the values until canceled.
@@ -40,34 +40,34 @@ class ValuesDisplay(MonitoringConsumer):
             ClientError: The broker is unreachable at startup or rejects the subscription.
         """
         if not self._console.is_terminal:
-            await self.follow()
+            await self.stay_subscribed()
             return
         with Live(console=self._console, get_renderable=self._build_table, refresh_per_second=4):
-            await self.follow()
+            await self.stay_subscribed()
 
     def on_added(self, rows: list[Solution]) -> None:
         """Display new values."""
         for row in rows:
-            cells = [_format_term(row[name]) for name in COLUMNS]
-            self._rows[_row_key(row)] = cells
+            cells = [_format_term(row[name]) for name in DISPLAY_COLUMN_NAMES]
+            self._table_cells_by_row_key[_row_key(row)] = cells
             if not self._console.is_terminal:
-                self._out.write("\t".join(cells) + "\n")
-        self._out.flush()
+                self._output_file.write("\t".join(cells) + "\n")
+        self._output_file.flush()
 
     def on_removed(self, rows: list[Solution]) -> None:
         """Drop replaced values and deleted observations from the table."""
         for row in rows:
-            self._rows.pop(_row_key(row), None)
+            self._table_cells_by_row_key.pop(_row_key(row), None)
 
     def _build_table(self) -> Table:
-        table = Table(*COLUMNS)
-        for cells in sorted(self._rows.values()):
+        table = Table(*DISPLAY_COLUMN_NAMES)
+        for cells in sorted(self._table_cells_by_row_key.values()):
             table.add_row(*cells)
         return table
 
 
 def _row_key(row: Solution) -> tuple[Term | None, ...]:
-    return tuple(row.get(name) for name in ("observation", *COLUMNS))
+    return tuple(row.get(name) for name in ("observation", *DISPLAY_COLUMN_NAMES))
 
 
 def _format_term(term: Term) -> str:
@@ -79,12 +79,12 @@ def _format_term(term: Term) -> str:
     return str(term)
 
 
-class SilenceReporter(MonitoringConsumer):
+class StaleObservationReporter(MonitoringConsumer):
     """Consumer that prints a line when an observation's value becomes too old, and another when a new value arrives."""
 
     def __init__(self, profile: Profile, out: IO[str], settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "SILENT_OBSERVATIONS", settings=settings)
-        self._out = out
+        self._output_file = out
 
     def on_added(self, rows: list[Solution]) -> None:
         """Report observations that have had no new value for too long."""
@@ -96,7 +96,7 @@ class SilenceReporter(MonitoringConsumer):
 
     def _print_rows(self, status: str, rows: list[Solution]) -> None:
         for row in rows:
-            self._out.write(
+            self._output_file.write(
                 f"{_format_term(row['location'])}\t{_format_term(row['label'])}\t{status} {_format_term(row['time'])}\n"
             )
-        self._out.flush()
+        self._output_file.flush()

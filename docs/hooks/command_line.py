@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from triplewire.clients.cli import LEGACY_NAMES, cli
-from triplewire.clients.commands.help import load_commands
+from triplewire.clients.cli import LEGACY_COMMANDS_AND_OPTIONS, cli
+from triplewire.clients.commands.help import import_group_commands
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -43,8 +43,8 @@ def command_line_page() -> str:
 
 def _walk_commands(group: click.Group, path: str) -> Iterator[tuple[click.Command, str]]:
     """Yield each command with its full name, in help order, skipping deprecated aliases."""
-    for name, command in load_commands(group):
-        if name in LEGACY_NAMES:
+    for name, command in import_group_commands(group):
+        if name in LEGACY_COMMANDS_AND_OPTIONS:
             continue
         yield command, f"{path} {name}"
         if isinstance(command, click.Group):
@@ -78,7 +78,7 @@ def _render_command(command: click.Command, path: str) -> str:
 
 def _strip_deprecated_names(names: str) -> str:
     """Remove deprecated aliases from an option's comma-separated names."""
-    return re.sub(rf", (?:{'|'.join(map(re.escape, LEGACY_NAMES))})\b", "", names)
+    return re.sub(rf", (?:{'|'.join(map(re.escape, LEGACY_COMMANDS_AND_OPTIONS))})\b", "", names)
 
 
 def _render_help(command: click.Command) -> str:

@@ -17,7 +17,7 @@ from triplewire.broker.errors import ConfigError, ProfileError
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .input_state import InputState
+from .input_state import InputConnectorStateFile
 from .message import MessageSource
 from .output import OutputConnector
 from .sink import OutputSink
@@ -31,14 +31,17 @@ _RESTART_DELAY_S = 1.0
 
 
 class Connectors:
-    """All outputs and inputs of a broker. Outputs subscribe through `scheduler`, and inputs submit updates to `writes`."""
+    """All MQTT, Kafka and webhook connectors of a broker.
+
+    Outputs subscribe through `scheduler`, and inputs submit updates to `writes`.
+    """
 
     def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor) -> None:
         self._config = config
         self._scheduler = scheduler
-        self._writes = writes
-        self._outputs: dict[str, OutputConnector] = {}
-        self._inputs: dict[str, InputConnector] = {}
+        self._update_executor = writes
+        self._output_connectors: dict[str, OutputConnector] = {}
+        self._input_connectors: dict[str, InputConnector] = {}
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -52,10 +55,10 @@ class Connectors:
         try:
             for name, output in self._config.outputs.items():
                 if output.url:
-                    self._outputs[name] = self._create_output(name, output)
+                    self._output_connectors[name] = self._create_output(name, output)
             for name, input_ in self._config.inputs.items():
                 if input_.url:
-                    self._inputs[name] = self._create_input(name, input_)
+                    self._input_connectors[name] = self._create_input(name, input_)
             tasks += [
                 asyncio.create_task(_run_with_restarts(connector)) for connector in self._all_connectors()
             ]
@@ -68,14 +71,16 @@ class Connectors:
 
     def health(self) -> dict[str, Any]:
         """Return the totals, and the state of each output and input by name."""
-        outputs = {name: connector.health() for name, connector in self._outputs.items()}
-        inputs = {name: connector.health() for name, connector in self._inputs.items()}
+        outputs = {name: connector.health() for name, connector in self._output_connectors.items()}
+        inputs = {name: connector.health() for name, connector in self._input_connectors.items()}
         return {
-            "outputs": _with_totals(outputs, "sent", "waiting", "set_aside"),
-            "inputs": _with_totals(inputs, "taken", "refused", "unchanged", "skipped", "lost"),
+            "outputs": _add_counter_totals_to_health(outputs, "sent", "waiting", "set_aside"),
+            "inputs": _add_counter_totals_to_health(
+                inputs, "taken", "refused", "unchanged", "skipped", "lost"
+            ),
         }
 
-    def problems(self) -> dict[str, str]:
+    def describe_failing_connectors(self) -> dict[str, str]:
         """Describe the first failing output and the first failing input. A description is empty if none fails."""
         return {
             section: next(
@@ -90,38 +95,48 @@ class Connectors:
         }
 
     def _all_connectors(self) -> list[OutputConnector | InputConnector]:
-        return [*self._outputs.values(), *self._inputs.values()]
+        return [*self._output_connectors.values(), *self._input_connectors.values()]
 
     def _create_output(self, name: str, config: OutputConfig) -> OutputConnector:
-        from .event_queue import EventQueue  # noqa: PLC0415 - few brokers have outputs
+        from .event_queue import UndeliveredEventQueue  # noqa: PLC0415 - few brokers have outputs
 
         path, source = f"outputs.{name}", f"/outputs/{name}"
         query = load_configured_query(path, config)
-        state_path = self._state_path("outputs", name, config)
+        state_path = self._prepare_state_file_path("outputs", name, config)
         sink: OutputSink
         if config.url.startswith("http"):
-            from .webhook import Webhook  # noqa: PLC0415 - httpx is slow to import
+            from .webhook import WebhookSink  # noqa: PLC0415 - httpx is slow to import
 
-            sink = webhook = Webhook(path, source, config)
-            _check_template_variables(path, webhook.variables, query.sparql)
-            queue = EventQueue(state_path, config, webhook.variables)
+            sink = webhook = WebhookSink(path, source, config)
+            _check_template_variables(path, webhook.template_variable_names, query.sparql)
+            queue = UndeliveredEventQueue(state_path, config, webhook.template_variable_names)
         else:
-            queue = EventQueue(state_path, config)
-            sink = _create_topic_sink(path, source, config, f"triplewire-{queue.spuid.rpartition('/')[2]}")
+            queue = UndeliveredEventQueue(state_path, config)
+            sink = _create_mqtt_or_kafka_sink(
+                path, source, config, f"triplewire-{queue.subscription_id.rpartition('/')[2]}"
+            )
         return OutputConnector(name, query, (queue, sink), self._scheduler, self._config.limits)
 
     def _create_input(self, name: str, config: InputConfig) -> InputConnector:
         from .input import InputConnector  # noqa: PLC0415 - few brokers have inputs
-        from .template import UpdateMapper  # noqa: PLC0415 - few brokers have inputs
+        from .template import MessageToUpdateConverter  # noqa: PLC0415 - few brokers have inputs
 
         path = f"inputs.{name}"
-        template = UpdateMapper(path, config)
-        state = InputState(self._state_path("inputs", name, config), config.in_flight)
+        template = MessageToUpdateConverter(path, config)
+        state = InputConnectorStateFile(
+            self._prepare_state_file_path("inputs", name, config), config.in_flight
+        )
         return InputConnector(
-            name, (_create_source(path, config, state), state), template, self._writes, config.batch
+            name,
+            (_create_mqtt_or_kafka_source(path, config, state), state),
+            template,
+            self._update_executor,
+            config.batch,
         )
 
-    def _state_path(self, section: str, name: str, config: OutputConfig | InputConfig) -> Path | None:
+    def _prepare_state_file_path(
+        self, section: str, name: str, config: OutputConfig | InputConfig
+    ) -> Path | None:
         """Return the path of a connector's state file, creating its folder. Return None if the broker is not persistent."""
         folder = config.directory or self._config.store.data
         if not folder:
@@ -131,7 +146,7 @@ class Connectors:
         return section_folder / f"{name}.db"
 
 
-def _with_totals(connectors: dict[str, dict[str, Any]], *counters: str) -> dict[str, Any]:
+def _add_counter_totals_to_health(connectors: dict[str, dict[str, Any]], *counters: str) -> dict[str, Any]:
     totals = {counter: sum(state[counter] for state in connectors.values()) for counter in counters}
     return {**totals, "of": connectors}
 
@@ -147,9 +162,11 @@ def _check_template_variables(path: str, variables: set[str], sparql: str) -> No
         ) from error
 
 
-def _create_topic_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> OutputSink:
+def _create_mqtt_or_kafka_sink(
+    path: str, source: str, config: OutputConfig, transactional_id: str
+) -> OutputSink:
     address = TopicAddress.parse(config.url)
-    with _explain_missing_extra(path, address):
+    with _explain_missing_dependency(path, address):
         if address.is_mqtt:
             from .mqtt import MqttSink  # noqa: PLC0415 - an optional extra
 
@@ -159,20 +176,22 @@ def _create_topic_sink(path: str, source: str, config: OutputConfig, transaction
         return KafkaSink(path, source, config, address, transactional_id)
 
 
-def _create_source(path: str, config: InputConfig, state: InputState) -> MessageSource:
+def _create_mqtt_or_kafka_source(
+    path: str, config: InputConfig, state: InputConnectorStateFile
+) -> MessageSource:
     address = TopicAddress.parse(config.url)
-    with _explain_missing_extra(path, address):
+    with _explain_missing_dependency(path, address):
         if address.is_mqtt:
             from .mqtt import MqttSource  # noqa: PLC0415 - an optional extra
 
             return MqttSource(path, config, address, state)
         from .kafka import KafkaSource  # noqa: PLC0415 - an optional extra
 
-        return KafkaSource(path, config, address, state.client_name)
+        return KafkaSource(path, config, address, state.mqtt_or_kafka_client_name)
 
 
 @contextlib.contextmanager
-def _explain_missing_extra(path: str, address: TopicAddress) -> Iterator[None]:
+def _explain_missing_dependency(path: str, address: TopicAddress) -> Iterator[None]:
     """Turn an ImportError of the MQTT or Kafka library into a ConfigError that names the extra to install."""
     try:
         yield

@@ -13,10 +13,17 @@ from pathlib import Path
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
 
-from .events import ChangePart, OutputEvent, ResultsChange, split_by_size, split_change, total_body_bytes
-from .state import StateFile
+from .events import (
+    OutputEvent,
+    OutputMessageRows,
+    QueryResultsChange,
+    split_change_by_key_and_size,
+    split_rows_by_size,
+    total_body_bytes,
+)
+from .state import ConnectorStateFile
 
-_SCHEMA = """
+_SQLITE_SCHEMA = """
     CREATE TABLE IF NOT EXISTS output (spuid TEXT, sequence INTEGER, vars TEXT);
     CREATE TABLE IF NOT EXISTS answer (row TEXT PRIMARY KEY, count INTEGER) WITHOUT ROWID;
     CREATE TABLE IF NOT EXISTS events (sequence INTEGER PRIMARY KEY, id TEXT, type TEXT, time TEXT, key TEXT, body BLOB);
@@ -25,7 +32,7 @@ _SCHEMA = """
 _MAX_BATCH_BYTES = 4 * 1024 * 1024
 
 
-class EventQueue(StateFile):
+class UndeliveredEventQueue(ConnectorStateFile):
     """An SQLite file with an output's undelivered events, and the query results that the receiver has once all are delivered.
 
     Each change updates both in one transaction. If changes were missed, because the broker was killed, the
@@ -47,40 +54,40 @@ class EventQueue(StateFile):
         Raises:
             StoreError: If the file cannot be used, or another process has it open.
         """
-        super().__init__(path, _SCHEMA)
+        super().__init__(path, _SQLITE_SCHEMA)
         self.config = config
-        self._required_variables = {
+        self._required_query_variables = {
             **dict.fromkeys(variables, "body"),
             **({config.key: "key"} if config.key else {}),
         }
-        self._set_aside_path = path.with_suffix(".set-aside.jsonl") if path is not None else None
-        self._run_id = uuid.uuid4().hex[:12]
-        with self._translate_errors():
+        self._dead_letter_file_path = path.with_suffix(".set-aside.jsonl") if path is not None else None
+        self._event_id_prefix = uuid.uuid4().hex[:12]
+        with self._translate_sqlite_errors():
             if self._database.execute("SELECT COUNT(*) FROM output").fetchone() == (0,):
                 new_spuid = f"sepa://subscription/{uuid.uuid4()}"
                 self._database.execute("INSERT INTO output VALUES (?, -1, '[]')", (new_spuid,))
             spuid, sequence, columns = self._database.execute("SELECT * FROM output").fetchone()
             totals_query = "SELECT COUNT(*), TOTAL(LENGTH(body)) FROM events"
             count, size = self._database.execute(totals_query).fetchone()
-            self._sequence_shift = int(
+            self._sequence_offset_from_splits = int(
                 self._database.execute("SELECT TOTAL(shift) FROM splits").fetchone()[0]
             )
-        self.spuid: str = spuid
-        self._last_sequence = int(sequence)  # of the newest event
-        self._vars: tuple[str, ...] = tuple(json.loads(columns))
-        self.count, self.bytes = int(count), int(size)  # of the undelivered events
+        self.subscription_id: str = spuid
+        self._last_event_sequence_number = int(sequence)  # of the newest event
+        self._result_variables: tuple[str, ...] = tuple(json.loads(columns))
+        self.event_count, self.queued_bytes = int(count), int(size)  # of the undelivered events
 
     @property
     def is_full(self) -> bool:
         """Whether the undelivered events have reached the limit `waiting_bytes`."""
-        return self.bytes >= self.config.waiting_bytes
+        return self.queued_bytes >= self.config.waiting_bytes
 
     @property
-    def has_capacity(self) -> bool:
+    def is_at_most_half_full(self) -> bool:
         """Whether the undelivered events take at most half of the limit `waiting_bytes`."""
-        return self.bytes <= self.config.waiting_bytes // 2
+        return self.queued_bytes <= self.config.waiting_bytes // 2
 
-    def append_changes(self, changes: Sequence[ResultsChange]) -> None:
+    def enqueue_result_changes(self, changes: Sequence[QueryResultsChange]) -> None:
         """Queue events for changes in the results, in order. Initial results are compared with the stored results first.
 
         Raises:
@@ -89,28 +96,32 @@ class EventQueue(StateFile):
         """
         events: list[OutputEvent] = []
         now = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-        variables = self._vars
+        variables = self._result_variables
         with self._transaction("FULL"):
             for change in changes:
-                self._check_variables(change)
-                for delta in self._to_deltas(
-                    change, variables, is_first=self._last_sequence + len(events) < 0
+                self._check_required_query_variables(change)
+                for delta in self._compute_result_deltas_to_send(
+                    change, variables, is_first=self._last_event_sequence_number + len(events) < 0
                 ):
-                    self._apply_to_stored_results(delta)
-                    for part in self._split_into_parts(delta):
-                        sequence = self._last_sequence + len(events) + 1
-                        body = part.encode_body(delta.vars, self.spuid, sequence)
-                        event_id = f"{self._run_id}-{sequence}"
-                        events.append(OutputEvent(sequence, event_id, part.type, now, part.key, body))
+                    self._update_stored_query_results(delta)
+                    for part in self._split_change_into_messages(delta):
+                        sequence = self._last_event_sequence_number + len(events) + 1
+                        body = part.encode_body(delta.vars, self.subscription_id, sequence)
+                        event_id = f"{self._event_id_prefix}-{sequence}"
+                        events.append(
+                            OutputEvent(
+                                sequence, event_id, part.cloud_event_type, now, part.partition_key, body
+                            )
+                        )
                 variables = change.vars
             self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
-            last_sequence = self._last_sequence + len(events)
+            last_sequence = self._last_event_sequence_number + len(events)
             self._database.execute(
                 "UPDATE output SET sequence = ?, vars = ?", (last_sequence, json.dumps(variables))
             )
-        self._vars, self._last_sequence = variables, last_sequence
-        self.count += len(events)
-        self.bytes += total_body_bytes(events)
+        self._result_variables, self._last_event_sequence_number = variables, last_sequence
+        self.event_count += len(events)
+        self.queued_bytes += total_body_bytes(events)
 
     def peek(self, max_events: int) -> list[OutputEvent]:
         """Return the oldest events without removing them: at most `max_events`, and within the size limit of a batch.
@@ -120,13 +131,13 @@ class EventQueue(StateFile):
         """
         events: list[OutputEvent] = []
         size = 0
-        with self._translate_errors():
+        with self._translate_sqlite_errors():
             for row in self._database.execute(
                 "SELECT * FROM events ORDER BY sequence LIMIT ?", (max_events,)
             ):
                 event = OutputEvent(*row)
-                if self._sequence_shift:
-                    event = event.with_sequence(event.sequence + self._sequence_shift)
+                if self._sequence_offset_from_splits:
+                    event = event.with_sequence_number(event.sequence + self._sequence_offset_from_splits)
                 size += len(event.body)
                 if events and size > _MAX_BATCH_BYTES:
                     break
@@ -140,11 +151,11 @@ class EventQueue(StateFile):
             StoreError: The file cannot be written, so the events will be sent again.
         """
         with self._transaction("NORMAL"):  # after a power loss, the events are resent with the same IDs
-            stored_bytes = self._delete_through(sent[-1])
-        self.count -= len(sent)
-        self.bytes -= stored_bytes
+            stored_bytes = self._delete_events_up_to(sent[-1])
+        self.event_count -= len(sent)
+        self.queued_bytes -= stored_bytes
 
-    def split(self, event: OutputEvent, max_bytes: int, *, must_shrink: bool) -> bool:
+    def split_oversized_event(self, event: OutputEvent, max_bytes: int, *, must_shrink: bool) -> bool:
         """Replace the first event by events whose rows take at most `max_bytes`. Return whether there are several.
 
         With `must_shrink`, the limit is at most half the size of the event's rows.
@@ -152,42 +163,51 @@ class EventQueue(StateFile):
         Raises:
             StoreError: If the file cannot be written.
         """
-        variables, *sides = event.parse_rows()
+        variables, *sides = event.parse_added_and_removed_rows()
         removed, added = (
             [json.dumps(row, ensure_ascii=False, separators=(",", ":")) for row in rows] for rows in sides
         )
         if must_shrink:
             max_bytes = min(max_bytes, sum(len(row.encode()) for row in (*removed, *added)) // 2)
-        new_parts = list(split_by_size(ChangePart(event.key, removed, added), max_bytes))
+        new_parts = list(
+            split_rows_by_size(OutputMessageRows(event.partition_key, removed, added), max_bytes)
+        )
         extra_count = len(new_parts) - 1
         if not extra_count:
             return False
         events = []
         for number, part in enumerate(new_parts):
-            position = event.sequence - self._sequence_shift - extra_count + number
-            body = part.encode_body(variables, self.spuid, position)
+            position = event.sequence - self._sequence_offset_from_splits - extra_count + number
+            body = part.encode_body(variables, self.subscription_id, position)
             events.append(
-                OutputEvent(position, f"{event.id}-{number}", part.type, event.time, event.key, body)
+                OutputEvent(
+                    position,
+                    f"{event.id}-{number}",
+                    part.cloud_event_type,
+                    event.time,
+                    event.partition_key,
+                    body,
+                )
             )
         with self._transaction("FULL"):
-            stored_bytes = self._delete_through(event)
+            stored_bytes = self._delete_events_up_to(event)
             self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
             self._database.execute(
                 "INSERT OR REPLACE INTO splits (rowid, shift) VALUES (1, ?)",
-                (self._sequence_shift + extra_count,),
+                (self._sequence_offset_from_splits + extra_count,),
             )
-        self._sequence_shift += extra_count
-        self.count += extra_count
-        self.bytes += total_body_bytes(events) - stored_bytes
+        self._sequence_offset_from_splits += extra_count
+        self.event_count += extra_count
+        self.queued_bytes += total_body_bytes(events) - stored_bytes
         return True
 
-    def set_aside(self, event: OutputEvent, reason: str) -> None:
+    def move_to_dead_letter_file(self, event: OutputEvent, reason: str) -> None:
         """Move the first event to the file of undeliverable events, which is rotated at `waiting_bytes`.
 
         Raises:
             StoreError: If a file cannot be written. The event then stays in the queue.
         """
-        if (path := self._set_aside_path) is not None:
+        if (path := self._dead_letter_file_path) is not None:
             record = {"id": event.id, "time": event.time, "reason": reason, "data": json.loads(event.body)}
             try:
                 if path.exists() and path.stat().st_size >= self.config.waiting_bytes:
@@ -199,48 +219,48 @@ class EventQueue(StateFile):
                 raise StoreError(f"{path} cannot be written: {error.strerror}") from error
         self.remove_delivered([event])
 
-    def _delete_through(self, last: OutputEvent) -> int:
+    def _delete_events_up_to(self, last: OutputEvent) -> int:
         """Delete the events up to `last`, and return their stored size."""
-        position = (last.sequence - self._sequence_shift,)
+        position = (last.sequence - self._sequence_offset_from_splits,)
         sizes = self._database.execute("SELECT TOTAL(LENGTH(body)) FROM events WHERE sequence <= ?", position)
         size = int(sizes.fetchone()[0])
         self._database.execute("DELETE FROM events WHERE sequence <= ?", position)
         return size
 
-    def _check_variables(self, change: ResultsChange) -> None:
-        for name, setting in self._required_variables.items():
+    def _check_required_query_variables(self, change: QueryResultsChange) -> None:
+        for name, setting in self._required_query_variables.items():
             if name not in change.vars:
                 available = ", ".join(f"?{variable}" for variable in change.vars)
                 raise RequestError(f"{setting}: there is no ?{name} in the results, but {available}")
 
-    def _split_into_parts(self, change: ResultsChange) -> Iterator[ChangePart]:
+    def _split_change_into_messages(self, change: QueryResultsChange) -> Iterator[OutputMessageRows]:
         config = self.config
         if not config.body and not config.body_removed:
-            return split_change(change, config.key, config.message_bytes)
+            return split_change_by_key_and_size(change, config.key, config.message_bytes)
         # A template renders one row per request.
         return (
             part
-            for part in split_change(change, config.key, 0)
+            for part in split_change_by_key_and_size(change, config.key, 0)
             if (part.added and config.body) or (part.removed and config.body_removed)
         )
 
-    def _to_deltas(
-        self, change: ResultsChange, previous_variables: tuple[str, ...], *, is_first: bool
-    ) -> Iterator[ResultsChange]:
+    def _compute_result_deltas_to_send(
+        self, change: QueryResultsChange, previous_variables: tuple[str, ...], *, is_first: bool
+    ) -> Iterator[QueryResultsChange]:
         """Yield the deltas to send for a change. Initial results are reduced to their difference from the stored results."""
-        if not change.is_initial:
+        if not change.is_initial_results:
             if change:
                 yield change
             return
         stored_rows = Counter(dict(self._database.execute("SELECT row, count FROM answer")))
         if stored_rows and previous_variables != change.vars:  # the query has changed
-            yield ResultsChange(previous_variables, Counter(), stored_rows)
+            yield QueryResultsChange(previous_variables, Counter(), stored_rows)
             stored_rows = Counter()
-        delta = ResultsChange(change.vars, change.added - stored_rows, stored_rows - change.added)
+        delta = QueryResultsChange(change.vars, change.added - stored_rows, stored_rows - change.added)
         if delta or is_first:
             yield delta
 
-    def _apply_to_stored_results(self, change: ResultsChange) -> None:
+    def _update_stored_query_results(self, change: QueryResultsChange) -> None:
         self._database.executemany(
             "INSERT INTO answer VALUES (?, ?) ON CONFLICT (row) DO UPDATE SET count = count + excluded.count",
             [*change.added.items(), *((row, -count) for row, count in change.removed.items())],

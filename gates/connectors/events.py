@@ -12,13 +12,13 @@ from typing import Any, Final, NamedTuple
 from triplewire.broker.model import Notification, Row
 from triplewire.broker.wire.results import encode_term
 
-MEDIA_TYPE: Final = "application/json"
-_SEQUENCE_MEMBER = re.compile(rb'"sequence":-?[0-9]+')
+EVENT_BODY_MEDIA_TYPE: Final = "application/json"
+_JSON_SEQUENCE_FIELD_PATTERN = re.compile(rb'"sequence":-?[0-9]+')
 
 
 @dataclass(frozen=True, slots=True)
-class ResultsChange:
-    """The rows added to and removed from a query's results. If `is_initial` is set, `added` holds the complete results.
+class QueryResultsChange:
+    """The rows added to and removed from a query's results. If `is_initial_results` is set, `added` holds the complete results.
 
     Each row is the text of its object in SPARQL Results JSON, so that it can be compared, stored and sent
     without parsing.
@@ -27,14 +27,14 @@ class ResultsChange:
     vars: tuple[str, ...]
     added: Counter[str]
     removed: Counter[str]
-    is_initial: bool = False
+    is_initial_results: bool = False
 
     @classmethod
-    def from_notification(cls, notification: Notification) -> ResultsChange:
+    def from_notification(cls, notification: Notification) -> QueryResultsChange:
         """Convert a notification to a change. The first notification of a subscription holds the initial results."""
         delta = notification.delta
         added, removed = _serialize_rows(delta.vars, delta.added), _serialize_rows(delta.vars, delta.removed)
-        return cls(delta.vars, added, removed, is_initial=not notification.sequence)
+        return cls(delta.vars, added, removed, is_initial_results=not notification.sequence)
 
     def __bool__(self) -> bool:
         return bool(self.added or self.removed)
@@ -51,16 +51,16 @@ def _serialize_rows(variables: tuple[str, ...], rows: Mapping[Row, int]) -> Coun
 
 
 @dataclass(frozen=True, slots=True)
-class ChangePart:
-    """The rows of a change that go into one message. `key` is the value of the key variable that these rows share."""
+class OutputMessageRows:
+    """The rows of a change that go into one message. `partition_key` is the value of the key variable that these rows share."""
 
-    key: str | None
+    partition_key: str | None
     removed: list[str] = field(default_factory=list)
     added: list[str] = field(default_factory=list)
 
     @property
-    def type(self) -> str:
-        """The CloudEvents `type` attribute, which says whether rows were added, removed or both."""
+    def cloud_event_type(self) -> str:
+        """The CloudEvents `cloud_event_type` attribute, which says whether rows were added, removed or both."""
         if self.removed:
             return "triplewire.changed" if self.added else "triplewire.removed"
         return "triplewire.added"
@@ -78,36 +78,38 @@ class ChangePart:
         ).encode()
 
 
-def split_change(change: ResultsChange, key: str, max_bytes: int) -> Iterator[ChangePart]:
+def split_change_by_key_and_size(
+    change: QueryResultsChange, key: str, max_bytes: int
+) -> Iterator[OutputMessageRows]:
     """Split a change into parts: one for each value of the variable `key`, and none much larger than `max_bytes`.
 
     Removed rows come before added rows. An empty change yields one empty part.
     """
-    groups: dict[str | None, ChangePart] = {}
+    groups: dict[str | None, OutputMessageRows] = {}
     for row in change.removed.elements():
-        value = _read_key_value(row, key) if key else None
-        groups.setdefault(value, ChangePart(value)).removed.append(row)
+        value = _read_row_partition_key(row, key) if key else None
+        groups.setdefault(value, OutputMessageRows(value)).removed.append(row)
     for row in change.added.elements():
-        value = _read_key_value(row, key) if key else None
-        groups.setdefault(value, ChangePart(value)).added.append(row)
-    for group in groups.values() or (ChangePart(None),):
-        yield from split_by_size(group, max_bytes)
+        value = _read_row_partition_key(row, key) if key else None
+        groups.setdefault(value, OutputMessageRows(value)).added.append(row)
+    for group in groups.values() or (OutputMessageRows(None),):
+        yield from split_rows_by_size(group, max_bytes)
 
 
-def split_by_size(original: ChangePart, max_bytes: int) -> Iterator[ChangePart]:
+def split_rows_by_size(original: OutputMessageRows, max_bytes: int) -> Iterator[OutputMessageRows]:
     """Split a part into parts whose rows take at most `max_bytes`. A larger row gets a part of its own."""
-    part, size = ChangePart(original.key), 0
+    part, size = OutputMessageRows(original.partition_key), 0
     for position, row in enumerate((*original.removed, *original.added)):
         length = len(row.encode())
         if size and size + length > max_bytes:
             yield part
-            part, size = ChangePart(original.key), 0
+            part, size = OutputMessageRows(original.partition_key), 0
         (part.removed if position < len(original.removed) else part.added).append(row)
         size += length
     yield part
 
 
-def _read_key_value(row: str, variable: str) -> str | None:
+def _read_row_partition_key(row: str, variable: str) -> str | None:
     term = json.loads(row).get(variable)
     return None if term is None else term_text(term)
 
@@ -125,10 +127,10 @@ class OutputEvent(NamedTuple):
     id: str
     type: str
     time: str
-    key: str | None
+    partition_key: str | None
     body: bytes
 
-    def attributes(self, source: str) -> dict[str, str]:
+    def build_cloud_event_attributes(self, source: str) -> dict[str, str]:
         """Build the CloudEvents attributes of the event, without its data."""
         attributes = {
             "specversion": "1.0",
@@ -137,18 +139,23 @@ class OutputEvent(NamedTuple):
             "type": self.type,
             "time": self.time,
         }
-        return attributes if self.key is None else {**attributes, "partitionkey": self.key}
+        return (
+            attributes if self.partition_key is None else {**attributes, "partitionkey": self.partition_key}
+        )
 
-    def parse_rows(self) -> tuple[tuple[str, ...], list[dict[str, Any]], list[dict[str, Any]]]:
+    def parse_added_and_removed_rows(
+        self,
+    ) -> tuple[tuple[str, ...], list[dict[str, Any]], list[dict[str, Any]]]:
         """Parse the body into the variables, the removed rows and the added rows."""
         notification = json.loads(self.body)["notification"]
         removed, added = notification["removedResults"], notification["addedResults"]
         return tuple(added["head"]["vars"]), removed["results"]["bindings"], added["results"]["bindings"]
 
-    def with_sequence(self, sequence: int) -> OutputEvent:
+    def with_sequence_number(self, sequence: int) -> OutputEvent:
         """Return a copy of the event with another sequence number, both in the field and in the body."""
         return self._replace(
-            sequence=sequence, body=_SEQUENCE_MEMBER.sub(b'"sequence":%d' % sequence, self.body, 1)
+            sequence=sequence,
+            body=_JSON_SEQUENCE_FIELD_PATTERN.sub(b'"sequence":%d' % sequence, self.body, 1),
         )
 
 

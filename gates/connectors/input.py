@@ -28,13 +28,13 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import Update, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.sparql.lexer import splice, tokens
+from triplewire.broker.sparql.lexer import replace_text_spans, tokens
 from triplewire.broker.sparql.prologue import end_of_declarations
 from triplewire.gates.sparql.update import WriteExecutor
 
-from .input_state import IdempotencyKey, InputState
+from .input_state import IdempotencyKey, InputConnectorStateFile
 from .message import InputMessage, MessageSource, SourceUnavailable
-from .template import MessageConversion, UpdateMapper
+from .template import MessageConversionResult, MessageToUpdateConverter
 
 log = logging.getLogger("triplewire.gates.connectors")
 
@@ -44,7 +44,7 @@ _MAX_ATTEMPTS_AFTER_INTERNAL_ERROR = 3
 
 
 @dataclass(slots=True)
-class _InputStatistics:
+class _InputMessageStatistics:
     taken: int = 0  # messages that were processed, including the refused ones
     refused: int = 0
     last_refusal: str = ""
@@ -54,143 +54,158 @@ class _InputStatistics:
 
 
 @dataclass(frozen=True, slots=True)
-class _PendingMessage:
-    index: int  # within the messages that were received together
+class _MessageWithPendingUpdates:
+    index_in_received_batch: int  # within the messages that were received together
     message: InputMessage
-    key: IdempotencyKey
+    idempotency_key: IdempotencyKey
     updates: Sequence[Update]
 
 
 class InputConnector:
-    """A running input, which converts messages with `template` and submits the updates to `writes`."""
+    """A connector that converts MQTT or Kafka messages to SPARQL updates and submits them.
+
+    It converts them with `template`, and submits the updates to `writes`.
+    """
 
     def __init__(
         self,
         name: str,
-        origin: tuple[MessageSource, InputState],
-        template: UpdateMapper,
+        origin: tuple[MessageSource, InputConnectorStateFile],
+        template: MessageToUpdateConverter,
         writes: WriteExecutor,
         batch_size: int = 1,
     ) -> None:
         self.name = f"the input {name}"
-        self._statistics = _InputStatistics()
+        self._statistics = _InputMessageStatistics()
         self._last_error = ""
-        self._source, self._state = origin
-        self._template = template
-        self._writes = writes
+        self._message_source, self._state_file = origin
+        self._message_converter = template
+        self._update_executor = writes
         self._batch_size = batch_size
         self._backoff = Backoff()
-        self._thread = ThreadPoolExecutor(1, f"input {name}")
+        self._conversion_thread_pool = ThreadPoolExecutor(1, f"input {name}")
 
     def health(self) -> dict[str, Any]:
         """Return the counters and the current problem, for `/health`."""
-        last_error = self._last_error or self._source.last_error
-        return {**asdict(self._statistics), "lost": self._source.lost_count, "trouble": last_error}
+        last_error = self._last_error or self._message_source.last_error
+        return {
+            **asdict(self._statistics),
+            "lost": self._message_source.dropped_message_count,
+            "trouble": last_error,
+        }
 
     async def run(self) -> None:
         """Process messages until cancelled."""
         while True:
             try:
-                if messages := await self._source.receive():
+                if messages := await self._message_source.receive():
                     await self._process_messages(messages)
             except (SourceUnavailable, StoreError) as error:
-                await self._back_off_after(error)
+                await self._log_error_and_back_off(error)
             else:
                 self._last_error = ""
                 self._backoff.reset()
 
     async def close(self) -> None:
         """Close the source and the state file."""
-        await self._source.close()
-        await asyncio.get_running_loop().run_in_executor(self._thread, self._state.close)
-        self._thread.shutdown(wait=False)
+        await self._message_source.close()
+        await asyncio.get_running_loop().run_in_executor(self._conversion_thread_pool, self._state_file.close)
+        self._conversion_thread_pool.shutdown(wait=False)
 
     async def _process_messages(self, messages: Sequence[InputMessage]) -> None:
         acknowledged_count = 0
-        for batch in _group_into_batches(await self._prepare_updates(messages), self._batch_size):
-            await self._apply_batch(batch)
-            if self._source.has_cheap_acknowledge:
-                end = batch[-1].index + 1
-                await self._source.acknowledge(messages[acknowledged_count:end])
+        for batch in _group_messages_into_batches(
+            await self._convert_messages_to_updates(messages), self._batch_size
+        ):
+            await self._apply_update_batch(batch)
+            if self._message_source.acknowledges_without_round_trip:
+                end = batch[-1].index_in_received_batch + 1
+                await self._message_source.acknowledge(messages[acknowledged_count:end])
                 acknowledged_count = end
-        await self._source.acknowledge(messages[acknowledged_count:])
+        await self._message_source.acknowledge(messages[acknowledged_count:])
 
-    async def _prepare_updates(self, messages: Sequence[InputMessage]) -> list[_PendingMessage]:
+    async def _convert_messages_to_updates(
+        self, messages: Sequence[InputMessage]
+    ) -> list[_MessageWithPendingUpdates]:
         """Convert messages to updates with idempotency keys, and account for the messages that yield none."""
         loop = asyncio.get_running_loop()
         while True:
             try:
-                converted = await loop.run_in_executor(self._thread, self._convert_all, messages)
+                converted = await loop.run_in_executor(
+                    self._conversion_thread_pool, self._assign_keys_and_convert_messages, messages
+                )
                 break
             except StoreError as error:  # the source has moved on, so these messages must not be given up
-                await self._back_off_after(error)
+                await self._log_error_and_back_off(error)
         pending = []
         for index, (conversion, key) in enumerate(converted):
             message = messages[index]
             if isinstance(conversion, Exception):
-                self._record_refusal(message, conversion)
+                self._record_rejected_message(message, conversion)
                 continue
-            self._statistics.skipped += conversion.skipped
+            self._statistics.skipped += conversion.skipped_element_count
             if conversion.updates:
-                pending.append(_PendingMessage(index, message, key, conversion.updates))
+                pending.append(_MessageWithPendingUpdates(index, message, key, conversion.updates))
                 continue
             self._statistics.taken += 1
-            if not conversion.skipped:
-                self._count_unchanged(message)
+            if not conversion.skipped_element_count:
+                self._count_message_without_effect(message)
         return pending
 
-    def _convert_all(
+    def _assign_keys_and_convert_messages(
         self, messages: Sequence[InputMessage]
-    ) -> list[tuple[MessageConversion | Exception, IdempotencyKey]]:
-        """Persist a key for each message and convert it. Runs on the input's thread."""
-        converted: list[tuple[MessageConversion | Exception, IdempotencyKey]] = []
-        for message, key in zip(messages, self._state.assign_keys(messages), strict=True):
+    ) -> list[tuple[MessageConversionResult | Exception, IdempotencyKey]]:
+        """Persist an idempotency key for each message, and convert it to updates. Runs on a worker thread."""
+        converted: list[tuple[MessageConversionResult | Exception, IdempotencyKey]] = []
+        for message, key in zip(messages, self._state_file.assign_idempotency_keys(messages), strict=True):
             try:
-                converted.append((self._template.convert(message), key))
+                converted.append((self._message_converter.convert(message), key))
             except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
                 converted.append((error, key))
         return converted
 
-    async def _apply_batch(self, batch: Sequence[_PendingMessage]) -> None:
+    async def _apply_update_batch(self, batch: Sequence[_MessageWithPendingUpdates]) -> None:
         try:
             result = await self._submit_with_retries(batch)
         except Exception as error:  # noqa: BLE001 - no message may stop the input
             if len(batch) == 1:
-                self._record_refusal(batch[0].message, error)
+                self._record_rejected_message(batch[0].message, error)
             else:  # nothing was applied, and the culprit is unknown
                 for pending in batch:
-                    await self._apply_batch([pending])
+                    await self._apply_update_batch([pending])
             return
         self._statistics.taken += len(batch)
         # A remote store does not report the change.
         if result is not None and result.delta is not None and not result.delta:
             for pending in batch:
-                if not pending.key.is_reused:
-                    self._count_unchanged(pending.message)
+                if not pending.idempotency_key.is_from_earlier_delivery:
+                    self._count_message_without_effect(pending.message)
 
-    async def _submit_with_retries(self, batch: Sequence[_PendingMessage]) -> UpdateResult | None:
+    async def _submit_with_retries(self, batch: Sequence[_MessageWithPendingUpdates]) -> UpdateResult | None:
         """Submit messages as one update, and retry until it is applied or fails for good."""
-        key = next((pending.key.text for pending in reversed(batch) if pending.key.text), "")
+        key = next(
+            (pending.idempotency_key.text for pending in reversed(batch) if pending.idempotency_key.text), ""
+        )
         update = replace(
-            combine_updates([update for pending in batch for update in pending.updates]), key=key
+            combine_updates([update for pending in batch for update in pending.updates]), idempotency_key=key
         )
         await asyncio.sleep(0)  # an update in memory completes without yielding to other clients
         internal_errors = 0
         while True:
             try:
-                result = await self._writes.submit(update)
+                result = await self._update_executor.submit(update)
             except _TEMPORARY_ERRORS as error:
-                await self._back_off_after(error)
+                await self._log_error_and_back_off(error)
             except Exception as error:
                 internal_errors += 1
                 if isinstance(error, RequestError) or internal_errors == _MAX_ATTEMPTS_AFTER_INTERNAL_ERROR:
                     raise
-                await self._back_off_after(error)
+                await self._log_error_and_back_off(error)
             else:
                 self._last_error = ""
                 return result
 
-    def _record_refusal(self, message: InputMessage, error: Exception) -> None:
+    def _record_rejected_message(self, message: InputMessage, error: Exception) -> None:
         statistics = self._statistics
         statistics.taken += 1
         statistics.refused += 1
@@ -200,7 +215,7 @@ class InputConnector:
             log.warning("%s refused the message %r of %s", self.name, message.body[:100], refusal)
         statistics.last_refusal = refusal
 
-    def _count_unchanged(self, message: InputMessage) -> None:
+    def _count_message_without_effect(self, message: InputMessage) -> None:
         statistics = self._statistics
         statistics.unchanged += 1
         statistics.last_unchanged = message.topic[:200]
@@ -214,23 +229,29 @@ class InputConnector:
                 statistics.unchanged,
             )
 
-    async def _back_off_after(self, error: Exception) -> None:
+    async def _log_error_and_back_off(self, error: Exception) -> None:
         """Report a failure, and wait before the next attempt."""
         if str(error) != self._last_error:
             log.warning("%s: %.300s", self.name, error)
         self._last_error = str(error)
-        await asyncio.sleep(self._backoff.next_s())
+        await asyncio.sleep(self._backoff.next_delay_s())
 
 
-def _group_into_batches(pending: Iterable[_PendingMessage], size: int) -> Iterator[list[_PendingMessage]]:
+def _group_messages_into_batches(
+    pending: Iterable[_MessageWithPendingUpdates], size: int
+) -> Iterator[list[_MessageWithPendingUpdates]]:
     """Group messages into batches of up to `size` updates.
 
     A redelivered message stays alone, since it may have been applied while its neighbors were not.
     """
-    batch: list[_PendingMessage] = []
+    batch: list[_MessageWithPendingUpdates] = []
     count = 0
     for item in pending:
-        if batch and (count + len(item.updates) > size or item.key.is_reused or batch[0].key.is_reused):
+        if batch and (
+            count + len(item.updates) > size
+            or item.idempotency_key.is_from_earlier_delivery
+            or batch[0].idempotency_key.is_from_earlier_delivery
+        ):
             yield batch
             batch, count = [], 0
         batch.append(item)
@@ -246,8 +267,8 @@ def combine_updates(updates: Sequence[Update]) -> Update:
     first = updates[0].sparql
     first_tokens = list(tokens(first, end_of_declarations(first)))
     # Values never stand in the prologue or after the last operation, so these are the same in each instance.
-    start = first_tokens[0].start
-    tail = len(first) - first_tokens[-2 if first_tokens[-1].text == ";" else -1].end
+    start = first_tokens[0].start_offset
+    tail = len(first) - first_tokens[-2 if first_tokens[-1].text == ";" else -1].end_offset
     operations = [
         _rename_blank_nodes(update.sparql[start : len(update.sparql) - tail], number)
         for number, update in enumerate(updates)
@@ -259,6 +280,11 @@ def _rename_blank_nodes(text: str, number: int) -> str:
     """Make blank node labels unique, because operations of one request cannot share them (SPARQL 1.1, 19.6)."""
     if "_:" not in text:
         return text
-    return splice(
-        text, [(token.end, token.end, f"_{number}") for token in tokens(text) if token.kind == "bnode"]
+    return replace_text_spans(
+        text,
+        [
+            (token.end_offset, token.end_offset, f"_{number}")
+            for token in tokens(text)
+            if token.kind == "bnode"
+        ],
     )

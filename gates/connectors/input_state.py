@@ -8,24 +8,24 @@ from pathlib import Path
 from typing import NamedTuple
 
 from .message import InputMessage
-from .state import StateFile
+from .state import ConnectorStateFile
 
-_SCHEMA = """
+_SQLITE_SCHEMA = """
     CREATE TABLE IF NOT EXISTS input (name TEXT);
     CREATE TABLE IF NOT EXISTS taken (place INTEGER PRIMARY KEY AUTOINCREMENT, mark TEXT UNIQUE, key TEXT);
     CREATE TABLE IF NOT EXISTS subscriptions (topic TEXT PRIMARY KEY, is_confirmed INTEGER);
 """
-_MIN_REMEMBERED_MESSAGES = 10_000
+_MIN_RETAINED_IDEMPOTENCY_KEYS = 10_000
 
 
 class IdempotencyKey(NamedTuple):
     """An idempotency key, which is empty for QoS 0. With a reused key, the update may have been applied already."""
 
     text: str
-    is_reused: bool = False
+    is_from_earlier_delivery: bool = False
 
 
-class InputState(StateFile):
+class InputConnectorStateFile(ConnectorStateFile):
     """The idempotency keys of an input's recent messages, and its MQTT subscriptions.
 
     The store applies an update with a known key only once, even after a crash. A message's key is persisted before its
@@ -39,32 +39,32 @@ class InputState(StateFile):
             StoreError: If the file cannot be used, or another process has it open.
         """
         self.is_persistent = path is not None
-        super().__init__(path, _SCHEMA)
-        self._max_remembered_messages = max(_MIN_REMEMBERED_MESSAGES, in_flight + 1000)
-        self._run_id = uuid.uuid4().hex
-        with self._translate_errors():
+        super().__init__(path, _SQLITE_SCHEMA)
+        self._max_retained_idempotency_keys = max(_MIN_RETAINED_IDEMPOTENCY_KEYS, in_flight + 1000)
+        self._idempotency_key_prefix = uuid.uuid4().hex
+        with self._translate_sqlite_errors():
             if self._database.execute("SELECT COUNT(*) FROM input").fetchone() == (0,):
                 self._database.execute(
                     "INSERT INTO input VALUES (?)", (f"triplewire-{uuid.uuid4().hex[:16]}",)
                 )
             (name,) = self._database.execute("SELECT name FROM input").fetchone()
-        self.client_name: str = name  # the input's MQTT client ID or Kafka consumer group
+        self.mqtt_or_kafka_client_name: str = name  # the input's MQTT client ID or Kafka consumer group
 
-    def assign_keys(self, messages: Sequence[InputMessage]) -> list[IdempotencyKey]:
+    def assign_idempotency_keys(self, messages: Sequence[InputMessage]) -> list[IdempotencyKey]:
         """Return an idempotency key for each message. A redelivered message gets the key that it had before.
 
         Raises:
             StoreError: If the file cannot be written.
         """
         with self._transaction("NORMAL"):  # a power loss may lose the last updates too
-            keys = [self._assign_key(message) for message in messages]
+            keys = [self._assign_idempotency_key(message) for message in messages]
             self._database.execute(
                 "DELETE FROM taken WHERE place <= (SELECT MAX(place) FROM taken) - ?",
-                (self._max_remembered_messages,),
+                (self._max_retained_idempotency_keys,),
             )
         return keys
 
-    def begin_subscription(self, topic: str) -> tuple[list[str], bool]:
+    def record_pending_mqtt_subscription(self, topic: str) -> tuple[list[str], bool]:
         """Record that the session is about to subscribe to `topic`.
 
         Returns:
@@ -79,7 +79,7 @@ class InputState(StateFile):
         stale_topics = [other for other in confirmed if other != topic]
         return stale_topics, bool(confirmed[topic]) and not stale_topics
 
-    def confirm_subscription(self, topic: str) -> None:
+    def confirm_mqtt_subscription(self, topic: str) -> None:
         """Record that `topic` is the only filter of the session.
 
         Raises:
@@ -89,7 +89,7 @@ class InputState(StateFile):
             self._database.execute("DELETE FROM subscriptions")
             self._database.execute("INSERT INTO subscriptions VALUES (?, 1)", (topic,))
 
-    def _assign_key(self, message: InputMessage) -> IdempotencyKey:
+    def _assign_idempotency_key(self, message: InputMessage) -> IdempotencyKey:
         if not message.delivery_id:
             return IdempotencyKey("")
         if not message.is_first_delivery:
@@ -97,10 +97,10 @@ class InputState(StateFile):
                 "SELECT key FROM taken WHERE mark = ?", (message.delivery_id,)
             ).fetchone()
             if row is not None:
-                return IdempotencyKey(row[0], is_reused=True)
+                return IdempotencyKey(row[0], is_from_earlier_delivery=True)
         cursor = self._database.execute(
             "INSERT OR REPLACE INTO taken (mark) VALUES (?)", (message.delivery_id,)
         )
-        key = f"{self._run_id}:{cursor.lastrowid}"
+        key = f"{self._idempotency_key_prefix}:{cursor.lastrowid}"
         self._database.execute("UPDATE taken SET key = ? WHERE place = ?", (key, cursor.lastrowid))
         return IdempotencyKey(key)

@@ -17,13 +17,13 @@ from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, Ou
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.runtime.kafka import client_options, close_consumer, close_producer
 
-from .events import MEDIA_TYPE, OutputEvent
+from .events import EVENT_BODY_MEDIA_TYPE, OutputEvent
 from .message import InputMessage, SourceUnavailable
-from .sink import TooLarge, Undelivered
+from .sink import EventDeliveryError, EventTooLargeError
 from .tls import create_tls_context
 
-_SIZE_ERRORS = (MessageSizeTooLargeError, RecordListTooLargeError)
-_MIN_REQUEST_LIMIT_BYTES = 1024 * 1024
+_MESSAGE_TOO_LARGE_ERRORS = (MessageSizeTooLargeError, RecordListTooLargeError)
+_MIN_PRODUCER_REQUEST_LIMIT_BYTES = 1024 * 1024
 _MAX_RECORDS_PER_POLL = 500
 _POLL_TIMEOUT_MS = 1000
 
@@ -46,15 +46,15 @@ class KafkaSink:
         Raises:
             ConfigError: A file that the settings name cannot be used.
         """
-        self._event_source = source
+        self._cloud_event_source = source
         self._address = address
         self._transactional_id = transactional_id
         self._timeout_s = config.timeout_s
-        self._max_request_bytes = max(_MIN_REQUEST_LIMIT_BYTES, 2 * config.message_bytes)
+        self._max_request_bytes = max(_MIN_PRODUCER_REQUEST_LIMIT_BYTES, 2 * config.message_bytes)
         self._client_options = _connection_options(path, config, address)
-        self._checkpoint_partition = TopicPartition(address.topic, 0)
+        self._offset_commit_partition = TopicPartition(address.topic, 0)
         self._producer: AIOKafkaProducer | None = None
-        self._last_committed_id = ""  # read from Kafka on connecting
+        self._last_committed_event_id = ""  # read from Kafka on connecting
 
     async def send(self, events: Sequence[OutputEvent]) -> None:
         """Write events to the topic in a transaction, skipping those that were committed before a reconnect."""
@@ -62,19 +62,21 @@ class KafkaSink:
             async with asyncio.timeout(self._timeout_s):
                 if self._producer is None:
                     await self._connect()
-                events = self._skip_committed(events)
+                events = self._skip_committed_events(events)
                 if events:
                     await self._send_transaction(self._producer, events)
-        except _SIZE_ERRORS as error:
+        except _MESSAGE_TOO_LARGE_ERRORS as error:
             await self.close()
             if len(events) == 1:
-                raise TooLarge(f"{self._address.display_url}: {error}", events[0]) from error
+                raise EventTooLargeError(f"{self._address.display_url}: {error}", events[0]) from error
             # The transaction failed as a whole. Halving it finds the event that is too large.
             await self.send(events[: len(events) // 2])
             await self.send(events[len(events) // 2 :])
         except (KafkaError, TimeoutError, OSError) as error:
             await self.close()
-            raise Undelivered(f"{self._address.display_url}: {str(error) or 'no answer in time'}") from error
+            raise EventDeliveryError(
+                f"{self._address.display_url}: {str(error) or 'no answer in time'}"
+            ) from error
 
     async def close(self) -> None:
         """Stop the Kafka producer."""
@@ -82,8 +84,8 @@ class KafkaSink:
         if producer is not None:
             await close_producer(producer)
 
-    def _skip_committed(self, events: Sequence[OutputEvent]) -> Sequence[OutputEvent]:
-        last_id, self._last_committed_id = self._last_committed_id, ""
+    def _skip_committed_events(self, events: Sequence[OutputEvent]) -> Sequence[OutputEvent]:
+        last_id, self._last_committed_event_id = self._last_committed_event_id, ""
         committed_count = next((count for count, event in enumerate(events, 1) if event.id == last_id), 0)
         return events[committed_count:]
 
@@ -98,10 +100,12 @@ class KafkaSink:
         try:
             await admin.start()
             offsets = await admin.list_consumer_group_offsets(
-                self._transactional_id, partitions=[self._checkpoint_partition]
+                self._transactional_id, partitions=[self._offset_commit_partition]
             )
-            self._last_committed_id = (
-                offsets[self._checkpoint_partition].metadata if self._checkpoint_partition in offsets else ""
+            self._last_committed_event_id = (
+                offsets[self._offset_commit_partition].metadata
+                if self._offset_commit_partition in offsets
+                else ""
             )
         finally:
             await admin.close()
@@ -119,20 +123,21 @@ class KafkaSink:
             await delivery
         checkpoint = OffsetAndMetadata(events[-1].sequence, events[-1].id)
         await producer.send_offsets_to_transaction(
-            {self._checkpoint_partition: checkpoint}, self._transactional_id
+            {self._offset_commit_partition: checkpoint}, self._transactional_id
         )
         await producer.commit_transaction()
 
     async def _enqueue_record(self, producer: AIOKafkaProducer, event: OutputEvent) -> asyncio.Future[Any]:
         cloud_event_headers = {
-            f"ce_{name}": value for name, value in event.attributes(self._event_source).items()
+            f"ce_{name}": value
+            for name, value in event.build_cloud_event_attributes(self._cloud_event_source).items()
         }
         headers = [
             (name, value.encode())
-            for name, value in {"content-type": MEDIA_TYPE, **cloud_event_headers}.items()
+            for name, value in {"content-type": EVENT_BODY_MEDIA_TYPE, **cloud_event_headers}.items()
         ]
         # Kafka keeps the order only within a partition, and spreads records without a key over all partitions.
-        key = (self._event_source if event.key is None else event.key).encode()
+        key = (self._cloud_event_source if event.partition_key is None else event.partition_key).encode()
         return await producer.send(self._address.topic, event.body, key=key, headers=headers)  # type: ignore[no-any-return]  # aiokafka has no types
 
 
@@ -142,7 +147,7 @@ class KafkaSource:
     The input has a group of its own, so other consumers can read the same records.
     """
 
-    has_cheap_acknowledge = False
+    acknowledges_without_round_trip = False
 
     def __init__(self, path: str, config: InputConfig, address: TopicAddress, group: str) -> None:
         """Prepare the source of the settings at `path`.
@@ -156,7 +161,7 @@ class KafkaSource:
         self._client_options = _connection_options(path, config, address)
         self._consumer: AIOKafkaConsumer | None = None
         self.last_error = ""
-        self.lost_count = 0
+        self.dropped_message_count = 0
 
     async def receive(self) -> list[InputMessage]:
         """Poll Kafka for the next records, connecting first if necessary."""
@@ -171,7 +176,11 @@ class KafkaSource:
             # Whatever failed, the consumer may have moved past records. A new one starts at the committed offset.
             raise await self._close_after_error(error) from error
         self.last_error = ""
-        return [_convert_record(record) for records in records_by_partition.values() for record in records]
+        return [
+            _convert_record_to_input_message(record)
+            for records in records_by_partition.values()
+            for record in records
+        ]
 
     async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
         """Commit the offsets after the processed messages."""
@@ -214,7 +223,7 @@ def _connection_options(path: str, config: ConnectorConfig, address: TopicAddres
     return options | {"ssl_context": create_tls_context(path, config)} if address.is_tls else options
 
 
-def _convert_record(record: Any) -> InputMessage:
+def _convert_record_to_input_message(record: Any) -> InputMessage:
     """Convert a Kafka record to a message. Its delivery ID includes the timestamp, because a recreated topic reuses offsets."""
     time = None
     if record.timestamp is not None and record.timestamp >= 0:
@@ -224,7 +233,7 @@ def _convert_record(record: Any) -> InputMessage:
         record.topic,
         record.value or b"",
         time,
-        key=None if record.key is None else record.key.decode("utf-8", "replace"),
+        kafka_record_key=None if record.key is None else record.key.decode("utf-8", "replace"),
         delivery_id=f"{record.topic} {record.partition} {record.offset} {record.timestamp}",
         ack_handle=(record.partition, record.offset),
     )

@@ -13,7 +13,7 @@ class InputMessage:
     """An MQTT message or a Kafka record that an input has received.
 
     Attributes:
-        time: The time of arrival, or Kafka's timestamp. None if the timestamp is invalid.
+        timestamp: The time of arrival, or Kafka's timestamp. None if the timestamp is invalid.
         delivery_id: An identifier by which a redelivery is recognized. Empty if the message is never redelivered.
         is_first_delivery: Whether the message is certainly not a redelivery.
         ack_handle: The data that the source needs in order to acknowledge the message.
@@ -21,12 +21,12 @@ class InputMessage:
 
     topic: str
     body: bytes
-    time: datetime | None
-    key: str | None = None
+    timestamp: datetime | None
+    kafka_record_key: str | None = None
     delivery_id: str = ""
     is_first_delivery: bool = False
     ack_handle: Any = None
-    is_retained: bool = False
+    is_mqtt_retained: bool = False
 
 
 class SourceUnavailable(Exception):
@@ -37,11 +37,11 @@ class MessageSource(Protocol):
     """The origin of an input's messages. A source connects on first use, and again after each failure.
 
     Attributes:
-        has_cheap_acknowledge: Whether `acknowledge` returns without waiting for the server, so that it can
+        acknowledges_without_round_trip: Whether `acknowledge` returns without waiting for the server, so that it can
             follow each update.
     """
 
-    has_cheap_acknowledge: bool
+    acknowledges_without_round_trip: bool
 
     async def receive(self) -> list[InputMessage]:
         """Return the available messages in order, or an empty list after a short wait.
@@ -62,7 +62,7 @@ class MessageSource(Protocol):
         """The reason why no messages can be received, or an empty string."""
 
     @property
-    def lost_count(self) -> int:
+    def dropped_message_count(self) -> int:
         """The number of messages that the source dropped because too many were waiting."""
 
     async def close(self) -> None:

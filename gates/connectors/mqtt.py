@@ -18,33 +18,33 @@ from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, Ou
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.runtime.server_login import read_password
 from triplewire.broker.runtime.tasks import finish_before_cancel
-from triplewire.clients.mqtt.client import MqttClient, MqttDialer
-from triplewire.clients.mqtt.link import MqttLink, MqttMessage
+from triplewire.clients.mqtt.client import MqttClient, MqttConnectionFactory
+from triplewire.clients.mqtt.link import MqttMessage, ReconnectingMqttSubscriber
 from triplewire.clients.mqtt.settings import MqttSettings, MqttTlsFiles
 from triplewire.clients.settings import ClientSettings
 
-from .events import MEDIA_TYPE, OutputEvent
-from .input_state import InputState
+from .events import EVENT_BODY_MEDIA_TYPE, OutputEvent
+from .input_state import InputConnectorStateFile
 from .message import InputMessage, SourceUnavailable
-from .sink import Rejected, TooLarge, Undelivered
+from .sink import EventDeliveryError, EventRejectedError, EventTooLargeError
 from .tls import create_tls_context
 
 # A server may disconnect a client that sends control characters or non-characters (MQTT 5, 1.5.4).
 _FORBIDDEN_CHARACTERS = "\x00-\x1f\x7f-\x9f\ufdd0-\ufdef\ufeff" + "".join(
     chr(plane << 16 | code) for plane in range(17) for code in (0xFFFE, 0xFFFF)
 )
-_UNSAFE_IN_STRING = re.compile(f"[{_FORBIDDEN_CHARACTERS}]")
-_UNSAFE_IN_TOPIC_LEVEL = re.compile(f"[{_FORBIDDEN_CHARACTERS}/+#%]")  # 4.7.1
+_UNSAFE_STRING_CHARACTERS = re.compile(f"[{_FORBIDDEN_CHARACTERS}]")
+_UNSAFE_TOPIC_LEVEL_CHARACTERS = re.compile(f"[{_FORBIDDEN_CHARACTERS}/+#%]")  # 4.7.1
 _MAX_STRING_BYTES = 65_535
 _PUBLISH_HEADER_BYTES = 9  # the fixed header, the length of the topic and the packet identifier
 # Reason codes (2.4) that object to one message: topic name invalid, packet too large, payload format invalid.
-_REJECTION_CODES = {0x90, 0x95, 0x99}
+_MESSAGE_REJECTED_REASON_CODES = {0x90, 0x95, 0x99}
 # Unspecified error, which is also paho's code for a closed socket; malformed packet; protocol error; implementation specific.
-_UNSPECIFIC_ERROR_CODES = {0x80, 0x81, 0x82, 0x83}
-_SMALL_PAYLOAD_BYTES = 4096  # a smaller message is not rejected for its size
+_GENERIC_ERROR_REASON_CODES = {0x80, 0x81, 0x82, 0x83}
+_ALWAYS_ACCEPTED_PAYLOAD_BYTES = 4096  # a smaller message is not rejected for its size
 _MAX_MESSAGES_PER_RECEIVE = 256
 _POLL_TIMEOUT_S = 1.0
-_PERSISTENT_SESSION_S, _TRANSIENT_SESSION_S = 7 * 24 * 3600, 60
+_PERSISTENT_SESSION_EXPIRY_S, _TRANSIENT_SESSION_EXPIRY_S = 7 * 24 * 3600, 60
 
 
 class MqttSink:
@@ -62,24 +62,24 @@ class MqttSink:
         Raises:
             ConfigError: If a file that the settings name cannot be used.
         """
-        self._event_source = source
+        self._cloud_event_source = source
         self._address = address
         self._config = config
-        settings = replace(_connection_settings(path, config, address), client="", session_s=0)
-        self._dialer = MqttDialer(settings, config.timeout_s)
+        settings = replace(_connection_settings(path, config, address), client_id="", session_expiry_s=0)
+        self._connection_factory = MqttConnectionFactory(settings, config.timeout_s)
         self._client: MqttClient | None = None
-        self._last_suspect_sequence = -1  # events up to this sequence number are sent one at a time
+        self._send_singly_through_sequence = -1  # events up to this sequence number are sent one at a time
 
     async def send(self, events: Sequence[OutputEvent]) -> None:
         """Publish events in order and wait for their acknowledgments, connecting first if necessary."""
-        if self._client is not None and self._client.closed.done():
+        if self._client is not None and self._client.closed_future.done():
             await self.close()
         if self._client is None:
             try:
-                self._client = await self._dialer.connect()
+                self._client = await self._connection_factory.connect()
             except (aiomqtt.MqttError, OSError) as error:
-                raise Undelivered(f"{self._address.display_url}: {error}") from error
-        suspects = [event for event in events if event.sequence <= self._last_suspect_sequence]
+                raise EventDeliveryError(f"{self._address.display_url}: {error}") from error
+        suspects = [event for event in events if event.sequence <= self._send_singly_through_sequence]
         for event in suspects:
             await self._publish(self._client, [event])
         await self._publish(self._client, events[len(suspects) :])
@@ -94,8 +94,8 @@ class MqttSink:
         acknowledgements, rejection = [], None
         for event in events:
             try:
-                topic, properties = self._encode(client, event)
-            except Rejected as error:
+                topic, properties = self._build_topic_and_properties(client, event)
+            except EventRejectedError as error:
                 rejection = error
                 break
             acknowledgements.append(client.send(topic, event.body, properties, retain=self._config.retain))
@@ -103,7 +103,7 @@ class MqttSink:
             if not acknowledgement.done():
                 ack_or_close: set[asyncio.Future[ReasonCode] | asyncio.Future[None]] = {
                     acknowledgement,
-                    client.closed,
+                    client.closed_future,
                 }
                 await asyncio.wait(
                     ack_or_close, timeout=self._config.timeout_s, return_when=asyncio.FIRST_COMPLETED
@@ -112,38 +112,46 @@ class MqttSink:
                 failure = self._build_delivery_error(
                     client, event, acknowledgement, was_sent_alone=len(acknowledgements) == 1
                 )
-                self._last_suspect_sequence = max(self._last_suspect_sequence, events[-1].sequence)
+                self._send_singly_through_sequence = max(
+                    self._send_singly_through_sequence, events[-1].sequence
+                )
                 await self.close()
                 raise failure
         if rejection is not None:
             raise rejection
 
-    def _encode(self, client: MqttClient, event: OutputEvent) -> tuple[str, Properties | None]:
+    def _build_topic_and_properties(
+        self, client: MqttClient, event: OutputEvent
+    ) -> tuple[str, Properties | None]:
         """Build the topic and the properties of an event.
 
         Raises:
             Rejected: If MQTT or the server's maximum packet size does not allow the message.
         """
-        topic = self._address.topic.replace("{key}", _percent_encode(event.key or "", _UNSAFE_IN_TOPIC_LEVEL))
+        topic = self._address.topic.replace(
+            "{key}", _percent_encode(event.partition_key or "", _UNSAFE_TOPIC_LEVEL_CHARACTERS)
+        )
         if topic.startswith("$") and not self._address.topic.startswith(
             "$"
         ):  # reserved for the server (4.7.2)
             topic = f"%24{topic[1:]}"
         attributes = {
-            name: _percent_encode(value, _UNSAFE_IN_STRING)
-            for name, value in event.attributes(self._event_source).items()
+            name: _percent_encode(value, _UNSAFE_STRING_CHARACTERS)
+            for name, value in event.build_cloud_event_attributes(self._cloud_event_source).items()
         }
         if not topic or any(len(text.encode()) > _MAX_STRING_BYTES for text in (topic, *attributes.values())):
-            raise Rejected(f"{self._address.display_url}: the key is empty or too long for MQTT", event=event)
+            raise EventRejectedError(
+                f"{self._address.display_url}: the key is empty or too long for MQTT", event=event
+            )
         properties = None
         overhead = _PUBLISH_HEADER_BYTES + len(topic.encode())
         if client.is_v5:
             properties = Properties(PacketTypes.PUBLISH)  # type: ignore[no-untyped-call]  # paho has no types here
-            properties.ContentType = MEDIA_TYPE
+            properties.ContentType = EVENT_BODY_MEDIA_TYPE
             properties.UserProperty = [*attributes.items()]
             overhead += len(properties.pack())  # type: ignore[no-untyped-call]
         if overhead + len(event.body) > client.max_packet_bytes:
-            raise TooLarge(
+            raise EventTooLargeError(
                 f"{self._address.display_url} takes at most {client.max_packet_bytes} bytes", event
             )
         return topic, properties
@@ -155,31 +163,38 @@ class MqttSink:
         acknowledgement: asyncio.Future[ReasonCode],
         *,
         was_sent_alone: bool,
-    ) -> Undelivered:
+    ) -> EventDeliveryError:
         """Build the error for an event that the server refused or did not acknowledge."""
         if acknowledgement.done():
             code = acknowledgement.result()
-            reason, is_rejected = str(code), code.value in _REJECTION_CODES | _UNSPECIFIC_ERROR_CODES
-        elif client.closed.done():
+            reason, is_rejected = (
+                str(code),
+                code.value in _MESSAGE_REJECTED_REASON_CODES | _GENERIC_ERROR_REASON_CODES,
+            )
+        elif client.closed_future.done():
             cause = client.disconnect_reason
             reason = "the connection was closed after a message" + (f": {cause}" if cause else "")
             is_rejected = was_sent_alone and (
-                cause is None or cause.value in _REJECTION_CODES | _UNSPECIFIC_ERROR_CODES
+                cause is None or cause.value in _MESSAGE_REJECTED_REASON_CODES | _GENERIC_ERROR_REASON_CODES
             )
         else:
             reason, is_rejected = "no acknowledgement in time", False
         reason = f"{self._address.display_url}: {reason}"
         if is_rejected:
-            return Rejected(reason, event=event, may_be_too_large=len(event.body) > _SMALL_PAYLOAD_BYTES)
-        return Undelivered(reason, event=event)
+            return EventRejectedError(
+                reason, event=event, may_be_too_large=len(event.body) > _ALWAYS_ACCEPTED_PAYLOAD_BYTES
+            )
+        return EventDeliveryError(reason, event=event)
 
 
 class MqttSource:
     """A source that subscribes to a topic filter with QoS 1, in a session that the server keeps under the input's name."""
 
-    has_cheap_acknowledge = True
+    acknowledges_without_round_trip = True
 
-    def __init__(self, path: str, config: InputConfig, address: TopicAddress, state: InputState) -> None:
+    def __init__(
+        self, path: str, config: InputConfig, address: TopicAddress, state: InputConnectorStateFile
+    ) -> None:
         """Prepare the source of the settings at `path`.
 
         Raises:
@@ -189,40 +204,42 @@ class MqttSource:
         settings = replace(
             _connection_settings(path, config, address),
             topics=(address.topic,),
-            client=state.client_name,
+            client_id=state.mqtt_or_kafka_client_name,
             in_flight=config.in_flight,
-            queue=config.in_flight,
+            max_queued_qos0_messages=config.in_flight,
             # Without a state file, the next process has another name and cannot resume the session.
-            session_s=_PERSISTENT_SESSION_S if state.is_persistent else _TRANSIENT_SESSION_S,
+            session_expiry_s=_PERSISTENT_SESSION_EXPIRY_S
+            if state.is_persistent
+            else _TRANSIENT_SESSION_EXPIRY_S,
             clean_session=not state.is_persistent,
         )
         self._address = address
-        self._state = state
-        stale_topics, self._is_confirmed = state.begin_subscription(address.topic)
-        self._link = MqttLink(
+        self._state_file = state
+        stale_topics, self._is_subscription_confirmed = state.record_pending_mqtt_subscription(address.topic)
+        self._mqtt_connection = ReconnectingMqttSubscriber(
             settings,
             ClientSettings(timeout_s=config.timeout_s),
             stale_topics=stale_topics,
-            is_subscribed=self._is_confirmed,
+            is_subscribed=self._is_subscription_confirmed,
         )
-        self._link_task: asyncio.Task[None] | None = None
+        self._connection_task: asyncio.Task[None] | None = None
 
     async def receive(self) -> list[InputMessage]:
         """Return the queued MQTT messages, waiting briefly if there are none. The first call starts the connection."""
-        if self._link_task is None:
-            self._link_task = asyncio.create_task(self._link.run())
-        if self._link.is_subscribed and not self._is_confirmed:
+        if self._connection_task is None:
+            self._connection_task = asyncio.create_task(self._mqtt_connection.run())
+        if self._mqtt_connection.is_subscribed and not self._is_subscription_confirmed:
             await finish_before_cancel(
-                asyncio.to_thread(self._state.confirm_subscription, self._address.topic)
+                asyncio.to_thread(self._state_file.confirm_mqtt_subscription, self._address.topic)
             )
-            self._is_confirmed = True
-        queue = self._link.inbox
+            self._is_subscription_confirmed = True
+        queue = self._mqtt_connection.received_message_queue
         received = []
         if queue.empty():
             first_message = asyncio.create_task(queue.get())
             try:
                 await asyncio.wait(
-                    {first_message, self._link_task},
+                    {first_message, self._connection_task},
                     timeout=_POLL_TIMEOUT_S,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
@@ -230,8 +247,8 @@ class MqttSource:
                     received.append(first_message.result())
             finally:
                 first_message.cancel()
-        if not received and self._link_task.done():  # the link ends only with an error
-            error, self._link_task = self._link_task.exception(), None
+        if not received and self._connection_task.done():  # the link ends only with an error
+            error, self._connection_task = self._connection_task.exception(), None
             raise SourceUnavailable(f"{self._address.display_url}: {error}")
         while len(received) < _MAX_MESSAGES_PER_RECEIVE and not queue.empty():
             received.append(queue.get_nowait())
@@ -240,24 +257,24 @@ class MqttSource:
     async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
         """Acknowledge processed messages to the MQTT server."""
         for message in messages:
-            self._link.mark_done(message.ack_handle)
+            self._mqtt_connection.mark_message_processed(message.ack_handle)
 
     @property
     def last_error(self) -> str:
         """The reason why the MQTT connection is down, or an empty string."""
-        reason = self._link.last_error
+        reason = self._mqtt_connection.last_connection_error
         return f"{self._address.display_url}: {reason}" if reason else ""
 
     @property
-    def lost_count(self) -> int:
+    def dropped_message_count(self) -> int:
         """The number of messages that were dropped because the receive queue was full."""
-        return self._link.lost_count
+        return self._mqtt_connection.dropped_qos0_message_count
 
     async def close(self) -> None:
         """Stop the task that maintains the MQTT connection."""
-        if self._link_task is not None:
-            self._link_task.cancel()
-            await asyncio.gather(self._link_task, return_exceptions=True)
+        if self._connection_task is not None:
+            self._connection_task.cancel()
+            await asyncio.gather(self._connection_task, return_exceptions=True)
 
 
 def _connection_settings(path: str, config: ConnectorConfig, address: TopicAddress) -> MqttSettings:
@@ -278,7 +295,7 @@ def _connection_settings(path: str, config: ConnectorConfig, address: TopicAddre
         username=address.user or None,
         password_file=config.secret or None,
         tls=tls,
-        version=config.mqtt_version,
+        protocol_version=config.mqtt_version,
     )
 
 
@@ -297,7 +314,7 @@ def _convert_mqtt_message(received: MqttMessage) -> InputMessage:
         received.payload,
         received.received_at,
         delivery_id=delivery_id,
-        is_first_delivery=not received.is_repeated,
+        is_first_delivery=not received.is_redelivered,
         ack_handle=received,
-        is_retained=received.is_retained,
+        is_mqtt_retained=received.is_retained,
     )

@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any
 
-from .times import format_epoch
+from .times import format_unix_time_as_xsd_datetime
 
 _SUPPORTED_VERSION = 10
-_MIN_ABSOLUTE_TIME = 2**28  # smaller times are relative to now (4.5.3)
-_MAX_TIME = 2**37
+_MIN_ABSOLUTE_TIMESTAMP_S = 2**28  # smaller times are relative to now (4.5.3)
+_MAX_TIMESTAMP_S = 2**37
 _NUMBER_TYPES = (int, Decimal)
 _BASE_FIELD_TYPES = {
     "bn": (str,),
@@ -31,7 +31,7 @@ _FIELD_TYPES = {
 }
 
 
-def resolve(pack: Iterable[Any], received_at: datetime | None) -> list[dict[str, Any]]:
+def resolve_senml_records(pack: Iterable[Any], received_at: datetime | None) -> list[dict[str, Any]]:
     """Apply the base fields to each record. `t` becomes an xsd:dateTime, and `bn` stays available.
 
     Raises:
@@ -44,13 +44,15 @@ def resolve(pack: Iterable[Any], received_at: datetime | None) -> list[dict[str,
         _validate_record(record)
         base |= {name: record[name] for name in _BASE_FIELD_TYPES if name in record}
         time = base.get("bt", 0) + record.get("t", 0)
-        if abs(time) >= _MAX_TIME:
+        if abs(time) >= _MAX_TIMESTAMP_S:
             raise ValueError(f"the SenML time {time} is not in seconds")
         resolved = record | {
             "bn": base.get("bn"),
             "n": base.get("bn", "") + record.get("n", "") or None,
             "u": record.get("u", base.get("bu")),
-            "t": format_epoch(Decimal(time) if time >= _MIN_ABSOLUTE_TIME else now + time),
+            "t": format_unix_time_as_xsd_datetime(
+                Decimal(time) if time >= _MIN_ABSOLUTE_TIMESTAMP_S else now + time
+            ),
         }
         for name, base_name in (("v", "bv"), ("s", "bs")):
             if name in record and base_name in base:

@@ -8,13 +8,13 @@ from typing import Protocol
 from .events import OutputEvent
 
 
-class Undelivered(Exception):
+class EventDeliveryError(Exception):
     """The receiver has not confirmed the events, so they must be sent again.
 
     Attributes:
         retry_after_s: The delay that the receiver asks for.
-        event: The first unconfirmed event, if the sink knows it. All earlier events were delivered.
-        may_be_too_large: Whether the size of `event` could be the cause.
+        first_unconfirmed_event: The first unconfirmed event, if the sink knows it. All earlier events were delivered.
+        event_may_be_too_large: Whether the size of `first_unconfirmed_event` could be the cause.
     """
 
     def __init__(
@@ -27,23 +27,23 @@ class Undelivered(Exception):
     ) -> None:
         super().__init__(reason)
         self.retry_after_s = retry_after_s
-        self.event = event
-        self.may_be_too_large = may_be_too_large
+        self.first_unconfirmed_event = event
+        self.event_may_be_too_large = may_be_too_large
 
 
-class Rejected(Undelivered):
+class EventRejectedError(EventDeliveryError):
     """The receiver objects to `event` itself. After several rejections, the output splits it or sets it aside."""
 
 
-class TooLarge(Rejected):
-    """`event` is certainly too large. Its rows should be cut into parts of `max_bytes`; by default, halves."""
+class EventTooLargeError(EventRejectedError):
+    """`event` is certainly too large. Its rows should be cut into parts of `max_bytes_after_split`; by default, halves."""
 
     def __init__(self, reason: str, event: OutputEvent, max_bytes: int | None = None) -> None:
         super().__init__(reason, event=event, may_be_too_large=True)
-        self.max_bytes = max_bytes
+        self.max_bytes_after_split = max_bytes
 
 
-class ReceiverGone(Undelivered):
+class ReceiverPermanentlyGoneError(EventDeliveryError):
     """The receiver wants no further events."""
 
 

@@ -11,12 +11,12 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.sqlite import connect_exclusively
 
 
-class StateFile:
+class ConnectorStateFile:
     """A connector's SQLite file, locked for one process and used by one thread at a time. Without a path, it is in memory."""
 
     def __init__(self, path: Path | None, schema: str) -> None:
         self._path = str(path) if path is not None else ":memory:"
-        with self._translate_errors():
+        with self._translate_sqlite_errors():
             self._database = connect_exclusively(self._path, self)
             self._database.executescript(schema)
 
@@ -25,7 +25,7 @@ class StateFile:
         self._database.close()
 
     @contextmanager
-    def _translate_errors(self) -> Iterator[None]:
+    def _translate_sqlite_errors(self) -> Iterator[None]:
         """Convert SQLite errors to StoreError."""
         try:
             yield
@@ -36,7 +36,7 @@ class StateFile:
     @contextmanager
     def _transaction(self, synchronous: str) -> Iterator[None]:
         try:
-            with self._translate_errors():
+            with self._translate_sqlite_errors():
                 self._database.execute(f"PRAGMA synchronous = {synchronous}")
                 self._database.execute("BEGIN IMMEDIATE")
                 yield

@@ -13,28 +13,33 @@ from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import ConfigError, MalformedRequest, ProfileError
 from triplewire.broker.model import Update
 from triplewire.broker.namespaces import XSD
-from triplewire.jsap.forced_bindings import suggest_names
+from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import expand_iri
 
 from . import senml
 from .message import InputMessage
-from .paths import PathContext, ValuePath, compile_binding, compile_each
-from .times import TimeReader
+from .paths import (
+    MessagePathContext,
+    MessageValuePath,
+    compile_json_elements_path,
+    compile_variable_value_path,
+)
+from .times import MessageTimestampParser
 
-_TIME_TYPES = {XSD + "dateTime", XSD + "dateTimeStamp"}
-_NUMBER = re.compile(r"\s*[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,3})?\s*", re.ASCII)
-_MAX_EXPONENT = 400  # beyond any double; writing out 1e999999999 would take a gigabyte
+_DATETIME_XSD_DATATYPES = {XSD + "dateTime", XSD + "dateTimeStamp"}
+_NUMBER_PATTERN = re.compile(r"\s*[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,3})?\s*", re.ASCII)
+_MAX_DECIMAL_EXPONENT = 400  # beyond any double; writing out 1e999999999 would take a gigabyte
 
 
-class MessageConversion(NamedTuple):
-    """The instances of the update that a message yields, and the number of its skipped elements."""
+class MessageConversionResult(NamedTuple):
+    """The SPARQL updates built from one message, and the number of its JSON elements that were skipped."""
 
     updates: Sequence[Update]
-    skipped: int = 0
+    skipped_element_count: int = 0
 
 
-class UpdateMapper:
+class MessageToUpdateConverter:
     """A converter from messages to updates, which fills the forced bindings of a JSAP update with values from the message.
 
     A variable without an entry in `bindings` takes the JSON member of the same name. With `each`, the update is
@@ -47,97 +52,110 @@ class UpdateMapper:
         Raises:
             ConfigError: If the update does not exist, or a setting can never apply to a message.
         """
-        self._profile = _load_profile(path, config)
+        self._jsap_profile = _load_jsap_profile(path, config)
         self._config = config
-        self._variables = self._profile.updates[config.id].forced_bindings
-        self._datatypes = {
-            name: expand_iri(variable.datatype, self._profile.namespaces)
-            for name, variable in self._variables.items()
+        self._update_variables = self._jsap_profile.updates[config.id].forced_bindings
+        self._datatypes_by_variable = {
+            name: expand_iri(variable.datatype, self._jsap_profile.namespaces)
+            for name, variable in self._update_variables.items()
             if variable.datatype
         }
         each = config.each or ("$body" if config.format == "senml" else "")
         try:
-            self._find_elements = compile_each(each) if each else None
+            self._find_json_elements = compile_json_elements_path(each) if each else None
         except ValueError as error:
             raise ConfigError(f"{path}.each = {each!r}: {error}") from error
-        self._value_paths = {name: self._compile_binding_path(path, name) for name in self._variables}
-        self._needs_json = bool(each) or any(compiled.needs_json for compiled in self._value_paths.values())
-        self._time_reader = TimeReader(path, config)
-        if (config.times or config.zone) and _TIME_TYPES.isdisjoint(self._datatypes.values()):
+        self._value_paths_by_variable = {
+            name: self._compile_variable_value_path(path, name) for name in self._update_variables
+        }
+        self._needs_parsed_json_body = bool(each) or any(
+            compiled.needs_parsed_json_body for compiled in self._value_paths_by_variable.values()
+        )
+        self._timestamp_parser = MessageTimestampParser(path, config)
+        if (config.times or config.zone) and _DATETIME_XSD_DATATYPES.isdisjoint(
+            self._datatypes_by_variable.values()
+        ):
             raise ConfigError(
                 f"{path}: times and zone apply to forced bindings of the datatype xsd:dateTime, and {config.id} has none"
             )
 
-    def convert(self, message: InputMessage) -> MessageConversion:
-        """Instantiate the update for a message.
+    def convert(self, message: InputMessage) -> MessageConversionResult:
+        """Build the SPARQL updates for a message by filling the configured update's variables with its values.
 
         Raises:
             MalformedRequest: If a value is missing or invalid.
         """
-        if message.is_retained and not self._config.retained:
-            return MessageConversion([], skipped=1)
-        document, json_error = _parse_json(message.body) if self._needs_json else (None, "")
+        if message.is_mqtt_retained and not self._config.retained:
+            return MessageConversionResult([], skipped_element_count=1)
+        document, json_error = _parse_json(message.body) if self._needs_parsed_json_body else (None, "")
         try:
-            if self._find_elements is not None:
-                return self._convert_elements(message, document, self._find_elements(document))
-            values = self._read_values(PathContext(message, document, document))
-            return MessageConversion([self._profile.update(self._config.id, values)])
+            if self._find_json_elements is not None:
+                return self._convert_each_json_element(message, document, self._find_json_elements(document))
+            values = self._extract_variable_values(MessagePathContext(message, document, document))
+            return MessageConversionResult([self._jsap_profile.update(self._config.id, values)])
         except (ProfileError, ValueError) as error:
             raise MalformedRequest(f"{error}{json_error}") from error
 
-    def _compile_binding_path(self, path: str, name: str) -> ValuePath:
+    def _compile_variable_value_path(self, path: str, name: str) -> MessageValuePath:
         source = self._config.bindings.get(name, name)
         address = TopicAddress.parse(self._config.url) if self._config.url else None
         try:
-            return compile_binding(source, address, has_elements=self._find_elements is not None)
+            return compile_variable_value_path(
+                source, address, has_elements=self._find_json_elements is not None
+            )
         except ValueError as error:
             raise ConfigError(f"{path}.bindings.{name} = {source!r}: {error}") from error
 
-    def _convert_elements(
+    def _convert_each_json_element(
         self, message: InputMessage, document: Any, elements: Sequence[tuple[str | int, Any]]
-    ) -> MessageConversion:
+    ) -> MessageConversionResult:
         if len(elements) > self._config.elements:
             raise ValueError(
                 f"the message has {len(elements)} elements, and the setting elements allows {self._config.elements}"
             )
         if self._config.format == "senml":
-            elements = list(enumerate(senml.resolve((record for _, record in elements), message.time)))
-        required = [name for name, variable in self._variables.items() if variable.is_required]
+            elements = list(
+                enumerate(senml.resolve_senml_records((record for _, record in elements), message.timestamp))
+            )
+        required = [name for name, variable in self._update_variables.items() if variable.is_required]
         updates, missing = [], None
         for name, element in elements:
             try:
-                values = self._read_values(PathContext(message, document, element, name))
+                values = self._extract_variable_values(MessagePathContext(message, document, element, name))
                 if absent := [variable for variable in required if values[variable] is None]:
                     missing = absent[0]
                 else:
-                    updates.append(self._profile.update(self._config.id, values))
+                    updates.append(self._jsap_profile.update(self._config.id, values))
             except (ProfileError, ValueError) as error:
                 raise ValueError(f"element {name!r:.50}: {error}") from error
         if not updates and missing is not None:
             raise ValueError(f"no element has all values; ?{missing} needs a value")
-        return MessageConversion(updates, len(elements) - len(updates))
+        return MessageConversionResult(updates, len(elements) - len(updates))
 
-    def _read_values(self, context: PathContext) -> dict[str, object]:
-        """Find the value of each variable. None selects the variable's default."""
+    def _extract_variable_values(self, context: MessagePathContext) -> dict[str, object]:
+        """Extract the value of each variable of the SPARQL update from a message.
+
+        A variable that has no value in the message maps to None, which makes the update use its default.
+        """
         values = {}
-        for name, path in self._value_paths.items():
+        for name, path in self._value_paths_by_variable.items():
             try:
                 values[name] = self._coerce_to_datatype(
-                    path.find(context), self._datatypes.get(name), context.message
+                    path.extract_value(context), self._datatypes_by_variable.get(name), context.message
                 )
             except ValueError as error:
                 raise ValueError(f"?{name}: {error}") from error
         return values
 
     def _coerce_to_datatype(self, value: object, datatype: str | None, message: InputMessage) -> object:
-        if datatype in _TIME_TYPES:
-            return self._time_reader.read(value, message.time)
-        if datatype == XSD + "decimal" and isinstance(value, str) and _NUMBER.fullmatch(value):
+        if datatype in _DATETIME_XSD_DATATYPES:
+            return self._timestamp_parser.convert_timestamp(value, message.timestamp)
+        if datatype == XSD + "decimal" and isinstance(value, str) and _NUMBER_PATTERN.fullmatch(value):
             return Decimal(value)  # like a JSON number, it may have an exponent or too many digits
         return value
 
 
-def _load_profile(path: str, config: InputConfig) -> Profile:
+def _load_jsap_profile(path: str, config: InputConfig) -> Profile:
     """Load the profile, and check that it has the update and the variables that the settings name."""
     try:
         profile = Profile.load(config.jsap)
@@ -146,13 +164,13 @@ def _load_profile(path: str, config: InputConfig) -> Profile:
     updates = profile.updates
     if config.id not in updates:
         raise ConfigError(
-            f"{path}.id: there is no {config.id!r} among the updates{suggest_names(config.id, updates)}"
+            f"{path}.id: there is no {config.id!r} among the updates{format_similar_or_all_names_hint(config.id, updates)}"
         )
     variables = updates[config.id].forced_bindings
     for name in config.bindings:
         if name not in variables:
             raise ConfigError(
-                f"{path}.bindings: {config.id} has no forced binding {name!r}{suggest_names(name, variables)}"
+                f"{path}.bindings: {config.id} has no forced binding {name!r}{format_similar_or_all_names_hint(name, variables)}"
             )
     return profile
 
@@ -171,6 +189,6 @@ def _parse_decimal(text: str) -> Decimal:
         number = Decimal(text)
     except ArithmeticError:
         number = None
-    if number is None or abs(number.adjusted()) > _MAX_EXPONENT:
+    if number is None or abs(number.adjusted()) > _MAX_DECIMAL_EXPONENT:
         raise ValueError(f"the number {text:.50} is out of range")
     return number

@@ -15,12 +15,12 @@ from triplewire.broker.errors import ConfigError
 log = logging.getLogger("triplewire.gates.connectors")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_MAX_EPOCH_S = 7_258_118_400  # the year 2200
+_MAX_PLAUSIBLE_UNIX_TIME_S = 7_258_118_400  # the year 2200
 _UNITS_PER_SECOND = {"epoch_s": 1, "epoch_ms": 10**3, "epoch_us": 10**6, "epoch_ns": 10**9}
-_NUMBER = re.compile(r"-?[0-9]{1,30}(\.[0-9]{1,30})?")
+_NUMBER_PATTERN = re.compile(r"-?[0-9]{1,30}(\.[0-9]{1,30})?")
 _ISO_DATETIME = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}.*")
-_XSD_WITH_ZONE = re.compile(r".{10}T..:..:[0-9.]+(Z|[+-]..:..)")
-_PATTERN_TOKEN = re.compile(r"'([^']*)'|([A-Za-z])\2*|.", re.DOTALL)
+_XSD_DATETIME_WITH_ZONE_PATTERN = re.compile(r".{10}T..:..:[0-9.]+(Z|[+-]..:..)")
+_DATE_FORMAT_TOKEN_PATTERN = re.compile(r"'([^']*)'|([A-Za-z])\2*|.", re.DOTALL)
 # The letters of date patterns, as in the mappings of `triplewire history`, and their directives for strptime.
 _STRPTIME_DIRECTIVES = {
     "yyyy": "%Y",
@@ -48,7 +48,7 @@ _STRPTIME_DIRECTIVES = {
 }
 
 
-class TimeReader:
+class MessageTimestampParser:
     """A converter for the values of xsd:dateTime variables."""
 
     def __init__(self, path: str, config: InputConfig) -> None:
@@ -57,20 +57,22 @@ class TimeReader:
         Raises:
             ConfigError: If a format or the zone is unknown.
         """
-        self._settings_path = path
-        self._epoch_units = [name for name in config.times if name in _UNITS_PER_SECOND]
-        self._patterns = [
-            _compile_pattern(path, name) for name in config.times if name not in self._epoch_units
+        self._config_section_name = path
+        self._accepted_unix_time_units = [name for name in config.times if name in _UNITS_PER_SECOND]
+        self._strptime_formats = [
+            _translate_date_format_to_strptime(path, name)
+            for name in config.times
+            if name not in self._accepted_unix_time_units
         ]
-        self._has_warned = False
+        self._has_warned_of_missing_zone = False
         try:
-            self._zone = ZoneInfo(config.zone) if config.zone else None
+            self._default_time_zone = ZoneInfo(config.zone) if config.zone else None
         except (ZoneInfoNotFoundError, ValueError, OSError) as error:
             raise ConfigError(
                 f"{path}.zone = {config.zone!r} is not a time zone such as Europe/Berlin or UTC"
             ) from error
 
-    def read(self, value: object, received_at: datetime | None) -> object:
+    def convert_timestamp(self, value: object, received_at: datetime | None) -> object:
         """Convert a time. A value in no known format is returned unchanged, for the datatype's own check.
 
         Raises:
@@ -78,68 +80,75 @@ class TimeReader:
         """
         if isinstance(value, str):
             text = value.strip()
-            if (parsed := self._parse(text)) is not None:
-                return parsed if parsed.tzinfo else self._localize(parsed, received_at)
-            return self._read_epoch(Decimal(text)) if _NUMBER.fullmatch(text) else value
+            if (parsed := self._parse_datetime_text(text)) is not None:
+                return parsed if parsed.tzinfo else self._apply_configured_time_zone(parsed, received_at)
+            return self._convert_unix_time(Decimal(text)) if _NUMBER_PATTERN.fullmatch(text) else value
         if isinstance(value, int | Decimal) and not isinstance(value, bool):
-            return self._read_epoch(Decimal(value))
+            return self._convert_unix_time(Decimal(value))
         return value
 
-    def _parse(self, text: str) -> datetime | None:
-        for pattern in self._patterns:
+    def _parse_datetime_text(self, text: str) -> datetime | None:
+        for pattern in self._strptime_formats:
             with contextlib.suppress(ValueError):
                 return datetime.strptime(text, pattern)  # noqa: DTZ007 - `read` adds the zone
         # A complete xsd:dateTime stays as it is, which preserves nanoseconds.
-        if _ISO_DATETIME.fullmatch(text) and not _XSD_WITH_ZONE.fullmatch(text):
+        if _ISO_DATETIME.fullmatch(text) and not _XSD_DATETIME_WITH_ZONE_PATTERN.fullmatch(text):
             with contextlib.suppress(ValueError):
                 return datetime.fromisoformat(text)
         return None
 
-    def _read_epoch(self, number: Decimal) -> str:
-        plausible = [unit for unit, scale in _UNITS_PER_SECOND.items() if 0 <= number < _MAX_EPOCH_S * scale]
-        for unit in self._epoch_units:
+    def _convert_unix_time(self, number: Decimal) -> str:
+        plausible = [
+            unit
+            for unit, scale in _UNITS_PER_SECOND.items()
+            if 0 <= number < _MAX_PLAUSIBLE_UNIX_TIME_S * scale
+        ]
+        for unit in self._accepted_unix_time_units:
             if unit in plausible:
-                return format_epoch(number / _UNITS_PER_SECOND[unit])
+                return format_unix_time_as_xsd_datetime(number / _UNITS_PER_SECOND[unit])
         problem = (
-            f"a time from 1970 to 2200 in {' or '.join(self._epoch_units)}"
-            if self._epoch_units
+            f"a time from 1970 to 2200 in {' or '.join(self._accepted_unix_time_units)}"
+            if self._accepted_unix_time_units
             else "an xsd:dateTime"
         )
         hint = f'; try times = "{plausible[0]}"' if plausible else ""
         raise ValueError(f"{number} is not {problem}{hint}")
 
-    def _localize(self, local: datetime, received_at: datetime | None) -> datetime:
-        if self._zone is None:
-            if not self._has_warned:
-                self._has_warned = True
+    def _apply_configured_time_zone(self, local: datetime, received_at: datetime | None) -> datetime:
+        if self._default_time_zone is None:
+            if not self._has_warned_of_missing_zone:
+                self._has_warned_of_missing_zone = True
                 log.warning(
-                    "times without a zone do not compare well with NOW(): set %s.zone", self._settings_path
+                    "times without a zone do not compare well with NOW(): set %s.zone",
+                    self._config_section_name,
                 )
             return local
-        first, second = (local.replace(tzinfo=self._zone, fold=fold).astimezone(UTC) for fold in (0, 1))
+        first, second = (
+            local.replace(tzinfo=self._default_time_zone, fold=fold).astimezone(UTC) for fold in (0, 1)
+        )
         if first > second:
-            raise ValueError(f"{local.isoformat()} does not exist in {self._zone.key}")
+            raise ValueError(f"{local.isoformat()} does not exist in {self._default_time_zone.key}")
         # When summer time ends, one hour occurs twice.
         if received_at is not None and abs(second - received_at) < abs(first - received_at):
             return second
         return first
 
 
-def format_epoch(seconds: Decimal) -> str:
+def format_unix_time_as_xsd_datetime(seconds: Decimal) -> str:
     """Format seconds since 1970 as an xsd:dateTime in UTC, with up to nine decimals."""
     whole_seconds, nanoseconds = divmod(int(seconds * 10**9), 10**9)
     fraction = f".{nanoseconds:09}".rstrip("0").rstrip(".")
     return f"{_EPOCH + timedelta(seconds=whole_seconds):%Y-%m-%dT%H:%M:%S}{fraction}Z"
 
 
-def _compile_pattern(path: str, pattern: str) -> str:
+def _translate_date_format_to_strptime(path: str, pattern: str) -> str:
     """Translate a date pattern such as `dd.MM.yyyy HH:mm` for strptime."""
     error = ConfigError(
         f"{path}.times: {pattern!r} is neither one of {', '.join(_UNITS_PER_SECOND)} nor a pattern with year, "
         "month and day, such as dd.MM.yyyy HH:mm:ss"
     )
     parts, directives = [], []
-    for token in _PATTERN_TOKEN.finditer(pattern):
+    for token in _DATE_FORMAT_TOKEN_PATTERN.finditer(pattern):
         if token[2] is None:
             parts.append((token[0] if token[1] is None else token[1]).replace("%", "%%"))
         elif token[0] in _STRPTIME_DIRECTIVES and _STRPTIME_DIRECTIVES[token[0]] not in directives:

@@ -18,23 +18,23 @@ import httpx
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
 
-from .body import BodyTemplate
+from .body import WebhookBodyTemplate
 from .events import OutputEvent
-from .sink import ReceiverGone, Rejected, TooLarge, Undelivered
+from .sink import EventDeliveryError, EventRejectedError, EventTooLargeError, ReceiverPermanentlyGoneError
 from .tls import create_tls_context
 
 # Statuses that object to one request. Others, such as 401 and 404, apply to all requests until someone fixes the cause.
-_REJECTION_STATUSES = {400, 422, 431}
-_KEY_PREFIX = "whsec_"
-_MIN_KEY_BYTES = 24  # required by Standard Webhooks
-_MAX_EXCERPT_BYTES = 200  # of a response body that is quoted in an error message
+_EVENT_REJECTED_HTTP_STATUSES = {400, 422, 431}
+_SIGNING_KEY_PREFIX = "whsec_"
+_MIN_SIGNING_KEY_BYTES = 24  # required by Standard Webhooks
+_MAX_RESPONSE_EXCERPT_BYTES = 200  # of a response body that is quoted in an error message
 _MAX_RESPONSE_BYTES = 64 * 1024  # the connection is closed instead of reading a longer body
 # Printable ASCII characters that the HTTP binding of CloudEvents does not percent-encode (3.1.3.2).
 _UNESCAPED_HEADER_CHARACTERS = "!#$&'()*+,-./:;<=>?@[\\]^_`{|}~"
 
 
-class Webhook:
-    """A sink that posts events to one URL, one at a time. `variables` has the names that its body templates use."""
+class WebhookSink:
+    """A sink that posts events to one URL, one at a time. `template_variable_names` has the names that its body templates use."""
 
     max_batch_size = 1
 
@@ -44,16 +44,18 @@ class Webhook:
         Raises:
             ConfigError: If a template or a file that the settings name cannot be used.
         """
-        self._event_source = source
+        self._cloud_event_source = source
         self._url = httpx.URL(config.url)
         self._signing_key = read_signing_key(f"{path}.secret", config.secret) if config.secret else b""
         self._timeout_s = config.timeout_s
-        self._templates = {
-            name: BodyTemplate(f"{path}.{name}", text, config.content_type)
+        self._body_templates = {
+            name: WebhookBodyTemplate(f"{path}.{name}", text, config.content_type)
             for name, text in (("body", config.body), ("body_removed", config.body_removed))
             if text
         }
-        self.variables = {name for template in self._templates.values() for name in template.variables}
+        self.template_variable_names = {
+            name for template in self._body_templates.values() for name in template.variables
+        }
         self._http_client = httpx.AsyncClient(
             timeout=config.timeout_s,
             verify=create_tls_context(path, config),
@@ -63,7 +65,7 @@ class Webhook:
     async def send(self, events: Sequence[OutputEvent]) -> None:
         """Post each event in order, with a body template if one is configured."""
         for event in events:
-            body = self._render(event) if self._templates else event.body
+            body = self._render_body_template(event) if self._body_templates else event.body
             if body is not None:
                 await self._post(event, body)
 
@@ -71,12 +73,12 @@ class Webhook:
         """Close the HTTP client."""
         await self._http_client.aclose()
 
-    def _render(self, event: OutputEvent) -> bytes | None:
+    def _render_body_template(self, event: OutputEvent) -> bytes | None:
         """Fill the template for the row of an event. Return None if no template applies."""
-        _, removed, added = event.parse_rows()
+        _, removed, added = event.parse_added_and_removed_rows()
         if len(removed) + len(added) > 1:  # it was queued before the templates were configured
-            raise TooLarge("a template takes one row", event, max_bytes=0)
-        template = self._templates.get("body" if added else "body_removed")
+            raise EventTooLargeError("a template takes one row", event, max_bytes=0)
+        template = self._body_templates.get("body" if added else "body_removed")
         rows = added or removed
         return template.render(rows[0]) if template is not None and rows else None
 
@@ -84,7 +86,7 @@ class Webhook:
         headers = {
             **{
                 f"ce-{name}": quote(value, _UNESCAPED_HEADER_CHARACTERS)
-                for name, value in event.attributes(self._event_source).items()
+                for name, value in event.build_cloud_event_attributes(self._cloud_event_source).items()
             },
             **build_signature_headers(self._signing_key, event._replace(body=body), int(time.time())),
         }
@@ -93,25 +95,27 @@ class Webhook:
                 asyncio.timeout(self._timeout_s),
                 self._http_client.stream("POST", self._url, content=body, headers=headers) as response,
             ):
-                excerpt = await _read_excerpt(response)
+                excerpt = await _read_response_excerpt(response)
         except (httpx.HTTPError, TimeoutError) as error:
             # Some servers close the connection in the middle of a body that is too large.
             was_cut_off = isinstance(error, httpx.ReadError | httpx.WriteError | httpx.RemoteProtocolError)
             reason = f"{self._url.host} can't be reached: {str(error) or type(error).__name__}"
-            raise Undelivered(reason, event=event, may_be_too_large=was_cut_off) from error
+            raise EventDeliveryError(reason, event=event, may_be_too_large=was_cut_off) from error
         if not response.is_success:
             reason = f"{self._url.host} answered {response.status_code} {excerpt}".rstrip()
             raise _build_response_error(response, reason, event)
 
 
-def _build_response_error(response: httpx.Response, reason: str, event: OutputEvent) -> Undelivered:
+def _build_response_error(response: httpx.Response, reason: str, event: OutputEvent) -> EventDeliveryError:
     retry_after_s = _parse_retry_after(response.headers.get("retry-after", ""))
     if response.status_code == HTTPStatus.GONE:
-        return ReceiverGone(reason)
+        return ReceiverPermanentlyGoneError(reason)
     # With Retry-After, 413 is temporary (RFC 9110, 15.5.14).
     if response.status_code == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and not retry_after_s:
-        return TooLarge(reason, event)
-    error_class = Rejected if response.status_code in _REJECTION_STATUSES else Undelivered
+        return EventTooLargeError(reason, event)
+    error_class = (
+        EventRejectedError if response.status_code in _EVENT_REJECTED_HTTP_STATUSES else EventDeliveryError
+    )
     return error_class(reason, retry_after_s, event=event, may_be_too_large=True)
 
 
@@ -122,13 +126,13 @@ def read_signing_key(path: str, file: str) -> bytes:
         ConfigError: The file is unreadable, or the key is malformed or too short.
     """
     try:
-        encoded_key = Path(file).read_text(encoding="utf-8").strip().removeprefix(_KEY_PREFIX)
+        encoded_key = Path(file).read_text(encoding="utf-8").strip().removeprefix(_SIGNING_KEY_PREFIX)
         key = base64.b64decode(encoded_key, validate=True)
     except (OSError, UnicodeDecodeError, binascii.Error) as error:
         raise ConfigError(f"{path} = {file!r}: {error}") from error
-    if len(key) < _MIN_KEY_BYTES:
+    if len(key) < _MIN_SIGNING_KEY_BYTES:
         raise ConfigError(
-            f"{path} = {file!r}: expected {_KEY_PREFIX} and {_MIN_KEY_BYTES} bytes or more in base64, as "
+            f"{path} = {file!r}: expected {_SIGNING_KEY_PREFIX} and {_MIN_SIGNING_KEY_BYTES} bytes or more in base64, as "
             "`openssl rand -base64 32` makes them"
         )
     return key
@@ -143,10 +147,10 @@ def build_signature_headers(key: bytes, event: OutputEvent, now: int) -> dict[st
     return headers
 
 
-async def _read_excerpt(response: httpx.Response) -> str:
+async def _read_response_excerpt(response: httpx.Response) -> str:
     excerpt, size = b"", 0
     async for chunk in response.aiter_raw():
-        excerpt = (excerpt + chunk)[:_MAX_EXCERPT_BYTES]
+        excerpt = (excerpt + chunk)[:_MAX_RESPONSE_EXCERPT_BYTES]
         size += len(chunk)
         if size > _MAX_RESPONSE_BYTES:
             break

@@ -3,29 +3,29 @@
 `HttpConnection` puts the following entries into `scope["extensions"]`. An application must work without any of them,
 because it may run under another ASGI server, for example in a test.
 
-`ABORT`: `abort() -> None`
+`ABORT_CONNECTION_EXTENSION`: `abort() -> None`
     Reset the connection. ASGI has no way to fail a response that has started, and a truncated response must not look
     complete.
 
-`RESERVE_BODY_BYTES`: `reserve(size: int) -> None`
+`RESERVE_BODY_BYTES_EXTENSION`: `reserve(size: int) -> None`
     Count `size` more bytes of the request body against `limits.bodies_bytes`, until the response is complete. Raises
     `TooManyRequests` if the limit is exceeded, and `ClientDisconnected` if the connection is closed.
 
-`DECODING_LOCK`: `asyncio.Lock`
+`BODY_DECODING_LOCK_EXTENSION`: `asyncio.Lock`
     A lock shared by all connections, held while a body is decompressed or percent-decoded chunk by chunk.
 
-`IS_BODY_COMPLETE`: `is_body_complete() -> bool`
+`IS_BODY_COMPLETE_EXTENSION`: `is_body_complete() -> bool`
     Return whether the entire request body has been received, in which case reading it needs no timeout.
 
-`SEND_COMPLETE_RESPONSE`: `send(response: EncodedResponse) -> bool`
+`SEND_COMPLETE_RESPONSE_EXTENSION`: `send(response: EncodedResponse) -> bool`
     Write the head and the body of a response in one system call. Returns False, having written nothing, if the
     application must send ASGI events instead.
 
-`DISABLE_CHUNKING`: `disable_chunking(size: int) -> None`
+`DISABLE_CHUNKING_EXTENSION`: `disable_chunking(size: int) -> None`
     Send the next `size` bytes of the response body without chunked encoding. Present only for HTTP/1.0, which has no
     chunks; the application calls it before every ASGI event.
 
-Two more keys are set directly in the scope: `COUNTED` by the fast path, and `router.ACCESS_KEY` by the router.
+Two more keys are set directly in the scope: `RATE_LIMIT_COUNTED_SCOPE_KEY` by the fast path, and `router.CLIENT_ACCESS_ASGI_KEY` by the router.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ Receive: TypeAlias = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send: TypeAlias = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 AsgiApplication: TypeAlias = Callable[[Any, Any, Any], Awaitable[None]]
 
-ABORT = "triplewire.abort"
-RESERVE_BODY_BYTES = "triplewire.hold"
-DECODING_LOCK = "triplewire.decoding_lock"
-IS_BODY_COMPLETE = "triplewire.is_body_complete"
-SEND_COMPLETE_RESPONSE = "triplewire.send_complete_response"
-DISABLE_CHUNKING = "triplewire.disable_chunking"
+ABORT_CONNECTION_EXTENSION = "triplewire.abort"
+RESERVE_BODY_BYTES_EXTENSION = "triplewire.hold"
+BODY_DECODING_LOCK_EXTENSION = "triplewire.decoding_lock"
+IS_BODY_COMPLETE_EXTENSION = "triplewire.is_body_complete"
+SEND_COMPLETE_RESPONSE_EXTENSION = "triplewire.send_complete_response"
+DISABLE_CHUNKING_EXTENSION = "triplewire.disable_chunking"
 
 # True if the fast path counted the request against the rate limits before it fell back to ASGI.
-COUNTED = "triplewire.counted"
+RATE_LIMIT_COUNTED_SCOPE_KEY = "triplewire.counted"
 
 
 def get_extension(scope: AsgiScope, name: str) -> Any:

@@ -9,19 +9,19 @@ from triplewire.broker.errors import TooManyRequests
 
 
 @dataclass(slots=True)
-class SharedBodyBudget:
+class RequestBodyMemoryBudget:
     """The memory budget that the bodies of all unfinished requests share.
 
     Attributes:
         max_bytes: Maximum total size of the bodies.
         reserved_bytes: Current total size of the bodies.
-        decoding_lock: Held while a body is decompressed or decoded in chunks. Other requests are served between
+        body_decoding_lock: Held while a body is decompressed or decoded in chunks. Other requests are served between
             the chunks of one body, but the chunks of many bodies would add up to a long delay.
     """
 
     max_bytes: int
     reserved_bytes: int = 0
-    decoding_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    body_decoding_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def reserve(self, size: int) -> None:
         """Reserve `size` more bytes. The reservation always succeeds if no bytes are reserved yet.

@@ -33,23 +33,25 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Failure
-from triplewire.broker.telemetry.logs import FAILURE
+from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 from triplewire.broker.wire.subscribe import encode_failure
 from triplewire.gates.quotas import Quotas
 
 from . import asgi
-from .body_budget import SharedBodyBudget
+from .body_budget import RequestBodyMemoryBudget
 from .request import ClientDisconnected
 from .response import EncodedResponse
 
 log = logging.getLogger("triplewire.gates.http")
 
-MAX_HEAD_BYTES = 256 * 1024
+MAX_REQUEST_HEAD_BYTES = 256 * 1024
 _MAX_URL_BYTES = 0xFFFF  # the limit of httptools' URL parser
-_NO_LINGER = struct.pack("ii", 1, 0)  # linger for 0 s: closing drops unsent data and resets the connection
+_SO_LINGER_RESET_ON_CLOSE = struct.pack(
+    "ii", 1, 0
+)  # linger for 0 s: closing drops unsent data and resets the connection
 
 # Opens a listening socket whose connections are served by the given protocol factory.
-OpenListener: TypeAlias = Callable[[Callable[[], asyncio.Protocol]], Awaitable[asyncio.Server]]
+ListenerOpener: TypeAlias = Callable[[Callable[[], asyncio.Protocol]], Awaitable[asyncio.Server]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,13 +61,13 @@ class ConnectionLimits:
     Attributes:
         header_timeout_s: Maximum time for the head of a request to arrive.
         max_connections: Maximum number of open connections.
-        body_budget: Limit on the total size of the request bodies in memory.
+        body_memory_budget: Limit on the total size of the request bodies in memory.
         quotas: Limits on the connections from one address, if there are any.
     """
 
     header_timeout_s: float
     max_connections: int
-    body_budget: SharedBodyBudget
+    body_memory_budget: RequestBodyMemoryBudget
     quotas: Quotas | None = None
 
 
@@ -79,15 +81,15 @@ class HttpConnection(HttpToolsProtocol):
         super().__init__(**uvicorn_arguments)
         self._limits = limits
         self._client_address: str | None = None
-        self._header_timer: asyncio.TimerHandle | None = None
-        self._head_bytes = 0
+        self._header_timeout_timer: asyncio.TimerHandle | None = None
+        self._received_header_bytes = 0
         self._reserved_body_bytes = 0
-        self._last_direct_response_at = 0.0
-        self._is_reading_head = False
+        self._last_fast_path_response_at = 0.0
+        self._is_reading_headers = False
         self._is_reading_body = False
         self._holds_socket_quota = False
-        self._is_rejected = False
-        self._is_lost = False
+        self._has_sent_rejection = False
+        self._is_connection_lost = False
 
     # Opening and closing
 
@@ -96,20 +98,22 @@ class HttpConnection(HttpToolsProtocol):
         super().connection_made(transport)
         self._client_address = self.client[0] if self.client else None
         if len(self.connections) > self._limits.max_connections:
-            self._reject(503, TooManyRequests.code, "too many connections (limits.sockets)")
+            self._reject_with_error_response(
+                503, TooManyRequests.code, "too many connections (limits.sockets)"
+            )
             transport.close()
             return
         try:
             self._acquire_socket_quota()
         except TooManyRequests as error:
-            self._reject(error.status, error.code, error.description)
+            self._reject_with_error_response(error.status, error.code, error.description)
             transport.close()
         else:
             self._start_header_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Release the timer, the request body and the quota of the closed connection."""
-        self._is_lost = True
+        self._is_connection_lost = True
         self._cancel_header_timer()
         self._release_body_bytes()
         self._release_socket_quota()
@@ -117,19 +121,19 @@ class HttpConnection(HttpToolsProtocol):
 
     def _acquire_socket_quota(self) -> None:
         if self._limits.quotas is not None:
-            self._limits.quotas.acquire("sockets", "", self._client_address)
+            self._limits.quotas.acquire_resource("sockets", "", self._client_address)
             self._holds_socket_quota = True
 
     def _release_socket_quota(self) -> None:
         if self._limits.quotas is not None and self._holds_socket_quota:
-            self._limits.quotas.release("sockets", "", self._client_address)
+            self._limits.quotas.release_resource("sockets", "", self._client_address)
         self._holds_socket_quota = False
 
     # Reading a request
 
     def data_received(self, data: bytes) -> None:
         """Parse bytes from the client, and reject the request if it is malformed."""
-        if self._is_rejected:
+        if self._has_sent_rejection:
             return
         try:
             self.parser.feed_data(data)
@@ -138,29 +142,29 @@ class HttpConnection(HttpToolsProtocol):
         except httptools.HttpParserCallbackError:
             if len(self.url) > _MAX_URL_BYTES:
                 description = f"the URL is over {_MAX_URL_BYTES} bytes; send a long query by POST"
-                self._reject(414, "too_large", description)
+                self._reject_with_error_response(414, "too_large", description)
             else:
-                self._reject(400, "bad_request", "the request's target is not a URL")
+                self._reject_with_error_response(400, "bad_request", "the request's target is not a URL")
         except httptools.HttpParserError as error:
-            self._reject(400, "bad_request", f"this is not an HTTP request: {error}")
+            self._reject_with_error_response(400, "bad_request", f"this is not an HTTP request: {error}")
         else:
-            if self._is_reading_head:
-                self._on_partial_head(len(data))
+            if self._is_reading_headers:
+                self._limit_incomplete_headers(len(data))
             elif self._is_reading_body:
                 self._on_partial_body()
 
     def on_message_begin(self) -> None:
         """Start a new request when its first byte is parsed."""
         super().on_message_begin()
-        self._is_reading_head = True
+        self._is_reading_headers = True
 
     def on_headers_complete(self) -> None:
         """Dispatch the request when its head is parsed."""
         is_upgrade = self.parser.should_upgrade()
         if is_upgrade and not self._should_upgrade():
             return  # `_handle_upgrade` parses the request again
-        self._is_reading_head, self._is_reading_body = False, not is_upgrade
-        self._head_bytes = 0
+        self._is_reading_headers, self._is_reading_body = False, not is_upgrade
+        self._received_header_bytes = 0
         self._cancel_header_timer()
         self._dispatch_request()
 
@@ -170,13 +174,15 @@ class HttpConnection(HttpToolsProtocol):
             self._is_reading_body = False
             super().on_message_complete()
 
-    def _on_partial_head(self, received_bytes: int) -> None:
+    def _limit_incomplete_headers(self, received_bytes: int) -> None:
         """Enforce the limits of time and size on a head that is still incomplete."""
         self._cancel_keep_alive_timer()
         self._start_header_timer()
-        self._head_bytes += received_bytes
-        if self._head_bytes > MAX_HEAD_BYTES:
-            self._reject(431, "too_large", f"the headers are over {MAX_HEAD_BYTES} bytes")
+        self._received_header_bytes += received_bytes
+        if self._received_header_bytes > MAX_REQUEST_HEAD_BYTES:
+            self._reject_with_error_response(
+                431, "too_large", f"the headers are over {MAX_REQUEST_HEAD_BYTES} bytes"
+            )
 
     def _on_partial_body(self) -> None:
         """Limit how long the client may keep sending a body after the application has responded."""
@@ -191,7 +197,7 @@ class HttpConnection(HttpToolsProtocol):
             self._release_socket_quota()  # the WebSocket gate counts the connection from now on
             self.handle_websocket_upgrade()
         elif method == b"CONNECT":
-            self._reject(400, "bad_request", "this is not a proxy")
+            self._reject_with_error_response(400, "bad_request", "this is not a proxy")
         else:
             # RFC 9110, 7.8: a server may ignore an upgrade, and Java's client asks for h2c. A parser that has seen the
             # Upgrade header does not read the body, so a new parser gets the request without that header.
@@ -201,16 +207,21 @@ class HttpConnection(HttpToolsProtocol):
             self.parser = httptools.HttpRequestParser(self)
             self.data_received(b"".join([*head, b"\r\n", unparsed]))
 
-    def _reject(self, status: int, code: str, description: str) -> None:
+    def _reject_with_error_response(self, status: int, code: str, description: str) -> None:
         """Send an error response and ignore all further input.
 
         The connection is only half closed, because closing it with unread input could reset it before the client has
         read the response. The header timer closes it later.
         """
         log.info(
-            "rejected a request from %s: %d %s: %s", self.client, status, code, description, extra=FAILURE
+            "rejected a request from %s: %d %s: %s",
+            self.client,
+            status,
+            code,
+            description,
+            extra=FAILED_REQUEST_LOG_EXTRA,
         )
-        self._is_rejected = True
+        self._has_sent_rejection = True
         body = encode_failure(Failure(code, status, description)).encode()
         head = "Content-Type: application/json\r\nConnection: close\r\n"
         head += f"Content-Length: {len(body)}\r\n" + ("Retry-After: 1\r\n" if status in {429, 503} else "")
@@ -222,13 +233,15 @@ class HttpConnection(HttpToolsProtocol):
             self.transport.close()
 
     def _start_header_timer(self) -> None:
-        if self._header_timer is None:
-            self._header_timer = self.loop.call_later(self._limits.header_timeout_s, self.transport.abort)
+        if self._header_timeout_timer is None:
+            self._header_timeout_timer = self.loop.call_later(
+                self._limits.header_timeout_s, self.transport.abort
+            )
 
     def _cancel_header_timer(self) -> None:
-        if self._header_timer is not None:
-            self._header_timer.cancel()
-            self._header_timer = None
+        if self._header_timeout_timer is not None:
+            self._header_timeout_timer.cancel()
+            self._header_timeout_timer = None
 
     def _cancel_keep_alive_timer(self) -> None:
         self._unset_keepalive_if_required()
@@ -237,23 +250,23 @@ class HttpConnection(HttpToolsProtocol):
 
     def _dispatch_request(self) -> None:
         """Decide how to serve the request whose head was just parsed. The fast path overrides this."""
-        self._start_application()
+        self._start_asgi_application()
 
-    def _start_application(self, *, is_counted: bool = False) -> None:
+    def _start_asgi_application(self, *, is_counted: bool = False) -> None:
         """Pass the current request to the ASGI application, with the extensions of `asgi.py` in its scope."""
         self._cancel_keep_alive_timer()
         super().on_headers_complete()
         extensions = {
-            asgi.ABORT: self._reset_connection,
-            asgi.RESERVE_BODY_BYTES: self._reserve_body_bytes,
-            asgi.DECODING_LOCK: self._limits.body_budget.decoding_lock,
-            asgi.IS_BODY_COMPLETE: partial(_is_body_complete, self.cycle),
-            asgi.SEND_COMPLETE_RESPONSE: partial(_send_complete_response, self.cycle),
+            asgi.ABORT_CONNECTION_EXTENSION: self._reset_connection,
+            asgi.RESERVE_BODY_BYTES_EXTENSION: self._reserve_body_bytes,
+            asgi.BODY_DECODING_LOCK_EXTENSION: self._limits.body_memory_budget.body_decoding_lock,
+            asgi.IS_BODY_COMPLETE_EXTENSION: partial(_is_body_complete, self.cycle),
+            asgi.SEND_COMPLETE_RESPONSE_EXTENSION: partial(_send_complete_response, self.cycle),
         }
         if self.scope["http_version"] == "1.0":
-            extensions[asgi.DISABLE_CHUNKING] = partial(_disable_chunking, self.cycle)
+            extensions[asgi.DISABLE_CHUNKING_EXTENSION] = partial(_disable_chunking, self.cycle)
         scope: Any = self.scope
-        scope["extensions"], scope[asgi.COUNTED] = extensions, is_counted
+        scope["extensions"], scope[asgi.RATE_LIMIT_COUNTED_SCOPE_KEY] = extensions, is_counted
 
     def on_response_complete(self) -> None:
         """Release the request body when the application has sent its response."""
@@ -261,33 +274,33 @@ class HttpConnection(HttpToolsProtocol):
         super().on_response_complete()
 
     def _reserve_body_bytes(self, size: int) -> None:
-        if self._is_lost:
+        if self._is_connection_lost:
             raise ClientDisconnected
-        self._limits.body_budget.reserve(size)
+        self._limits.body_memory_budget.reserve(size)
         self._reserved_body_bytes += size
 
     def _release_body_bytes(self) -> None:
-        self._limits.body_budget.reserved_bytes -= self._reserved_body_bytes
+        self._limits.body_memory_budget.reserved_bytes -= self._reserved_body_bytes
         self._reserved_body_bytes = 0
 
     def _reset_connection(self) -> None:
         """Abort with a TCP reset, because an HTTP/1.0 client takes a normal close for the end of the response."""
         client_socket = self.transport.get_extra_info("socket")
         if client_socket is not None:
-            client_socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
+            client_socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _SO_LINGER_RESET_ON_CLOSE)
         self.transport.abort()
 
     # Responding without the application. With these methods, `FastPathConnection` needs none of uvicorn's state.
 
-    def _is_busy(self) -> bool:
+    def _is_still_responding(self) -> bool:
         """Return whether an earlier response is unfinished or the write buffer is full."""
         return self.flow.write_paused or (self.cycle is not None and not self.cycle.response_complete)
 
-    def _expects_continue(self) -> bool:
+    def _expects_100_continue(self) -> bool:
         """Return whether the client waits for `100 Continue` before it sends the body of the current request."""
         return self.expect_100_continue
 
-    def _get_simple_request_scope(self) -> asgi.AsgiScope | None:
+    def _build_fast_path_asgi_scope(self) -> asgi.AsgiScope | None:
         """Return the method, path, query string and headers of the current request as a partial ASGI scope.
 
         Returns None unless the request is HTTP/1.1 with keep-alive, and its path needs no decoding.
@@ -313,7 +326,7 @@ class HttpConnection(HttpToolsProtocol):
         `_close_if_idle` checks the time of the last response.
         """
         self.transport.write(_serialize_response(response, self.server_state.default_headers))
-        self._last_direct_response_at = self.loop.time()
+        self._last_fast_path_response_at = self.loop.time()
         if self.timeout_keep_alive_task is None:
             self._start_keep_alive_timer(self.timeout_keep_alive)
 
@@ -333,7 +346,7 @@ class HttpConnection(HttpToolsProtocol):
         self._close_if_idle()
 
     def _close_if_idle(self) -> None:
-        remaining_s = self._last_direct_response_at + self.timeout_keep_alive - self.loop.time()
+        remaining_s = self._last_fast_path_response_at + self.timeout_keep_alive - self.loop.time()
         if remaining_s > 0:
             self._start_keep_alive_timer(remaining_s)
         else:
@@ -389,7 +402,7 @@ class HttpServer(uvicorn.Server):
         open_tls_listener: Opens the TLS port, if there is one. Both ports then share their limits and their shutdown.
     """
 
-    def __init__(self, config: uvicorn.Config, open_tls_listener: OpenListener | None = None) -> None:
+    def __init__(self, config: uvicorn.Config, open_tls_listener: ListenerOpener | None = None) -> None:
         super().__init__(config)
         self._open_tls_listener = open_tls_listener
         self._stop_requested = asyncio.Event()

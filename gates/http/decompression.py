@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from triplewire.broker.errors import MalformedRequest, UnsupportedMediaType
 
-MAX_CHUNK_BYTES = 256 * 1024
+MAX_DECOMPRESSED_CHUNK_BYTES = 256 * 1024
 _GZIP_WBITS = 16 + zlib.MAX_WBITS
 _WBITS_BY_CODING = {"gzip": _GZIP_WBITS, "x-gzip": _GZIP_WBITS, "deflate": zlib.MAX_WBITS}
 # A gzip file may consist of several members (RFC 1952, 2.2). Each takes time, even if it is empty.
@@ -32,49 +32,49 @@ class BodyDecompressor:
             raise UnsupportedMediaType(
                 f"Content-Encoding {coding:.100} is not supported: use gzip, deflate, or no coding"
             )
-        self._coding = name
+        self._content_encoding = name
         self._wbits = _WBITS_BY_CODING[name]
-        self._stream: zlib._Decompress | None = None
-        self._member_count = 0
+        self._zlib_decompressor: zlib._Decompress | None = None
+        self._gzip_member_count = 0
 
     def decompress(self, data: bytes) -> Iterator[bytes]:
-        """Decompress the next bytes of the body, and yield chunks of at most `MAX_CHUNK_BYTES`.
+        """Decompress the next bytes of the body, and yield chunks of at most `MAX_DECOMPRESSED_CHUNK_BYTES`.
 
         Raises:
             MalformedRequest: The data is not valid in the content coding.
         """
         chunk = b""
         # After a full chunk, zlib may hold more output even though it has consumed all input.
-        while data or (self._stream is not None and len(chunk) == MAX_CHUNK_BYTES):
-            stream = self._stream or self._start_member(data)
+        while data or (self._zlib_decompressor is not None and len(chunk) == MAX_DECOMPRESSED_CHUNK_BYTES):
+            stream = self._zlib_decompressor or self._start_gzip_member(data)
             try:
-                chunk = stream.decompress(data, MAX_CHUNK_BYTES)
+                chunk = stream.decompress(data, MAX_DECOMPRESSED_CHUNK_BYTES)
             except zlib.error as error:
-                raise MalformedRequest(f"the body is not {self._coding}: {error}") from error
+                raise MalformedRequest(f"the body is not {self._content_encoding}: {error}") from error
             data = stream.unused_data if stream.eof else stream.unconsumed_tail
             if stream.eof:
-                self._stream = None
+                self._zlib_decompressor = None
             yield chunk
 
     @staticmethod
-    def is_full_chunk(chunk: bytes) -> bool:
+    def is_max_size_chunk(chunk: bytes) -> bool:
         """Return whether `chunk` has the maximum size, which takes about 0.25 ms to produce and may be followed by more."""
-        return len(chunk) == MAX_CHUNK_BYTES
+        return len(chunk) == MAX_DECOMPRESSED_CHUNK_BYTES
 
-    def finish(self) -> None:
+    def check_not_truncated(self) -> None:
         """Check that the compressed data was complete. Raise MalformedRequest if it was truncated."""
-        if self._stream is not None or not self._member_count:
-            raise MalformedRequest(f"the body is not {self._coding}: it ends in the middle")
+        if self._zlib_decompressor is not None or not self._gzip_member_count:
+            raise MalformedRequest(f"the body is not {self._content_encoding}: it ends in the middle")
 
-    def _start_member(self, data: bytes) -> zlib._Decompress:
-        if self._member_count and self._wbits != _GZIP_WBITS:
-            raise MalformedRequest(f"the body is not {self._coding}: something follows its end")
-        if self._member_count == _MAX_GZIP_MEMBERS:
+    def _start_gzip_member(self, data: bytes) -> zlib._Decompress:
+        if self._gzip_member_count and self._wbits != _GZIP_WBITS:
+            raise MalformedRequest(f"the body is not {self._content_encoding}: something follows its end")
+        if self._gzip_member_count == _MAX_GZIP_MEMBERS:
             raise MalformedRequest(f"the body has more than {_MAX_GZIP_MEMBERS} gzip members")
-        self._member_count += 1
+        self._gzip_member_count += 1
         wbits = self._wbits
         # `deflate` means the zlib format, but some clients send a raw deflate stream (RFC 9110, 8.4.1.2).
         if wbits != _GZIP_WBITS and data[0] & 0x0F != zlib.DEFLATED:
             wbits = -zlib.MAX_WBITS
-        self._stream = zlib.decompressobj(wbits)
-        return self._stream
+        self._zlib_decompressor = zlib.decompressobj(wbits)
+        return self._zlib_decompressor

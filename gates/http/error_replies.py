@@ -6,15 +6,17 @@ import logging
 
 from triplewire.broker.errors import BrokerError, EngineError, StoreError
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.logs import FAILURE
+from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 
 from .request import HttpRequest
-from .response import GateReply, build_error_reply
+from .response import UnencodedHttpReply, build_error_reply
 
 log = logging.getLogger("triplewire.gates.http")
 
 
-def report_error(error: Exception, request: HttpRequest, sender: str | None) -> GateReply:
+def log_and_build_error_reply(
+    error: Exception, request: HttpRequest, sender: str | None
+) -> UnencodedHttpReply:
     """Log and count an exception, and return the error reply for the client.
 
     The details of an unexpected exception appear only in the log. `sender` is the client's ID or address.
@@ -29,7 +31,7 @@ def report_error(error: Exception, request: HttpRequest, sender: str | None) -> 
             public_error.status,
             public_error.code,
             public_error.description,
-            extra=FAILURE,
+            extra=FAILED_REQUEST_LOG_EXTRA,
         )
     elif isinstance(error, OSError):  # out of file descriptors or disk space; the system's message is enough
         public_error = StoreError(f"the system refused it: {error.strerror}")

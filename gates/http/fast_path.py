@@ -42,34 +42,34 @@ from functools import partial
 from typing import Any
 
 from .connection import ConnectionLimits, HttpConnection
-from .prepared import Declined, FastPathApplication, PendingResult, PreparedHandler
+from .prepared import FastPathApplication, FastPathRefusal, FastPathRequestHandler, PendingHttpResponse
 from .response import EncodedResponse
 
 _MAX_BODY_BYTES = 16 * 1024
-_MAX_CACHED_HEADS = 1024
+_MAX_CACHED_REQUEST_HEADS = 1024
 _MAX_CACHED_HEAD_BYTES = 2048
 _MAX_BODY_WAIT_S = 0.02
-_END_OF_HEAD = b"\r\n\r\n"
-_NOT_CACHED = None, 0
+_END_OF_HEADERS = b"\r\n\r\n"
+_HANDLER_CACHE_MISS = None, 0
 # The complete head of a POST with a Content-Length from 1 to 9999 and without an Expect header.
-_HEAD_OF_SHORT_POST = re.compile(
+_SHORT_POST_HEADERS_PATTERN = re.compile(
     rb"POST (?=(?:[^\r]++\r\n)+?content-length: *+[1-9][0-9]{0,3}\r\n)(?:(?!expect:)[^\r]++\r\n)++\r\n",
     re.IGNORECASE,
 )
 
 
 @dataclass(slots=True)
-class FastPath:
-    """The state of the fast path that all connections of one server share.
+class HttpFastPathState:
+    """The cache of request handlers that all connections of one server share, to serve requests without ASGI.
 
     Attributes:
-        application: Prepares the handlers.
-        cached_heads: The handler and the body length for each recently seen head.
+        asgi_application: Prepares the handlers.
+        handlers_by_request_head: The handler and the body length for each recently seen head.
         last_connection_id: The `id` of the connection that most recently sent a cached head.
     """
 
-    application: FastPathApplication
-    cached_heads: dict[bytes, tuple[PreparedHandler, int]] = field(default_factory=dict)
+    asgi_application: FastPathApplication
+    handlers_by_request_head: dict[bytes, tuple[FastPathRequestHandler, int]] = field(default_factory=dict)
     last_connection_id: int = 0
 
 
@@ -79,82 +79,90 @@ class FastPathConnection(HttpConnection):
     Give uvicorn `partial(FastPathConnection, fast_path, limits)` as its `http` setting.
     """
 
-    def __init__(self, fast_path: FastPath, limits: ConnectionLimits, **uvicorn_arguments: Any) -> None:
+    def __init__(
+        self, fast_path: HttpFastPathState, limits: ConnectionLimits, **uvicorn_arguments: Any
+    ) -> None:
         super().__init__(limits, **uvicorn_arguments)
-        self._fast_path = fast_path
+        self._shared_fast_path_state = fast_path
         # An unparsed head that waits for its body, and the timer that ends the wait.
-        self._held_head: tuple[bytes, asyncio.TimerHandle] | None = None
+        self._headers_awaiting_body: tuple[bytes, asyncio.TimerHandle] | None = None
         # The bytes that are being parsed, if they start with a new request.
-        self._request_bytes = b""
+        self._raw_request_being_parsed = b""
         # The body of the current request. None unless its ASGI call is being held back.
         self._body_chunks: list[bytes] | None = None
         # Set if a cached handler declined the current request, so that the handler is not called twice.
-        self._declined: Declined | None = None
+        self._cached_handler_refusal: FastPathRefusal | None = None
         self._deferred_response: EncodedResponse | None = None
         # Input that arrived while a response is pending. None unless a response is pending.
-        self._buffered_input: bytes | None = None
+        self._input_buffered_until_response: bytes | None = None
         self._is_shutting_down = False
 
     def data_received(self, data: bytes) -> None:
-        """Serve a request with a cached head, or pass the bytes to the parser."""
-        if self._is_rejected:
+        """Serve a request with a handler cached for its headers, or else pass the bytes to the HTTP parser."""
+        if self._has_sent_rejection:
             return
         if self._deferred_response is not None:
             self._write_deferred_response()
-        if self._buffered_input is not None:
-            self._buffered_input += data
+        if self._input_buffered_until_response is not None:
+            self._input_buffered_until_response += data
             self._pause_reading()
             return
-        starts_request = not (self._is_reading_head or self._is_reading_body)
-        if self._held_head is not None:
-            data = self._pop_held_head() + data
-        elif starts_request and data.endswith(_END_OF_HEAD) and self._try_to_hold_head(data):
+        starts_request = not (self._is_reading_headers or self._is_reading_body)
+        if self._headers_awaiting_body is not None:
+            data = self._pop_headers_awaiting_body() + data
+        elif starts_request and data.endswith(_END_OF_HEADERS) and self._try_to_wait_for_post_body(data):
             return
-        if not starts_request or not self._try_cached_head(data):
-            self._parse_input(data, starts_request=starts_request)
+        if not starts_request or not self._try_serve_with_cached_handler(data):
+            self._feed_http_parser(data, starts_request=starts_request)
 
     # Waiting for the body of a short POST
 
-    def _try_to_hold_head(self, data: bytes) -> bool:
+    def _try_to_wait_for_post_body(self, data: bytes) -> bool:
         """Hold `data` back if it is the head of a short POST without the body. Return whether it was held."""
-        if len(data) > _MAX_CACHED_HEAD_BYTES or not _HEAD_OF_SHORT_POST.fullmatch(data):
+        if len(data) > _MAX_CACHED_HEAD_BYTES or not _SHORT_POST_HEADERS_PATTERN.fullmatch(data):
             return False
         self._cancel_keep_alive_timer()
-        self._held_head = data, self.loop.call_later(_MAX_BODY_WAIT_S, self._parse_held_head)
+        self._headers_awaiting_body = (
+            data,
+            self.loop.call_later(_MAX_BODY_WAIT_S, self._parse_headers_without_body),
+        )
         return True
 
-    def _pop_held_head(self) -> bytes:
-        if self._held_head is None:
+    def _pop_headers_awaiting_body(self) -> bytes:
+        if self._headers_awaiting_body is None:
             return b""
-        (head, timer), self._held_head = self._held_head, None
+        (head, timer), self._headers_awaiting_body = self._headers_awaiting_body, None
         timer.cancel()
         return head
 
-    def _parse_held_head(self) -> None:
-        """Stop waiting for the body, and parse the head alone."""
-        if head := self._pop_held_head():
-            self._parse_input(head, starts_request=True)
+    def _parse_headers_without_body(self) -> None:
+        """Stop waiting for the body of a POST, and parse its request line and headers alone."""
+        if head := self._pop_headers_awaiting_body():
+            self._feed_http_parser(head, starts_request=True)
 
     # Route 1: a cached head
 
-    def _try_cached_head(self, data: bytes) -> bool:
-        """Serve `data` if it is exactly one request with a cached head. Return whether it was served."""
-        fast_path = self._fast_path
-        head, _, body = data.partition(_END_OF_HEAD)
-        handler, body_length = fast_path.cached_heads.get(head, _NOT_CACHED)
-        if handler is None or len(body) != body_length or self._is_busy():
+    def _try_serve_with_cached_handler(self, data: bytes) -> bool:
+        """Serve `data` if it is one request whose request line and headers have a cached handler.
+
+        Return whether the request was served.
+        """
+        fast_path = self._shared_fast_path_state
+        head, _, body = data.partition(_END_OF_HEADERS)
+        handler, body_length = fast_path.handlers_by_request_head.get(head, _HANDLER_CACHE_MISS)
+        if handler is None or len(body) != body_length or self._is_still_responding():
             return False
         is_only_client = fast_path.last_connection_id == id(self)
         fast_path.last_connection_id = id(self)
         response = handler(body, self._client_address, True)
-        if isinstance(response, Declined):
-            self._declined = response
+        if isinstance(response, FastPathRefusal):
+            self._cached_handler_refusal = response
             return False
-        if self._header_timer is not None:
+        if self._header_timeout_timer is not None:
             self._cancel_header_timer()
-        if isinstance(response, PendingResult):
-            self._buffered_input = b""
-            response.future.add_done_callback(partial(self._write_pending_response, response))
+        if isinstance(response, PendingHttpResponse):
+            self._input_buffered_until_response = b""
+            response.future.add_done_callback(partial(self._write_awaited_response, response))
         elif is_only_client:
             self._write_response(response)
         else:
@@ -167,10 +175,10 @@ class FastPathConnection(HttpConnection):
         if response is not None and not self.transport.is_closing():
             self._write_response(response)
 
-    def _write_pending_response(self, pending: PendingResult[EncodedResponse], _future: object) -> None:
+    def _write_awaited_response(self, pending: PendingHttpResponse[EncodedResponse], _future: object) -> None:
         """Write a response that has become ready, then process the input that arrived in the meantime."""
-        buffered_input, self._buffered_input = self._buffered_input, None
-        response = pending.get_result()
+        buffered_input, self._input_buffered_until_response = self._input_buffered_until_response, None
+        response = pending.get_response()
         if self.transport.is_closing():
             return
         if self._is_shutting_down:
@@ -186,19 +194,19 @@ class FastPathConnection(HttpConnection):
 
     # Route 2: a new head
 
-    def _parse_input(self, data: bytes, *, starts_request: bool) -> None:
-        self._request_bytes = data if starts_request else b""
+    def _feed_http_parser(self, data: bytes, *, starts_request: bool) -> None:
+        self._raw_request_being_parsed = data if starts_request else b""
         try:
             super().data_received(data)
         finally:
-            self._request_bytes = b""  # an idle connection retains no input
+            self._raw_request_being_parsed = b""  # an idle connection retains no input
 
     def _dispatch_request(self) -> None:
         """Hold the ASGI call back until it is known whether the body arrived with the head."""
-        if self._is_reading_body and not self._is_busy() and not self._expects_continue():
+        if self._is_reading_body and not self._is_still_responding() and not self._expects_100_continue():
             self._body_chunks = []
         else:
-            self._start_application()
+            self._start_asgi_application()
 
     def on_body(self, body: bytes) -> None:
         """Collect a chunk of the request body, or pass it to the application if that is already running."""
@@ -210,33 +218,42 @@ class FastPathConnection(HttpConnection):
     def on_message_complete(self) -> None:
         """Serve the complete request directly if possible, and otherwise fall back to the application."""
         if self._body_chunks is not None:
-            response = self._declined or self._call_new_handler(b"".join(self._body_chunks))
-            self._declined = None
-            if not isinstance(response, Declined):
+            response = self._cached_handler_refusal or self._create_and_call_request_handler(
+                b"".join(self._body_chunks)
+            )
+            self._cached_handler_refusal = None
+            if not isinstance(response, FastPathRefusal):
                 self._body_chunks, self._is_reading_body = None, False
                 self._write_response(response)
                 return
-            self._fall_back(is_counted=response is Declined.COUNTED)
+            self._fall_back_to_asgi(is_counted=response is FastPathRefusal.COUNTED_AGAINST_RATE_LIMIT)
         super().on_message_complete()
 
-    def _call_new_handler(self, body: bytes) -> EncodedResponse | Declined:
-        """Prepare a handler for the head that was just parsed, cache it, and call it with `body`."""
-        scope = self._get_simple_request_scope() if len(body) <= _MAX_BODY_BYTES else None
-        handler = None if scope is None else self._fast_path.application.prepare(scope)
+    def _create_and_call_request_handler(self, body: bytes) -> EncodedResponse | FastPathRefusal:
+        """Create and cache a handler for the request line and headers just parsed, and call it with `body`."""
+        scope = self._build_fast_path_asgi_scope() if len(body) <= _MAX_BODY_BYTES else None
+        handler = (
+            None
+            if scope is None
+            else self._shared_fast_path_state.asgi_application.create_fast_path_handler(scope)
+        )
         if handler is None:
-            return Declined.UNCOUNTED
-        self._cache_head(handler, len(body))
+            return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
+        self._cache_handler_for_request_head(handler, len(body))
         response = handler(body, self._client_address, False)
-        assert not isinstance(response, PendingResult), "the parser may have read the next request"
+        assert not isinstance(response, PendingHttpResponse), "the parser may have read the next request"
         return response
 
-    def _cache_head(self, handler: PreparedHandler, body_length: int) -> None:
-        """Cache the head of the current request, if the request has a body and arrived alone and in one piece."""
-        head, _, body = self._request_bytes.partition(_END_OF_HEAD)
+    def _cache_handler_for_request_head(self, handler: FastPathRequestHandler, body_length: int) -> None:
+        """Cache `handler` under the raw request line and headers of the current request.
+
+        This happens only if the request has a body, and arrived alone and in one piece.
+        """
+        head, _, body = self._raw_request_being_parsed.partition(_END_OF_HEADERS)
         if not body_length or len(body) != body_length or len(head) > _MAX_CACHED_HEAD_BYTES:
             return
-        cached_heads = self._fast_path.cached_heads
-        if len(cached_heads) >= _MAX_CACHED_HEADS:
+        cached_heads = self._shared_fast_path_state.handlers_by_request_head
+        if len(cached_heads) >= _MAX_CACHED_REQUEST_HEADS:
             cached_heads.clear()
         cached_heads[head] = handler, body_length
 
@@ -245,13 +262,13 @@ class FastPathConnection(HttpConnection):
     def _on_partial_body(self) -> None:
         """Fall back to the application, because the body did not arrive with the head."""
         if self._body_chunks is not None:
-            self._fall_back()
+            self._fall_back_to_asgi()
         super()._on_partial_body()
 
-    def _fall_back(self, *, is_counted: bool = False) -> None:
+    def _fall_back_to_asgi(self, *, is_counted: bool = False) -> None:
         """Start the ASGI call that was held back, and give it the part of the body that has arrived."""
         chunks, self._body_chunks = self._body_chunks, None
-        self._start_application(is_counted=is_counted)
+        self._start_asgi_application(is_counted=is_counted)
         for chunk in chunks or ():
             super().on_body(chunk)
 
@@ -262,18 +279,20 @@ class FastPathConnection(HttpConnection):
         self._write_deferred_response()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Discard the held head of the closed connection."""
-        self._pop_held_head()
+        """Discard the request headers that were still waiting for their body when the connection closed."""
+        self._pop_headers_awaiting_body()
         super().connection_lost(exc)
 
     def _close_if_idle(self) -> None:
         self._write_deferred_response()
-        if self._buffered_input is None:  # otherwise, writing the pending response starts the next timer
+        if (
+            self._input_buffered_until_response is None
+        ):  # otherwise, writing the pending response starts the next timer
             super()._close_if_idle()
 
     def _close_after_response(self) -> None:
         self._write_deferred_response()
-        self._parse_held_head()
-        if self._buffered_input is None:
+        self._parse_headers_without_body()
+        if self._input_buffered_until_response is None:
             super()._close_after_response()
         self._is_shutting_down = True

@@ -13,14 +13,14 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-from .prepared import PreparedHandler
+from .prepared import FastPathRequestHandler
 from .router import Router
 
 _QUOTED_STRING = r'"(?:[^"\\]|\\.)*"'
-_HOP = re.compile(rf'(?:[^,"]|{_QUOTED_STRING})+')
-_HOP_PARAMETER = re.compile(rf'\s*([A-Za-z]+)=({_QUOTED_STRING}|[^;,"\s]+)\s*(?:;|$)')
-_PATH_PREFIX = re.compile(r"(?:/[A-Za-z0-9._~-]+)+")
-_SCHEMES = frozenset({"http", "https"})
+_FORWARDED_HOP_PATTERN = re.compile(rf'(?:[^,"]|{_QUOTED_STRING})+')
+_FORWARDED_PARAMETER_PATTERN = re.compile(rf'\s*([A-Za-z]+)=({_QUOTED_STRING}|[^;,"\s]+)\s*(?:;|$)')
+_VALID_PATH_PREFIX_PATTERN = re.compile(r"(?:/[A-Za-z0-9._~-]+)+")
+_ALLOWED_URL_SCHEMES = frozenset({"http", "https"})
 
 
 class ProxyHeadersMiddleware:
@@ -34,16 +34,16 @@ class ProxyHeadersMiddleware:
     async def __call__(self, scope: dict[str, Any], receive: Any, send: Any) -> None:
         """Apply the headers of a trusted proxy to the scope, then call the application."""
         client = scope.get("client")
-        if client is not None and self._is_trusted(client[0]):
+        if client is not None and self._is_trusted_proxy(client[0]):
             self._apply_proxy_headers(scope)
         await self._application(scope, receive, send)
 
-    def prepare(self, scope: Any) -> PreparedHandler | None:
+    def create_fast_path_handler(self, scope: Any) -> FastPathRequestHandler | None:
         """Return the application's fast-path handler, wrapped to use the client address that a trusted proxy reports.
 
         Only the address matters, because responses on the fast path do not depend on the request's URL.
         """
-        handler = self._application.prepare(scope)
+        handler = self._application.create_fast_path_handler(scope)
         if handler is None:
             return None
         forwarded_scope = {"headers": scope["headers"]}
@@ -53,11 +53,11 @@ class ProxyHeadersMiddleware:
         forwarded_address = forwarded_scope["client"][0]
         return lambda body, address, wait_policy: handler(
             body,
-            forwarded_address if address is not None and self._is_trusted(address) else address,
+            forwarded_address if address is not None and self._is_trusted_proxy(address) else address,
             wait_policy,
         )
 
-    def _is_trusted(self, address: str) -> bool:
+    def _is_trusted_proxy(self, address: str) -> bool:
         try:
             ip_address = ipaddress.ip_address(address)
         except ValueError:
@@ -67,24 +67,24 @@ class ProxyHeadersMiddleware:
     def _apply_proxy_headers(self, scope: dict[str, Any]) -> None:
         headers = scope["headers"]
         prefix = _join_header_values(headers, b"x-forwarded-prefix").strip().rstrip("/")
-        if _PATH_PREFIX.fullmatch(prefix) is not None:
+        if _VALID_PATH_PREFIX_PATTERN.fullmatch(prefix) is not None:
             scope["root_path"] = prefix
         hops = _parse_forwarded_hops(_join_header_values(headers, b"forwarded")) or _parse_x_forwarded_hops(
             headers
         )
         for hop in reversed(hops):
-            if hop.get("proto", "").lower() in _SCHEMES:
+            if hop.get("proto", "").lower() in _ALLOWED_URL_SCHEMES:
                 scope["scheme"] = hop["proto"].lower()
             if host := hop.get("host"):
                 scope["headers"] = [
                     *((name, value) for name, value in scope["headers"] if name != b"host"),
                     (b"host", host.encode("latin-1", "replace")),
                 ]
-            address = _parse_node_address(hop.get("for", ""))
+            address = _parse_forwarded_ip_address(hop.get("for", ""))
             if address is None:
                 return
             scope["client"] = (address, 0)
-            if not self._is_trusted(address):
+            if not self._is_trusted_proxy(address):
                 return
 
 
@@ -94,8 +94,8 @@ def _join_header_values(headers: Iterable[tuple[bytes, bytes]], name: bytes) -> 
 
 def _parse_forwarded_hops(header: str) -> list[dict[str, str]]:
     return [
-        {name.lower(): value.strip('"') for name, value in _HOP_PARAMETER.findall(hop)}
-        for hop in _HOP.findall(header)
+        {name.lower(): value.strip('"') for name, value in _FORWARDED_PARAMETER_PATTERN.findall(hop)}
+        for hop in _FORWARDED_HOP_PATTERN.findall(header)
     ]
 
 
@@ -111,7 +111,7 @@ def _parse_x_forwarded_hops(headers: Iterable[tuple[bytes, bytes]]) -> list[dict
     return hops
 
 
-def _parse_node_address(node: str) -> str | None:
+def _parse_forwarded_ip_address(node: str) -> str | None:
     """Return the IP address of an RFC 7239 node without its port and brackets, or None if it is obfuscated or invalid."""
     address = node.partition("]")[0].removeprefix("[") if node.startswith("[") else node
     if address.count(":") == 1:

@@ -13,10 +13,10 @@ from urllib.parse import parse_qsl, unquote_to_bytes
 
 from triplewire.broker.errors import MalformedRequest
 
-DECODE_CHUNK_BYTES = 8 * 1024
-CHUNK_PAUSE_S = 0.001
-_ESCAPE_LENGTH = len(b"%XX")
-_MAX_FIELDS = 1000
+BODY_DECODE_CHUNK_BYTES = 8 * 1024
+PAUSE_BETWEEN_DECODED_CHUNKS_S = 0.001
+_PERCENT_ESCAPE_LENGTH = len(b"%XX")
+_MAX_PARAMETER_COUNT = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,11 @@ class UrlParameters:
         try:
             text = data.decode("utf-8")
             return cls(
-                tuple(parse_qsl(text, keep_blank_values=True, errors="strict", max_num_fields=_MAX_FIELDS))
+                tuple(
+                    parse_qsl(
+                        text, keep_blank_values=True, errors="strict", max_num_fields=_MAX_PARAMETER_COUNT
+                    )
+                )
             )
         except UnicodeDecodeError as error:
             raise MalformedRequest(f"the parameters of {source} are not UTF-8") from error
@@ -51,8 +55,8 @@ class UrlParameters:
         Raises:
             MalformedRequest: The parameters are not UTF-8, or there are too many.
         """
-        fields = data.split(b"&", _MAX_FIELDS)
-        if len(fields) > _MAX_FIELDS:
+        fields = data.split(b"&", _MAX_PARAMETER_COUNT)
+        if len(fields) > _MAX_PARAMETER_COUNT:
             raise _too_many_parameters_error(source)
         pairs = []
         try:
@@ -89,16 +93,16 @@ _NO_PARAMETERS = UrlParameters(())
 
 
 def _too_many_parameters_error(source: str) -> MalformedRequest:
-    return MalformedRequest(f"{source} has more than {_MAX_FIELDS} parameters")
+    return MalformedRequest(f"{source} has more than {_MAX_PARAMETER_COUNT} parameters")
 
 
 async def unquote_in_chunks(data: bytes) -> bytes:
     """Percent-decode the name or value of a form field, yielding to the event loop between chunks."""
-    end = _find_chunk_end(data, DECODE_CHUNK_BYTES)
+    end = _find_split_outside_percent_escape(data, BODY_DECODE_CHUNK_BYTES)
     chunks = [_unquote_chunk(data[:end])]
     while end < len(data):
-        await asyncio.sleep(CHUNK_PAUSE_S)
-        start, end = end, _find_chunk_end(data, end + DECODE_CHUNK_BYTES)
+        await asyncio.sleep(PAUSE_BETWEEN_DECODED_CHUNKS_S)
+        start, end = end, _find_split_outside_percent_escape(data, end + BODY_DECODE_CHUNK_BYTES)
         chunks.append(_unquote_chunk(data[start:end]))
     return b"".join(chunks)
 
@@ -107,7 +111,7 @@ def _unquote_chunk(chunk: bytes) -> bytes:
     return unquote_to_bytes(chunk.replace(b"+", b" "))
 
 
-def _find_chunk_end(data: bytes, end: int) -> int:
+def _find_split_outside_percent_escape(data: bytes, end: int) -> int:
     """Return `end`, or the start of the percent escape that a split at `end` would cut in two."""
-    escape_start = data.find(b"%", end - _ESCAPE_LENGTH + 1, end)
+    escape_start = data.find(b"%", end - _PERCENT_ESCAPE_LENGTH + 1, end)
     return end if escape_start < 0 else escape_start

@@ -18,64 +18,67 @@ from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
 
 from .asgi import AsgiScope
-from .error_replies import report_error
+from .error_replies import log_and_build_error_reply
 from .request import HttpRequest
-from .response import EncodedResponse, GateReply, encode_response
+from .response import EncodedResponse, UnencodedHttpReply, encode_response
 
 _T = TypeVar("_T")
 
 
-class PendingResult(NamedTuple, Generic[_T]):
-    """A response that is not ready yet. When `future` is done, `get_result` returns the response or raises an error."""
+class PendingHttpResponse(NamedTuple, Generic[_T]):
+    """A response that is not ready yet. When `future` is done, `get_response` returns the response or raises an error."""
 
     future: asyncio.Future[Any]
-    get_result: Callable[[], _T]
+    get_response: Callable[[], _T]
 
 
-class Declined(Enum):
-    """The result of a prepared handler that leaves the request to the general path, without having changed any data."""
+class FastPathRefusal(Enum):
+    """The result of a fast-path handler that changed no data and leaves the request to the ASGI application."""
 
-    UNCOUNTED = auto()
-    COUNTED = auto()  # the request was already counted against the rate limits
+    NOT_COUNTED_AGAINST_RATE_LIMIT = auto()
+    COUNTED_AGAINST_RATE_LIMIT = auto()  # the request was already counted against the rate limits
 
 
-class PreparedOperation(NamedTuple):
-    """A gate's operation for all requests that have the same head.
+class FastPathOperation(NamedTuple):
+    """A query or update operation that serves, without ASGI, all requests with the same URL and headers.
 
     Attributes:
-        scope: The scope that the client needs.
-        execute: Takes the request body, the client's access, and whether the request may be queued for the core
+        required_token_scope: The scope that the client needs.
+        execute_request_body: Takes the request body, the client's access, and whether the request may be queued for the core
             thread. Returns the reply, or None, without having changed any data, if the request needs the general path.
             Exceptions become error responses.
     """
 
-    scope: Scope
-    execute: Callable[[bytes, Access, bool], GateReply | PendingResult[GateReply] | None]
+    required_token_scope: Scope
+    execute_request_body: Callable[
+        [bytes, Access, bool], UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None
+    ]
 
 
 # Takes the request body, the client's address, and whether the request may be queued for the core thread.
-PreparedHandler: TypeAlias = (
-    "Callable[[bytes, str | None, bool], EncodedResponse | PendingResult[EncodedResponse] | Declined]"
-)
+FastPathRequestHandler: TypeAlias = "Callable[[bytes, str | None, bool], EncodedResponse | PendingHttpResponse[EncodedResponse] | FastPathRefusal]"
 
 
 class FastPathApplication(Protocol):
     """An ASGI application that can also serve some requests without an ASGI call."""
 
-    def prepare(self, scope: AsgiScope) -> PreparedHandler | None:
-        """Return a handler for requests with this method, URL and headers, or None if they need the general path.
+    def create_fast_path_handler(self, scope: AsgiScope) -> FastPathRequestHandler | None:
+        """Return a handler that serves requests with this method, URL and headers without ASGI, or else None.
 
         The handler is shared by all connections, so it must not depend on the client's address.
         """
 
 
-class PreparedHead:
-    """A request head with its prepared operation, to which it adds authorization, quotas and error responses."""
+class AuthorizingFastPathHandler:
+    """A handler for requests with the same URL and headers, which checks token and quotas before it runs them.
+
+    It also converts exceptions to error responses.
+    """
 
     def __init__(
         self,
         request: HttpRequest,
-        operation: PreparedOperation,
+        operation: FastPathOperation,
         route_scope: Scope | None,
         authority: Authority,
         quotas: Quotas,
@@ -86,58 +89,62 @@ class PreparedHead:
             Unauthorized: The Authorization header is malformed.
         """
         self._request = request
-        self._token = request.token() or ""
-        self._required_scopes = frozenset({operation.scope, route_scope or operation.scope})
-        self._execute = operation.execute
-        self._is_query = operation.scope is Scope.QUERY
-        self._authority = authority
+        self._bearer_token = request.bearer_token() or ""
+        self._required_token_scopes = frozenset(
+            {operation.required_token_scope, route_scope or operation.required_token_scope}
+        )
+        self._execute_request_body = operation.execute_request_body
+        self._is_sparql_query = operation.required_token_scope is Scope.QUERY
+        self._token_authority = authority
         self._quotas = quotas
 
-    def handle(
+    def serve_request(
         self, body: bytes, address: str | None, may_queue: bool
-    ) -> EncodedResponse | PendingResult[EncodedResponse] | Declined:
-        """Serve one request that has this head, or decline it."""
+    ) -> EncodedResponse | PendingHttpResponse[EncodedResponse] | FastPathRefusal:
+        """Authorize and execute one request body, or decline so that the ASGI application serves the request."""
         # Only cached tokens are accepted here, because verifying a new or missing token may take time.
-        access = self._authority.cached_access(self._token)
-        if access is None or not self._required_scopes <= access.scopes:
-            return Declined.UNCOUNTED
+        access = self._token_authority.get_cached_token_access(self._bearer_token)
+        if access is None or not self._required_token_scopes <= access.scopes:
+            return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
         try:
-            if access.client or self._quotas.has_address_limits:
+            if access.client_id or self._quotas.has_ip_address_limits:
                 reply = self._execute_within_quotas(body, access, address, may_queue)
             else:
-                reply = self._execute(body, access, may_queue)
+                reply = self._execute_request_body(body, access, may_queue)
         except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
-            reply = report_error(error, self._request, access.client or address)
+            reply = log_and_build_error_reply(error, self._request, access.client_id or address)
         if reply is None:
-            return Declined.COUNTED
-        if isinstance(reply, PendingResult):
-            return PendingResult(
-                reply.future, partial(self._encode_pending_reply, reply, access.client or address)
+            return FastPathRefusal.COUNTED_AGAINST_RATE_LIMIT
+        if isinstance(reply, PendingHttpResponse):
+            return PendingHttpResponse(
+                reply.future, partial(self._encode_pending_reply, reply, access.client_id or address)
             )
         return encode_response(self._request, reply)
 
     def _execute_within_quotas(
         self, body: bytes, access: Access, address: str | None, may_queue: bool
-    ) -> GateReply | PendingResult[GateReply] | None:
-        quotas, client = self._quotas, access.client
+    ) -> UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None:
+        quotas, client = self._quotas, access.client_id
         is_declined = False
         try:
             quotas.count_request("", address)
             quotas.count_request(client, None)
-            if self._is_query:
-                with quotas.hold("queries", client, address):
-                    reply = self._execute(body, access, may_queue)
+            if self._is_sparql_query:
+                with quotas.hold_resource("queries", client, address):
+                    reply = self._execute_request_body(body, access, may_queue)
             else:
-                reply = self._execute(body, access, may_queue)
+                reply = self._execute_request_body(body, access, may_queue)
             is_declined = reply is None
             return reply
         finally:
             if not is_declined:  # the general path counts the bytes of a declined request
-                quotas.count_bytes(client, address, len(body))
+                quotas.count_received_bytes(client, address, len(body))
 
-    def _encode_pending_reply(self, pending: PendingResult[GateReply], sender: str | None) -> EncodedResponse:
+    def _encode_pending_reply(
+        self, pending: PendingHttpResponse[UnencodedHttpReply], sender: str | None
+    ) -> EncodedResponse:
         try:
-            reply = pending.get_result()
+            reply = pending.get_response()
         except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
-            reply = report_error(error, self._request, sender)
+            reply = log_and_build_error_reply(error, self._request, sender)
         return encode_response(self._request, reply)

@@ -13,7 +13,7 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.config import HttpConfig, LimitsConfig
 from triplewire.broker.errors import DeadlineExceeded, MalformedRequest, RequestTooLarge, UnsupportedMediaType
-from triplewire.broker.rights import OPEN_ACCESS, Access
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access
 from triplewire.broker.sparql.long_texts import join_in_chunks
 from triplewire.broker.text_files import decode_text, detect_encoding
 from triplewire.broker.wire.media import bare_media_type, media_type_parameter
@@ -23,13 +23,13 @@ from triplewire.gates.quotas import QuotaResource, Quotas
 from . import asgi
 from .asgi import AsgiScope, Receive, Send, get_extension
 from .decompression import BodyDecompressor
-from .parameters import CHUNK_PAUSE_S, DECODE_CHUNK_BYTES, UrlParameters
+from .parameters import BODY_DECODE_CHUNK_BYTES, PAUSE_BETWEEN_DECODED_CHUNKS_S, UrlParameters
 
-FORM_TYPE = "application/x-www-form-urlencoded"
+FORM_MEDIA_TYPE = "application/x-www-form-urlencoded"
 _HOST_AND_PORT = re.compile(r"[A-Za-z0-9._~%:\[\]-]+")
-_MAX_INLINE_COPY_BYTES = 4 * 1024 * 1024  # copying more would block the event loop for milliseconds
+_MAX_EVENT_LOOP_COPY_BYTES = 4 * 1024 * 1024  # copying more would block the event loop for milliseconds
 _UTF_8_CHARSETS = frozenset({"utf-8", "utf8", "us-ascii"})
-_LOW_URGENCY = re.compile(r"(?:^|,)\s*u=[567]\s*(?:,|;|$)")
+_LOW_PRIORITY_HEADER_PATTERN = re.compile(r"(?:^|,)\s*u=[567]\s*(?:,|;|$)")
 
 
 class ClientDisconnected(Exception):
@@ -59,18 +59,18 @@ class RequestHead:
         return None if charset is None or charset.lower() in _UTF_8_CHARSETS else charset
 
     @cached_property
-    def is_bulk(self) -> bool:
+    def is_low_priority(self) -> bool:
         """Whether the Priority header gives the request a low urgency."""
         priority = self.headers.get("priority")
-        return priority is not None and _LOW_URGENCY.search(priority) is not None
+        return priority is not None and _LOW_PRIORITY_HEADER_PATTERN.search(priority) is not None
 
     @cached_property
-    def parameters(self) -> UrlParameters:
+    def url_parameters(self) -> UrlParameters:
         """The parameters in the URL. Raises MalformedRequest if they are invalid."""
         return UrlParameters.parse(self._query_string, "the URL")
 
     @cached_property
-    def token(self) -> str | None:
+    def bearer_token(self) -> str | None:
         """The bearer token, if there is one. Raises Unauthorized if the Authorization header is malformed."""
         return parse_bearer_token(self.headers.get("authorization"))
 
@@ -95,17 +95,17 @@ class BodyReader:
         decompressor: BodyDecompressor | None = None,
     ) -> None:
         self.received_bytes = 0
-        self._decoded_bytes = 0
-        self._scope = scope
-        self._receive = receive
+        self._decompressed_byte_count = 0
+        self._asgi_scope = scope
+        self._asgi_receive = receive
         self._max_bytes = max_bytes
-        self._setting = setting
+        self._size_limit_setting_name = setting
         self._decompressor = decompressor
 
     def check_size(self, size: int) -> None:
         """Raise RequestTooLarge if a body of `size` bytes would exceed the limit."""
         if size > self._max_bytes:
-            setting = f" ({self._setting})" if self._setting else ""
+            setting = f" ({self._size_limit_setting_name})" if self._size_limit_setting_name else ""
             raise RequestTooLarge(f"the body is over {self._max_bytes} bytes{setting}")
 
     async def read(self, timeout_s: float) -> bytes:
@@ -118,7 +118,7 @@ class BodyReader:
             MalformedRequest: The body cannot be decompressed.
             ClientDisconnected: The client disconnected.
         """
-        is_body_complete = get_extension(self._scope, asgi.IS_BODY_COMPLETE)
+        is_body_complete = get_extension(self._asgi_scope, asgi.IS_BODY_COMPLETE_EXTENSION)
         if self._decompressor is None and is_body_complete is not None and is_body_complete():
             return await self._read_chunks()  # nothing is left to wait for, so no timer is needed
         try:
@@ -133,7 +133,7 @@ class BodyReader:
         chunks: list[bytes] = []
         decompressor, has_more = self._decompressor, True
         while has_more:
-            event = await self._receive()
+            event = await self._asgi_receive()
             if event["type"] == "http.disconnect":
                 raise ClientDisconnected
             data, has_more = event.get("body", b""), event.get("more_body", False)
@@ -141,59 +141,63 @@ class BodyReader:
             if decompressor is None:
                 self._append_chunk(chunks, data)
                 continue
-            async with _get_decoding_lock(self._scope):
+            async with _get_body_decoding_lock(self._asgi_scope):
                 for chunk in decompressor.decompress(data):
                     self._append_chunk(chunks, chunk)
-                    if decompressor.is_full_chunk(chunk):
-                        await asyncio.sleep(CHUNK_PAUSE_S)  # a little compressed data can be a lot of work
+                    if decompressor.is_max_size_chunk(chunk):
+                        await asyncio.sleep(
+                            PAUSE_BETWEEN_DECODED_CHUNKS_S
+                        )  # a little compressed data can be a lot of work
         if decompressor is not None:
-            decompressor.finish()
-        if self._decoded_bytes <= _MAX_INLINE_COPY_BYTES:
+            decompressor.check_not_truncated()
+        if self._decompressed_byte_count <= _MAX_EVENT_LOOP_COPY_BYTES:
             return b"".join(chunks)
         return await asyncio.to_thread(b"".join, chunks)  # joining releases the GIL
 
     def _append_chunk(self, chunks: list[bytes], chunk: bytes) -> None:
-        self._decoded_bytes += len(chunk)
-        self.check_size(max(self._decoded_bytes, self.received_bytes))
+        self._decompressed_byte_count += len(chunk)
+        self.check_size(max(self._decompressed_byte_count, self.received_bytes))
         chunks.append(chunk)
-        reserve = get_extension(self._scope, asgi.RESERVE_BODY_BYTES)
+        reserve = get_extension(self._asgi_scope, asgi.RESERVE_BODY_BYTES_EXTENSION)
         if reserve is not None:
             reserve(len(chunk))
 
 
-def _get_decoding_lock(scope: AsgiScope) -> AbstractAsyncContextManager[None]:
+def _get_body_decoding_lock(scope: AsgiScope) -> AbstractAsyncContextManager[None]:
     """Return the lock that allows only one body at a time to be decoded chunk by chunk."""
-    lock: AbstractAsyncContextManager[None] | None = get_extension(scope, asgi.DECODING_LOCK)
+    lock: AbstractAsyncContextManager[None] | None = get_extension(scope, asgi.BODY_DECODING_LOCK_EXTENSION)
     return lock or nullcontext()
 
 
 @dataclass(slots=True)
 class HttpRequest:
-    """An HTTP request, as a gate receives it."""
+    """An HTTP request with its client's permissions, as the handler of a path receives it."""
 
     scope: AsgiScope
     receive: Receive
     send: Send
-    http: HttpConfig
+    http_config: HttpConfig
     limits: LimitsConfig
-    access: Access = OPEN_ACCESS
+    client_access: Access = UNRESTRICTED_ACCESS
     quotas: Quotas | None = None
-    expects_query: bool = False  # if so, the smaller size limit for queries applies to the body
-    is_counted: bool = False  # whether the fast path already counted the request against the rate limits
-    head: RequestHead = field(init=False)
+    has_query_size_limit: bool = False  # if so, the smaller size limit for queries applies to the body
+    is_counted_against_rate_limit: bool = (
+        False  # whether the fast path already counted the request against the rate limits
+    )
+    parsed_head: RequestHead = field(init=False)
     _body_reader: BodyReader | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
-        self.head = RequestHead(self.scope)
+        self.parsed_head = RequestHead(self.scope)
 
     @property
     def max_body_bytes(self) -> int:
         """The maximum size of this request's body."""
-        if not self.expects_query:
+        if not self.has_query_size_limit:
             return self.limits.body_bytes
         # A character takes up to four bytes in UTF-8, and a form may percent-encode each byte as three.
-        bytes_per_char = 12 if self.media_type == FORM_TYPE else 4
-        return min(bytes_per_char * self.limits.query_chars + DECODE_CHUNK_BYTES, self.limits.body_bytes)
+        bytes_per_char = 12 if self.media_type == FORM_MEDIA_TYPE else 4
+        return min(bytes_per_char * self.limits.query_chars + BODY_DECODE_CHUNK_BYTES, self.limits.body_bytes)
 
     @property
     def received_body_bytes(self) -> int:
@@ -211,27 +215,27 @@ class HttpRequest:
         return str(self.scope["path"])
 
     @property
-    def address(self) -> str | None:
+    def client_address(self) -> str | None:
         """The client's IP address, or None if it is unknown."""
         client = self.scope.get("client")
         return client[0] if client else None
 
     def header(self, name: str) -> str | None:
         """Return the value of a header by its lowercase name, joining repeated headers with commas (RFC 9110, 5.3)."""
-        return self.head.headers.get(name)
+        return self.parsed_head.headers.get(name)
 
-    def token(self) -> str | None:
+    def bearer_token(self) -> str | None:
         """Return the bearer token, or None if the request has none.
 
         Raises:
             Unauthorized: The Authorization header is malformed.
         """
-        return self.head.token
+        return self.parsed_head.bearer_token
 
     @property
-    def is_bulk(self) -> bool:
+    def is_low_priority(self) -> bool:
         """Whether the client lets other requests go first, by setting an urgency of 5 to 7 (RFC 9218, 4.1)."""
-        return self.head.is_bulk
+        return self.parsed_head.is_low_priority
 
     @property
     def url(self) -> str:
@@ -251,13 +255,13 @@ class HttpRequest:
         except ValueError as error:
             raise MalformedRequest(f"the request's URL {url!r:.200} is not an IRI: {error}") from error
 
-    def parameters(self) -> UrlParameters:
+    def url_parameters(self) -> UrlParameters:
         """Return the parameters in the URL.
 
         Raises:
             MalformedRequest: The parameters are not UTF-8, or there are too many.
         """
-        return self.head.parameters
+        return self.parsed_head.url_parameters
 
     async def read_body(self) -> bytes:
         """Read the complete body, and decompress it if it has a content coding.
@@ -279,14 +283,18 @@ class HttpRequest:
         length = self.header("content-length")
         if length is not None and length.isdigit():
             reader.check_size(int(length))
-        return await reader.read(self.http.body_timeout_s)
+        return await reader.read(self.http_config.body_timeout_s)
 
-    def hold_quota(self, resource: QuotaResource) -> AbstractContextManager[object]:
+    def reserve_client_quota(self, resource: QuotaResource) -> AbstractContextManager[object]:
         """Return a context manager that counts one `resource` against the client's quota.
 
         Entering it raises TooManyRequests if the quota is exhausted.
         """
-        return self.quotas.hold(resource, self.access.client, self.address) if self.quotas else nullcontext()
+        return (
+            self.quotas.hold_resource(resource, self.client_access.client_id, self.client_address)
+            if self.quotas
+            else nullcontext()
+        )
 
     async def read_text(self) -> str:
         """Read the complete body as UTF-8 text.
@@ -296,10 +304,10 @@ class HttpRequest:
         """
         self._check_charset()  # fail before reading the body
         body = await self.read_body()
-        if len(body) > _MAX_INLINE_COPY_BYTES:
+        if len(body) > _MAX_EVENT_LOOP_COPY_BYTES:
             chunks = (
-                body[offset : offset + DECODE_CHUNK_BYTES]
-                for offset in range(0, len(body), DECODE_CHUNK_BYTES)
+                body[offset : offset + BODY_DECODE_CHUNK_BYTES]
+                for offset in range(0, len(body), BODY_DECODE_CHUNK_BYTES)
             )
             with suppress(UnicodeDecodeError):
                 return await asyncio.to_thread(join_in_chunks, codecs.iterdecode(chunks, "utf-8"))
@@ -321,14 +329,14 @@ class HttpRequest:
             raise MalformedRequest(f"the body is not UTF-8: byte {error.start} is wrong") from error
 
     def _check_charset(self) -> None:
-        charset = self.head.unsupported_charset
+        charset = self.parsed_head.unsupported_charset
         if charset is not None:
             raise UnsupportedMediaType(f"the body must be UTF-8, not {charset:.40}")
 
     @property
     def media_type(self) -> str:
         """The media type of the body, without parameters."""
-        return self.head.media_type
+        return self.parsed_head.media_type
 
     async def read_form(self) -> UrlParameters:
         """Read the body and parse it as a URL-encoded form.
@@ -337,8 +345,8 @@ class HttpRequest:
             MalformedRequest: The fields are not UTF-8, or there are too many.
         """
         data = (await self.read_text()).encode()
-        if len(data) > DECODE_CHUNK_BYTES:
-            async with _get_decoding_lock(self.scope):
+        if len(data) > BODY_DECODE_CHUNK_BYTES:
+            async with _get_body_decoding_lock(self.scope):
                 return await UrlParameters.parse_in_chunks(data, "the form")
         return UrlParameters.parse(data, "the form")
 
@@ -358,7 +366,7 @@ class HttpRequest:
 
     def abort(self) -> None:
         """Reset the connection, so that the client does not take an unfinished response for a complete one."""
-        abort = get_extension(self.scope, asgi.ABORT)
+        abort = get_extension(self.scope, asgi.ABORT_CONNECTION_EXTENSION)
         if abort is not None:
             abort()
 

@@ -13,43 +13,41 @@ from triplewire.broker.errors import BrokerError, Forbidden, MethodNotAllowed, O
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, json_to_utf8
 
-from .asgi import DISABLE_CHUNKING, SEND_COMPLETE_RESPONSE, get_extension
+from .asgi import DISABLE_CHUNKING_EXTENSION, SEND_COMPLETE_RESPONSE_EXTENSION, get_extension
 from .request import HttpRequest
 
 # A browser must not interpret a response as a script or page that an attacker stored in the dataset.
 NOSNIFF_HEADER = ("X-Content-Type-Options", "nosniff")
-SEQUENCE_HEADER = "Triplewire-Sequence"  # the sequence number of an update's journal record
-REPLAYED_HEADER = "Idempotent-Replayed"  # marks the response to a repeated request
-_SEQUENCE_LINE = f"{SEQUENCE_HEADER.lower()}: %d\r\n".encode()
-_CORS_EXPOSED_HEADERS = (
-    f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {SEQUENCE_HEADER}, {REPLAYED_HEADER}"
-)
-JSON_TYPE = "application/json; charset=utf-8"
-_ACCEPTED_GZIP = re.compile(
+JOURNAL_SEQUENCE_HEADER = "Triplewire-Sequence"  # the sequence number of an update's journal record
+IDEMPOTENT_REPLAYED_HEADER = "Idempotent-Replayed"  # marks the response to a repeated request
+_JOURNAL_SEQUENCE_HEADER_FORMAT = f"{JOURNAL_SEQUENCE_HEADER.lower()}: %d\r\n".encode()
+_CORS_EXPOSED_HEADERS = f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {JOURNAL_SEQUENCE_HEADER}, {IDEMPOTENT_REPLAYED_HEADER}"
+JSON_CONTENT_TYPE = "application/json; charset=utf-8"
+_ACCEPT_ENCODING_GZIP_PATTERN = re.compile(
     r"(?:^|,)\s*(?:x-)?(gzip|\*)\s*(?:;\s*q\s*=\s*([0-9.]+))?\s*(?=,|$)", re.IGNORECASE
 )
 _CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _GZIP_LEVEL = 4
-_MAX_INLINE_GZIP_BYTES = 256 * 1024  # larger bodies are compressed in a thread
+_MAX_EVENT_LOOP_GZIP_BYTES = 256 * 1024  # larger bodies are compressed in a thread
 
 
 def accepts_gzip(request: HttpRequest) -> bool:
     """Return whether the client accepts a gzip-compressed response (RFC 9110, 12.5.3)."""
-    matches = _ACCEPTED_GZIP.findall(request.header("accept-encoding") or "")
+    matches = _ACCEPT_ENCODING_GZIP_PATTERN.findall(request.header("accept-encoding") or "")
     quality: dict[str, str] = {name.lower(): quality for name, quality in reversed(matches)}
     # An entry for gzip takes precedence over `*`. A missing quality value means 1.
     gzip_quality = quality.get("gzip", quality.get("*", "0"))
     return gzip_quality == "" or gzip_quality.strip("0.") != ""
 
 
-class GateReply(NamedTuple):
-    """A gate's complete reply, before compression and the headers that depend on the client are applied."""
+class UnencodedHttpReply(NamedTuple):
+    """A complete HTTP reply, before compression and the headers that depend on the client are applied."""
 
     status: int
     content_type: str | None
     body: bytes = b""
     headers: Iterable[tuple[str, str]] = ()
-    sequence: int | None = None  # the value of the Triplewire-Sequence header
+    journal_sequence_number: int | None = None  # the value of the Triplewire-Sequence header
 
 
 class EncodedResponse(NamedTuple):
@@ -60,13 +58,13 @@ class EncodedResponse(NamedTuple):
     body: bytes
 
 
-def encode_response(request: HttpRequest, reply: GateReply) -> EncodedResponse:
+def encode_response(request: HttpRequest, reply: UnencodedHttpReply) -> EncodedResponse:
     """Encode a reply with its length and the common headers, compressing a large body if the client accepts gzip."""
     status, content_type, body, headers, sequence = reply
-    header_lines = _encode_headers(request.head.headers.get("origin"), content_type, *headers)
+    header_lines = _encode_headers(request.parsed_head.headers.get("origin"), content_type, *headers)
     if sequence is not None:
-        header_lines += _SEQUENCE_LINE % sequence
-    if len(body) >= request.http.gzip_bytes:
+        header_lines += _JOURNAL_SEQUENCE_HEADER_FORMAT % sequence
+    if len(body) >= request.http_config.gzip_bytes:
         header_lines += b"vary: Accept-Encoding\r\n"
         if accepts_gzip(request):
             body = gzip.compress(body, _GZIP_LEVEL, mtime=0)
@@ -107,25 +105,27 @@ class HttpResponse:
         sequence: int | None = None,
     ) -> None:
         """Send a complete response. The body is omitted for a HEAD request."""
-        reply = GateReply(status, content_type, body, headers, sequence)
-        if len(body) > _MAX_INLINE_GZIP_BYTES:
+        reply = UnencodedHttpReply(status, content_type, body, headers, sequence)
+        if len(body) > _MAX_EVENT_LOOP_GZIP_BYTES:
             encoded = await asyncio.to_thread(encode_response, self._request, reply)
         else:
             encoded = encode_response(self._request, reply)
-        send_complete = get_extension(self._request.scope, SEND_COMPLETE_RESPONSE)
+        send_complete = get_extension(self._request.scope, SEND_COMPLETE_RESPONSE_EXTENSION)
         if send_complete is not None and self._request.method != "HEAD" and send_complete(encoded):
             self.has_started = True
             return
-        await self._send_head(encoded.status, encoded.header_lines)
+        await self._send_status_and_headers(encoded.status, encoded.header_lines)
         await self._send_last_chunk(encoded.body)
 
-    async def start(
+    async def start_streaming(
         self, status: int, content_type: str | None, headers: Iterable[tuple[str, str]] = ()
     ) -> None:
-        """Send the status and headers of a streamed response. Continue with `send_chunk` and `end`."""
-        await self._send_head(status, _encode_headers(self._request.header("origin"), content_type, *headers))
+        """Send the status and headers of a streamed response. Continue with `send_chunk` and `end_streaming`."""
+        await self._send_status_and_headers(
+            status, _encode_headers(self._request.header("origin"), content_type, *headers)
+        )
 
-    async def _send_head(self, status: int, header_lines: bytes) -> None:
+    async def _send_status_and_headers(self, status: int, header_lines: bytes) -> None:
         headers = [tuple(line.split(b": ", 1)) for line in header_lines.splitlines()]
         self.has_started = True
         self._disable_chunking(0)
@@ -137,7 +137,7 @@ class HttpResponse:
             self._disable_chunking(len(data))
             await self._request.send({"type": "http.response.body", "body": data, "more_body": True})
 
-    async def end(self) -> None:
+    async def end_streaming(self) -> None:
         """Finish a streamed response."""
         await self._send_last_chunk(b"")
 
@@ -147,15 +147,15 @@ class HttpResponse:
 
     def _disable_chunking(self, size: int) -> None:
         """Send the next `size` bytes unframed if the client uses HTTP/1.0, which has no chunks (RFC 9112, 6.1)."""
-        disable_chunking = get_extension(self._request.scope, DISABLE_CHUNKING)
+        disable_chunking = get_extension(self._request.scope, DISABLE_CHUNKING_EXTENSION)
         if disable_chunking is not None:
             disable_chunking(size)
 
 
-def build_error_reply(error: BrokerError) -> GateReply:
+def build_error_reply(error: BrokerError) -> UnencodedHttpReply:
     """Build the reply for an error: SEPA's flat JSON error object, with the error's HTTP status."""
     body = encode_failure(Failure(error.code, error.status, error.description))
-    return GateReply(error.status, JSON_TYPE, json_to_utf8(body), build_error_headers(error))
+    return UnencodedHttpReply(error.status, JSON_CONTENT_TYPE, json_to_utf8(body), build_error_headers(error))
 
 
 def build_error_headers(error: BrokerError) -> list[tuple[str, str]]:
@@ -163,9 +163,9 @@ def build_error_headers(error: BrokerError) -> list[tuple[str, str]]:
     if isinstance(error, Overloaded):
         return [("Retry-After", str(error.retry_after_s))]
     if isinstance(error, MethodNotAllowed):
-        return [("Allow", ", ".join(error.allow))]
+        return [("Allow", ", ".join(error.allowed_methods))]
     if isinstance(error, Unauthorized):
-        return [("WWW-Authenticate", error.challenge)]
+        return [("WWW-Authenticate", error.www_authenticate_challenge)]
     if isinstance(error, Forbidden) and error.code == "insufficient_scope":  # RFC 6750, 3
         return [("WWW-Authenticate", 'Bearer error="insufficient_scope"')]
     return []

@@ -20,28 +20,30 @@ from triplewire.broker.security.authority import Authority, authenticate
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 from triplewire.gates.quotas import Quotas
 
-from .asgi import COUNTED, AsgiApplication, AsgiScope, Receive, Send
-from .error_replies import report_error
-from .prepared import PreparedHandler, PreparedHead, PreparedOperation
+from .asgi import RATE_LIMIT_COUNTED_SCOPE_KEY, AsgiApplication, AsgiScope, Receive, Send
+from .error_replies import log_and_build_error_reply
+from .prepared import AuthorizingFastPathHandler, FastPathOperation, FastPathRequestHandler
 from .request import ClientDisconnected, HttpRequest
 from .response import NOSNIFF_HEADER, HttpResponse, build_cors_headers, respond_to_options
 
 if TYPE_CHECKING:
     from triplewire.broker.telemetry.trace_export import Tracer
 
-ACCESS_KEY = "triplewire.access"  # the key of the client's `Access` in the ASGI scope, for FastAPI routes
-_SECURE_PREFIX = "/secure"
-_FALLBACK_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
+CLIENT_ACCESS_ASGI_KEY = (
+    "triplewire.access"  # the key of the client's `Access` in the ASGI scope, for FastAPI routes
+)
+_SECURE_URL_PATH_PREFIX = "/secure"
+_FALLBACK_APP_HTTP_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
 
 
-def require_scope(asgi_scope: Mapping[str, Any], required_scope: Scope) -> Access:
+def require_token_scope(asgi_scope: Mapping[str, Any], required_scope: Scope) -> Access:
     """Return the access of the client of a FastAPI route, after checking that it includes `required_scope`.
 
     Raises:
         Unauthorized: The request has no valid token.
         Forbidden: The token lacks the scope.
     """
-    access = asgi_scope.get(ACCESS_KEY)
+    access = asgi_scope.get(CLIENT_ACCESS_ASGI_KEY)
     if not isinstance(access, Access):
         raise Unauthorized(
             "no token: send Authorization: Bearer",
@@ -52,7 +54,7 @@ def require_scope(asgi_scope: Mapping[str, Any], required_scope: Scope) -> Acces
     return access
 
 
-class Gate(Protocol):
+class HttpPathHandler(Protocol):
     """The handler of the requests to one path.
 
     A gate that can serve requests on the fast path also has a method `prepare(request)`. That method returns the
@@ -64,22 +66,25 @@ class Gate(Protocol):
 
 
 class TracedGate:
-    """A wrapper that traces the writes of a gate, continuing the trace in the request's headers (W3C Trace Context)."""
+    """A wrapper around a request handler that records a trace of each update (W3C Trace Context).
 
-    def __init__(self, gate: Gate, tracer: Tracer) -> None:
-        self._gate = gate
+    It continues the trace in the request's headers.
+    """
+
+    def __init__(self, gate: HttpPathHandler, tracer: Tracer) -> None:
+        self._wrapped_gate = gate
         self._tracer = tracer
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Serve a request through the wrapped gate, and record its trace and any failure."""
         trace = self._tracer.start_trace(request.header("traceparent"), request.header("tracestate"))
         if trace is None:
-            await self._gate.serve(request, response)
+            await self._wrapped_gate.serve(request, response)
             return
         context_token = CURRENT_TRACE.set(trace)
         failure: tuple[str, int] | None = None
         try:
-            await self._gate.serve(request, response)
+            await self._wrapped_gate.serve(request, response)
         except BrokerError as error:
             failure = error.code, error.status
             raise
@@ -115,10 +120,12 @@ class LazyApplication:
 
 
 class _Route(NamedTuple):
-    gate: Gate
+    handler: HttpPathHandler
     methods: tuple[str, ...]
-    scope: Scope | None
-    prepare: Callable[[HttpRequest], PreparedOperation | None] | None  # None without a fast path
+    required_token_scope: Scope | None
+    create_fast_path_operation: (
+        Callable[[HttpRequest], FastPathOperation | None] | None
+    )  # None without a fast path
 
 
 class Router:
@@ -146,16 +153,16 @@ class Router:
         self._quotas = quotas or Quotas(limits)
         self._http_config = http
         self._limits = limits
-        self._authority = authority
+        self._token_authority = authority
         self._fallback_app = fallback_app
-        self._open_paths = open_paths
+        self._paths_without_authentication = open_paths
         self._routes: dict[str, _Route] = {}
         self._prefix_routes: list[tuple[str, _Route]] = []
 
-    def add(
+    def add_route(
         self,
         path: str,
-        gate: Gate,
+        gate: HttpPathHandler,
         methods: tuple[str, ...],
         scope: Scope | None,
         *,
@@ -170,21 +177,35 @@ class Router:
             scope: The scope that clients need. If None, any valid token is accepted, and the gate checks the scope.
             with_subpaths: Whether to route all paths below `path` too.
         """
-        route = self._routes[path] = _Route(gate, methods, scope, getattr(gate, "prepare", None))
+        route = self._routes[path] = _Route(
+            gate, methods, scope, getattr(gate, "create_fast_path_operation", None)
+        )
         if with_subpaths:
             self._prefix_routes.append((f"{path}/", route))
 
-    def prepare(self, scope: AsgiScope) -> PreparedHandler | None:
-        """Return a fast-path handler for requests with this head, or None if they need the general path."""
+    def create_fast_path_handler(self, scope: AsgiScope) -> FastPathRequestHandler | None:
+        """Return a handler that serves requests with this URL and headers without ASGI, or None if none can."""
         route = self._routes.get(scope["path"])
-        if route is None or route.prepare is None:
+        if route is None or route.create_fast_path_operation is None:
             return None
-        request = HttpRequest(scope, _reject_asgi_call, _reject_asgi_call, self._http_config, self._limits)
+        request = HttpRequest(
+            scope,
+            _fail_on_unexpected_asgi_call,
+            _fail_on_unexpected_asgi_call,
+            self._http_config,
+            self._limits,
+        )
         try:
-            operation = route.prepare(request) if request.header("content-encoding") is None else None
+            operation = (
+                route.create_fast_path_operation(request)
+                if request.header("content-encoding") is None
+                else None
+            )
             if operation is None:
                 return None
-            return PreparedHead(request, operation, route.scope, self._authority, self._quotas).handle
+            return AuthorizingFastPathHandler(
+                request, operation, route.required_token_scope, self._token_authority, self._quotas
+            ).serve_request
         except BrokerError:
             return None
 
@@ -192,44 +213,46 @@ class Router:
         """Serve one request, and count it against the quotas."""
         route = self._find_route(str(scope["path"]))
         request = HttpRequest(scope, receive, send, self._http_config, self._limits, quotas=self._quotas)
-        request.is_counted = scope.pop(COUNTED, False)
+        request.is_counted_against_rate_limit = scope.pop(RATE_LIMIT_COUNTED_SCOPE_KEY, False)
         try:
-            if not request.is_counted:
-                self._quotas.count_request("", request.address)
+            if not request.is_counted_against_rate_limit:
+                self._quotas.count_request("", request.client_address)
         except BrokerError as error:
             await _send_error(request, HttpResponse(request), error)
         else:
             await self._dispatch(request, route)
         finally:
-            self._quotas.count_bytes(request.access.client, request.address, request.received_body_bytes)
+            self._quotas.count_received_bytes(
+                request.client_access.client_id, request.client_address, request.received_body_bytes
+            )
 
     async def _dispatch(self, request: HttpRequest, route: _Route | None) -> None:
         if request.method == "OPTIONS":
-            await respond_to_options(request, route.methods if route else _FALLBACK_METHODS)
+            await respond_to_options(request, route.methods if route else _FALLBACK_APP_HTTP_METHODS)
         elif route is None:
-            await self._serve_fallback(request)
-        elif await self._authorize(request, route.scope):
-            await _run_gate(route.gate, request)
+            await self._serve_with_fallback_app(request)
+        elif await self._authorize(request, route.required_token_scope):
+            await _serve_and_report_errors(route.handler, request)
 
     def _find_route(self, path: str) -> _Route | None:
         route = self._routes.get(path)
         if route is not None:
             return route
-        path = path.removeprefix(_SECURE_PREFIX)
+        path = path.removeprefix(_SECURE_URL_PATH_PREFIX)
         route = self._routes.get(path.rstrip("/"))
         if route is not None:
             return route
         return next((route for prefix, route in self._prefix_routes if path.startswith(prefix)), None)
 
-    async def _serve_fallback(self, request: HttpRequest) -> None:
-        if request.path.removeprefix(_SECURE_PREFIX) in self._open_paths:
+    async def _serve_with_fallback_app(self, request: HttpRequest) -> None:
+        if request.path.removeprefix(_SECURE_URL_PATH_PREFIX) in self._paths_without_authentication:
             access = await self._authenticate_optionally(request)
         elif await self._authorize(request, Scope.ADMIN):
-            access = request.access
+            access = request.client_access
         else:
             return
         if access is not None:
-            request.scope[ACCESS_KEY] = access
+            request.scope[CLIENT_ACCESS_ASGI_KEY] = access
         if root_path := request.scope.get("root_path"):
             request.scope["path"] = root_path + request.path  # in ASGI, the path includes the root path
         await self._fallback_app(request.scope, request.receive, _wrap_send_with_cors(request))
@@ -244,11 +267,11 @@ class Router:
     async def _authorize(self, request: HttpRequest, scope: Scope | None) -> bool:
         """Set `request.access` and return True if the client has `scope`. Otherwise send an error and return False."""
         try:
-            request.access = await self._authenticate(request)
-            if not request.is_counted:
-                self._quotas.count_request(request.access.client, None)
+            request.client_access = await self._authenticate(request)
+            if not request.is_counted_against_rate_limit:
+                self._quotas.count_request(request.client_access.client_id, None)
             if scope is not None:
-                request.access.require_scope(scope)
+                request.client_access.require_scope(scope)
         except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
             await _send_error(request, HttpResponse(request), error)
         else:
@@ -256,7 +279,7 @@ class Router:
         return False
 
     async def _authenticate(self, request: HttpRequest) -> Access:
-        return await authenticate(self._authority, request.token())
+        return await authenticate(self._token_authority, request.bearer_token())
 
 
 def _wrap_send_with_cors(request: HttpRequest) -> Send:
@@ -274,7 +297,7 @@ def _wrap_send_with_cors(request: HttpRequest) -> Send:
     return send
 
 
-async def _run_gate(gate: Gate, request: HttpRequest) -> None:
+async def _serve_and_report_errors(gate: HttpPathHandler, request: HttpRequest) -> None:
     response = HttpResponse(request)
     try:
         await gate.serve(request, response)
@@ -288,13 +311,15 @@ async def _run_gate(gate: Gate, request: HttpRequest) -> None:
         await _send_error(request, response, error)
 
 
-async def _reject_asgi_call(*_: object) -> Any:
+async def _fail_on_unexpected_asgi_call(*_: object) -> Any:
     raise AssertionError("the fast path neither receives nor sends ASGI events")
 
 
 async def _send_error(request: HttpRequest, response: HttpResponse, error: Exception) -> None:
     """Send the error response for `error`, or abort the connection if the response has already started."""
-    reply = report_error(error, request, request.access.client or request.address)
+    reply = log_and_build_error_reply(
+        error, request, request.client_access.client_id or request.client_address
+    )
     if response.has_started:
         request.abort()
     else:

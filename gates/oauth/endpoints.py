@@ -15,37 +15,37 @@ from triplewire.broker.errors import MalformedRequest, RequestError, Unauthorize
 from triplewire.broker.rights import Scope
 from triplewire.broker.wire.media import bare_media_type
 from triplewire.gates.http.parameters import UrlParameters
-from triplewire.gates.http.request import FORM_TYPE
+from triplewire.gates.http.request import FORM_MEDIA_TYPE
 from triplewire.gates.http.starlette_body import read_starlette_body
 
 from .responses import build_json_response, build_token_response
 from .server import AuthenticatedClient, AuthorizationServer
 
-GRANT_TYPE = "client_credentials"
+CLIENT_CREDENTIALS_GRANT_TYPE = "client_credentials"
 _PROXY_HEADERS = ("forwarded", "via", "x-forwarded-for", "x-real-ip")
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
 MAX_BODY_BYTES = 64 * 1024
-_BASIC_CHALLENGE = 'Basic realm="triplewire", charset="UTF-8"'
+_BASIC_AUTH_CHALLENGE = 'Basic realm="triplewire", charset="UTF-8"'
 
 
 class OAuthEndpoints:
     """The route handlers that clients call to register and to obtain and revoke tokens."""
 
     def __init__(self, server: AuthorizationServer) -> None:
-        self._server = server
+        self._authorization_server = server
         self._body_timeout_s = server.components.body_timeout_s
 
     async def register(self, request: Request) -> Response:
         """Register an identity as a client. Respond 201 with its client_id and its secret, which is shown only once."""
-        has_form = is_form(request)
+        has_form = has_form_body(request)
         body = await read_oauth_body(request, self._body_timeout_s)
         if has_form:
             raise RequestError(
                 "a registration must be application/json; request tokens at the token endpoint",
                 code="content_type_error",
             )
-        if has_basic_auth(request) and _find_registration(body) is None:
-            return await self._issue_sepa_token(request)
+        if has_basic_auth(request) and _parse_body_if_registration(body) is None:
+            return await self._issue_token_for_sepa_client(request)
         return await self._register_client(request, parse_json_body(body))
 
     async def _register_client(self, request: Request, document: Any) -> Response:
@@ -56,48 +56,60 @@ class OAuthEndpoints:
                 code="invalid_client_metadata",
             )
         grant_types = registration.get("grant_types")
-        if not isinstance(grant_types, list) or GRANT_TYPE not in grant_types:
-            raise RequestError(f"grant_types must have {GRANT_TYPE}: there is no other", code="invalid_grant")
-        client_id, secret = await self._server.register(
-            registration["client_identity"], _get_client_address(request), local=_is_local(request)
+        if not isinstance(grant_types, list) or CLIENT_CREDENTIALS_GRANT_TYPE not in grant_types:
+            raise RequestError(
+                f"grant_types must have {CLIENT_CREDENTIALS_GRANT_TYPE}: there is no other",
+                code="invalid_grant",
+            )
+        client_id, secret = await self._authorization_server.register_client(
+            registration["client_identity"],
+            _get_client_address(request),
+            local=_is_direct_loopback_request(request),
         )
-        signature = await self._server.database_pool.run(self._server.components.keys.sepa_jwk)
+        signature = await self._authorization_server.database_thread_pool.run(
+            self._authorization_server.components.signing_key_store.public_jwk_for_registration
+        )
         credentials = {"client_id": client_id, "client_secret": secret, "signature": signature}
         return build_json_response({"credentials": credentials}, 201)
 
     async def token(self, request: Request) -> Response:
         """Issue a token to a client that presents its secret. Respond 200 to a form (RFC 6749), else 201 (SEPA)."""
-        has_form = is_form(request)
+        has_form = has_form_body(request)
         body = await read_oauth_body(request, self._body_timeout_s)
         if has_form:
-            return await self._issue_standard_token(request, parse_form_body(body))
+            return await self._issue_rfc6749_token(request, parse_form_body(body))
         # SEPA's Python client confuses the two paths if its first call is a query.
-        document = _find_registration(body)
+        document = _parse_body_if_registration(body)
         return await (
-            self._issue_sepa_token(request) if document is None else self._register_client(request, document)
+            self._issue_token_for_sepa_client(request)
+            if document is None
+            else self._register_client(request, document)
         )
 
-    async def _issue_standard_token(self, request: Request, form: UrlParameters) -> Response:
+    async def _issue_rfc6749_token(self, request: Request, form: UrlParameters) -> Response:
         grant_type = get_form_field(form, "grant_type")
         if grant_type is None:
             raise RequestError("the form has no grant_type", code="invalid_request")
         requested_scopes = _parse_scopes(get_form_field(form, "scope"))
         login = await self._authenticate_form_request(request, form)
-        if grant_type != GRANT_TYPE:
+        if grant_type != CLIENT_CREDENTIALS_GRANT_TYPE:
             raise RequestError(
-                f"grant_type must be {GRANT_TYPE}: there is no other", code="unsupported_grant_type"
+                f"grant_type must be {CLIENT_CREDENTIALS_GRANT_TYPE}: there is no other",
+                code="unsupported_grant_type",
             )
-        return build_token_response(await self._server.issue_token(login, requested_scopes), 200)
+        return build_token_response(
+            await self._authorization_server.issue_token(login, requested_scopes), 200
+        )
 
-    async def _issue_sepa_token(self, request: Request) -> Response:
-        login = await self._server.authenticate(
+    async def _issue_token_for_sepa_client(self, request: Request) -> Response:
+        login = await self._authorization_server.authenticate(
             parse_basic_credentials(request), _get_client_address(request)
         )
         if login is None:
             raise RequestError(
                 "the client is not registered, or its secret is wrong", code="unauthorized_client"
             )
-        return build_token_response(await self._server.issue_token(login), 201)
+        return build_token_response(await self._authorization_server.issue_token(login), 201)
 
     async def revoke(self, request: Request) -> Response:
         """Revoke one of the client's own tokens. Respond 200 even if the token was already invalid (RFC 7009, 2.2)."""
@@ -106,11 +118,11 @@ class OAuthEndpoints:
         login = await self._authenticate_form_request(request, form)
         if token is None:
             raise RequestError("the form has no token", code="invalid_request")
-        await self._server.revoke_token(login, token)
+        await self._authorization_server.revoke_token(login, token)
         return build_json_response({})
 
     async def _read_form(self, request: Request) -> UrlParameters:
-        if not is_form(request):
+        if not has_form_body(request):
             raise RequestError("the body must be a form", code="invalid_request")
         return parse_form_body(await read_oauth_body(request, self._body_timeout_s))
 
@@ -118,7 +130,7 @@ class OAuthEndpoints:
         """Authenticate the client by the Authorization header or by the form's fields (RFC 6749, 2.3.1)."""
         client_id, secret = get_form_field(form, "client_id"), get_form_field(form, "client_secret")
         if has_basic_auth(request):
-            candidates = _parse_standard_basic_credentials(request)
+            candidates = _parse_rfc6749_basic_credentials(request)
             if secret is not None or client_id not in {None, *(name for name, _ in candidates)}:
                 raise RequestError(
                     "credentials are in both the form and the Authorization header: only one is allowed",
@@ -128,21 +140,23 @@ class OAuthEndpoints:
             candidates = [(client_id, secret)]
         else:
             raise invalid_client_error()
-        login = await self._server.authenticate(candidates, _get_client_address(request))
+        login = await self._authorization_server.authenticate(candidates, _get_client_address(request))
         if login is None:
             raise invalid_client_error()
         return login
 
 
-def _parse_standard_basic_credentials(request: Request) -> list[tuple[str, str]]:
+def _parse_rfc6749_basic_credentials(request: Request) -> list[tuple[str, str]]:
     try:
         return parse_basic_credentials(request)
     except Unauthorized as error:
         # RFC 6749 has one error code where SEPA has three.
-        raise Unauthorized(error.description, code="invalid_client", challenge=error.challenge) from error
+        raise Unauthorized(
+            error.description, code="invalid_client", challenge=error.www_authenticate_challenge
+        ) from error
 
 
-def _find_registration(body: bytes) -> dict[str, Any] | None:
+def _parse_body_if_registration(body: bytes) -> dict[str, Any] | None:
     """Return the body as JSON if it is a registration request, and otherwise None."""
     try:
         document = parse_json_body(body)
@@ -160,7 +174,7 @@ def _parse_scopes(text: str | None) -> frozenset[Scope] | None:
     return frozenset(_SCOPES_BY_NAME[name] for name in names)
 
 
-def _is_local(request: Request) -> bool:
+def _is_direct_loopback_request(request: Request) -> bool:
     """Return whether the request comes from this machine, and was not forwarded by a local proxy."""
     if any(name in request.headers for name in _PROXY_HEADERS):
         return False
@@ -186,7 +200,7 @@ async def read_oauth_body(request: Request, timeout_s: float) -> bytes:
     return await read_starlette_body(request, MAX_BODY_BYTES, timeout_s)
 
 
-def is_form(request: Request) -> bool:
+def has_form_body(request: Request) -> bool:
     """Return True if the body is a form, as in RFC 6749, and False if it is JSON, as in SEPA, or has no declared type.
 
     Raises:
@@ -198,11 +212,11 @@ def is_form(request: Request) -> bool:
             "the response is application/json, which Accept does not name", code="accept_error"
         )
     media_type = bare_media_type(request.headers.get("content-type"))
-    if media_type == FORM_TYPE:
+    if media_type == FORM_MEDIA_TYPE:
         return True
     if media_type and media_type != "text/json" and not media_type.endswith(("/json", "+json")):
         raise RequestError(
-            f"the body must be application/json or {FORM_TYPE}, not {media_type:.100}",
+            f"the body must be application/json or {FORM_MEDIA_TYPE}, not {media_type:.100}",
             code="content_type_error",
         )
     return False
@@ -293,4 +307,4 @@ def invalid_client_error() -> Unauthorized:
 
 
 def _unauthorized_error(description: str, code: str) -> Unauthorized:
-    return Unauthorized(description, code=code, challenge=_BASIC_CHALLENGE)
+    return Unauthorized(description, code=code, challenge=_BASIC_AUTH_CHALLENGE)

@@ -14,18 +14,18 @@ from triplewire.broker.errors import BrokerError, EngineError
 from triplewire.broker.model import Failure
 from triplewire.broker.security.tokens import TokenGrantResult
 from triplewire.broker.wire.subscribe import encode_failure
-from triplewire.gates.http.response import JSON_TYPE, build_error_headers
+from triplewire.gates.http.response import JSON_CONTENT_TYPE, build_error_headers
 
 log = logging.getLogger("triplewire.gates.oauth")
 
-NO_STORE = "no-store"  # RFC 6749, 5.1
+CACHE_CONTROL_NO_STORE = "no-store"  # RFC 6749, 5.1
 
 
 def build_json_response(
-    document: dict[str, Any], status: int = 200, cache_control: str = NO_STORE
+    document: dict[str, Any], status: int = 200, cache_control: str = CACHE_CONTROL_NO_STORE
 ) -> Response:
     """Build a JSON response, which by default must not be cached."""
-    headers = {"Content-Type": JSON_TYPE, "Cache-Control": cache_control}
+    headers = {"Content-Type": JSON_CONTENT_TYPE, "Cache-Control": cache_control}
     # A lone surrogate from the request cannot be encoded in UTF-8, so it is written as an escape.
     body = json.dumps(document, ensure_ascii=False).encode("utf-8", "backslashreplace")
     return Response(body, status, headers)
@@ -34,17 +34,21 @@ def build_json_response(
 def build_token_response(grant: TokenGrantResult, status: int) -> Response:
     """Build a response that has the token both at the top level (RFC 6749, 5.1) and under `token`, for SEPA's clients."""
     token_fields = {
-        "access_token": grant.issued.token,
+        "access_token": grant.issued_token.token,
         "token_type": "bearer",
         "expires_in": grant.expires_in,
-        "scope": " ".join(sorted(scope.value for scope in grant.issued.scopes)),
+        "scope": " ".join(sorted(scope.value for scope in grant.issued_token.scopes)),
     }
     return build_json_response({**token_fields, "token": token_fields}, status)
 
 
 def build_error_response(error: BrokerError) -> Response:
     """Build the response for an error, with the headers that its status requires."""
-    headers = {"Content-Type": JSON_TYPE, "Cache-Control": NO_STORE, **dict(build_error_headers(error))}
+    headers = {
+        "Content-Type": JSON_CONTENT_TYPE,
+        "Cache-Control": CACHE_CONTROL_NO_STORE,
+        **dict(build_error_headers(error)),
+    }
     body = encode_failure(Failure(error.code, error.status, error.description))
     return Response(body.encode("utf-8", "backslashreplace"), error.status, headers)
 

@@ -15,31 +15,31 @@ from triplewire.broker.config import PathsConfig
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.clients import RegisteredClient
-from triplewire.gates.http.router import require_scope
+from triplewire.gates.http.router import require_token_scope
 
-from .endpoints import GRANT_TYPE, OAuthEndpoints
+from .endpoints import CLIENT_CREDENTIALS_GRANT_TYPE, OAuthEndpoints
 from .responses import build_json_response, with_error_responses
 from .server import AuthorizationServer
 
 log = logging.getLogger("triplewire.gates.oauth")
 
 _CLIENTS_PER_PAGE = 1000
-_AUTH_METHODS = ("client_secret_basic", "client_secret_post")
+_CLIENT_AUTH_METHODS = ("client_secret_basic", "client_secret_post")
 # A verifier fetches the keys again when it meets an unknown key. This limits how long it may still trust a removed
 # key.
 _PUBLIC_CACHE_CONTROL = "public, max-age=300"
-_SECURE_PREFIX = "/secure"
+_SECURE_URL_PATH_PREFIX = "/secure"
 _OAUTH_METADATA_PATH = "/.well-known/oauth-authorization-server"
 # Brokers that use this one as their identity provider look for the metadata here (RFC 8414, 5).
 _OPENID_METADATA_PATH = "/.well-known/openid-configuration"
-_FORM_SCHEMA = {
+_TOKEN_FORM_SCHEMA = {
     "type": "object",
     "properties": {
         name: {"type": "string"}
         for name in ("grant_type", "client_id", "client_secret", "scope", "token", "token_type_hint")
     },
 }
-_REGISTER_SCHEMA = {
+_REGISTRATION_REQUEST_SCHEMA = {
     "type": "object",
     "required": ["register"],
     "properties": {
@@ -48,13 +48,17 @@ _REGISTER_SCHEMA = {
             "required": ["client_identity", "grant_types"],
             "properties": {
                 "client_identity": {"type": "string", "minLength": 1, "maxLength": 256},
-                "grant_types": {"type": "array", "items": {"enum": [GRANT_TYPE]}, "minItems": 1},
+                "grant_types": {
+                    "type": "array",
+                    "items": {"enum": [CLIENT_CREDENTIALS_GRANT_TYPE]},
+                    "minItems": 1,
+                },
             },
         }
     },
 }
-_FORM_BODY = {"application/x-www-form-urlencoded": {"schema": _FORM_SCHEMA}}
-_ANY_JSON_BODY: dict[str, Any] = {"application/json": {"schema": {}}}
+_OPENAPI_FORM_REQUEST_BODY = {"application/x-www-form-urlencoded": {"schema": _TOKEN_FORM_SCHEMA}}
+_OPENAPI_ANY_JSON_REQUEST_BODY: dict[str, Any] = {"application/json": {"schema": {}}}
 
 
 class OAuthAdministration:
@@ -65,15 +69,15 @@ class OAuthAdministration:
     """
 
     def __init__(self, server: AuthorizationServer) -> None:
-        self._server = server
-        self._parts = server.components
+        self._authorization_server = server
+        self._server_components = server.components
 
     async def list(self, request: Request) -> Response:
         """List up to 1000 clients, ordered by ID. To get the next page, pass the value of `next` as `after`."""
-        require_scope(request.scope, Scope.ADMIN)
+        require_token_scope(request.scope, Scope.ADMIN)
         after = request.query_params.get("after", "")
-        clients = await self._server.database_pool.run(
-            self._parts.clients.list_clients, after, _CLIENTS_PER_PAGE
+        clients = await self._authorization_server.database_thread_pool.run(
+            self._server_components.client_database.list_clients, after, _CLIENTS_PER_PAGE
         )
         next_cursor = clients[-1].client_id if len(clients) == _CLIENTS_PER_PAGE else None
         return build_json_response(
@@ -82,23 +86,25 @@ class OAuthAdministration:
 
     async def revoke(self, request: Request) -> Response:
         """Revoke a client and its tokens, or only the token `jti`. With `readmit=true`, it may register again."""
-        administrator = require_scope(request.scope, Scope.ADMIN).client
+        administrator = require_token_scope(request.scope, Scope.ADMIN).client_id
         client_id = request.path_params["client_id"]
         jti = request.query_params.get("jti")
         if jti is not None:
-            await self._server.revoke_jti(
-                client_id, _validate_jti(jti), time.time() + self._parts.max_token_lifetime_s
+            await self._authorization_server.revoke_token_by_id(
+                client_id, _validate_jti(jti), time.time() + self._server_components.max_token_lifetime_s
             )
         else:
             readmit = request.query_params.get("readmit", "false").lower() == "true"
-            await self._server.revoke_client(client_id, readmit=readmit)
+            await self._authorization_server.revoke_client(client_id, readmit=readmit)
         log.info("%r requested the revocation for client %r", administrator, client_id)
         return Response(status_code=204)
 
     async def rotate(self, request: Request) -> Response:
         """Start signing with a new key. The old keys remain valid until the tokens that they signed have expired."""
-        administrator = require_scope(request.scope, Scope.ADMIN).client
-        key = await self._server.database_pool.run(self._parts.keys.rotate)
+        administrator = require_token_scope(request.scope, Scope.ADMIN).client_id
+        key = await self._authorization_server.database_thread_pool.run(
+            self._server_components.signing_key_store.rotate
+        )
         log.info("%r rotated the signing key: %s", administrator, key.kid)
         return build_json_response({"kid": key.kid}, 201)
 
@@ -127,19 +133,21 @@ class OAuthMetadata:
     """The route handlers for the public documents. Their URLs are based on the issuer, never on the request."""
 
     def __init__(self, server: AuthorizationServer, paths: PathsConfig) -> None:
-        self._server = server
-        self._document = build_metadata_document(paths, server.components.issuer)
+        self._authorization_server = server
+        self._metadata_document = build_metadata_document(paths, server.components.issuer)
 
     async def keys(self, _: Request) -> Response:
         """Return the public keys that verify tokens, as a JWK Set."""
         return build_json_response(
-            await self._server.database_pool.run(self._server.components.keys.jwks),
+            await self._authorization_server.database_thread_pool.run(
+                self._authorization_server.components.signing_key_store.jwks
+            ),
             cache_control=_PUBLIC_CACHE_CONTROL,
         )
 
     async def metadata(self, _: Request) -> Response:
         """Return the authorization server's metadata: its endpoints and the methods that they support."""
-        return build_json_response(self._document, cache_control=_PUBLIC_CACHE_CONTROL)
+        return build_json_response(self._metadata_document, cache_control=_PUBLIC_CACHE_CONTROL)
 
 
 def build_metadata_document(paths: PathsConfig, issuer: str) -> dict[str, Any]:
@@ -148,12 +156,12 @@ def build_metadata_document(paths: PathsConfig, issuer: str) -> dict[str, Any]:
     return {
         "issuer": issuer,
         "token_endpoint": base + paths.token,
-        "token_endpoint_auth_methods_supported": list(_AUTH_METHODS),
+        "token_endpoint_auth_methods_supported": list(_CLIENT_AUTH_METHODS),
         "registration_endpoint": base + paths.register,
         "revocation_endpoint": base + paths.revoke,
-        "revocation_endpoint_auth_methods_supported": list(_AUTH_METHODS),
+        "revocation_endpoint_auth_methods_supported": list(_CLIENT_AUTH_METHODS),
         "jwks_uri": base + paths.keys,
-        "grant_types_supported": [GRANT_TYPE],
+        "grant_types_supported": [CLIENT_CREDENTIALS_GRANT_TYPE],
         "response_types_supported": [],  # there is no authorization endpoint
         "scopes_supported": sorted(scope.value for scope in Scope),
     }
@@ -171,15 +179,27 @@ def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIR
         OAuthMetadata(server, paths),
         OAuthAdministration(server),
     )
-    _add_route_with_secure_alias(
-        router, paths.register, "POST", endpoints.register, {"application/json": {"schema": _REGISTER_SCHEMA}}
+    _add_route_also_under_secure_path(
+        router,
+        paths.register,
+        "POST",
+        endpoints.register,
+        {"application/json": {"schema": _REGISTRATION_REQUEST_SCHEMA}},
     )
-    _add_route_with_secure_alias(router, paths.token, "POST", endpoints.token, _FORM_BODY | _ANY_JSON_BODY)
-    _add_route_with_secure_alias(router, paths.revoke, "POST", endpoints.revoke, _FORM_BODY)
-    _add_route_with_secure_alias(router, paths.keys, "GET", metadata.keys)
-    _add_route_with_secure_alias(router, f"{paths.keys}/rotate", "POST", administration.rotate)
-    _add_route_with_secure_alias(router, paths.clients, "GET", administration.list)
-    _add_route_with_secure_alias(
+    _add_route_also_under_secure_path(
+        router,
+        paths.token,
+        "POST",
+        endpoints.token,
+        _OPENAPI_FORM_REQUEST_BODY | _OPENAPI_ANY_JSON_REQUEST_BODY,
+    )
+    _add_route_also_under_secure_path(
+        router, paths.revoke, "POST", endpoints.revoke, _OPENAPI_FORM_REQUEST_BODY
+    )
+    _add_route_also_under_secure_path(router, paths.keys, "GET", metadata.keys)
+    _add_route_also_under_secure_path(router, f"{paths.keys}/rotate", "POST", administration.rotate)
+    _add_route_also_under_secure_path(router, paths.clients, "GET", administration.list)
+    _add_route_also_under_secure_path(
         router, f"{paths.clients}/{{client_id:path}}", "DELETE", administration.revoke
     )
     issuer_path = urlsplit(server.components.issuer).path.rstrip("/")
@@ -195,7 +215,7 @@ def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIR
     return router
 
 
-def _add_route_with_secure_alias(
+def _add_route_also_under_secure_path(
     router: APIRouter,
     path: str,
     method: str,
@@ -204,7 +224,7 @@ def _add_route_with_secure_alias(
 ) -> None:
     """Add a route for `path`, and an undocumented route for the same path under /secure."""
     _add_route(router, path, method, handler, body_schema)
-    _add_route(router, _SECURE_PREFIX + path, method, handler, is_documented=False)
+    _add_route(router, _SECURE_URL_PATH_PREFIX + path, method, handler, is_documented=False)
 
 
 def _add_route(  # noqa: PLR0913 - one argument for each property of a route

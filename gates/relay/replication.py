@@ -24,13 +24,13 @@ from typing import Any, Protocol
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, EngineError, Overloaded, ShuttingDown
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.wire.event_bodies import check_body
+from triplewire.broker.wire.event_bodies import validate_event_body
 from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker
-from triplewire.broker.wire.items import TEST_CONNECTION, Item, ItemError
-from triplewire.gates.relay.chains.checkpoints import ChainCheckpoints
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND, Item, ItemError
+from triplewire.gates.relay.chains.checkpoints import PublisherChainCheckpoints
 from triplewire.gates.relay.chains.gaps import EventSink
-from triplewire.gates.stream.entry import EntryBatch, StreamEntry
-from triplewire.gates.stream.feed import Feed, FeedWrapper, PublishReceipt
+from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
+from triplewire.gates.stream.feed import Feed, FeedWrapper, PublishEventsResult
 from triplewire.gates.stream.sources.publishing import publish_with_retry
 from triplewire.gates.stream.stream import Stream
 
@@ -39,13 +39,15 @@ log = logging.getLogger("triplewire.gates.relay")
 _FIRST_RETRY_DELAY_S = 0.2
 _MAX_RETRY_DELAY_S = 5.0
 _CLOSE_TIMEOUT_S = 5.0  # for events that are still unsent when the stream closes
-_STORE_TIMEOUT_S = 5.0  # for storing received events, before the stream counts as unavailable
+_EVENT_STORAGE_TIMEOUT_S = 5.0  # for storing received events, before the stream counts as unavailable
 
 
 class Replicator(Protocol):
     """Interface of the node that exchanges a stream's events with other nodes. All calls run on the event loop."""
 
-    def add_stream(self, stream: str, sink: EventSink, checkpoints: ChainCheckpoints | None = None) -> None:
+    def add_stream(
+        self, stream: str, sink: EventSink, checkpoints: PublisherChainCheckpoints | None = None
+    ) -> None:
         """Register a local stream. Other nodes' events go to `sink`; a persistent stream passes its `checkpoints`."""
 
     async def remove_stream(self, stream: str) -> None:
@@ -54,7 +56,7 @@ class Replicator(Protocol):
     def set_consumer_count(self, stream: str, consumers: int) -> None:
         """Record the number of a stream's local consumers. This is called whenever the number changes."""
 
-    async def prepare_publishing(self, stream: str) -> None:
+    async def wait_until_allowed_to_publish(self, stream: str) -> None:
         """Wait until events can be published in `stream`. The first call makes this node a publisher.
 
         Raises:
@@ -62,10 +64,10 @@ class Replicator(Protocol):
             Forbidden: The tracker does not allow this node to publish.
         """
 
-    def is_available(self, stream: str) -> bool:
+    def is_stream_available(self, stream: str) -> bool:
         """Return whether the stream is replicated here, and not cut off from its overlay for over `relay.dial_s`."""
 
-    async def publish(self, stream: str, events: Sequence[Item]) -> None:
+    async def publish_events(self, stream: str, events: Sequence[Item]) -> None:
         """Send events to the overlay, and return once they have been sent.
 
         The events are numbered before the first `await`, so concurrent calls keep their order.
@@ -76,7 +78,7 @@ class Replicator(Protocol):
 
 
 @dataclass(slots=True)
-class ReplicationCounts:
+class ReplicatedEventCounts:
     """Event counters of one replicated stream since it was opened. The field names are keys of `/health`."""
 
     carried: int = 0  # events sent to other nodes
@@ -87,14 +89,14 @@ class ReplicationCounts:
 
 @dataclass(slots=True)
 class _PendingPublish:
-    """The numbers of locally published events that are still to be sent. `sent` resolves to an error or None."""
+    """The numbers of locally published events that are still to be sent. `send_result_future` resolves to an error or None."""
 
-    first: int
-    last: int
-    sent: asyncio.Future[BrokerError | None] = field(repr=False)
+    first_event_number: int
+    last_event_number: int
+    send_result_future: asyncio.Future[BrokerError | None] = field(repr=False)
 
 
-class OverlayFeed(FeedWrapper):
+class ReplicatedStreamFeed(FeedWrapper):
     """A feed that sends locally published events to an overlay, and stores the overlay's events in `feed`."""
 
     def __init__(
@@ -102,8 +104,8 @@ class OverlayFeed(FeedWrapper):
         feed: Feed,
         replicator: Replicator,
         retry_delay_s: float = _FIRST_RETRY_DELAY_S,
-        checkpoints: ChainCheckpoints | None = None,
-        store_timeout_s: float = _STORE_TIMEOUT_S,
+        checkpoints: PublisherChainCheckpoints | None = None,
+        store_timeout_s: float = _EVENT_STORAGE_TIMEOUT_S,
     ) -> None:
         """Wrap `feed` and register it with the replicator.
 
@@ -112,12 +114,12 @@ class OverlayFeed(FeedWrapper):
         The stream counts as unavailable while storing received events takes longer than `store_timeout_s`.
         """
         super().__init__(feed)
-        self.counts = ReplicationCounts()
+        self.event_counts = ReplicatedEventCounts()
         self.consumer_count = 0
         self._replicator = replicator
         self._checkpoints = checkpoints
-        self._store_timeout_s = store_timeout_s
-        self._storing_since: float | None = None  # set while received events are being stored
+        self._event_storage_timeout_s = store_timeout_s
+        self._event_storage_started_at: float | None = None  # set while received events are being stored
         self._retry_delay_s = retry_delay_s
         # Accepted in this iteration of the event loop.
         self._pending_publishes: deque[_PendingPublish] = deque()
@@ -126,22 +128,22 @@ class OverlayFeed(FeedWrapper):
         self._retry_task: asyncio.Task[None] | None = None
         self._is_closing = False
         # Events up to this number were stored by an earlier process, which may not have sent them.
-        self._last_inherited_number = feed.history.last_number
-        self._resent_numbers: set[int] = set()
-        self._stop_listening = feed.add_event_listener(self._on_batch)
+        self._last_event_number_before_restart = feed.history.last_event_number
+        self._resent_event_numbers: set[int] = set()
+        self._remove_event_listener = feed.add_event_listener(self._on_batch_stored)
         replicator.add_stream(feed.name, self, checkpoints)
 
     @property
-    def unsent_count(self) -> int:
+    def unsent_event_count(self) -> int:
         """Number of accepted events whose sending failed and is being retried."""
         return len(self._unsent_events)
 
     def is_available(self) -> bool:
         """Return whether the overlay's events arrive and can be stored. A full disk, for example, prevents that."""
-        since = self._storing_since
-        if since is not None and asyncio.get_running_loop().time() - since > self._store_timeout_s:
+        since = self._event_storage_started_at
+        if since is not None and asyncio.get_running_loop().time() - since > self._event_storage_timeout_s:
             return False
-        return self._replicator.is_available(self.name)
+        return self._replicator.is_stream_available(self.name)
 
     def adjust_consumer_count(self, change: int) -> None:
         """Adjust the number of consumers by `change`, and report it to the replicator."""
@@ -149,55 +151,59 @@ class OverlayFeed(FeedWrapper):
         if not self._is_closing:
             self._replicator.set_consumer_count(self.name, self.consumer_count)
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Store events locally, and return once they have also been sent to the overlay.
 
         Raises:
             BrokerError: The feed refused the events, or they could not be sent. Events that were stored are retried.
         """
-        await self._replicator.prepare_publishing(self.name)
+        await self._replicator.wait_until_allowed_to_publish(self.name)
         if self._is_closing:
             raise ShuttingDown(f"the stream {self.name} has left its overlay")
-        self._raise_if_unsent()
-        inherited_entries = self._find_inherited_entries(events)
-        receipt = await self._feed.publish(events, publisher)
+        self._raise_if_events_unsent()
+        inherited_entries = self._find_entries_from_before_restart(events)
+        receipt = await self._wrapped_feed.publish(events, publisher)
         if inherited_entries:
-            self._resent_numbers.update(entry.number for entry in inherited_entries)
-            self._start_sending([entry.event for entry in inherited_entries], [])
-        if receipt.accepted_count:
+            self._resent_event_numbers.update(entry.event_number for entry in inherited_entries)
+            self._start_send_task([entry.event for entry in inherited_entries], [])
+        if receipt.accepted_event_count:
             sent = asyncio.get_running_loop().create_future()
             self._pending_publishes.append(
-                _PendingPublish(receipt.last_number - receipt.accepted_count + 1, receipt.last_number, sent)
+                _PendingPublish(
+                    receipt.last_event_number - receipt.accepted_event_count + 1,
+                    receipt.last_event_number,
+                    sent,
+                )
             )
             error = await asyncio.shield(sent)
             if error is not None:
                 raise error
-        if receipt.duplicate_count:
+        if receipt.duplicate_event_count:
             await self._wait_until_sent()
         return receipt
 
     async def accept_events(self, events: Sequence[Item], publisher: str) -> None:
         """Store events from another node, dropping invalid ones. This waits if the store lags behind."""
         valid_events = [event for event in events if self._has_valid_body(event)]
-        self.counts.came += len(valid_events)
-        self.counts.unfit += len(events) - len(valid_events)
+        self.event_counts.came += len(valid_events)
+        self.event_counts.unfit += len(events) - len(valid_events)
         await self._store_events(valid_events, publisher)
 
-    async def report_gap(self, chain: str, publisher: str, first: int, last: int) -> None:
+    async def report_lost_events(self, chain: str, publisher: str, first: int, last: int) -> None:
         """Publish a gap marker that tells consumers which events of a chain are lost."""
-        self.counts.gaps += 1
+        self.event_counts.gaps += 1
         log.warning("%s: events %d to %d of chain %s are lost", self.name, first, last, chain)
         marker = create_gap_marker(MissingEvents(chain, publisher, first, last), self.source_id)
         await self._store_events([marker], publisher)
 
     async def _store_events(self, events: Sequence[Item], publisher: str) -> None:
-        self._storing_since = asyncio.get_running_loop().time()
+        self._event_storage_started_at = asyncio.get_running_loop().time()
         try:
-            await publish_with_retry(self._feed, events, publisher or "the overlay")
+            await publish_with_retry(self._wrapped_feed, events, publisher or "the overlay")
         finally:
-            self._storing_since = None
+            self._event_storage_started_at = None
         if self._checkpoints is not None and self.closed:
-            self._checkpoints.freeze()  # It is unknown whether the events were stored.
+            self._checkpoints.stop_updating()  # It is unknown whether the events were stored.
 
     async def close(self) -> None:
         """Stop accepting events, wait briefly for the accepted ones to be sent, and leave the overlay."""
@@ -206,7 +212,7 @@ class OverlayFeed(FeedWrapper):
         self._is_closing = True
         if pending := self._get_sends_in_progress():
             await asyncio.wait(pending, timeout=_CLOSE_TIMEOUT_S)
-        self._stop_listening()
+        self._remove_event_listener()
         if self._retry_task is not None:
             self._retry_task.cancel()
             await asyncio.gather(self._retry_task, return_exceptions=True)
@@ -214,26 +220,26 @@ class OverlayFeed(FeedWrapper):
             log.warning("%s: %d events were not sent to the overlay", self.name, len(self._unsent_events))
         await self._replicator.remove_stream(self.name)
 
-    def _on_batch(self, batch: EntryBatch) -> None:
+    def _on_batch_stored(self, batch: StreamEntryBatch) -> None:
         """Pick the locally published events out of a batch that the stream has stored, and send them."""
         if self._checkpoints is not None:
             for entry in batch.entries:
-                if entry.event.command != TEST_CONNECTION:  # Such commands are not stored.
-                    self._checkpoints.set_last_event(entry.number)
+                if entry.event.command != HEARTBEAT_COMMAND:  # Such commands are not stored.
+                    self._checkpoints.set_last_stream_event_number(entry.event_number)
         events: list[Item] = []
         sent_futures: list[asyncio.Future[BrokerError | None]] = []
         for entry in batch.entries:
             if not self._pending_publishes:
                 break
             publish = self._pending_publishes[0]
-            if entry.number >= publish.first:
+            if entry.event_number >= publish.first_event_number:
                 events.append(entry.event)
-            if entry.number == publish.last:
-                sent_futures.append(self._pending_publishes.popleft().sent)
+            if entry.event_number == publish.last_event_number:
+                sent_futures.append(self._pending_publishes.popleft().send_result_future)
         if events:
-            self._start_sending(events, sent_futures)
+            self._start_send_task(events, sent_futures)
 
-    def _start_sending(
+    def _start_send_task(
         self, events: list[Item], sent_futures: list[asyncio.Future[BrokerError | None]]
     ) -> None:
         """Send events in a task of their own, so that they are sent even if the publisher's request is cancelled."""
@@ -244,36 +250,36 @@ class OverlayFeed(FeedWrapper):
     async def _send_or_schedule_retry(
         self, events: list[Item], sent_futures: list[asyncio.Future[BrokerError | None]]
     ) -> None:
-        error = await self._try_send(events)
+        error = await self._try_send_events(events)
         if error is not None:
             self._unsent_events += events
             if self._retry_task is None:
-                self._retry_task = asyncio.get_running_loop().create_task(self._retry_unsent())
+                self._retry_task = asyncio.get_running_loop().create_task(self._retry_unsent_events())
         for sent in sent_futures:
             if not sent.done():
                 sent.set_result(error)
 
-    async def _try_send(self, events: list[Item], *, is_retry: bool = False) -> BrokerError | None:
+    async def _try_send_events(self, events: list[Item], *, is_retry: bool = False) -> BrokerError | None:
         """Send events, and return the error if that fails. A retry first checks that publishing is still possible."""
         try:
             if is_retry:
-                await self._replicator.prepare_publishing(self.name)
-            await self._replicator.publish(self.name, events)
+                await self._replicator.wait_until_allowed_to_publish(self.name)
+            await self._replicator.publish_events(self.name, events)
         except BrokerError as error:
             log.warning("%s: failed to send %d events: %.200s", self.name, len(events), error.description)
             return error
         except Exception:
             log.exception("%s: failed to send %d events", self.name, len(events))
             return EngineError(f"the events were stored in {self.name}, but could not be sent to the overlay")
-        self.counts.carried += len(events)
+        self.event_counts.carried += len(events)
         return None
 
-    async def _retry_unsent(self) -> None:
+    async def _retry_unsent_events(self) -> None:
         backoff = Backoff(self._retry_delay_s, _MAX_RETRY_DELAY_S, jitter=False)
         while self._unsent_events:
-            await asyncio.sleep(backoff.next_s())
+            await asyncio.sleep(backoff.next_delay_s())
             events = self._unsent_events[:]
-            if await self._try_send(events, is_retry=True) is None:
+            if await self._try_send_events(events, is_retry=True) is None:
                 del self._unsent_events[: len(events)]
         self._retry_task = None
 
@@ -281,41 +287,41 @@ class OverlayFeed(FeedWrapper):
         """Wait for all sends in progress, because the original of a duplicate event may be among them."""
         if pending := self._get_sends_in_progress():
             await asyncio.wait(pending)
-        self._raise_if_unsent()
+        self._raise_if_events_unsent()
 
     def _get_sends_in_progress(self) -> set[asyncio.Future[Any]]:
-        return {*self._send_tasks, *(publish.sent for publish in self._pending_publishes)}
+        return {*self._send_tasks, *(publish.send_result_future for publish in self._pending_publishes)}
 
-    def _raise_if_unsent(self) -> None:
+    def _raise_if_events_unsent(self) -> None:
         if self._unsent_events:
             raise Overloaded(
                 f"{len(self._unsent_events)} events of {self.name} have not been sent to the overlay yet"
             )
 
-    def _find_inherited_entries(self, events: Sequence[Item]) -> list[StreamEntry]:
+    def _find_entries_from_before_restart(self, events: Sequence[Item]) -> list[StreamEntry]:
         """Return the entries among `events` that an earlier process stored, and may never have sent or acknowledged."""
-        if not self._last_inherited_number:
+        if not self._last_event_number_before_restart:
             return []
-        history = self._feed.history
-        if history.first_number > self._last_inherited_number:
-            self._last_inherited_number = 0
-            self._resent_numbers.clear()
+        history = self._wrapped_feed.history
+        if history.first_event_number > self._last_event_number_before_restart:
+            self._last_event_number_before_restart = 0
+            self._resent_event_numbers.clear()
             return []
         numbers = {
-            history.find_last_seen_number(event.event_id) or self._last_inherited_number + 1
+            history.find_last_seen_event_number(event.event_id) or self._last_event_number_before_restart + 1
             for event in events
-        } - self._resent_numbers
+        } - self._resent_event_numbers
         return [
             entry
             for number in sorted(numbers)
-            if number <= self._last_inherited_number
-            for entry in history.entries_after(number - 1, up_to=number).entries
+            if number <= self._last_event_number_before_restart
+            for entry in history.entries_after_event_number(number - 1, up_to=number).entries
         ]
 
     def _has_valid_body(self, event: Item) -> bool:
         """Return whether consumers can parse the event. The node that published it may not have checked."""
         try:
-            check_body(event)
+            validate_event_body(event)
         except ItemError as error:
             log.warning("%s: dropped an invalid event from another node: %.200s", self.name, error)
             return False
@@ -324,12 +330,16 @@ class OverlayFeed(FeedWrapper):
 
 def replicate_stream(
     stream: Stream, feed: Feed, replicator: Replicator, config: RelayConfig, folder: Path | None
-) -> OverlayFeed:
+) -> ReplicatedStreamFeed:
     """Connect `feed`, which is `stream` or a wrapper of it, to the overlay. Checkpoints go into `folder`, if given."""
     checkpoints = None
     if folder is not None:
         path = folder / f"{stream.name}.places"
-        checkpoints = ChainCheckpoints(path, stream.source_id, stream.history.last_number, config.chains)
-    overlay_feed = OverlayFeed(feed, replicator, checkpoints=checkpoints, store_timeout_s=config.dial_s)
-    stream.is_overlay_reachable = overlay_feed.is_available
+        checkpoints = PublisherChainCheckpoints(
+            path, stream.source_id, stream.history.last_event_number, config.chains
+        )
+    overlay_feed = ReplicatedStreamFeed(
+        feed, replicator, checkpoints=checkpoints, store_timeout_s=config.dial_s
+    )
+    stream.are_other_relays_reachable = overlay_feed.is_available
     return overlay_feed

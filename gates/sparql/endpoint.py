@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.rights import Scope
-from triplewire.gates.http.prepared import PreparedOperation
-from triplewire.gates.http.request import FORM_TYPE, HttpRequest
+from triplewire.gates.http.prepared import FastPathOperation
+from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
-from .query import QueryGate, asks_for_description, query_from_parameters, send_service_description
+from .query import QueryGate, asks_for_service_description, query_from_parameters, send_service_description
 from .update import SPARQL_UPDATE, UpdateGate
 
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 
 
-class EndpointGate:
+class QueryAndUpdateGate:
     """A gate that passes each request to the query gate or the update gate, depending on its content."""
 
     def __init__(self, query_gate: QueryGate, update_gate: UpdateGate) -> None:
@@ -29,29 +29,38 @@ class EndpointGate:
         """
         if request.method == "POST" and request.media_type == SPARQL_UPDATE:
             await self._update_gate.serve(request, response)
-        elif request.method == "POST" and request.media_type == FORM_TYPE:
-            await self._serve_form(request, response)
-        elif asks_for_description(request):
-            request.access.require_scope(Scope.QUERY)
+        elif request.method == "POST" and request.media_type == FORM_MEDIA_TYPE:
+            await self._serve_form_post(request, response)
+        elif asks_for_service_description(request):
+            request.client_access.require_scope(Scope.QUERY)
             await send_service_description(request, response, accepts_updates=True)
-        elif "update" in request.parameters():
+        elif "update" in request.url_parameters():
             raise MalformedRequest("an update must be sent by POST, not in the URL (SPARQL 1.1 Protocol 2.2)")
         else:
             await self._query_gate.serve(request, response)
 
-    def prepare(self, request: HttpRequest) -> PreparedOperation | None:
-        """Return the fast-path operation of the query or update gate, or None for a form, which may be either."""
-        if request.method == "POST" and request.media_type == SPARQL_UPDATE:
-            return self._update_gate.prepare(request)
-        if request.method == "POST" and request.media_type == FORM_TYPE:
-            return None
-        return None if "update" in request.parameters() else self._query_gate.prepare(request)
+    def create_fast_path_operation(self, request: HttpRequest) -> FastPathOperation | None:
+        """Return an operation that serves queries or updates with these headers without ASGI, or else None.
 
-    async def _serve_form(self, request: HttpRequest, response: HttpResponse) -> None:
+        A form POST gets None, because only its body shows whether it is a query or an update.
+        """
+        if request.method == "POST" and request.media_type == SPARQL_UPDATE:
+            return self._update_gate.create_fast_path_operation(request)
+        if request.method == "POST" and request.media_type == FORM_MEDIA_TYPE:
+            return None
+        return (
+            None
+            if "update" in request.url_parameters()
+            else self._query_gate.create_fast_path_operation(request)
+        )
+
+    async def _serve_form_post(self, request: HttpRequest, response: HttpResponse) -> None:
         form = await request.read_form()
         if "update" in form and "query" in form:
             raise MalformedRequest("the form has both query and update; only one is allowed")
         if "update" in form:
-            await self._update_gate.serve_form(form, request, response)
+            await self._update_gate.serve_form_post(form, request, response)
         else:
-            await self._query_gate.serve_query(request, response, query_from_parameters(form, request.access))
+            await self._query_gate.serve_query(
+                request, response, query_from_parameters(form, request.client_access)
+            )

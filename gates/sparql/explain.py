@@ -15,18 +15,23 @@ from triplewire.gates.http.response import HttpResponse
 
 from .query import read_query
 
-PATH = "/explain"
+EXPLAIN_URL_PATH = "/explain"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 
 
 class ExplainGate:
-    """The gate of the /explain path. `explain` returns the JSON object that describes a query."""
+    """The HTTP handler of /explain, which describes how a subscription to a query would be evaluated.
+
+    `explain` returns that description as a JSON object.
+    """
 
     def __init__(self, explain: Callable[[Query], Awaitable[dict[str, Any]]]) -> None:
-        self._explain = explain
+        self._explain_query = explain
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Respond with `{"followed": description, "touched_by": [pattern, ...]}`.
+        """Respond with JSON that says how a subscription is evaluated, and which quad patterns affect it.
+
+        The object is `{"followed": description, "touched_by": [pattern, ...]}`.
 
         The object also has `next` if the passing of time alone can change the results.
 
@@ -34,6 +39,6 @@ class ExplainGate:
             BrokerError: The request is not a valid query request, or the query is too complex.
         """
         query = await read_query(request)
-        with request.hold_quota("queries"):
-            explanation = await self._explain(query)
+        with request.reserve_client_quota("queries"):
+            explanation = await self._explain_query(query)
         await response.send(200, "application/json", json.dumps(explanation, ensure_ascii=False).encode())

@@ -18,28 +18,28 @@ from uuid import uuid4
 import pyoxigraph
 from pyoxigraph import NamedNode, RdfFormat
 
-from triplewire.broker.engine.result_stream import ResultStream
+from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Forbidden, GraphNotFound, MalformedRequest, MethodNotAllowed
-from triplewire.broker.model import GraphEdit, GraphWrite, Query
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query
 from triplewire.broker.rights import DEFAULT_GRAPH, Scope
-from triplewire.broker.wire.documents import RdfDocument, extract_documents, to_nquads, to_ntriples
-from triplewire.broker.wire.media import N_QUADS, TRIG, ResponseFormat, negotiate
+from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_nquads, to_ntriples
+from triplewire.broker.wire.media import N_QUADS, TRIG, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
-from .idempotency import build_replay_headers, compute_fingerprint, read_idempotency_key
+from .idempotency import build_replayed_response_headers, compute_request_fingerprint, read_idempotency_key
 from .query import QueryGate
-from .update import WriteExecutor, get_visible_sequence
+from .update import WriteExecutor, get_journal_sequence_if_permitted
 
 log = logging.getLogger("triplewire.gates.sparql")
 
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS")
 _DATASET_FORMATS = (N_QUADS, TRIG)
 _DATASET_MEDIA_TYPES = frozenset(
-    name for format_ in _DATASET_FORMATS for name in (format_.media_type, *format_.aliases)
+    name for format_ in _DATASET_FORMATS for name in (format_.media_type, *format_.media_type_aliases)
 )
-_MAX_INLINE_PARSE_BYTES = 16 * 1024
+_MAX_EVENT_LOOP_PARSE_BYTES = 16 * 1024
 _IRI_SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
 _ALL_QUADS_QUERY = "SELECT ?s ?p ?o ?g { { ?s ?p ?o %s} UNION { GRAPH ?g { ?s ?p ?o } } }"
 _NOT_IN_NAMED_GRAPH_FILTER = "FILTER NOT EXISTS { GRAPH ?any { ?s ?p ?o } } "
@@ -47,7 +47,7 @@ _TSV_QUAD_ROW = re.compile(rb"^([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)$",
 
 
 class GraphStoreGate:
-    """The gate of the graph store's path and of all paths below it."""
+    """The HTTP handler of the SPARQL Graph Store Protocol, for the store's URL path and all paths below it."""
 
     def __init__(
         self,
@@ -63,7 +63,7 @@ class GraphStoreGate:
         self._scheduler = scheduler
         self._write_executor = write_executor
         self._query_gate = query_gate
-        self._path = path
+        self._url_path = path
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Read, replace, extend or delete a graph, or read or write the whole dataset.
@@ -75,30 +75,32 @@ class GraphStoreGate:
             raise MethodNotAllowed(
                 f"{request.method} is not a method of the Graph Store Protocol", allow=METHODS
             )
-        request.access.require_scope(Scope.QUERY if request.method in {"GET", "HEAD"} else Scope.UPDATE)
-        names_graph, graph = self._identify_graph(request)
+        request.client_access.require_scope(
+            Scope.QUERY if request.method in {"GET", "HEAD"} else Scope.UPDATE
+        )
+        names_graph, graph = self._identify_target_graph(request)
         if request.method in {"GET", "HEAD"}:
             if names_graph:
                 await self._send_graph(request, response, graph)
             else:
                 query = Query(
                     build_all_quads_query(union_default_graph=self._has_union_default_graph),
-                    readable_graphs=request.access.rights.read,
+                    readable_graphs=request.client_access.rights.readable_graphs,
                 )
-                format_ = negotiate(request.header("accept"), _DATASET_FORMATS)
+                format_ = negotiate_response_format(request.header("accept"), _DATASET_FORMATS)
                 await self._query_gate.serve_query(
-                    request, response, query, partial(QuadsBody, format_=format_)
+                    request, response, query, partial(DatasetDumpResponseBody, format_=format_)
                 )
         elif request.method == "DELETE":
             if not names_graph:
                 raise MalformedRequest("which graph? give ?graph=IRI or ?default")
             await self._drop_graph(request, response, graph)
         else:
-            await self._store_document(request, response, graph, names_graph=names_graph)
+            await self._store_uploaded_rdf(request, response, graph, names_graph=names_graph)
 
-    def _identify_graph(self, request: HttpRequest) -> tuple[bool, str | None]:
+    def _identify_target_graph(self, request: HttpRequest) -> tuple[bool, str | None]:
         """Return whether the request names a graph, and its IRI or None for the default graph (Graph Store Protocol, 4)."""
-        parameters = request.parameters()
+        parameters = request.url_parameters()
         graph, is_default = parameters.get_single("graph"), "default" in parameters
         if graph is not None and is_default:
             raise MalformedRequest("graph and default are both given; only one is allowed")
@@ -107,59 +109,71 @@ class GraphStoreGate:
             return True, _validate_iri(graph if _IRI_SCHEME.match(graph) else urljoin(request.url, graph))
         if is_default:
             return True, None
-        is_direct = request.path.removeprefix("/secure").rstrip("/") != self._path
+        is_direct = request.path.removeprefix("/secure").rstrip("/") != self._url_path
         return is_direct, request.url if is_direct else None
 
     async def _send_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
-        rights = request.access.rights
+        rights = request.client_access.rights
         if not rights.may_read(graph or DEFAULT_GRAPH):
             # Refuse even if the graph does not exist.
-            raise Forbidden(f"this client may not read {_describe_graph(graph)}")
+            raise Forbidden(f"this client may not read {_format_graph_for_error(graph)}")
         if graph is None:
             sparql = "CONSTRUCT { ?s ?p ?o } WHERE { ?s ?p ?o }"
         else:
-            if not await self._scheduler.has_graph(graph):
+            if not await self._scheduler.check_graph_exists(graph):
                 raise GraphNotFound(f"there is no graph <{graph:.200}>")
             sparql = f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ GRAPH <{graph}> {{ ?s ?p ?o }} }}"
-        await self._query_gate.serve_query(request, response, Query(sparql, readable_graphs=rights.read))
+        await self._query_gate.serve_query(
+            request, response, Query(sparql, readable_graphs=rights.readable_graphs)
+        )
 
-    async def _store_document(
+    async def _store_uploaded_rdf(
         self, request: HttpRequest, response: HttpResponse, graph: str | None, *, names_graph: bool
     ) -> None:
-        edit, rights = GraphEdit(request.method), request.access.rights
+        edit, rights = GraphStoreOperation(request.method), request.client_access.rights
         target = f"graph {graph or ''}" if names_graph else "store"
         if not names_graph and request.media_type in _DATASET_MEDIA_TYPES:
-            quads, fingerprint = await self._read_body(request, target, request.url, to_nquads)
+            quads, fingerprint = await self._read_rdf_body_and_fingerprint(
+                request, target, request.url, to_nquads
+            )
             await self._apply_write(
-                GraphWrite(edit, None, quads, rights, is_whole_dataset=True), fingerprint, request, response
+                GraphStoreWrite(edit, None, quads, rights, is_whole_dataset=True),
+                fingerprint,
+                request,
+                response,
             )
             return
         if not names_graph:
-            if edit is GraphEdit.REPLACE:
+            if edit is GraphStoreOperation.REPLACE:
                 raise MalformedRequest(
                     "which graph? give ?graph=IRI or ?default; the whole dataset is replaced by TriG or N-Quads"
                 )
             # Graph Store Protocol, 5.5: a POST to the store itself creates a graph and returns its location.
             graph = f"{request.url.rstrip('/')}/{uuid4()}"
-        triples, fingerprint = await self._read_body(request, target, graph or request.url, to_ntriples)
-        write = GraphWrite(edit, graph, triples, rights)
+        triples, fingerprint = await self._read_rdf_body_and_fingerprint(
+            request, target, graph or request.url, to_ntriples
+        )
+        write = GraphStoreWrite(edit, graph, triples, rights)
         await self._apply_write(
             write, fingerprint, request, response, location=None if names_graph else graph
         )
 
     async def _drop_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
-        rights = request.access.rights
-        fingerprint = compute_fingerprint((request.method, graph or ""))
+        rights = request.client_access.rights
+        fingerprint = compute_request_fingerprint((request.method, graph or ""))
         try:
             await self._apply_write(
-                GraphWrite(GraphEdit.DROP, graph, rights=rights), fingerprint, request, response
+                GraphStoreWrite(GraphStoreOperation.DROP, graph, rights=rights),
+                fingerprint,
+                request,
+                response,
             )
         except GraphNotFound:
             if rights.may_read(graph or DEFAULT_GRAPH):
                 raise
             await response.send(204, None)  # do not reveal that the graph does not exist
 
-    async def _read_body(
+    async def _read_rdf_body_and_fingerprint(
         self,
         request: HttpRequest,
         target: str,
@@ -172,17 +186,17 @@ class GraphStoreGate:
         has_key = read_idempotency_key(request) is not None
 
         def read() -> tuple[str, str]:
-            documents = extract_documents(body, content_type)
+            documents = extract_rdf_documents(body, content_type)
             # Multipart boundaries and the labels of converted blank nodes differ between retries; the documents don't
             parts = [part for document in documents for part in (document.format.media_type, document.data)]
-            fingerprint = compute_fingerprint((request.method, target, *parts)) if has_key else ""
+            fingerprint = compute_request_fingerprint((request.method, target, *parts)) if has_key else ""
             return convert(documents, base, nesting), fingerprint
 
-        return await asyncio.to_thread(read) if len(body) > _MAX_INLINE_PARSE_BYTES else read()
+        return await asyncio.to_thread(read) if len(body) > _MAX_EVENT_LOOP_PARSE_BYTES else read()
 
     async def _apply_write(
         self,
-        write: GraphWrite,
+        write: GraphStoreWrite,
         fingerprint: str,
         request: HttpRequest,
         response: HttpResponse,
@@ -191,26 +205,33 @@ class GraphStoreGate:
         """Apply a write and respond. `location` is the name of the graph, if the broker has generated it."""
         key = read_idempotency_key(request)
         if key is not None:
-            write = key.attach(write, request.access, fingerprint)
+            write = key.attach_to_write_request(write, request.client_access, fingerprint)
         started_at = time.perf_counter()
-        updated = await self._write_executor.submit(write, bulk=request.is_bulk)
+        updated = await self._write_executor.submit(write, bulk=request.is_low_priority)
         assert updated is not None
         milliseconds = (time.perf_counter() - started_at) * 1e3
         log.info(
-            "graph %s ok %.1fms, %d notifications", write.edit.value, milliseconds, updated.notified_count
+            "graph %s ok %.1fms, %d notifications",
+            write.operation.value,
+            milliseconds,
+            updated.notification_count,
         )
-        is_forwarded = key is not None and key.forwarded_fingerprint is not None
-        if updated.replayed and (location or is_forwarded):
-            location = updated.graph  # the name that the first request generated
-        headers = build_replay_headers(updated) + ([("Location", location)] if location else [])
-        rights = request.access.rights
-        created = updated.created and rights.may_read(write.graph or DEFAULT_GRAPH)
+        is_forwarded = key is not None and key.original_request_fingerprint is not None
+        if updated.was_already_applied and (location or is_forwarded):
+            location = updated.created_graph_iri  # the name that the first request generated
+        headers = build_replayed_response_headers(updated) + ([("Location", location)] if location else [])
+        rights = request.client_access.rights
+        created = updated.was_graph_created and rights.may_read(write.graph or DEFAULT_GRAPH)
         await response.send(
-            201 if created else 204, None, b"", headers, get_visible_sequence(updated, rights.read)
+            201 if created else 204,
+            None,
+            b"",
+            headers,
+            get_journal_sequence_if_permitted(updated, rights.readable_graphs),
         )
 
 
-def _describe_graph(graph: str | None) -> str:
+def _format_graph_for_error(graph: str | None) -> str:
     return "the default graph" if graph is None else f"the graph <{graph:.200}>"
 
 
@@ -230,7 +251,7 @@ def build_all_quads_query(*, union_default_graph: bool) -> str:
     return _ALL_QUADS_QUERY % (_NOT_IN_NAMED_GRAPH_FILTER if union_default_graph else "")
 
 
-class QuadsBody:
+class DatasetDumpResponseBody:
     """The results of the all-quads query, converted from TSV rows to N-Quads or TriG.
 
     The conversion relies on TSV and TriG having the same syntax for terms.
@@ -238,30 +259,30 @@ class QuadsBody:
 
     is_compressed = False
 
-    def __init__(self, results: ResultStream, format_: ResponseFormat) -> None:
-        assert isinstance(format_.writer, RdfFormat)
-        self.format = format_
-        self._writer = format_.writer
-        self._results = results
+    def __init__(self, results: QueryResultStream, format_: ResponseFormat) -> None:
+        assert isinstance(format_.oxigraph_format, RdfFormat)
+        self.response_format = format_
+        self._output_rdf_format = format_.oxigraph_format
+        self._tsv_query_results = results
 
     @property
-    def complete_body(self) -> bytes | None:
+    def body_if_complete(self) -> bytes | None:
         """The complete document if it is small, or None if it must be streamed."""
-        rows = self._results.complete_body
-        return None if rows is None else self._serialize_rows(rows.partition(b"\n")[2])
+        rows = self._tsv_query_results.body_if_complete
+        return None if rows is None else self._convert_tsv_rows_to_rdf(rows.partition(b"\n")[2])
 
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the document in chunks, converting only complete rows."""
         partial_row, is_in_header = b"", True
-        async for chunk in self._results.chunks():
+        async for chunk in self._tsv_query_results.chunks():
             rows, newline, partial_row = (partial_row + chunk).rpartition(b"\n")
             if is_in_header and newline:
                 rows, is_in_header = (rows + newline).partition(b"\n")[2], False
             if rows:
-                yield await asyncio.to_thread(self._serialize_rows, rows)
+                yield await asyncio.to_thread(self._convert_tsv_rows_to_rdf, rows)
         if partial_row and not is_in_header:
-            yield self._serialize_rows(partial_row)
+            yield self._convert_tsv_rows_to_rdf(partial_row)
 
-    def _serialize_rows(self, rows: bytes) -> bytes:
+    def _convert_tsv_rows_to_rdf(self, rows: bytes) -> bytes:
         quads = pyoxigraph.parse(_TSV_QUAD_ROW.sub(rb"\4 { \1 \2 \3 }", rows), format=RdfFormat.TRIG)
-        return pyoxigraph.serialize(quads, format=self._writer) or b""
+        return pyoxigraph.serialize(quads, format=self._output_rdf_format) or b""

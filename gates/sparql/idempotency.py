@@ -15,43 +15,43 @@ from typing import NamedTuple, TypeVar
 from urllib.parse import quote, unquote
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.model import GraphWrite, Update, UpdateResult
+from triplewire.broker.model import GraphStoreWrite, Update, UpdateResult
 from triplewire.broker.rights import Access, Scope
 from triplewire.gates.http.request import HttpRequest
-from triplewire.gates.http.response import REPLAYED_HEADER
+from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER
 
 KEY_HEADER = "Idempotency-Key"
 FORWARDED_KEY_HEADER = "Triplewire-Forwarded-Key"
 MAX_KEY_CHARS = 255
 
 _QUOTED_STRING = re.compile(r'"((?:[^"\\]|\\["\\])*)"')  # RFC 8941, 3.3.3
-_ESCAPE = re.compile(r"\\(.)")
-_FORWARDED_KEY_VALUE = re.compile(r"([0-9a-f]{32})?;([!-~]{0,2048})")
+_BACKSLASH_ESCAPE_PATTERN = re.compile(r"\\(.)")
+_FORWARDED_KEY_HEADER_PATTERN = re.compile(r"([0-9a-f]{32})?;([!-~]{0,2048})")
 
-_Write = TypeVar("_Write", Update, GraphWrite)
+_Write = TypeVar("_Write", Update, GraphStoreWrite)
 
 
-class RequestKey(NamedTuple):
+class RequestIdempotencyKey(NamedTuple):
     """The idempotency key of a request, with the original client and fingerprint if another broker forwarded it."""
 
     text: str
-    forwarded_sender: str = ""
-    forwarded_fingerprint: str | None = None
+    original_client_id: str = ""
+    original_request_fingerprint: str | None = None
 
-    def attach(self, write: _Write, access: Access, fingerprint: str) -> _Write:
-        """Return the write with this key, in the namespace of its client.
+    def attach_to_write_request(self, write: _Write, access: Access, fingerprint: str) -> _Write:
+        """Return a copy of an update or graph write that carries this idempotency key and its client's ID.
 
         Raises:
             Forbidden: A client other than an administrator claims to forward the request.
         """
-        sender = access.client
-        if self.forwarded_fingerprint is not None:
+        sender = access.client_id
+        if self.original_request_fingerprint is not None:
             access.require_scope(Scope.ADMIN)
-            sender, fingerprint = self.forwarded_sender, self.forwarded_fingerprint
-        return replace(write, key=self.text, sender=sender, fingerprint=fingerprint)
+            sender, fingerprint = self.original_client_id, self.original_request_fingerprint
+        return replace(write, idempotency_key=self.text, sender_client_id=sender, request_digest=fingerprint)
 
 
-def read_idempotency_key(request: HttpRequest) -> RequestKey | None:
+def read_idempotency_key(request: HttpRequest) -> RequestIdempotencyKey | None:
     """Return the key of a request, which may be in quotes, or None if it has no key.
 
     Raises:
@@ -62,32 +62,32 @@ def read_idempotency_key(request: HttpRequest) -> RequestKey | None:
         return None
     text = value.strip(" \t")
     if string := _QUOTED_STRING.fullmatch(text):
-        text = _ESCAPE.sub(r"\1", string[1])
+        text = _BACKSLASH_ESCAPE_PATTERN.sub(r"\1", string[1])
     if not (0 < len(text) <= MAX_KEY_CHARS and text.isascii() and text.isprintable()):
         raise MalformedRequest(
             f"the {KEY_HEADER} must have 1 to {MAX_KEY_CHARS} printable ASCII characters, as a UUID has, not {value!r:.100}"
         )
     forwarded = request.header("triplewire-forwarded-key")
     if forwarded is None:
-        return RequestKey(text)
-    parts = _FORWARDED_KEY_VALUE.fullmatch(forwarded)
+        return RequestIdempotencyKey(text)
+    parts = _FORWARDED_KEY_HEADER_PATTERN.fullmatch(forwarded)
     if parts is None:
         raise MalformedRequest(f"{FORWARDED_KEY_HEADER} must be FINGERPRINT;CLIENT, not {forwarded!r:.100}")
-    return RequestKey(text, unquote(parts[2]), parts[1] or "")
+    return RequestIdempotencyKey(text, unquote(parts[2]), parts[1] or "")
 
 
-def build_forwarding_headers(write: Update | GraphWrite) -> dict[str, str]:
+def build_forwarding_headers(write: Update | GraphStoreWrite) -> dict[str, str]:
     """Return the headers that pass the key of a write on to another broker."""
-    if not write.key:
+    if not write.idempotency_key:
         return {}
-    escaped = write.key.replace("\\", "\\\\").replace('"', '\\"')
+    escaped = write.idempotency_key.replace("\\", "\\\\").replace('"', '\\"')
     return {
         KEY_HEADER: f'"{escaped}"',
-        FORWARDED_KEY_HEADER: f"{write.fingerprint};{quote(write.sender, safe='')}",
+        FORWARDED_KEY_HEADER: f"{write.request_digest};{quote(write.sender_client_id, safe='')}",
     }
 
 
-def compute_fingerprint(parts: Iterable[str | bytes]) -> str:
+def compute_request_fingerprint(parts: Iterable[str | bytes]) -> str:
     """Compute a digest of the parts of a request that determine its effect."""
     digest = hashlib.blake2b(digest_size=16)
     for part in parts:
@@ -100,9 +100,9 @@ def compute_fingerprint(parts: Iterable[str | bytes]) -> str:
 def fingerprint_update(update: Update) -> str:
     """Compute the fingerprint of an update, which is the same for a form and for a direct POST."""
     graphs = (str(len(update.using_graphs)), *update.using_graphs, *update.using_named_graphs)
-    return compute_fingerprint(("update", update.sparql, *graphs))
+    return compute_request_fingerprint(("update", update.sparql, *graphs))
 
 
-def build_replay_headers(updated: UpdateResult) -> list[tuple[str, str]]:
+def build_replayed_response_headers(updated: UpdateResult) -> list[tuple[str, str]]:
     """Return the header that marks the response to a repeated request, if the request is one."""
-    return [(REPLAYED_HEADER, "true")] if updated.replayed else []
+    return [(IDEMPOTENT_REPLAYED_HEADER, "true")] if updated.was_already_applied else []

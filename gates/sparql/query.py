@@ -15,7 +15,7 @@ import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.engine.result_stream import ResultStream
+from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
     DeadlineExceeded,
@@ -30,30 +30,33 @@ from triplewire.broker.rights import Access, Scope
 from triplewire.broker.text_files import BOM
 from triplewire.broker.wire.media import (
     GRAPH_FORMATS,
-    JSON,
+    JSON_RESULTS_FORMAT,
     RESULTS_FORMATS,
-    TSV,
+    TSV_RESULTS_FORMAT,
     ResponseFormat,
     formats_for_query,
-    negotiate,
+    negotiate_response_format,
 )
 from triplewire.broker.wire.results import encode_rows
 from triplewire.gates.http.parameters import UrlParameters
-from triplewire.gates.http.prepared import PreparedOperation
-from triplewire.gates.http.request import FORM_TYPE, ClientDisconnected, HttpRequest
-from triplewire.gates.http.response import GateReply, HttpResponse, accepts_gzip
+from triplewire.gates.http.prepared import FastPathOperation
+from triplewire.gates.http.request import FORM_MEDIA_TYPE, ClientDisconnected, HttpRequest
+from triplewire.gates.http.response import HttpResponse, UnencodedHttpReply, accepts_gzip
 
 from .request_log import log_request
 
-SPARQL_QUERY = "application/sparql-query"
+SPARQL_QUERY_MEDIA_TYPE = "application/sparql-query"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 _DISCONNECT_CHECK_DELAY_S = 0.05
 _SUCCESS_LOG_FORMAT = "query ok %.1fms"
 _VARY_ACCEPT_HEADERS = (("Vary", "Accept"),)
-_SD_NAMESPACE = "http://www.w3.org/ns/sparql-service-description#"
+_SERVICE_DESCRIPTION_NAMESPACE = "http://www.w3.org/ns/sparql-service-description#"
 _RDF_TYPE = NamedNode(f"{RDF}type")
-_PREFIXES = {"sd": _SD_NAMESPACE, "formats": "http://www.w3.org/ns/formats/"}
-_FORMAT_NAMES = (
+_SERVICE_DESCRIPTION_PREFIXES = {
+    "sd": _SERVICE_DESCRIPTION_NAMESPACE,
+    "formats": "http://www.w3.org/ns/formats/",
+}
+_ADVERTISED_RESULT_FORMATS = (
     "SPARQL_Results_JSON",
     "SPARQL_Results_XML",
     "SPARQL_Results_CSV",
@@ -68,11 +71,11 @@ _FORMAT_NAMES = (
 )
 
 
-class ResultBody(Protocol):
+class QueryResponseBody(Protocol):
     """The serialized results of a query, as the body of a response."""
 
     @property
-    def format(self) -> ResponseFormat | None:
+    def response_format(self) -> ResponseFormat | None:
         """The format of the body."""
 
     @property
@@ -80,7 +83,7 @@ class ResultBody(Protocol):
         """Whether the chunks are compressed with gzip."""
 
     @property
-    def complete_body(self) -> bytes | None:
+    def body_if_complete(self) -> bytes | None:
         """The complete body if it is small, or None if it must be streamed."""
 
     def chunks(self) -> AsyncIterator[bytes]:
@@ -88,7 +91,7 @@ class ResultBody(Protocol):
 
 
 class QueryGate:
-    """The gate of the query path."""
+    """The HTTP handler for SPARQL queries."""
 
     def __init__(self, scheduler: Scheduler, limits: LimitsConfig) -> None:
         self._scheduler = scheduler
@@ -100,37 +103,37 @@ class QueryGate:
         Raises:
             BrokerError: The request failed before the response started.
         """
-        if asks_for_description(request):
+        if asks_for_service_description(request):
             await send_service_description(request, response, accepts_updates=False)
             return
         await self.serve_query(request, response, await read_query(request))
 
-    def prepare(self, request: HttpRequest) -> PreparedOperation | None:
-        """Return the fast-path operation for queries that are simple lookups, if the client accepts JSON results."""
-        parse_query = _prepare_query_parser(request) if _prefers_json(request.header("accept")) else None
+    def create_fast_path_operation(self, request: HttpRequest) -> FastPathOperation | None:
+        """Return an operation that answers simple lookup queries without ASGI, if the client accepts JSON."""
+        parse_query = _create_query_body_parser(request) if _prefers_json(request.header("accept")) else None
         if parse_query is None:
             return None
-        look_up, content_type = self._scheduler.try_query_inline, JSON.content_type
+        look_up, content_type = self._scheduler.try_query_inline, JSON_RESULTS_FORMAT.content_type
 
-        def execute(body: bytes, access: Access, _may_queue: bool) -> GateReply | None:
+        def execute(body: bytes, access: Access, _may_queue: bool) -> UnencodedHttpReply | None:
             query = parse_query(body, access)
             started_at = time.perf_counter()
             results = look_up(query)
             if results is None:
                 return None
             log_request(_SUCCESS_LOG_FORMAT, (time.perf_counter() - started_at) * 1e3)
-            return GateReply(
+            return UnencodedHttpReply(
                 200, content_type, encode_rows(results.vars, results.rows).encode(), _VARY_ACCEPT_HEADERS
             )
 
-        return PreparedOperation(Scope.QUERY, execute)
+        return FastPathOperation(Scope.QUERY, execute)
 
     async def serve_query(
         self,
         request: HttpRequest,
         response: HttpResponse,
         query: Query,
-        convert_tsv: Callable[[ResultStream], ResultBody] | None = None,
+        convert_tsv: Callable[[QueryResultStream], QueryResponseBody] | None = None,
     ) -> None:
         """Evaluate a query and send its results: small ones with a Content-Length, large ones as a stream.
 
@@ -139,8 +142,8 @@ class QueryGate:
         Raises:
             BrokerError: The query failed before the response started.
         """
-        request.access.require_scope(Scope.QUERY)
-        with request.hold_quota("queries"):
+        request.client_access.require_scope(Scope.QUERY)
+        with request.reserve_client_quota("queries"):
             await self._evaluate_and_send(request, response, query, convert_tsv)
 
     async def _evaluate_and_send(
@@ -148,15 +151,15 @@ class QueryGate:
         request: HttpRequest,
         response: HttpResponse,
         query: Query,
-        convert_tsv: Callable[[ResultStream], ResultBody] | None,
+        convert_tsv: Callable[[QueryResultStream], QueryResponseBody] | None,
     ) -> None:
         started_at = time.perf_counter()
 
         def choose_format(form: QueryForm) -> ResponseFormat:
             return (
-                TSV
+                TSV_RESULTS_FORMAT
                 if convert_tsv is not None
-                else negotiate(request.header("accept"), formats_for_query(form))
+                else negotiate_response_format(request.header("accept"), formats_for_query(form))
             )
 
         compress = convert_tsv is None and accepts_gzip(request)
@@ -171,17 +174,19 @@ class QueryGate:
             results.close()
         log_request(_SUCCESS_LOG_FORMAT, (time.perf_counter() - started_at) * 1e3)
 
-    async def _send_results(self, request: HttpRequest, response: HttpResponse, results: ResultBody) -> None:
-        assert results.format is not None
-        content_type = results.format.content_type
-        complete_body = results.complete_body
+    async def _send_results(
+        self, request: HttpRequest, response: HttpResponse, results: QueryResponseBody
+    ) -> None:
+        assert results.response_format is not None
+        content_type = results.response_format.content_type
+        complete_body = results.body_if_complete
         if complete_body is not None:
             await response.send(200, content_type, complete_body, [("Vary", "Accept")])
             return
         headers = [("Vary", "Accept, Accept-Encoding")]
         if results.is_compressed:
             headers.append(("Content-Encoding", "gzip"))
-        await response.start(200, content_type, headers)
+        await response.start_streaming(200, content_type, headers)
         send_task = asyncio.create_task(self._stream_results(response, results))
         disconnect_task = asyncio.create_task(request.wait_for_disconnect())
         try:
@@ -192,19 +197,19 @@ class QueryGate:
         if not was_cancelled:
             send_task.result()
 
-    async def _stream_results(self, response: HttpResponse, results: ResultBody) -> None:
+    async def _stream_results(self, response: HttpResponse, results: QueryResponseBody) -> None:
         async for chunk in results.chunks():
             try:
                 async with asyncio.timeout(self._limits.send_s):
                     await response.send_chunk(chunk)
             except TimeoutError as error:
                 raise DeadlineExceeded("the client does not read the results (limits.send_s)") from error
-        await response.end()
+        await response.end_streaming()
 
 
 async def _await_unless_disconnected(
-    request: HttpRequest, query: Coroutine[Any, Any, ResultStream]
-) -> ResultStream:
+    request: HttpRequest, query: Coroutine[Any, Any, QueryResultStream]
+) -> QueryResultStream:
     """Wait for the results of a query, and cancel the query if the client disconnects first.
 
     Raises:
@@ -231,20 +236,23 @@ async def _await_unless_disconnected(
 def _prefers_json(accept: str | None) -> bool:
     """Return whether content negotiation selects JSON for SELECT results, given the Accept header."""
     try:
-        return negotiate(accept, formats_for_query(QueryForm.SELECT)) is JSON
+        return negotiate_response_format(accept, formats_for_query(QueryForm.SELECT)) is JSON_RESULTS_FORMAT
     except NotAcceptable:
         return False
 
 
-def _prepare_query_parser(request: HttpRequest) -> Callable[[bytes, Access], Query] | None:
-    """Return a function that builds the query from a body with this head, or None if the head is not that of a query."""
-    url_parameters = request.parameters()
-    if request.method == "POST" and request.media_type == SPARQL_QUERY:
+def _create_query_body_parser(request: HttpRequest) -> Callable[[bytes, Access], Query] | None:
+    """Return a function that builds a `Query` from a request body, or None if the request is not a query."""
+    url_parameters = request.url_parameters()
+    if request.method == "POST" and request.media_type == SPARQL_QUERY_MEDIA_TYPE:
         default_graphs, named_graphs = _get_dataset_graphs(url_parameters)
         return lambda body, access: Query(
-            request.decode_body(body).removeprefix(BOM), default_graphs, named_graphs, access.rights.read
+            request.decode_body(body).removeprefix(BOM),
+            default_graphs,
+            named_graphs,
+            access.rights.readable_graphs,
         )
-    if request.method == "POST" and request.media_type == FORM_TYPE:
+    if request.method == "POST" and request.media_type == FORM_MEDIA_TYPE:
         return lambda body, access: query_from_parameters(request.parse_form(body), access)
     if request.method == "GET" and "query" in url_parameters:
         return lambda _, access: query_from_parameters(url_parameters, access)
@@ -259,18 +267,18 @@ async def read_query(request: HttpRequest) -> Query:
         UnsupportedMediaType: The body is neither a query nor a form.
         MalformedRequest: The request does not contain exactly one query.
     """
-    url_parameters = request.parameters()
+    url_parameters = request.url_parameters()
     if request.method in {"GET", "HEAD"}:
-        return query_from_parameters(url_parameters, request.access)
+        return query_from_parameters(url_parameters, request.client_access)
     if request.method != "POST":
         raise MethodNotAllowed(f"{request.method} is not allowed for a query", allow=METHODS)
-    request.expects_query = True
-    if request.media_type == SPARQL_QUERY:
-        return _build_query(await request.read_text(), url_parameters, request.access)
-    if request.media_type == FORM_TYPE:
-        return query_from_parameters(await request.read_form(), request.access)
+    request.has_query_size_limit = True
+    if request.media_type == SPARQL_QUERY_MEDIA_TYPE:
+        return _build_query(await request.read_text(), url_parameters, request.client_access)
+    if request.media_type == FORM_MEDIA_TYPE:
+        return query_from_parameters(await request.read_form(), request.client_access)
     raise UnsupportedMediaType(
-        f"a query is posted as {SPARQL_QUERY} or {FORM_TYPE}, not as {request.media_type or 'nothing'!s:.100}"
+        f"a query is posted as {SPARQL_QUERY_MEDIA_TYPE} or {FORM_MEDIA_TYPE}, not as {request.media_type or 'nothing'!s:.100}"
     )
 
 
@@ -288,44 +296,49 @@ def query_from_parameters(parameters: UrlParameters, access: Access) -> Query:
 
 
 def _build_query(sparql: str, parameters: UrlParameters, access: Access) -> Query:
-    return Query(sparql.removeprefix(BOM), *_get_dataset_graphs(parameters), access.rights.read)
+    return Query(sparql.removeprefix(BOM), *_get_dataset_graphs(parameters), access.rights.readable_graphs)
 
 
 def _get_dataset_graphs(parameters: UrlParameters) -> tuple[tuple[str, ...], tuple[str, ...]]:
     return parameters.get_all("default-graph-uri"), parameters.get_all("named-graph-uri")
 
 
-assert len(_FORMAT_NAMES) == len(RESULTS_FORMATS) + len(GRAPH_FORMATS)
+assert len(_ADVERTISED_RESULT_FORMATS) == len(RESULTS_FORMATS) + len(GRAPH_FORMATS)
 
 
-def _sd_term(name: str) -> NamedNode:
-    return NamedNode(_SD_NAMESPACE + name)
+def _service_description_iri(name: str) -> NamedNode:
+    return NamedNode(_SERVICE_DESCRIPTION_NAMESPACE + name)
 
 
 def build_service_description(endpoint: str, languages: tuple[str, ...]) -> list[Triple]:
     """Return the triples that describe the service at `endpoint` (Service Description, 3)."""
     service, dataset, graph = BlankNode("service"), BlankNode("dataset"), BlankNode("graph")
     triples = [
-        Triple(service, _RDF_TYPE, _sd_term("Service")),
-        Triple(service, _sd_term("endpoint"), NamedNode(endpoint)),
-        Triple(service, _sd_term("defaultDataset"), dataset),
-        Triple(dataset, _RDF_TYPE, _sd_term("Dataset")),
-        Triple(dataset, _sd_term("defaultGraph"), graph),
-        Triple(graph, _RDF_TYPE, _sd_term("Graph")),
+        Triple(service, _RDF_TYPE, _service_description_iri("Service")),
+        Triple(service, _service_description_iri("endpoint"), NamedNode(endpoint)),
+        Triple(service, _service_description_iri("defaultDataset"), dataset),
+        Triple(dataset, _RDF_TYPE, _service_description_iri("Dataset")),
+        Triple(dataset, _service_description_iri("defaultGraph"), graph),
+        Triple(graph, _RDF_TYPE, _service_description_iri("Graph")),
     ]
-    triples += [Triple(service, _sd_term("supportedLanguage"), _sd_term(language)) for language in languages]
-    triples.append(Triple(service, _sd_term("feature"), _sd_term("EmptyGraphs")))
-    for name in _FORMAT_NAMES:
-        format_ = NamedNode(_PREFIXES["formats"] + name)
-        triples.append(Triple(service, _sd_term("resultFormat"), format_))
+    triples += [
+        Triple(service, _service_description_iri("supportedLanguage"), _service_description_iri(language))
+        for language in languages
+    ]
+    triples.append(
+        Triple(service, _service_description_iri("feature"), _service_description_iri("EmptyGraphs"))
+    )
+    for name in _ADVERTISED_RESULT_FORMATS:
+        format_ = NamedNode(_SERVICE_DESCRIPTION_PREFIXES["formats"] + name)
+        triples.append(Triple(service, _service_description_iri("resultFormat"), format_))
         if not name.startswith("SPARQL"):
-            triples.append(Triple(service, _sd_term("inputFormat"), format_))
+            triples.append(Triple(service, _service_description_iri("inputFormat"), format_))
     return triples
 
 
-def asks_for_description(request: HttpRequest) -> bool:
+def asks_for_service_description(request: HttpRequest) -> bool:
     """Return whether the request is a GET without parameters (Service Description, 2)."""
-    return request.method in {"GET", "HEAD"} and not request.parameters().pairs
+    return request.method in {"GET", "HEAD"} and not request.url_parameters().pairs
 
 
 async def send_service_description(
@@ -336,10 +349,12 @@ async def send_service_description(
     Raises:
         NotAcceptable: The client accepts none of the RDF formats.
     """
-    format_ = negotiate(request.header("accept"), GRAPH_FORMATS)
-    assert isinstance(format_.writer, RdfFormat)
+    format_ = negotiate_response_format(request.header("accept"), GRAPH_FORMATS)
+    assert isinstance(format_.oxigraph_format, RdfFormat)
     languages = ("SPARQL10Query", "SPARQL11Query", *(("SPARQL11Update",) if accepts_updates else ()))
     body = pyoxigraph.serialize(
-        build_service_description(request.url, languages), format=format_.writer, prefixes=_PREFIXES
+        build_service_description(request.url, languages),
+        format=format_.oxigraph_format,
+        prefixes=_SERVICE_DESCRIPTION_PREFIXES,
     )
     await response.send(200, format_.content_type, body or b"", [("Vary", "Accept")])

@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 
-from triplewire.broker.telemetry.logs import flush_buffered, log_buffered
+from triplewire.broker.telemetry.logs import flush_buffered_log_lines, log_buffered
 
 log = logging.getLogger("triplewire.gates.sparql")
 
-_FLUSH_DELAY_S = 0.02
+_LOG_FLUSH_DELAY_S = 0.02
 
 
 def log_request(message: str, *args: object) -> None:
     """Log a message like `log.info`, but buffered. Call this only on the event loop."""
     if log_buffered(log, message, args):
-        asyncio.get_running_loop().call_later(_FLUSH_DELAY_S, flush_buffered)
+        asyncio.get_running_loop().call_later(_LOG_FLUSH_DELAY_S, flush_buffered_log_lines)

@@ -15,22 +15,24 @@ from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, Unsuppo
 from triplewire.broker.model import CoreRequest, QuadDelta, Update, UpdateResult
 from triplewire.broker.rights import Access, GraphSet, Scope
 from triplewire.broker.text_files import BOM
-from triplewire.broker.wire.results import encode_quad_counts, encode_quad_delta
+from triplewire.broker.wire.results import encode_changed_quad_counts, encode_quad_delta
 from triplewire.gates.http.parameters import UrlParameters
-from triplewire.gates.http.prepared import PendingResult, PreparedOperation
-from triplewire.gates.http.request import FORM_TYPE, HttpRequest
-from triplewire.gates.http.response import JSON_TYPE, GateReply, HttpResponse
+from triplewire.gates.http.prepared import FastPathOperation, PendingHttpResponse
+from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
+from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse, UnencodedHttpReply
 
-from .idempotency import build_replay_headers, fingerprint_update, read_idempotency_key
+from .idempotency import build_replayed_response_headers, fingerprint_update, read_idempotency_key
 from .request_log import log_request
 
 SPARQL_UPDATE = "application/sparql-update"
-_MAX_INLINE_FINGERPRINT_CHARS = 256 * 1024
+_MAX_EVENT_LOOP_HASH_CHARS = 256 * 1024
 METHODS = ("POST", "OPTIONS")
 # `isJson` is spelled as in SEPA's engine. SEPA's clients only check the status.
-_DONE_BODY = b'{"response": {"body": "Update done", "isJson": false}}'
-_REPLAYED_BODY = b'{"response": {"body": "Update done", "isJson": false}, "replayed": true}'
-_DONE_BODY_WITH_COUNT = b'{"response": {"body": "Update done, %d notifications", "isJson": false}}'
+_SUCCESS_RESPONSE_BODY = b'{"response": {"body": "Update done", "isJson": false}}'
+_REPEATED_REQUEST_RESPONSE_BODY = b'{"response": {"body": "Update done", "isJson": false}, "replayed": true}'
+_SUCCESS_BODY_WITH_NOTIFIED_COUNT = (
+    b'{"response": {"body": "Update done, %d notifications", "isJson": false}}'
+)
 
 
 class WriteExecutor(Protocol):
@@ -41,7 +43,7 @@ class WriteExecutor(Protocol):
 
 
 class UpdateGate:
-    """The gate of the update path."""
+    """The HTTP handler for SPARQL updates."""
 
     def __init__(self, write_executor: WriteExecutor) -> None:
         self._write_executor = write_executor
@@ -54,27 +56,32 @@ class UpdateGate:
         """
         await self._apply_update(await read_update(request), request, response)
 
-    async def serve_form(self, form: UrlParameters, request: HttpRequest, response: HttpResponse) -> None:
+    async def serve_form_post(
+        self, form: UrlParameters, request: HttpRequest, response: HttpResponse
+    ) -> None:
         """Apply the update in a form that has already been read, and respond like `serve`."""
-        await self._apply_update(update_from_form(form, request.access), request, response)
+        await self._apply_update(update_from_form(form, request.client_access), request, response)
 
-    def prepare(self, request: HttpRequest) -> PreparedOperation | None:
-        """Return the fast-path operation for updates, unless they have low priority or are forwarded to another broker."""
+    def create_fast_path_operation(self, request: HttpRequest) -> FastPathOperation | None:
+        """Return an operation that applies updates without ASGI, or None if the request needs `serve`.
+
+        Updates need `serve` if they have low priority or are forwarded to another broker.
+        """
         scheduler = self._write_executor
-        if request.method != "POST" or request.is_bulk or not isinstance(scheduler, Scheduler):
+        if request.method != "POST" or request.is_low_priority or not isinstance(scheduler, Scheduler):
             return None
-        if request.media_type not in {SPARQL_UPDATE, FORM_TYPE}:
+        if request.media_type not in {SPARQL_UPDATE, FORM_MEDIA_TYPE}:
             return None
         is_form, key, encode_quads = (
-            request.media_type == FORM_TYPE,
+            request.media_type == FORM_MEDIA_TYPE,
             read_idempotency_key(request),
-            _choose_quad_encoder(request),
+            _choose_changed_quads_encoder(request),
         )
-        using_graphs, using_named_graphs = _get_using_graphs(request.parameters())
+        using_graphs, using_named_graphs = _get_using_graphs(request.url_parameters())
 
         def execute(
             body: bytes, access: Access, may_queue: bool
-        ) -> GateReply | PendingResult[GateReply] | None:
+        ) -> UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None:
             if is_form:
                 update = update_from_form(request.parse_form(body), access)
             else:
@@ -85,33 +92,37 @@ class UpdateGate:
                     access.rights,
                 )
             if key is not None:
-                update = key.attach(update, access, fingerprint_update(update))
+                update = key.attach_to_write_request(update, access, fingerprint_update(update))
             started_at = time.perf_counter()
             updated = scheduler.try_update_inline(update)
             if updated is not None:
-                return _build_response(updated, access.rights.read, encode_quads, started_at)
+                return _build_response(updated, access.rights.readable_graphs, encode_quads, started_at)
             if not may_queue:
                 return None
             outcome = scheduler.enqueue_update(update)
-            return PendingResult(
+            return PendingHttpResponse(
                 outcome,
-                lambda: _build_response(outcome.result(), access.rights.read, encode_quads, started_at),
+                lambda: _build_response(
+                    outcome.result(), access.rights.readable_graphs, encode_quads, started_at
+                ),
             )
 
-        return PreparedOperation(Scope.UPDATE, execute)
+        return FastPathOperation(Scope.UPDATE, execute)
 
     async def _apply_update(self, update: Update, request: HttpRequest, response: HttpResponse) -> None:
-        request.access.require_scope(Scope.UPDATE)
-        key, encode_quads = read_idempotency_key(request), _choose_quad_encoder(request)
+        request.client_access.require_scope(Scope.UPDATE)
+        key, encode_quads = read_idempotency_key(request), _choose_changed_quads_encoder(request)
         if key is not None:
-            if len(update.sparql) > _MAX_INLINE_FINGERPRINT_CHARS:
+            if len(update.sparql) > _MAX_EVENT_LOOP_HASH_CHARS:
                 fingerprint = await asyncio.to_thread(fingerprint_update, update)
             else:
                 fingerprint = fingerprint_update(update)
-            update = key.attach(update, request.access, fingerprint)
+            update = key.attach_to_write_request(update, request.client_access, fingerprint)
         started_at = time.perf_counter()
-        updated = await self._write_executor.submit(update, bulk=request.is_bulk)
-        await response.send(*_build_response(updated, request.access.rights.read, encode_quads, started_at))
+        updated = await self._write_executor.submit(update, bulk=request.is_low_priority)
+        await response.send(
+            *_build_response(updated, request.client_access.rights.readable_graphs, encode_quads, started_at)
+        )
 
 
 def _build_response(
@@ -119,12 +130,12 @@ def _build_response(
     readable_graphs: GraphSet,
     encode_quads: Callable[[QuadDelta], str] | None,
     started_at: float,
-) -> GateReply:
+) -> UnencodedHttpReply:
     """Log an update and build its response, omitting graphs that the client may not read."""
     assert updated is not None, "an update has a reply"
     delta, notification_count, took_ms = (
         updated.delta,
-        updated.notified_count,
+        updated.notification_count,
         (time.perf_counter() - started_at) * 1e3,
     )
     if delta is None:
@@ -133,26 +144,35 @@ def _build_response(
         sizes = len(delta.inserted), len(delta.deleted)
         log_request("update ok %.1fms +%d -%d quads, %d notifications", took_ms, *sizes, notification_count)
     # The number of notifications would reveal changes that the client may not read
-    body = _DONE_BODY if readable_graphs is not None else _DONE_BODY_WITH_COUNT % notification_count
-    if updated.replayed:
-        body = _REPLAYED_BODY
-    headers = build_replay_headers(updated)
+    body = (
+        _SUCCESS_RESPONSE_BODY
+        if readable_graphs is not None
+        else _SUCCESS_BODY_WITH_NOTIFIED_COUNT % notification_count
+    )
+    if updated.was_already_applied:
+        body = _REPEATED_REQUEST_RESPONSE_BODY
+    headers = build_replayed_response_headers(updated)
     if encode_quads is not None and delta is not None:
-        body = b'%b, "quads": %b}' % (body[:-1], encode_quads(delta.restricted_to(readable_graphs)).encode())
+        body = b'%b, "quads": %b}' % (
+            body[:-1],
+            encode_quads(delta.restricted_to_graphs(readable_graphs)).encode(),
+        )
         headers.append(("Preference-Applied", "return=representation"))
-    return GateReply(200, JSON_TYPE, body, headers, get_visible_sequence(updated, readable_graphs))
+    return UnencodedHttpReply(
+        200, JSON_CONTENT_TYPE, body, headers, get_journal_sequence_if_permitted(updated, readable_graphs)
+    )
 
 
-def get_visible_sequence(updated: UpdateResult, readable_graphs: GraphSet) -> int | None:
+def get_journal_sequence_if_permitted(updated: UpdateResult, readable_graphs: GraphSet) -> int | None:
     """Return the sequence number of an update's journal record, if the client may read every graph.
 
     Only an update that changed data has a record, so the number would reveal changes that other clients may not
     read.
     """
-    return updated.sequence if readable_graphs is None else None
+    return updated.journal_sequence_number if readable_graphs is None else None
 
 
-def _choose_quad_encoder(request: HttpRequest) -> Callable[[QuadDelta], str] | None:
+def _choose_changed_quads_encoder(request: HttpRequest) -> Callable[[QuadDelta], str] | None:
     """Return the function that encodes the changed quads for the response, or None if the client did not ask for them.
 
     A client asks with `?quads` or with `Prefer: return=representation` (RFC 7240). `?quads=count` selects only the
@@ -161,13 +181,13 @@ def _choose_quad_encoder(request: HttpRequest) -> Callable[[QuadDelta], str] | N
     Raises:
         MalformedRequest: The URL's parameters are invalid.
     """
-    quads_parameter = request.parameters().get_single("quads")
+    quads_parameter = request.url_parameters().get_single("quads")
     if (
         quads_parameter is None
         and "return=representation" not in (request.header("prefer") or "").replace(" ", "").lower()
     ):
         return None
-    return encode_quad_counts if quads_parameter == "count" else encode_quad_delta
+    return encode_changed_quad_counts if quads_parameter == "count" else encode_quad_delta
 
 
 async def read_update(request: HttpRequest) -> Update:
@@ -181,11 +201,11 @@ async def read_update(request: HttpRequest) -> Update:
     if request.method != "POST":
         raise MethodNotAllowed(f"{request.method} is not allowed for an update; use POST", allow=METHODS)
     if request.media_type == SPARQL_UPDATE:
-        return _build_update(await request.read_text(), request.parameters(), request.access)
-    if request.media_type == FORM_TYPE:
-        return update_from_form(await request.read_form(), request.access)
+        return _build_update(await request.read_text(), request.url_parameters(), request.client_access)
+    if request.media_type == FORM_MEDIA_TYPE:
+        return update_from_form(await request.read_form(), request.client_access)
     raise UnsupportedMediaType(
-        f"an update is posted as {SPARQL_UPDATE} or {FORM_TYPE}, not as {request.media_type or 'nothing'!s:.100}"
+        f"an update is posted as {SPARQL_UPDATE} or {FORM_MEDIA_TYPE}, not as {request.media_type or 'nothing'!s:.100}"
     )
 
 

@@ -24,29 +24,29 @@ from triplewire.broker.model import (
     Failure,
     Notification,
     Query,
-    ResumePoint,
     SubscribeRequest,
     SubscriberMessage,
+    SubscriptionResumePoint,
 )
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import Authority
 from triplewire.broker.wire.media import bare_media_type
-from triplewire.broker.wire.subscribe import RenewedMessage, json_to_utf8
+from triplewire.broker.wire.subscribe import TokenRenewedMessage, json_to_utf8
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 from triplewire.gates.sparql.query import read_query
 from triplewire.gates.subscribers.connections import SubscriberConnection, SubscriberConnections
-from triplewire.gates.subscribers.leases import SubscriptionLeases, create_send_queue
+from triplewire.gates.subscribers.leases import SubscriptionTokenGuard, create_send_queue
 from triplewire.gates.subscribers.send_queue import (
     BoundedSendQueue,
     MessageBatch,
-    ResumedElsewhere,
+    ResumedOnAnotherConnection,
     SlowSubscriber,
 )
 
 log = logging.getLogger("triplewire.gates.sse")
 
-EVENT_STREAM_TYPE = "text/event-stream"
+EVENT_STREAM_MEDIA_TYPE = "text/event-stream"
 METHODS = ("GET", "POST", "OPTIONS")
 _NO_BUFFERING_HEADERS = (
     ("Cache-Control", "no-store"),
@@ -66,7 +66,7 @@ class ServerSentEventsGate:
         connections: SubscriberConnections | None = None,
     ) -> None:
         self._connections = connections or SubscriberConnections()
-        self._authority = authority
+        self._token_authority = authority
         self._scheduler = scheduler
         self._limits = limits
         self._heartbeat_interval_s = heartbeat_interval_s
@@ -80,33 +80,40 @@ class ServerSentEventsGate:
         if request.method not in METHODS:
             raise MethodNotAllowed(f"{request.method} is not allowed for a subscription", allow=METHODS)
         accept = request.header("accept") or ""
-        if not any(bare_media_type(part) == EVENT_STREAM_TYPE for part in accept.split(",")):
+        if not any(bare_media_type(part) == EVENT_STREAM_MEDIA_TYPE for part in accept.split(",")):
             raise NotAcceptable(
                 "subscribe here with a WebSocket, or with Accept: text/event-stream and ?query=..."
             )
-        request.access.require_scope(Scope.SUBSCRIBE)
+        request.client_access.require_scope(Scope.SUBSCRIBE)
         query = await read_query(request)
-        with request.hold_quota("subscriptions"):
+        with request.reserve_client_quota("subscriptions"):
             await self._run_subscription(query, request, response)
 
     async def _run_subscription(self, query: Query, request: HttpRequest, response: HttpResponse) -> None:
-        access = request.access
+        access = request.client_access
         # The client cannot send a new token on this connection, so the stream ends as soon as it is told to renew.
-        send_queue, leases = create_send_queue(self._authority, self._limits, math.inf)
+        send_queue, leases = create_send_queue(self._token_authority, self._limits, math.inf)
         subscriber = self._scheduler.add_subscriber(leases or send_queue)
         try:
-            alias = request.parameters().get_single("alias")
+            alias = request.url_parameters().get_single("alias")
             resumable = self._limits.resume_s > 0
             resume = _parse_last_event_id(request)
             if leases is not None:
-                leases.expect_subscription(access, alias, query)
-            subscribe = SubscribeRequest(query, subscriber, alias, resumable, resume, access.client)
+                leases.record_subscribe_request(access, alias, query)
+            subscribe = SubscribeRequest(query, subscriber, alias, resumable, resume, access.client_id)
             if not await self._await_initial_results(subscribe, request):
                 return
             log.info("subscriber %d opened", subscriber)
-            await response.start(200, f"{EVENT_STREAM_TYPE}; charset=utf-8", _NO_BUFFERING_HEADERS)
+            await response.start_streaming(
+                200, f"{EVENT_STREAM_MEDIA_TYPE}; charset=utf-8", _NO_BUFFERING_HEADERS
+            )
             registry_entry = SubscriberConnection(
-                subscriber, "events", request.address, send_queue, lambda: access.client, request.abort
+                subscriber,
+                "events",
+                request.client_address,
+                send_queue,
+                lambda: access.client_id,
+                request.abort,
             )
             self._connections.add(registry_entry)
             try:
@@ -140,21 +147,21 @@ class ServerSentEventsGate:
         request: HttpRequest,
         response: HttpResponse,
         send_queue: BoundedSendQueue,
-        leases: SubscriptionLeases | None,
+        leases: SubscriptionTokenGuard | None,
     ) -> None:
         write_lock = asyncio.Lock()
 
         async def send(batch: MessageBatch) -> None:
             ends_with_failure = isinstance(batch[-1][0], Failure)
             # Data that waits for a slow client must not reach it after its token has expired.
-            timeout_s = None if ends_with_failure or leases is None else leases.seconds_until_expiry
+            timeout_s = None if ends_with_failure or leases is None else leases.seconds_until_token_expiry
             async with asyncio.timeout(timeout_s), write_lock:
                 await response.send_chunk(b"".join([_encode_event(message, text) for message, text in batch]))
             if ends_with_failure:
                 send_queue.finish()  # the only subscription has ended, or is waiting for a new token
 
         tasks = [
-            asyncio.create_task(send_queue.run(send)),
+            asyncio.create_task(send_queue.run_send_loop(send)),
             asyncio.create_task(self._send_heartbeats(response, write_lock)),
             asyncio.create_task(request.wait_for_disconnect()),
         ]
@@ -168,14 +175,14 @@ class ServerSentEventsGate:
             if isinstance(error, SlowSubscriber | TimeoutError):
                 log.warning("closing a slow subscriber: %s", error)
                 request.abort()
-            elif isinstance(error, ResumedElsewhere):
+            elif isinstance(error, ResumedOnAnotherConnection):
                 request.abort()
             elif error is not None:
                 raise error
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.gather(*pending)
         if tasks[0] in done and tasks[0].exception() is None:
-            await response.end()  # the subscription has ended, or the broker is shutting down
+            await response.end_streaming()  # the subscription has ended, or the broker is shutting down
 
     async def _send_heartbeats(self, response: HttpResponse, write_lock: asyncio.Lock) -> None:
         while True:
@@ -184,16 +191,16 @@ class ServerSentEventsGate:
                 await response.send_chunk(b": still here\n\n")
 
 
-def _parse_last_event_id(request: HttpRequest) -> ResumePoint | None:
+def _parse_last_event_id(request: HttpRequest) -> SubscriptionResumePoint | None:
     """Return the position from which the client wants to resume, or None if it sent no valid event ID."""
-    event_id = request.header("last-event-id") or request.parameters().get_single("last-event-id") or ""
+    event_id = request.header("last-event-id") or request.url_parameters().get_single("last-event-id") or ""
     spuid, separator, sequence = event_id.rpartition("#")
     if not separator or not (sequence.isascii() and sequence.isdigit()):
         return None
-    return ResumePoint(spuid, int(sequence)) if len(sequence) < 20 else None
+    return SubscriptionResumePoint(spuid, int(sequence)) if len(sequence) < 20 else None
 
 
-def _encode_event(message: SubscriberMessage | RenewedMessage, text: bytes) -> bytes:
+def _encode_event(message: SubscriberMessage | TokenRenewedMessage, text: bytes) -> bytes:
     if isinstance(message, Notification):
         return b"id: %b#%d\ndata: %b\n\n" % (json_to_utf8(message.spuid), message.sequence, text)
     event_type = b"error" if isinstance(message, Failure) else b"message"

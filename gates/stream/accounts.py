@@ -30,7 +30,7 @@ from .channel import (
 )
 
 # Kind of resource, client ("" if anonymous), and address (None if unknown).
-QuotaKey: TypeAlias = tuple[QuotaResource, str, str | None]
+QuotaUsageKey: TypeAlias = tuple[QuotaResource, str, str | None]
 
 
 class QuotaAccounts(ABC):
@@ -49,15 +49,15 @@ class QuotaAccounts(ABC):
         """Count one request. Raise `TooManyRequests`, immediately or from the awaitable, if a quota is exceeded."""
 
     @abstractmethod
-    def charge_bytes(self, client: str, address: str | None, size: int) -> None:
+    def charge_received_bytes(self, client: str, address: str | None, size: int) -> None:
         """Count `size` bytes received from a client."""
 
     @abstractmethod
-    def acquire(self, key: QuotaKey) -> Awaitable[None] | None:
+    def acquire_resource(self, key: QuotaUsageKey) -> Awaitable[None] | None:
         """Count one open socket or subscription. Raise `TooManyRequests`, immediately or from the awaitable."""
 
     @abstractmethod
-    def release(self, key: QuotaKey) -> None:
+    def release_resource(self, key: QuotaUsageKey) -> None:
         """Release a socket or subscription that was acquired."""
 
 
@@ -72,17 +72,17 @@ class LocalQuotaAccounts(QuotaAccounts):
         """Count one request, or raise `TooManyRequests`."""
         self._quotas.count_request(client, address)
 
-    def charge_bytes(self, client: str, address: str | None, size: int) -> None:
+    def charge_received_bytes(self, client: str, address: str | None, size: int) -> None:
         """Count `size` bytes received from a client."""
-        self._quotas.count_bytes(client, address, size)
+        self._quotas.count_received_bytes(client, address, size)
 
-    def acquire(self, key: QuotaKey) -> None:
+    def acquire_resource(self, key: QuotaUsageKey) -> None:
         """Count one open socket or subscription, or raise `TooManyRequests`."""
-        self._quotas.acquire(*key)
+        self._quotas.acquire_resource(*key)
 
-    def release(self, key: QuotaKey) -> None:
+    def release_resource(self, key: QuotaUsageKey) -> None:
         """Release a socket or subscription that was acquired."""
-        self._quotas.release(*key)
+        self._quotas.release_resource(*key)
 
 
 class RemoteQuotaAccounts(QuotaAccounts):
@@ -90,104 +90,109 @@ class RemoteQuotaAccounts(QuotaAccounts):
 
     def __init__(self, channel: WorkerChannel, calls: MainProcessCalls, limits: LimitsConfig) -> None:
         super().__init__(limits)
-        self._channel = channel
-        self._calls = calls
+        self._main_process_channel = channel
+        self._main_process_calls = calls
 
     def charge_request(self, client: str, address: str | None) -> Awaitable[None] | None:
         """Ask the main process to count one request."""
         return (
-            self._calls.call(ChargeRequestCall(client, address))
+            self._main_process_calls.call(ChargeRequestCall(client, address))
             if self.has_limits_for(client, address)
             else None
         )
 
-    def charge_bytes(self, client: str, address: str | None, size: int) -> None:
+    def charge_received_bytes(self, client: str, address: str | None, size: int) -> None:
         """Report `size` received bytes to the main process."""
         if self.has_limits_for(client, address):
-            self._channel.send(BytesReceived(client, address, size))
+            self._main_process_channel.send(BytesReceived(client, address, size))
 
-    def acquire(self, key: QuotaKey) -> Awaitable[None] | None:
+    def acquire_resource(self, key: QuotaUsageKey) -> Awaitable[None] | None:
         """Ask the main process to count one open socket or subscription."""
-        return self._calls.call(AcquireQuotaCall(*key)) if self.has_limits_for(*key[1:]) else None
+        return (
+            self._main_process_calls.call(AcquireQuotaCall(*key)) if self.has_limits_for(*key[1:]) else None
+        )
 
-    def release(self, key: QuotaKey) -> None:
+    def release_resource(self, key: QuotaUsageKey) -> None:
         """Report a closed socket or subscription to the main process."""
         if self.has_limits_for(*key[1:]):
-            self._channel.send(ReleaseQuota(*key))
+            self._main_process_channel.send(ReleaseQuota(*key))
 
 
 class WorkerQuotaLedger:
-    """The main process's record of the quota slots that one worker holds, so that they are released if it dies."""
+    """Count of the sockets and subscriptions that one worker process has charged to clients' quotas.
+
+    The main process keeps it, so that they are released if the worker dies.
+    """
 
     def __init__(self, quotas: Quotas) -> None:
         self._quotas = quotas
-        self._acquired_counts: Counter[QuotaKey] = Counter()
-        self._closed = False
+        self._held_count_by_quota_key: Counter[QuotaUsageKey] = Counter()
+        self._is_closed = False
 
-    def acquire(self, key: QuotaKey) -> None:
-        """Acquire a quota slot for the worker, or raise `TooManyRequests`."""
-        if self._closed:
+    def acquire(self, key: QuotaUsageKey) -> None:
+        """Count one of the worker's sockets or subscriptions against a quota, or raise `TooManyRequests`."""
+        if self._is_closed:
             raise ShuttingDown("the worker has exited")
-        self._quotas.acquire(*key)
-        self._acquired_counts[key] += 1
+        self._quotas.acquire_resource(*key)
+        self._held_count_by_quota_key[key] += 1
 
-    def release(self, key: QuotaKey) -> None:
-        """Release one quota slot, if the worker holds it."""
-        if self._acquired_counts[key]:
-            self._quotas.release(*key)
-            self._acquired_counts[key] -= 1
-        if not self._acquired_counts[key]:
-            del self._acquired_counts[key]
+    def release(self, key: QuotaUsageKey) -> None:
+        """Stop counting one of the worker's sockets or subscriptions, if it was counted."""
+        if self._held_count_by_quota_key[key]:
+            self._quotas.release_resource(*key)
+            self._held_count_by_quota_key[key] -= 1
+        if not self._held_count_by_quota_key[key]:
+            del self._held_count_by_quota_key[key]
 
     def close(self) -> None:
-        """Release all of the worker's quota slots. This method is idempotent."""
-        self._closed = True
-        for key, count in self._acquired_counts.items():
-            self._quotas.release(*key, count)
-        self._acquired_counts.clear()
+        """Release all sockets and subscriptions that are counted for the worker. This method is idempotent."""
+        self._is_closed = True
+        for key, count in self._held_count_by_quota_key.items():
+            self._quotas.release_resource(*key, count)
+        self._held_count_by_quota_key.clear()
 
 
-class QuotaSlot:
+class StreamQuotaReservation:
     """One socket or subscription that counts against a quota, from its creation until `release`."""
 
-    __slots__ = ("_accounts", "_is_released", "_key", "_pending_acquire")
+    __slots__ = ("_acquire_future", "_is_released", "_quota_accounts", "_quota_key")
 
-    def __init__(self, accounts: QuotaAccounts, key: QuotaKey) -> None:
-        """Request the slot. A refusal raises `TooManyRequests` either here or in `wait_acquired`."""
-        self._accounts = accounts
-        self._key = key
+    def __init__(self, accounts: QuotaAccounts, key: QuotaUsageKey) -> None:
+        """Request the reservation. A refusal raises `TooManyRequests` either here or in `wait_acquired`."""
+        self._quota_accounts = accounts
+        self._quota_key = key
         self._is_released = False
-        pending = accounts.acquire(key)
-        self._pending_acquire = None if pending is None else asyncio.ensure_future(pending)
+        pending = accounts.acquire_resource(key)
+        self._acquire_future = None if pending is None else asyncio.ensure_future(pending)
 
     async def wait_acquired(self) -> None:
-        """Wait until the slot is acquired, or raise `TooManyRequests`."""
-        if self._pending_acquire is not None:
-            await asyncio.shield(self._pending_acquire)
+        """Wait until the reservation is granted, or raise `TooManyRequests`."""
+        if self._acquire_future is not None:
+            await asyncio.shield(self._acquire_future)
 
-    def on_refused(self, callback: Callable[[], object]) -> None:
-        """Call `callback` if the main process refuses the slot."""
-        if self._pending_acquire is not None:
-            self._pending_acquire.add_done_callback(
-                lambda pending: None if _was_acquired(pending) else callback()
+    def add_refusal_callback(self, callback: Callable[[], object]) -> None:
+        """Call `callback` if the main process refuses the reservation."""
+        if self._acquire_future is not None:
+            self._acquire_future.add_done_callback(
+                lambda pending: None if _has_acquire_succeeded(pending) else callback()
             )
 
     def release(self) -> None:
-        """Release the slot. This method is idempotent, and may be called before the slot is acquired."""
+        """Release the reservation. This method is idempotent, and may be called before it is granted."""
         if self._is_released:
             return
         self._is_released = True
-        if self._pending_acquire is None:
-            self._accounts.release(self._key)
+        if self._acquire_future is None:
+            self._quota_accounts.release_resource(self._quota_key)
         else:  # Release only after the acquisition is confirmed.
-            self._pending_acquire.add_done_callback(self._release_if_acquired)
+            self._acquire_future.add_done_callback(self._release_if_acquired)
 
     def _release_if_acquired(self, pending: asyncio.Future[None]) -> None:
-        if _was_acquired(pending):
-            self._accounts.release(self._key)
+        if _has_acquire_succeeded(pending):
+            self._quota_accounts.release_resource(self._quota_key)
 
 
-def _was_acquired(pending: asyncio.Future[None]) -> bool:
+def _has_acquire_succeeded(pending: asyncio.Future[None]) -> bool:
     return not pending.cancelled() and pending.exception() is None
 
 

@@ -13,18 +13,23 @@ from triplewire.broker.config import StreamConfig, build_section
 from triplewire.broker.errors import ConfigError, MalformedRequest, RequestTooLarge
 from triplewire.broker.rights import Scope
 from triplewire.broker.wire.depth import parse_untrusted_json
-from triplewire.gates.http.router import require_scope
+from triplewire.gates.http.router import require_token_scope
 from triplewire.gates.oauth.responses import build_json_response, with_error_responses
 
-from .directory import DIRECTORY_PATH, LD_JSON, StreamDirectory
+from .directory import JSON_LD_MEDIA_TYPE, STREAM_LIST_URL_PATH, StreamListRenderer
 from .hub import StreamHub
 
 log = logging.getLogger("triplewire.gates.stream")
 
-_SECURE_PREFIX = "/secure"
-_MAX_BODY_BYTES = 64 * 1024
-_DIRECTORY_RESPONSES: dict[int | str, dict[str, Any]] = {
-    200: {"content": {LD_JSON: {"schema": {"type": "object"}}, "text/html": {"schema": {"type": "string"}}}}
+_SECURE_PATH_PREFIX = "/secure"
+_MAX_STREAM_DEFINITION_BYTES = 64 * 1024
+_STREAM_LIST_OPENAPI_RESPONSES: dict[int | str, dict[str, Any]] = {
+    200: {
+        "content": {
+            JSON_LD_MEDIA_TYPE: {"schema": {"type": "object"}},
+            "text/html": {"schema": {"type": "string"}},
+        }
+    }
 }
 
 
@@ -32,23 +37,23 @@ class StreamAdministration:
     """Handlers that list, create and remove streams. They expect the router's `Access` in the request's scope."""
 
     def __init__(
-        self, hub: StreamHub, directory: StreamDirectory, stream_port_url: Callable[[str | None, str], str]
+        self, hub: StreamHub, directory: StreamListRenderer, stream_port_url: Callable[[str | None, str], str]
     ) -> None:
         """Create the handlers. `stream_port_url` maps a request's host name and scheme to the stream port's URL."""
-        self._hub = hub
-        self._directory = directory
-        self._stream_port_url = stream_port_url
+        self._stream_hub = hub
+        self._stream_list_renderer = directory
+        self._build_stream_port_url = stream_port_url
 
-    def router(self) -> APIRouter:
+    def build_router(self) -> APIRouter:
         """Return the routes for the FastAPI application."""
         router = APIRouter(tags=["streams"])
         for path, method, handler in (
-            (DIRECTORY_PATH, "GET", self.directory),
-            (DIRECTORY_PATH, "POST", self.add),
-            (f"{DIRECTORY_PATH}/{{name}}", "DELETE", self.remove),
-            (DIRECTORY_PATH, "HEAD", self.directory),
+            (STREAM_LIST_URL_PATH, "GET", self.directory),
+            (STREAM_LIST_URL_PATH, "POST", self.add),
+            (f"{STREAM_LIST_URL_PATH}/{{name}}", "DELETE", self.remove),
+            (STREAM_LIST_URL_PATH, "HEAD", self.directory),
         ):
-            for prefix in ("", _SECURE_PREFIX):
+            for prefix in ("", _SECURE_PATH_PREFIX):
                 router.add_api_route(
                     f"{prefix}{path}",
                     with_error_responses(handler),
@@ -56,16 +61,16 @@ class StreamAdministration:
                     name=f"streams_{handler.__name__}",
                     description=handler.__doc__,
                     response_model=None,
-                    responses=_DIRECTORY_RESPONSES if method == "GET" else None,
+                    responses=_STREAM_LIST_OPENAPI_RESPONSES if method == "GET" else None,
                     include_in_schema=not prefix and method != "HEAD",
                 )
         return router
 
     async def directory(self, request: Request) -> Response:
         """List the streams, as an HTML page for browsers and otherwise as JSON-LD (DCAT)."""
-        access = require_scope(request.scope, Scope.SUBSCRIBE)
-        body, media_type = self._directory.render(
-            self._stream_port_url(request.url.hostname, request.url.scheme),
+        access = require_token_scope(request.scope, Scope.SUBSCRIBE)
+        body, media_type = self._stream_list_renderer.render(
+            self._build_stream_port_url(request.url.hostname, request.url.scheme),
             request.headers.get("accept", ""),
             access,
         )
@@ -81,19 +86,19 @@ class StreamAdministration:
 
     async def add(self, request: Request) -> Response:
         """Create a stream that exists until the broker stops. The body has `name` and the settings of [streams.NAME]."""
-        access = require_scope(request.scope, Scope.ADMIN)
+        access = require_token_scope(request.scope, Scope.ADMIN)
         name, config = _parse_stream_definition(await _read_body(request))
-        self._hub.add(name, config)
-        log.info("%r created stream %s", access.client, name)
+        self._stream_hub.add_stream(name, config)
+        log.info("%r created stream %s", access.client_id, name)
         summary = {"name": name, "kept": "in memory only: it is not there after a restart"}
         return build_json_response(summary | asdict(config), 201)
 
     async def remove(self, request: Request) -> Response:
         """Remove a stream. A stream that is defined in the settings returns at the next start."""
-        access = require_scope(request.scope, Scope.ADMIN)
+        access = require_token_scope(request.scope, Scope.ADMIN)
         name = request.path_params["name"]
-        await self._hub.remove(name)
-        log.info("%r removed stream %.100s", access.client, name)
+        await self._stream_hub.remove_stream(name)
+        log.info("%r removed stream %.100s", access.client_id, name)
         return Response(status_code=204)
 
 
@@ -101,8 +106,10 @@ async def _read_body(request: Request) -> str:
     body = bytearray()
     async for chunk in request.stream():
         body += chunk
-        if len(body) > _MAX_BODY_BYTES:
-            raise RequestTooLarge(f"a stream's description may have at most {_MAX_BODY_BYTES} bytes")
+        if len(body) > _MAX_STREAM_DEFINITION_BYTES:
+            raise RequestTooLarge(
+                f"a stream's description may have at most {_MAX_STREAM_DEFINITION_BYTES} bytes"
+            )
     return body.decode("utf-8", "replace")
 
 

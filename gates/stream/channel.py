@@ -43,54 +43,54 @@ class StartWorker:
 
     config: StreamGateConfig
     limits: LimitsConfig
-    addresses: tuple[tuple[int, tuple[Any, ...]], ...]  # family and address
+    listen_addresses: tuple[tuple[int, tuple[Any, ...]], ...]  # family and address
     is_auth_disabled: bool
-    trackers: tuple[str, ...] = ()
+    tracker_urls: tuple[str, ...] = ()
 
 
 class StreamOpened(NamedTuple):
     """Message that gives a worker a copy of a stream and its history."""
 
-    name: str
+    stream_name: str
     config: StreamConfig
     source_id: str
-    entries: tuple[StreamEntry, ...]
-    last_sent_number: int
-    last_number: int
+    history_entries: tuple[StreamEntry, ...]
+    last_sent_event_number: int
+    last_event_number: int
     heartbeat_interval_s: float
 
 
 class EventsAdded(NamedTuple):
     """Message with newly accepted events, in order. Some may already have been part of `StreamOpened`."""
 
-    name: str
+    stream_name: str
     entries: tuple[StreamEntry, ...]
 
 
 class BatchSent(NamedTuple):
-    """Message that tells a worker to send its pending events up to `last_number` as one batch."""
+    """Message that tells a worker to send its pending events up to `last_event_number` as one batch."""
 
-    name: str
-    last_number: int
+    stream_name: str
+    last_event_number: int
 
 
 class StreamClosed(NamedTuple):
     """Message that a stream has ended."""
 
-    name: str
+    stream_name: str
 
 
-class IsolatedStreams(NamedTuple):
-    """Message with the complete set of streams that are cut off from their overlay (`Feed.is_isolated`)."""
+class CutOffStreamsMessage(NamedTuple):
+    """Message that lists all streams for which the other relays have long been unreachable."""
 
-    names: frozenset[str]
+    stream_names: frozenset[str]
 
 
-class AccessChanged(NamedTuple):
+class AccessRightsChanged(NamedTuple):
     """Message that a token was revoked or permissions have changed."""
 
 
-class RefuseClients(NamedTuple):
+class RefuseNewClientsMessage(NamedTuple):
     """Message that tells a worker to refuse new clients. Pending events are still sent."""
 
 
@@ -102,21 +102,21 @@ class WorkerReady(NamedTuple):
     """Message that a worker is listening on the stream port."""
 
 
-class SendTimeReport(NamedTuple):
+class BatchSendTimeReport(NamedTuple):
     """Message with the time that a worker spent writing one batch to its consumers."""
 
-    name: str
-    seconds: float
+    stream_name: str
+    send_duration_s: float
 
 
 class WorkerStats(NamedTuple):
     """Message with a worker's current consumer counts and its totals since it started."""
 
     consumer_count: int
-    rejected_count: int
-    skipped_count: int
-    output_count: int = 0
-    consumers_by_stream: tuple[tuple[str, int], ...] = ()  # only streams that have consumers
+    rejected_client_count: int
+    slow_consumer_skip_count: int
+    active_format_count: int = 0
+    consumer_count_by_stream: tuple[tuple[str, int], ...] = ()  # only streams that have consumers
 
 
 class BytesReceived(NamedTuple):
@@ -124,11 +124,11 @@ class BytesReceived(NamedTuple):
 
     client: str
     address: str | None
-    size: int
+    byte_count: int
 
 
 class ReleaseQuota(NamedTuple):
-    """Message that releases a quota slot acquired by `AcquireQuotaCall`."""
+    """Message that a socket or subscription has closed, and no longer counts against a quota."""
 
     resource: Countable
     client: str
@@ -136,9 +136,9 @@ class ReleaseQuota(NamedTuple):
 
 
 class PublishCall(NamedTuple):
-    """A worker's request to publish events. The result is a `PublishReceipt`."""
+    """A worker's request to publish events. The result is a `PublishEventsResult`."""
 
-    name: str
+    stream_name: str
     events: tuple[Item, ...]
     publisher: str
 
@@ -164,7 +164,7 @@ class AcquireQuotaCall(NamedTuple):
     address: str | None
 
 
-class CallRequest(NamedTuple):
+class WorkerCallRequest(NamedTuple):
     """Message with a worker's call to the main process, and the ID that matches it to its response."""
 
     call_id: int
@@ -174,7 +174,7 @@ class CallRequest(NamedTuple):
 WorkerCall: TypeAlias = PublishCall | AuthorizeCall | ChargeRequestCall | AcquireQuotaCall
 
 
-class CallResponse(NamedTuple):
+class WorkerCallResponse(NamedTuple):
     """Message with the result or the error of a worker's call."""
 
     call_id: int
@@ -187,7 +187,7 @@ class SerializedError(NamedTuple):
 
     error_class: type[BrokerError]
     description: str
-    fields: dict[str, Any]
+    error_attributes: dict[str, Any]
 
     @classmethod
     def from_error(cls, error: BrokerError) -> SerializedError:
@@ -198,7 +198,7 @@ class SerializedError(NamedTuple):
         """Recreate the original error, for raising it in this process."""
         error = self.error_class.__new__(self.error_class, self.description)
         error.args = (self.description,)
-        vars(error).update(self.fields)
+        vars(error).update(self.error_attributes)
         return error
 
 
@@ -216,7 +216,7 @@ class WorkerChannel(asyncio.Protocol):
 
     def __init__(self, on_message: Callable[[Any], None], on_lost: Callable[[], None]) -> None:
         self._on_message = on_message
-        self._on_lost = on_lost
+        self._on_connection_lost = on_lost
         self._transport: asyncio.Transport | None = None
         self._read_buffer = bytearray()
         self.write_paused_at: float | None = None  # loop time at which the peer stopped reading
@@ -228,7 +228,7 @@ class WorkerChannel(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
         """Report that the connection was closed by either end."""
         self._transport = None
-        self._on_lost()
+        self._on_connection_lost()
 
     def pause_writing(self) -> None:
         """Record when the peer stopped reading."""
@@ -252,15 +252,15 @@ class WorkerChannel(asyncio.Protocol):
 
     def send(self, message: object) -> None:
         """Queue a message for sending."""
-        self.write(pack_message(message))
+        self.write_packed_message(pack_message(message))
 
-    def write(self, data: bytes) -> None:
+    def write_packed_message(self, data: bytes) -> None:
         """Queue the bytes of a message that `pack_message` has serialized."""
         if self._transport is not None:
             self._transport.write(data)
 
     @property
-    def unread_bytes(self) -> int:
+    def write_buffer_bytes(self) -> int:
         """The number of bytes in the write buffer that the peer has not read."""
         return 0 if self._transport is None else self._transport.get_write_buffer_size()
 
@@ -275,7 +275,7 @@ class MainProcessCalls:
 
     def __init__(self, channel: WorkerChannel) -> None:
         self._channel = channel
-        self._pending_calls: dict[int, asyncio.Future[Any]] = {}
+        self._result_future_by_call_id: dict[int, asyncio.Future[Any]] = {}
         self._last_call_id = 0
 
     async def call(self, request: WorkerCall) -> Any:
@@ -286,16 +286,16 @@ class MainProcessCalls:
         """
         self._last_call_id += 1
         call_id = self._last_call_id
-        future = self._pending_calls[call_id] = asyncio.get_running_loop().create_future()
-        self._channel.send(CallRequest(call_id, request))
+        future = self._result_future_by_call_id[call_id] = asyncio.get_running_loop().create_future()
+        self._channel.send(WorkerCallRequest(call_id, request))
         try:
             return await future
         finally:
-            self._pending_calls.pop(call_id, None)
+            self._result_future_by_call_id.pop(call_id, None)
 
-    def resolve(self, response: CallResponse) -> None:
+    def complete_call(self, response: WorkerCallResponse) -> None:
         """Complete the pending call that a response belongs to."""
-        future = self._pending_calls.pop(response.call_id, None)
+        future = self._result_future_by_call_id.pop(response.call_id, None)
         if future is None or future.done():
             return
         if response.error is None:
@@ -303,9 +303,9 @@ class MainProcessCalls:
         else:
             future.set_exception(response.error.to_error())
 
-    def fail_all(self) -> None:
+    def fail_pending_calls(self) -> None:
         """Fail all pending calls because the main process has exited."""
-        for future in self._pending_calls.values():
+        for future in self._result_future_by_call_id.values():
             if not future.done():
                 future.set_exception(EngineError("the broker's main process has exited"))
-        self._pending_calls.clear()
+        self._result_future_by_call_id.clear()

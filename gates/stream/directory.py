@@ -19,12 +19,12 @@ from triplewire.broker.rights import Access
 
 from .feed import Feed
 
-DIRECTORY_PATH = "/streams"
-LD_JSON = "application/ld+json"
-_MAX_LISTED_SOURCES = 100  # per stream
-_MAX_SAMPLED_EVENTS = 2048  # to find a stream's sources
-_RATE_PERIOD_S = 60.0
-_SUMMARY_TTL_S = 1.0
+STREAM_LIST_URL_PATH = "/streams"
+JSON_LD_MEDIA_TYPE = "application/ld+json"
+_MAX_LISTED_SOURCE_IDS = 100  # per stream
+_MAX_EVENTS_SCANNED_FOR_SOURCES = 2048  # to find a stream's sources
+_EVENT_RATE_WINDOW_S = 60.0
+_STREAM_SUMMARY_CACHE_TTL_S = 1.0
 _JSON_LD_CONTEXT = {
     "dcat": "http://www.w3.org/ns/dcat#",
     "dct": "http://purl.org/dc/terms/",
@@ -34,18 +34,18 @@ _JSON_LD_CONTEXT = {
     "tw": "urn:triplewire:",
     "dcat:accessURL": {"@type": "@id"},
 }
-_NATIVE_MEDIA_TYPE = "application/ztreamy-stream"
-_HTTP_DISTRIBUTIONS = (
-    ("stream", _NATIVE_MEDIA_TYPE, "events as they arrive"),
-    ("compressed", _NATIVE_MEDIA_TYPE, "the same, always compressed"),
+_ZTREAMY_MEDIA_TYPE = "application/ztreamy-stream"
+_HTTP_DCAT_DISTRIBUTIONS = (
+    ("stream", _ZTREAMY_MEDIA_TYPE, "events as they arrive"),
+    ("compressed", _ZTREAMY_MEDIA_TYPE, "the same, always compressed"),
     ("stream", "application/x-ldjson", "one JSON object per line"),
     ("stream", "text/event-stream", "events, for browsers"),
-    ("long-polling", _NATIVE_MEDIA_TYPE, "events since last-seen, or else the next batch"),
-    ("priority", _NATIVE_MEDIA_TYPE, "without batching delay, for relays"),
+    ("long-polling", _ZTREAMY_MEDIA_TYPE, "events since last-seen, or else the next batch"),
+    ("priority", _ZTREAMY_MEDIA_TYPE, "without batching delay, for relays"),
 )
-_WEBSOCKET_DISTRIBUTIONS = (
+_WEBSOCKET_DCAT_DISTRIBUTIONS = (
     ("stream", "application/x-ldjson", "WebSocket text messages with one JSON object per line"),
-    ("stream", _NATIVE_MEDIA_TYPE, "binary WebSocket messages, with the subprotocol ztreamy-stream"),
+    ("stream", _ZTREAMY_MEDIA_TYPE, "binary WebSocket messages, with the subprotocol ztreamy-stream"),
 )
 _PAGE_CSS = "body{font:1rem/1.5 system-ui;margin:2rem auto;max-width:60rem;padding:0 1rem}table{border-collapse:collapse}td,th{text-align:left;padding:.2rem 1rem .2rem 0}"
 # Allows the page's own style sheet and nothing else.
@@ -55,7 +55,7 @@ _CONTENT_SECURITY_POLICY = (
 )
 
 
-class StreamDirectory:
+class StreamListRenderer:
     """Renderer of the list of streams. It reads the live mapping `feeds` on every request."""
 
     def __init__(
@@ -65,10 +65,10 @@ class StreamDirectory:
         trackers: Sequence[str] = (),
     ) -> None:
         """Create the directory. `trackers` are the URLs of the trackers for streams with `overlay`."""
-        self._feeds = feeds
+        self._feeds_by_stream_name = feeds
         self._clock = clock
-        self._trackers = trackers
-        self._summary_cache: dict[str, tuple[float, dict[str, Any]]] = {}
+        self._tracker_urls = trackers
+        self._stream_summary_cache: dict[str, tuple[float, dict[str, Any]]] = {}
 
     def render(self, base_url: str, accept: str, access: Access) -> tuple[bytes, str]:
         """Return the body and media type of the list of the streams that `access` may read.
@@ -77,45 +77,49 @@ class StreamDirectory:
         """
         base_url = base_url.rstrip("/")
         summaries = [
-            self._cached_summary(self._feeds[name])
-            for name in sorted(self._feeds)
+            self._get_stream_summary(self._feeds_by_stream_name[name])
+            for name in sorted(self._feeds_by_stream_name)
             if access.rights.may_consume(name)
         ]
         if _wants_html(accept):
-            return _render_page(base_url, summaries).encode(), "text/html; charset=utf-8"
+            return _render_stream_list_html(base_url, summaries).encode(), "text/html; charset=utf-8"
         document = {
             "@context": _JSON_LD_CONTEXT,
-            "@id": f"{base_url}{DIRECTORY_PATH}",
+            "@id": f"{base_url}{STREAM_LIST_URL_PATH}",
             "@type": "dcat:Catalog",
             "dct:title": "Streams",
             "dcat:dataset": [
-                _build_dataset(base_url, summary) | self._tracker_links(summary["name"])
+                _build_dcat_dataset(base_url, summary) | self._build_tracker_url_property(summary["name"])
                 for summary in summaries
             ],
         }
-        return json.dumps(document, ensure_ascii=False, indent=1).encode("utf-8", "replace"), LD_JSON
+        return json.dumps(document, ensure_ascii=False, indent=1).encode(
+            "utf-8", "replace"
+        ), JSON_LD_MEDIA_TYPE
 
-    def _tracker_links(self, name: str) -> dict[str, Any]:
-        """Return the JSON-LD property that links to a stream's overlay at each tracker, if the stream has one."""
-        if not (self._trackers and self._feeds[name].config.overlay):
+    def _build_tracker_url_property(self, name: str) -> dict[str, Any]:
+        """Return the JSON-LD property with a stream's URL at each tracker, or {} if no relays share the stream."""
+        if not (self._tracker_urls and self._feeds_by_stream_name[name].config.overlay):
             return {}
         return {
-            "tw:tracker": [{"@id": f"{url.rstrip('/')}/#{quote(name, safe='')}"} for url in self._trackers]
+            "tw:tracker": [
+                {"@id": f"{url.rstrip('/')}/#{quote(name, safe='')}"} for url in self._tracker_urls
+            ]
         }
 
-    def _cached_summary(self, feed: Feed) -> dict[str, Any]:
+    def _get_stream_summary(self, feed: Feed) -> dict[str, Any]:
         now = self._clock()
-        cached = self._summary_cache.get(feed.name)
-        if cached is None or not now - _SUMMARY_TTL_S < cached[0] <= now:
-            cached = self._summary_cache[feed.name] = (now, _summarize_stream(feed, now))
-            for removed_name in self._summary_cache.keys() - self._feeds.keys():
-                del self._summary_cache[removed_name]
+        cached = self._stream_summary_cache.get(feed.name)
+        if cached is None or not now - _STREAM_SUMMARY_CACHE_TTL_S < cached[0] <= now:
+            cached = self._stream_summary_cache[feed.name] = (now, _summarize_stream(feed, now))
+            for removed_name in self._stream_summary_cache.keys() - self._feeds_by_stream_name.keys():
+                del self._stream_summary_cache[removed_name]
         return cached[1]
 
 
 def _summarize_stream(feed: Feed, now: float) -> dict[str, Any]:
     history = feed.history
-    entries = history.newest_entries(_MAX_SAMPLED_EVENTS)
+    entries = history.newest_entries(_MAX_EVENTS_SCANNED_FOR_SOURCES)
     oldest = next(iter(history), None)
     sources = dict.fromkeys(entry.event.source_id for entry in reversed(entries) if entry.event.source_id)
     return {
@@ -124,9 +128,9 @@ def _summarize_stream(feed: Feed, now: float) -> dict[str, Any]:
         "kind": feed.config.kind,
         "source_id": feed.source_id,
         "of": feed.config.of,
-        "rate": round(history.count_since(now - _RATE_PERIOD_S) / _RATE_PERIOD_S, 3),
-        "sources": [*sources][:_MAX_LISTED_SOURCES],
-        "more_sources": max(0, len(sources) - _MAX_LISTED_SOURCES),
+        "rate": round(history.count_events_since(now - _EVENT_RATE_WINDOW_S) / _EVENT_RATE_WINDOW_S, 3),
+        "sources": [*sources][:_MAX_LISTED_SOURCE_IDS],
+        "more_sources": max(0, len(sources) - _MAX_LISTED_SOURCE_IDS),
         "kept": len(history),
         "since": oldest.accepted_at if oldest is not None else None,
         "newest": entries[-1].accepted_at if entries else None,
@@ -134,7 +138,7 @@ def _summarize_stream(feed: Feed, now: float) -> dict[str, Any]:
     }
 
 
-def _build_dataset(base_url: str, summary: dict[str, Any]) -> dict[str, Any]:
+def _build_dcat_dataset(base_url: str, summary: dict[str, Any]) -> dict[str, Any]:
     stream_url = f"{base_url}/{quote(summary['name'])}"
     dataset: dict[str, Any] = {
         "@id": stream_url,
@@ -151,11 +155,14 @@ def _build_dataset(base_url: str, summary: dict[str, Any]) -> dict[str, Any]:
         ],
         "tw:sensorsNotListed": summary["more_sources"],
         "dcat:distribution": [
-            *(_build_distribution(stream_url, *distribution) for distribution in _HTTP_DISTRIBUTIONS),
+            *(
+                _build_dcat_distribution(stream_url, *distribution)
+                for distribution in _HTTP_DCAT_DISTRIBUTIONS
+            ),
             # ws: for http:, and wss: for https:
             *(
-                _build_distribution(f"ws{stream_url.removeprefix('http')}", *distribution)
-                for distribution in _WEBSOCKET_DISTRIBUTIONS
+                _build_dcat_distribution(f"ws{stream_url.removeprefix('http')}", *distribution)
+                for distribution in _WEBSOCKET_DCAT_DISTRIBUTIONS
             ),
         ],
     }
@@ -170,7 +177,7 @@ def _build_dataset(base_url: str, summary: dict[str, Any]) -> dict[str, Any]:
     return dataset
 
 
-def _build_distribution(stream_url: str, endpoint: str, media_type: str, title: str) -> dict[str, Any]:
+def _build_dcat_distribution(stream_url: str, endpoint: str, media_type: str, title: str) -> dict[str, Any]:
     return {
         "@type": "dcat:Distribution",
         "dct:title": title,
@@ -189,8 +196,8 @@ def _wants_html(accept: str) -> bool:
     return html_index >= 0 and (json_index < 0 or html_index < json_index)
 
 
-def _render_page(base_url: str, summaries: list[dict[str, Any]]) -> str:
-    rows = "".join(_render_row(base_url, summary) for summary in summaries)
+def _render_stream_list_html(base_url: str, summaries: list[dict[str, Any]]) -> str:
+    rows = "".join(_render_stream_table_row(base_url, summary) for summary in summaries)
     return (
         "<!doctype html><html lang=en><meta charset=utf-8>"
         f'<meta http-equiv=Content-Security-Policy content="{_CONTENT_SECURITY_POLICY}">'
@@ -200,7 +207,7 @@ def _render_page(base_url: str, summaries: list[dict[str, Any]]) -> str:
     )
 
 
-def _render_row(base_url: str, summary: dict[str, Any]) -> str:
+def _render_stream_table_row(base_url: str, summary: dict[str, Any]) -> str:
     sources = ", ".join(escape(source) for source in summary["sources"][:5])
     unlisted_count = len(summary["sources"]) - 5 + summary["more_sources"]
     newest = "" if summary["newest"] is None else _format_time(summary["newest"])

@@ -1,4 +1,4 @@
-"""Numbered events (`StreamEntry`), and the batches in which they are sent (`EntryBatch`).
+"""Numbered events (`StreamEntry`), and the batches in which they are sent (`StreamEntryBatch`).
 
 A stream numbers its events from 1 in the order in which it accepts them, and all consumers see that order.
 The numbers are internal positions and never appear in Ztreamy's wire format.
@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import cached_property
 
-from triplewire.broker.wire.event_json import encode_lines
+from triplewire.broker.wire.event_json import encode_events_as_json_lines
 from triplewire.broker.wire.items import Item, encode_event
 
 
@@ -17,48 +17,50 @@ from triplewire.broker.wire.items import Item, encode_event
 class StreamEntry:
     """An event with its number in the stream and the Unix time at which the stream accepted it."""
 
-    number: int
+    event_number: int
     event: Item
     accepted_at: float
 
 
 @dataclass(frozen=True)
-class EntryBatch:
+class StreamEntryBatch:
     """Consecutive entries of one stream, with their encodings cached for all consumers."""
 
-    stream: str
+    stream_name: str
     entries: tuple[StreamEntry, ...]
 
     def __len__(self) -> int:
         return len(self.entries)
 
     @property
-    def first_number(self) -> int:
+    def first_event_number(self) -> int:
         """The number of the first entry. The batch must not be empty."""
-        return self.entries[0].number
+        return self.entries[0].event_number
 
     @property
-    def last_number(self) -> int:
+    def last_event_number(self) -> int:
         """The number of the last entry. The batch must not be empty."""
-        return self.entries[-1].number
+        return self.entries[-1].event_number
 
     @cached_property
-    def native_bytes(self) -> bytes:
+    def ztreamy_format_bytes(self) -> bytes:
         """The events in Ztreamy's native format, concatenated without separators."""
         return b"".join([encode_event(entry.event) for entry in self.entries])
 
     @cached_property
     def ldjson_bytes(self) -> bytes:
         """The events as JSON objects, one per line, each ending with CRLF."""
-        return encode_lines([entry.event for entry in self.entries])
+        return encode_events_as_json_lines([entry.event for entry in self.entries])
 
     @cached_property
-    def poll_body_cache(self) -> dict[tuple[bool, bool], bytes]:
+    def long_poll_body_cache(self) -> dict[tuple[bool, bool], bytes]:
         """The cached long-poll response bodies for this batch, keyed by (is JSON, is gzipped)."""
         return {}
 
-    def after(self, number: int) -> EntryBatch:
+    def slice_after_event_number(self, number: int) -> StreamEntryBatch:
         """Return a batch of the entries after `number`. It may be empty, or be this same batch."""
-        if not self.entries or self.first_number > number:
+        if not self.entries or self.first_event_number > number:
             return self
-        return EntryBatch(self.stream, tuple([entry for entry in self.entries if entry.number > number]))
+        return StreamEntryBatch(
+            self.stream_name, tuple([entry for entry in self.entries if entry.event_number > number])
+        )

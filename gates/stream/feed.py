@@ -3,12 +3,12 @@
 A feed is a stream in this process, a worker's copy of one, or a filtered view of one.
 
 **A consumer joins without gaps or duplicates** within one iteration of the event loop. It is sent
-`history.replay` up to `last_sent_number`, and then the part of each batch beyond that (`Fanout.add_consumer`). A
+`history.replay` up to `last_sent_event_number`, and then the part of each batch beyond that (`Fanout.add_consumer`). A
 consumer without a `last-seen` ID or a limit receives only whole batches. A consumer that has already seen a pending
 event on /priority receives one partial batch.
 
 An implementation must add an entry to `history` when it is accepted, not when it is sent, and must keep
-`last_sent_number` at the end of the last batch.
+`last_sent_event_number` at the end of the last batch.
 """
 
 from __future__ import annotations
@@ -22,19 +22,22 @@ from triplewire.broker.errors import Forbidden
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.history.history import StreamHistory
 
-from .entry import EntryBatch
+from .entry import StreamEntryBatch
 
 _log = logging.getLogger("triplewire.gates.stream")
 T = TypeVar("T")
 
 
-class PublishReceipt(NamedTuple):
-    """Result of publishing: counts of accepted, duplicate and looped events, and the last assigned number or 0."""
+class PublishEventsResult(NamedTuple):
+    """Result of publishing events: how many were accepted or dropped, and the last assigned number or 0.
 
-    accepted_count: int
-    duplicate_count: int
-    loop_count: int
-    last_number: int
+    An event is dropped if it is a duplicate, or has looped back to this stream through relays.
+    """
+
+    accepted_event_count: int
+    duplicate_event_count: int
+    looped_back_event_count: int
+    last_event_number: int
 
 
 class Feed(Protocol):
@@ -46,7 +49,7 @@ class Feed(Protocol):
     history: StreamHistory  # includes events that wait for the next batch
 
     @property
-    def last_sent_number(self) -> int:
+    def last_sent_event_number(self) -> int:
         """The number of the last event that was sent in a batch, or 0."""
 
     @property
@@ -54,17 +57,17 @@ class Feed(Protocol):
         """The longest time between two events or heartbeats sent to a consumer, or 0 if there is no guarantee."""
 
     @property
-    def is_isolated(self) -> bool:
+    def is_cut_off_from_relays(self) -> bool:
         """Whether the stream has been cut off from its other relays for so long that consumers should go elsewhere."""
 
     @property
     def closed(self) -> bool:
         """Whether the stream has ended, and no longer accepts or sends events."""
 
-    def add_batch_listener(self, on_batch: Callable[[EntryBatch], None]) -> Callable[[], None]:
+    def add_batch_listener(self, on_batch: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
         """Call `on_batch` with each batch, in order. Return a function that removes the listener."""
 
-    def add_event_listener(self, on_entries: Callable[[EntryBatch], None]) -> Callable[[], None]:
+    def add_event_listener(self, on_entries: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
         """Call `on_entries` with new events, without batching delay. Return a function that removes the listener."""
 
     def add_close_listener(self, on_close: Callable[[], None]) -> Callable[[], None]:
@@ -73,10 +76,13 @@ class Feed(Protocol):
     def adjust_consumer_count(self, delta: int) -> None:
         """Add `delta` to the number of the stream's consumers, which includes long polls and internal readers."""
 
-    def record_send_time(self, seconds: float) -> None:
-        """Report how long writing a batch to consumers took. The batching window adapts to the slowest report."""
+    def record_batch_send_duration(self, seconds: float) -> None:
+        """Report how long writing a batch to consumers took.
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
+        The delay for which the stream collects events into a batch adapts to the slowest report.
+        """
+
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Accept all of the events or none, and return before they are sent to consumers.
 
         Raises:
@@ -89,61 +95,61 @@ class FeedWrapper:
     """A `Feed` that delegates everything to another feed. Subclasses override parts of it."""
 
     def __init__(self, feed: Feed) -> None:
-        self._feed = feed
+        self._wrapped_feed = feed
         self.name = feed.name
         self.config = feed.config
         self.source_id = feed.source_id
         self.history = feed.history
 
     @property
-    def last_sent_number(self) -> int:
+    def last_sent_event_number(self) -> int:
         """The number of the last event that the wrapped feed sent in a batch."""
-        return self._feed.last_sent_number
+        return self._wrapped_feed.last_sent_event_number
 
     @property
     def heartbeat_interval_s(self) -> float:
         """The heartbeat interval of the wrapped feed."""
-        return self._feed.heartbeat_interval_s
+        return self._wrapped_feed.heartbeat_interval_s
 
     @property
-    def is_isolated(self) -> bool:
+    def is_cut_off_from_relays(self) -> bool:
         """Whether the wrapped feed is cut off from its other relays."""
-        return self._feed.is_isolated
+        return self._wrapped_feed.is_cut_off_from_relays
 
     @property
     def closed(self) -> bool:
         """Whether the wrapped feed has ended."""
-        return self._feed.closed
+        return self._wrapped_feed.closed
 
-    def add_batch_listener(self, on_batch: Callable[[EntryBatch], None]) -> Callable[[], None]:
+    def add_batch_listener(self, on_batch: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
         """Register a listener for batches with the wrapped feed."""
-        return self._feed.add_batch_listener(on_batch)
+        return self._wrapped_feed.add_batch_listener(on_batch)
 
-    def add_event_listener(self, on_entries: Callable[[EntryBatch], None]) -> Callable[[], None]:
+    def add_event_listener(self, on_entries: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
         """Register a listener for new events with the wrapped feed."""
-        return self._feed.add_event_listener(on_entries)
+        return self._wrapped_feed.add_event_listener(on_entries)
 
     def add_close_listener(self, on_close: Callable[[], None]) -> Callable[[], None]:
         """Register a callback for the end of the wrapped feed."""
-        return self._feed.add_close_listener(on_close)
+        return self._wrapped_feed.add_close_listener(on_close)
 
     def adjust_consumer_count(self, delta: int) -> None:
         """Add `delta` to the wrapped feed's number of consumers."""
-        self._feed.adjust_consumer_count(delta)
+        self._wrapped_feed.adjust_consumer_count(delta)
 
-    def record_send_time(self, seconds: float) -> None:
+    def record_batch_send_duration(self, seconds: float) -> None:
         """Report the time for writing a batch to the wrapped feed."""
-        self._feed.record_send_time(seconds)
+        self._wrapped_feed.record_batch_send_duration(seconds)
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Publish events to the wrapped feed."""
-        return await self._feed.publish(events, publisher)
+        return await self._wrapped_feed.publish(events, publisher)
 
 
-class DerivedFeed(FeedWrapper):
+class ReadOnlyDerivedFeed(FeedWrapper):
     """A read-only stream whose events come from a source such as a join, a filter, a relay or a subscription."""
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:  # noqa: ARG002 - signature of `Feed.publish`
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:  # noqa: ARG002 - signature of `Feed.publish`
         """Reject the events, because clients cannot publish to a derived stream.
 
         Raises:
@@ -184,19 +190,19 @@ class ListenerSet(Generic[T]):
                     _log.exception("stream listener failed")
 
 
-class FeedListeners:
+class FeedListenersMixin:
     """Mixin with the listener methods of `Feed`, for feeds that notify their listeners themselves."""
 
     def __init__(self) -> None:
-        self._batch_listeners: ListenerSet[EntryBatch] = ListenerSet()
-        self._event_listeners: ListenerSet[EntryBatch] = ListenerSet()
+        self._batch_listeners: ListenerSet[StreamEntryBatch] = ListenerSet()
+        self._event_listeners: ListenerSet[StreamEntryBatch] = ListenerSet()
         self._close_listeners: ListenerSet[None] = ListenerSet()
 
-    def add_batch_listener(self, on_batch: Callable[[EntryBatch], None]) -> Callable[[], None]:
+    def add_batch_listener(self, on_batch: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
         """Call `on_batch` with each batch. Return a function that removes the listener."""
         return self._batch_listeners.add(on_batch)
 
-    def add_event_listener(self, on_entries: Callable[[EntryBatch], None]) -> Callable[[], None]:
+    def add_event_listener(self, on_entries: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
         """Call `on_entries` with new events, without batching delay. Return a function that removes the listener."""
         return self._event_listeners.add(on_entries)
 

@@ -13,12 +13,12 @@ from typing import Final
 
 from websockets.frames import Frame, Opcode
 
-from triplewire.broker.wire.event_json import encode_lines, encode_object
-from triplewire.broker.wire.items import TEST_CONNECTION, Item, encode_event
-from triplewire.gates.stream.entry import EntryBatch, StreamEntry
+from triplewire.broker.wire.event_json import encode_event_as_json, encode_events_as_json_lines
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND, Item, encode_event
+from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 
 # Client libraries reject messages over 1 MiB by default. A single larger event is still sent as one message.
-MAX_MESSAGE_BYTES = 256 * 1024
+MAX_WEBSOCKET_MESSAGE_BYTES = 256 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,82 +27,88 @@ class StreamFormat:
 
     Attributes:
         ignores_accept_encoding: Whether the format is compressed only at the `/compressed` endpoint.
-        is_websocket: Whether `encode` returns WebSocket frames.
+        is_websocket: Whether `encode_batch` returns WebSocket frames.
     """
 
     media_type: str
-    encode: Callable[[EntryBatch], bytes]
+    encode_batch: Callable[[StreamEntryBatch], bytes]
     ignores_accept_encoding: bool = False
     is_websocket: bool = False
 
 
-def _encode_sse_batch(batch: EntryBatch) -> bytes:
+def _encode_sse_batch(batch: StreamEntryBatch) -> bytes:
     return b"".join([_encode_sse_event(entry.event) for entry in batch.entries])
 
 
 def _encode_sse_event(event: Item) -> bytes:
     """Encode a server-sent event whose `id` a browser returns as Last-Event-ID. A heartbeat becomes a comment."""
-    if event.command == TEST_CONNECTION:
+    if event.command == HEARTBEAT_COMMAND:
         return b":\n\n"
-    return b"id: %b\ndata: %b\n\n" % (event.event_id.encode(), encode_object(event))
+    return b"id: %b\ndata: %b\n\n" % (event.event_id.encode(), encode_event_as_json(event))
 
 
-NATIVE_FORMAT: Final = StreamFormat("application/ztreamy-stream", lambda batch: batch.native_bytes)
+ZTREAMY_WIRE_FORMAT: Final = StreamFormat(
+    "application/ztreamy-stream", lambda batch: batch.ztreamy_format_bytes
+)
 LDJSON_FORMAT: Final = StreamFormat("application/x-ldjson", lambda batch: batch.ldjson_bytes)
 # Browsers always accept deflate.
 SSE_FORMAT: Final = StreamFormat("text/event-stream", _encode_sse_batch, ignores_accept_encoding=True)
 
 
-def encode_frame(opcode: Opcode, data: bytes = b"") -> bytes:
+def encode_websocket_frame(opcode: Opcode, data: bytes = b"") -> bytes:
     """Encode an unfragmented WebSocket message or a control frame."""
     return Frame(opcode, data).serialize(mask=False)
 
 
 # An unsolicited pong is a heartbeat that needs no response (RFC 6455, 5.5.3). A ping would make tens of thousands
 # of clients respond at once. The kernel detects dead peers by their missing acknowledgments.
-_HEARTBEAT_FRAME: Final = encode_frame(Opcode.PONG)
+_HEARTBEAT_FRAME: Final = encode_websocket_frame(Opcode.PONG)
 
 
-def _encode_text_messages(batch: EntryBatch) -> bytes:
-    return _encode_messages(
+def _encode_websocket_text_batch(batch: StreamEntryBatch) -> bytes:
+    return _encode_websocket_batch(
         batch,
         Opcode.TEXT,
         lambda data_batch: data_batch.ldjson_bytes,
-        lambda entry: encode_lines([entry.event]),
+        lambda entry: encode_events_as_json_lines([entry.event]),
     )
 
 
-def _encode_binary_messages(batch: EntryBatch) -> bytes:
-    return _encode_messages(
+def _encode_websocket_binary_batch(batch: StreamEntryBatch) -> bytes:
+    return _encode_websocket_batch(
         batch,
         Opcode.BINARY,
-        lambda data_batch: data_batch.native_bytes,
+        lambda data_batch: data_batch.ztreamy_format_bytes,
         lambda entry: encode_event(entry.event),
     )
 
 
-def _encode_messages(
-    batch: EntryBatch,
+def _encode_websocket_batch(
+    batch: StreamEntryBatch,
     opcode: Opcode,
-    encode_batch: Callable[[EntryBatch], bytes],
+    encode_batch: Callable[[StreamEntryBatch], bytes],
     encode_entry: Callable[[StreamEntry], bytes],
 ) -> bytes:
     """Encode a batch as few WebSocket messages. A heartbeat becomes a control frame, which web pages do not see."""
-    entries = tuple(entry for entry in batch.entries if entry.event.command != TEST_CONNECTION)
+    entries = tuple(entry for entry in batch.entries if entry.event.command != HEARTBEAT_COMMAND)
     heartbeat_frame = _HEARTBEAT_FRAME if len(entries) < len(batch) else b""
     if not entries:
         return heartbeat_frame
-    data = encode_batch(batch if not heartbeat_frame else EntryBatch(batch.stream, entries))
-    messages = [data] if len(data) <= MAX_MESSAGE_BYTES else _pack_messages(map(encode_entry, entries))
-    return b"".join([*(encode_frame(opcode, message) for message in messages), heartbeat_frame])
+    data = encode_batch(batch if not heartbeat_frame else StreamEntryBatch(batch.stream_name, entries))
+    messages = (
+        [data]
+        if len(data) <= MAX_WEBSOCKET_MESSAGE_BYTES
+        else _pack_events_into_messages(map(encode_entry, entries))
+    )
+    return b"".join([*(encode_websocket_frame(opcode, message) for message in messages), heartbeat_frame])
 
 
-def _pack_messages(encoded_events: Iterator[bytes]) -> Iterator[bytes]:
-    """Concatenate encoded events into messages of at most `MAX_MESSAGE_BYTES`."""
+def _pack_events_into_messages(encoded_events: Iterator[bytes]) -> Iterator[bytes]:
+    """Concatenate encoded events into messages of at most `MAX_WEBSOCKET_MESSAGE_BYTES`."""
     message: list[bytes] = []
     size = 0
     for encoded_event in encoded_events:
-        if message and size + len(encoded_event) > MAX_MESSAGE_BYTES:
+        if message and size + len(encoded_event) > MAX_WEBSOCKET_MESSAGE_BYTES:
             yield b"".join(message)
             message, size = [], 0
         message.append(encoded_event)
@@ -111,8 +117,11 @@ def _pack_messages(encoded_events: Iterator[bytes]) -> Iterator[bytes]:
 
 
 WEBSOCKET_TEXT_FORMAT: Final = StreamFormat(
-    LDJSON_FORMAT.media_type, _encode_text_messages, ignores_accept_encoding=True, is_websocket=True
+    LDJSON_FORMAT.media_type, _encode_websocket_text_batch, ignores_accept_encoding=True, is_websocket=True
 )
 WEBSOCKET_BINARY_FORMAT: Final = StreamFormat(
-    NATIVE_FORMAT.media_type, _encode_binary_messages, ignores_accept_encoding=True, is_websocket=True
+    ZTREAMY_WIRE_FORMAT.media_type,
+    _encode_websocket_binary_batch,
+    ignores_accept_encoding=True,
+    is_websocket=True,
 )

@@ -16,39 +16,45 @@ from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.config.stream_checks import check_stream, check_stream_dependencies
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown
-from triplewire.gates.relay.replication import OverlayFeed, Replicator, replicate_stream
+from triplewire.gates.relay.replication import ReplicatedStreamFeed, Replicator, replicate_stream
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.filters.configured import build_configured_filter
-from triplewire.gates.stream.sources.join import JoinSource
-from triplewire.gates.stream.sources.sparql import SparqlSource
-from triplewire.gates.stream.sources.store_sink import StoreCheckpoint, StoreSink
+from triplewire.gates.stream.sources.join import MergedStreamsSource
+from triplewire.gates.stream.sources.sparql import SparqlSubscriptionSource
+from triplewire.gates.stream.sources.store_sink import StoredEventsCheckpoint, StoreSink
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
-from .feed import DerivedFeed, Feed, ListenerSet
-from .stream import Stream, configured_heartbeat_s, ensure_stream_folder, open_stream, sum_stream_counts
+from .feed import Feed, ListenerSet, ReadOnlyDerivedFeed
+from .stream import (
+    Stream,
+    configured_heartbeat_interval_s,
+    ensure_stream_folder,
+    open_stream,
+    sum_stream_counts,
+)
 
 if TYPE_CHECKING:
-    from triplewire.gates.stream.sources.relay import RelaySource
+    from triplewire.gates.stream.sources.relay import RemoteStreamSource
 
 
 log = logging.getLogger("triplewire.gates.stream")
 
-_RESTART_DELAY_S = 1.0
-_DRAIN_TIMEOUT_S = 5.0  # for forwarding and storing the last events at shutdown
+_FAILED_TASK_RESTART_DELAY_S = 1.0
+_SHUTDOWN_DRAIN_TIMEOUT_S = 5.0  # for forwarding and storing the last events at shutdown
 # Not allowed at run time: these access the broker's machine, or would have to survive a restart.
-_STATIC_ONLY_SETTINGS = ("keep", "jsap", "python", "credentials", "ca")
-_STORE_METRICS = ("stored", "store_failed", "store_missed", "store_behind")
+_SETTINGS_FORBIDDEN_AT_RUNTIME = ("keep", "jsap", "python", "credentials", "ca")
+_STORE_SINK_METRIC_NAMES = ("stored", "store_failed", "store_missed", "store_behind")
 
 
 @dataclass(slots=True)
 class _ManagedStream:
     stream: Stream
-    feed: Feed  # the view for consumers and publishers
-    source: JoinSource | SparqlSource | RelaySource | None = None
+    client_facing_feed: Feed  # the view for consumers and publishers
+    event_source: MergedStreamsSource | SparqlSubscriptionSource | RemoteStreamSource | None = None
     store_sink: StoreSink | None = None
-    overlay: OverlayFeed | None = None
-    source_task: asyncio.Task[None] | None = None
-    store_task: asyncio.Task[None] | None = None
+    relay_replicated_feed: ReplicatedStreamFeed | None = None
+    event_source_task: asyncio.Task[None] | None = None
+    store_sink_task: asyncio.Task[None] | None = None
     is_closing: bool = False
 
 
@@ -56,16 +62,16 @@ class StreamHub:
     """Owner of all streams of a broker. It must be used on the running event loop."""
 
     def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor) -> None:
-        self.feeds: dict[str, Feed] = {}
+        self.feeds_by_stream_name: dict[str, Feed] = {}
         self._config = config
         self._scheduler = scheduler
-        self._writes = writes
-        self._replicator: Replicator | None = None
-        self._streams: dict[str, _ManagedStream] = {}
-        self._change_listeners: ListenerSet[None] = ListenerSet()
-        self._closed = False
+        self._graph_writer = writes
+        self._relay_replicator: Replicator | None = None
+        self._streams_by_name: dict[str, _ManagedStream] = {}
+        self._stream_list_listeners: ListenerSet[None] = ListenerSet()
+        self._is_closed = False
 
-    def open(self, replicator: Replicator | None = None) -> None:
+    def open_configured_streams(self, replicator: Replicator | None = None) -> None:
         """Create the configured streams in dependency order, and start their sources.
 
         `replicator` sends the events of streams with `overlay` to other relays.
@@ -74,169 +80,193 @@ class StreamHub:
             ConfigError: A query, filter or URL in the settings is invalid.
             StoreError: A stream's history cannot be read.
         """
-        self._replicator = replicator
+        self._relay_replicator = replicator
         remaining = {name: stream for name, stream in self._config.streams.items() if stream.kind != "none"}
         while remaining:  # Terminates because validation rejects cycles.
             for name, stream in tuple(remaining.items()):
-                if all(other in self._streams for other in stream.of):
+                if all(other in self._streams_by_name for other in stream.of):
                     self._create_stream(name, stream)
                     del remaining[name]
 
     def add_change_listener(self, callback: Callable[[], None]) -> Callable[[], None]:
         """Call `callback` when a stream is added or removed. Return a function that removes the listener."""
-        return self._change_listeners.add(lambda _: callback())
+        return self._stream_list_listeners.add(lambda _: callback())
 
-    def add(self, name: str, config: StreamConfig) -> None:
+    def add_stream(self, name: str, config: StreamConfig) -> None:
         """Create a stream that exists until the broker stops.
 
         Raises:
             RequestError: The name is in use, or the settings are invalid.
             BrokerError: The stream's history cannot be read.
         """
-        if self._closed:
+        if self._is_closed:
             raise ShuttingDown("the broker is shutting down")
-        if name in self._streams:
+        if name in self._streams_by_name:
             raise RequestError(f"there is a stream {name:.100} already", code="stream_exists")
         try:
-            self._check_runtime_stream(name, config)
+            self._validate_stream_added_at_runtime(name, config)
             self._create_stream(name, config)
         except ConfigError as error:
             raise MalformedRequest(str(error)) from error
-        self._change_listeners.notify(None)
+        self._stream_list_listeners.notify(None)
 
-    async def remove(self, name: str) -> None:
+    async def remove_stream(self, name: str) -> None:
         """Close and remove a stream. Its history file, if any, is not deleted.
 
         Raises:
             NotFound: The stream does not exist.
             RequestError: Other streams are derived from it.
         """
-        managed = self._streams.get(name)
+        managed = self._streams_by_name.get(name)
         if managed is None or managed.is_closing:
             raise NotFound(f"there is no stream {name:.100}")
         dependents = sorted(
             other
-            for other, candidate in self._streams.items()
+            for other, candidate in self._streams_by_name.items()
             if name in candidate.stream.config.of and not candidate.is_closing
         )
         if dependents:
             raise RequestError(f"{', '.join(dependents)} is made of {name}", code="stream_in_use")
         managed.is_closing = True  # The name stays reserved while others may still use the stream.
-        del self.feeds[name]
+        del self.feeds_by_stream_name[name]
         try:
             await _close_stream(managed)
         finally:
-            self._streams.pop(name, None)
-        self._change_listeners.notify(None)
+            self._streams_by_name.pop(name, None)
+        self._stream_list_listeners.notify(None)
 
-    async def leave_overlays(self) -> None:
+    async def disconnect_from_relays(self) -> None:
         """Disconnect from the other relays. Streams with `overlay` reject events from then on."""
-        overlays = [managed.overlay for managed in self._streams.values() if managed.overlay is not None]
+        overlays = [
+            managed.relay_replicated_feed
+            for managed in self._streams_by_name.values()
+            if managed.relay_replicated_feed is not None
+        ]
         await asyncio.gather(*(overlay.close() for overlay in overlays))
 
     async def close(self) -> None:
         """Close all streams: send the pending events, finish storing them, and end the consumers' responses."""
-        self._closed = True
-        streams, self._streams = self._streams, {}
+        self._is_closed = True
+        streams, self._streams_by_name = self._streams_by_name, {}
         for managed in streams.values():  # Derived streams come later, so they receive the last events.
-            if isinstance(managed.source, JoinSource) and managed.source_task is not None:
-                await asyncio.wait([managed.source_task], timeout=_DRAIN_TIMEOUT_S)
+            if (
+                isinstance(managed.event_source, MergedStreamsSource)
+                and managed.event_source_task is not None
+            ):
+                await asyncio.wait([managed.event_source_task], timeout=_SHUTDOWN_DRAIN_TIMEOUT_S)
             await _close_stream(managed)
-        self.feeds.clear()
+        self.feeds_by_stream_name.clear()
 
     def health(self) -> dict[str, Any]:
         """Return the metrics for /health, in total and for each stream."""
-        stream_health = {name: _stream_health(managed) for name, managed in self._streams.items()}
+        stream_health = {
+            name: _build_stream_health_metrics(managed) for name, managed in self._streams_by_name.items()
+        }
         return {
-            **sum_stream_counts([managed.stream for managed in self._streams.values()]),
+            **sum_stream_counts([managed.stream for managed in self._streams_by_name.values()]),
             **{
                 name: sum(metrics.get(name, 0) for metrics in stream_health.values())
-                for name in _STORE_METRICS
+                for name in _STORE_SINK_METRIC_NAMES
             },
-            "not_kept": sum(bool(managed.stream.history.last_error) for managed in self._streams.values()),
+            "not_kept": sum(
+                bool(managed.stream.history.last_persistence_error)
+                for managed in self._streams_by_name.values()
+            ),
             "of": stream_health,
         }
 
-    def first_error(self) -> str:
+    def describe_first_failing_stream(self) -> str:
         """Describe the first stream whose history or source is failing, or return "" if all are healthy."""
-        for name, managed in self._streams.items():
-            source = managed.source
+        for name, managed in self._streams_by_name.items():
+            source = managed.event_source
             # Only a source that reads from outside the hub can be unavailable.
-            source_error = "" if source is None or isinstance(source, JoinSource) else source.last_error
-            reason = managed.stream.history.last_error or source_error
+            source_error = (
+                "" if source is None or isinstance(source, MergedStreamsSource) else source.last_error
+            )
+            reason = managed.stream.history.last_persistence_error or source_error
             if reason:
                 return f"{name}: {reason}"
         return ""
 
-    def _check_runtime_stream(self, name: str, config: StreamConfig) -> None:
+    def _validate_stream_added_at_runtime(self, name: str, config: StreamConfig) -> None:
         check_stream(name, config)
-        check_stream_dependencies(name, config, self._config, self.feeds)
-        for setting in _STATIC_ONLY_SETTINGS:
+        check_stream_dependencies(name, config, self._config, self.feeds_by_stream_name)
+        for setting in _SETTINGS_FORBIDDEN_AT_RUNTIME:
             if getattr(config, setting):
                 raise ConfigError(f"streams.{name}.{setting} can be set in the settings only")
         if config.url and not self._config.security.enabled:
             raise ConfigError(
                 f"streams.{name}.url: a stream elsewhere can be added at run time only with authentication"
             )
-        if config.kind == "none" or len(self._streams) >= self._config.stream.streams:
-            raise ConfigError(f"streams.{name}: there are {len(self._streams)} streams (stream.streams)")
+        if config.kind == "none" or len(self._streams_by_name) >= self._config.stream.streams:
+            raise ConfigError(
+                f"streams.{name}: there are {len(self._streams_by_name)} streams (stream.streams)"
+            )
 
     def _create_stream(self, name: str, config: StreamConfig) -> None:
-        create_source = self._prepare_source(name, config)
+        create_source = self._build_event_source_factory(name, config)
         folder = ensure_stream_folder(self._config, config)
         loop = asyncio.get_running_loop()
         stream = open_stream(
-            name, config, loop, folder=folder, heartbeat_after_s=configured_heartbeat_s(self._config, config)
+            name,
+            config,
+            loop,
+            folder=folder,
+            heartbeat_after_s=configured_heartbeat_interval_s(self._config, config),
         )
-        managed = _ManagedStream(stream, stream if config.kind == "publish" else DerivedFeed(stream))
+        managed = _ManagedStream(stream, stream if config.kind == "publish" else ReadOnlyDerivedFeed(stream))
         target: Feed = stream
         if config.store_graph:
             nesting = self._config.limits.nesting
             checkpoint = None
             if folder is not None:
                 owner = f"{stream.source_id} {config.store_graph}"
-                checkpoint = StoreCheckpoint(folder / f"{name}.stored", owner, stream.history.last_number)
+                checkpoint = StoredEventsCheckpoint(
+                    folder / f"{name}.stored", owner, stream.history.last_event_number
+                )
             elif config.overlay and self._config.store.query_endpoint:
                 log.warning(
                     "%s: after a restart, events of other relays may be stored twice or not at all", name
                 )
             target = managed.store_sink = StoreSink(
-                stream, config.store_graph, self._writes, nesting, checkpoint
+                stream, config.store_graph, self._graph_writer, nesting, checkpoint
             )
-            managed.store_task = asyncio.create_task(_run_with_restart(managed.store_sink.run, name))
+            managed.store_sink_task = asyncio.create_task(_run_with_restart(managed.store_sink.run, name))
             if config.kind == "publish":
-                managed.feed = managed.store_sink
+                managed.client_facing_feed = managed.store_sink
         if config.overlay:
-            assert self._replicator is not None  # Validation ensures that there are trackers.
-            managed.feed = managed.overlay = replicate_stream(
-                stream, managed.feed, self._replicator, self._config.relay, folder
+            assert self._relay_replicator is not None  # Validation ensures that there are trackers.
+            managed.client_facing_feed = managed.relay_replicated_feed = replicate_stream(
+                stream, managed.client_facing_feed, self._relay_replicator, self._config.relay, folder
             )
             if managed.store_sink is not None:
-                managed.overlay.adjust_consumer_count(1)  # The store counts as a permanent consumer.
-        managed.source = create_source(target)
-        if managed.source is not None:
-            managed.source_task = asyncio.create_task(_run_with_restart(managed.source.run, name))
-        self._streams[name] = managed
-        self.feeds[name] = managed.feed
+                managed.relay_replicated_feed.adjust_consumer_count(
+                    1
+                )  # The store counts as a permanent consumer.
+        managed.event_source = create_source(target)
+        if managed.event_source is not None:
+            managed.event_source_task = asyncio.create_task(_run_with_restart(managed.event_source.run, name))
+        self._streams_by_name[name] = managed
+        self.feeds_by_stream_name[name] = managed.client_facing_feed
         log.info("opened stream %s (%s)", name, config.kind)
 
-    def _prepare_source(
+    def _build_event_source_factory(
         self, name: str, config: StreamConfig
-    ) -> Callable[[Feed], JoinSource | SparqlSource | RelaySource | None]:
+    ) -> Callable[[Feed], MergedStreamsSource | SparqlSubscriptionSource | RemoteStreamSource | None]:
         """Validate a stream's source and return a factory for it, so that errors occur before the stream is created."""
         limits = self._config.limits
         if config.kind == "subscription":
             query = load_configured_query(f"streams.{name}", config)
-            return lambda target: SparqlSource(target, query, self._scheduler, limits)
+            return lambda target: SparqlSubscriptionSource(target, query, self._scheduler, limits)
         if config.kind in {"join", "filter"}:
             event_filter = build_configured_filter(name, config, limits)
-            inputs = [self._streams[other].feed for other in config.of]
-            return lambda target: JoinSource(target, inputs, event_filter)
+            inputs = [self._streams_by_name[other].client_facing_feed for other in config.of]
+            return lambda target: MergedStreamsSource(target, inputs, event_filter)
         if config.kind == "relay":
-            from triplewire.gates.stream.sources.relay import RelaySource, upstream_url  # noqa: PLC0415 - imports the client library
+            from triplewire.gates.stream.sources.relay import RemoteStreamSource, upstream_url  # noqa: PLC0415 - imports the client library
 
             upstream_url(name, config)
-            return lambda target: RelaySource(target, self._config.paths)
+            return lambda target: RemoteStreamSource(target, self._config.paths)
         return lambda _: None
 
 
@@ -247,48 +277,54 @@ async def _run_with_restart(run: Callable[[], Any], name: str) -> None:
             await run()
         except Exception:
             log.exception("a task of stream %s failed and will be restarted", name)
-            await asyncio.sleep(_RESTART_DELAY_S)
+            await asyncio.sleep(_FAILED_TASK_RESTART_DELAY_S)
         else:
             return
 
 
 async def _close_stream(managed: _ManagedStream) -> None:
     managed.stream.close()
-    if managed.store_task is not None:  # It ends by itself after storing everything.
-        await asyncio.wait([managed.store_task], timeout=_DRAIN_TIMEOUT_S)
-    if managed.overlay is not None:
-        await managed.overlay.close()
-    tasks = [task for task in (managed.source_task, managed.store_task) if task is not None]
+    if managed.store_sink_task is not None:  # It ends by itself after storing everything.
+        await asyncio.wait([managed.store_sink_task], timeout=_SHUTDOWN_DRAIN_TIMEOUT_S)
+    if managed.relay_replicated_feed is not None:
+        await managed.relay_replicated_feed.close()
+    tasks = [task for task in (managed.event_source_task, managed.store_sink_task) if task is not None]
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _stream_health(managed: _ManagedStream) -> dict[str, Any]:
-    stream, counts = managed.stream, managed.stream.counts
+def _build_stream_health_metrics(managed: _ManagedStream) -> dict[str, Any]:
+    stream, counts = managed.stream, managed.stream.event_counters
     health: dict[str, Any] = {
         "kind": stream.config.kind,
         "taken": counts.taken,
         "kept": len(stream.history),
         "kept_bytes": stream.history.size_bytes,
-        "window_s": round(stream.window.period_s, 4),
+        "window_s": round(stream.batching_window.batch_period_s, 4),
     }
-    if stream.history.last_error:
-        health["not_kept"] = stream.history.last_error
+    if stream.history.last_persistence_error:
+        health["not_kept"] = stream.history.last_persistence_error
     if managed.store_sink is not None:
         health |= {
-            "stored": managed.store_sink.stored_count,
-            "store_failed": managed.store_sink.failed_count,
-            "store_missed": managed.store_sink.missed_count,
-            "store_behind": managed.store_sink.backlog,
+            "stored": managed.store_sink.stored_event_count,
+            "store_failed": managed.store_sink.failed_event_count,
+            "store_missed": managed.store_sink.missed_event_count,
+            "store_behind": managed.store_sink.unstored_event_count,
         }
-    if managed.overlay is not None:
-        health |= {"followers": managed.overlay.consumer_count, **asdict(managed.overlay.counts)}
-        health["not_carried"] = managed.overlay.unsent_count
-    if isinstance(managed.source, JoinSource):
-        health["missed"] = managed.source.missed_count
-    elif managed.source is not None:
-        health["trouble"] = managed.source.last_error
-        if not isinstance(managed.source, SparqlSource):
-            health |= {"tries": managed.source.connection_count, "gaps": managed.source.gap_count}
+    if managed.relay_replicated_feed is not None:
+        health |= {
+            "followers": managed.relay_replicated_feed.consumer_count,
+            **asdict(managed.relay_replicated_feed.event_counts),
+        }
+        health["not_carried"] = managed.relay_replicated_feed.unsent_event_count
+    if isinstance(managed.event_source, MergedStreamsSource):
+        health["missed"] = managed.event_source.missed_event_count
+    elif managed.event_source is not None:
+        health["trouble"] = managed.event_source.last_error
+        if not isinstance(managed.event_source, SparqlSubscriptionSource):
+            health |= {
+                "tries": managed.event_source.connection_count,
+                "gaps": managed.event_source.upstream_gap_count,
+            }
     return health

@@ -19,12 +19,12 @@ from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
 from triplewire.broker.wire.media import bare_media_type
 from triplewire.gates.bearer import parse_bearer_token
 from triplewire.gates.http.request import ClientDisconnected
-from triplewire.gates.stream.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT, StreamFormat
+from triplewire.gates.stream.formats import LDJSON_FORMAT, SSE_FORMAT, ZTREAMY_WIRE_FORMAT, StreamFormat
 
 READ_METHODS = ("GET", "HEAD", "OPTIONS")
 WRITE_METHODS = ("POST", "OPTIONS")
 # The endpoints of a stream, and the methods that each allows.
-ENDPOINT_METHODS = {
+ALLOWED_METHODS_BY_ENDPOINT = {
     "stream": READ_METHODS,
     "compressed": READ_METHODS,
     "priority": READ_METHODS,
@@ -32,15 +32,15 @@ ENDPOINT_METHODS = {
     "publish": WRITE_METHODS,
     "publish-cont": WRITE_METHODS,
 }
-_ACCESS_PARAMETER = "access_token"
-_PROTOCOL_PARAMETERS = frozenset(
-    {"last-seen", "overlap", "away", "past-events-limit", "non-blocking", _ACCESS_PARAMETER}
+_ACCESS_TOKEN_PARAMETER = "access_token"  # noqa: S105 - a parameter name
+_NON_FILTER_QUERY_PARAMETERS = frozenset(
+    {"last-seen", "overlap", "away", "past-events-limit", "non-blocking", _ACCESS_TOKEN_PARAMETER}
 )
 _MAX_QUERY_PARAMETERS = 100
-_LIMIT_PATTERN = re.compile(r"[0-9]{1,9}", re.ASCII)
+_PAST_EVENTS_LIMIT_PATTERN = re.compile(r"[0-9]{1,9}", re.ASCII)
 _SECONDS_PATTERN = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9})?", re.ASCII)
 # Relays receive an event within seconds of each other. A longer overlap is reduced to this one.
-MAX_OVERLAP_S = 60.0
+MAX_REPLAY_OVERLAP_S = 60.0
 # Reading from the socket pauses when more of a body than this is buffered.
 MAX_BUFFERED_BODY_BYTES = 256 * 1024
 
@@ -48,7 +48,7 @@ MAX_BUFFERED_BODY_BYTES = 256 * 1024
 class RequestTarget(NamedTuple):
     """The parts of a request path `/STREAM/ENDPOINT`."""
 
-    stream: str
+    stream_name: str
     endpoint: str
 
 
@@ -58,10 +58,10 @@ class ReplayParameters(NamedTuple):
     See `StreamHistory.replay` for the meaning of the fields.
     """
 
-    last_seen: str | None
-    limit: int | None
-    overlap_s: float | None = None
-    away_s: float | None = None
+    last_seen_event_id: str | None
+    max_past_events: int | None
+    replay_before_last_seen_s: float | None = None
+    last_seen_max_age_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,27 +72,27 @@ class StreamRequest:
     path: str
     query: str
     headers: dict[str, str]
-    version: str
+    http_version: str
     keep_alive: bool
     is_websocket: bool = False
 
     @property
     def supports_chunked(self) -> bool:
         """Whether the client supports chunked transfer encoding, which HTTP/1.0 lacks."""
-        return self.version != "1.0"
+        return self.http_version != "1.0"
 
-    def target(self) -> RequestTarget:
+    def parse_stream_and_endpoint(self) -> RequestTarget:
         """Return the stream and the endpoint that the path names.
 
         Raises:
             NotFound: The path is not the endpoint of a stream.
         """
         name, _, endpoint = unquote(self.path).removeprefix("/").partition("/")
-        if not name or endpoint not in ENDPOINT_METHODS:
+        if not name or endpoint not in ALLOWED_METHODS_BY_ENDPOINT:
             raise NotFound(f"there is nothing at {self.path:.200}; a stream is at /NAME/stream")
         return RequestTarget(name, endpoint)
 
-    def parameters(self) -> tuple[tuple[str, str], ...]:
+    def query_parameters(self) -> tuple[tuple[str, str], ...]:
         """Return the query parameters of the URL.
 
         Raises:
@@ -109,7 +109,7 @@ class StreamRequest:
     def filter_parameters(self) -> tuple[tuple[str, str], ...]:
         """Return the query parameters that do not belong to the protocol, and may therefore be filters."""
         return (
-            tuple(pair for pair in self.parameters() if pair[0] not in _PROTOCOL_PARAMETERS)
+            tuple(pair for pair in self.query_parameters() if pair[0] not in _NON_FILTER_QUERY_PARAMETERS)
             if self.query
             else ()
         )
@@ -123,29 +123,29 @@ class StreamRequest:
             NotFound: `past-events-limit` is not a number. Ztreamy also responds with 404.
             MalformedRequest: `overlap` or `away` is not a number of seconds.
         """
-        parameters = dict(self.parameters()) if self.query else {}
+        parameters = dict(self.query_parameters()) if self.query else {}
         limit = parameters.get("past-events-limit") or None
-        if limit is not None and _LIMIT_PATTERN.fullmatch(limit) is None:
+        if limit is not None and _PAST_EVENTS_LIMIT_PATTERN.fullmatch(limit) is None:
             raise NotFound(f"past-events-limit must be a number of events, not {limit:.40}")
         last_seen = self.headers.get("last-event-id") or parameters.get("last-seen") or None
         overlap_s = _parse_seconds(parameters, "overlap")
         if overlap_s is not None:
-            overlap_s = min(overlap_s, MAX_OVERLAP_S)
+            overlap_s = min(overlap_s, MAX_REPLAY_OVERLAP_S)
         return ReplayParameters(
             last_seen, None if limit is None else int(limit), overlap_s, _parse_seconds(parameters, "away")
         )
 
     @property
-    def is_non_blocking(self) -> bool:
+    def is_non_blocking_poll(self) -> bool:
         """Whether a long poll must return immediately, even without events."""
-        return dict(self.parameters()).get("non-blocking", "0") not in {"", "0"}
+        return dict(self.query_parameters()).get("non-blocking", "0") not in {"", "0"}
 
-    def wire_format(self) -> StreamFormat:
+    def requested_wire_format(self) -> StreamFormat:
         """Return the format that Accept names, by default the native one. Like Ztreamy, this searches for a substring."""
         accept = self.headers.get("accept", "")
         if "application/x-ldjson" in accept:
             return LDJSON_FORMAT
-        return SSE_FORMAT if "text/event-stream" in accept else NATIVE_FORMAT
+        return SSE_FORMAT if "text/event-stream" in accept else ZTREAMY_WIRE_FORMAT
 
     @property
     def accepts_json(self) -> bool:
@@ -172,7 +172,7 @@ class StreamRequest:
         """The media type of the request body, without parameters."""
         return bare_media_type(self.headers.get("content-type"))
 
-    def token(self) -> str | None:
+    def bearer_token(self) -> str | None:
         """Return the bearer token, or None. A WebSocket may pass it as `access_token`, since browsers cannot set headers.
 
         Raises:
@@ -180,7 +180,9 @@ class StreamRequest:
         """
         header = self.headers.get("authorization")
         url_token = (
-            dict(self.parameters()).get(_ACCESS_PARAMETER) if self.is_websocket and self.query else None
+            dict(self.query_parameters()).get(_ACCESS_TOKEN_PARAMETER)
+            if self.is_websocket and self.query
+            else None
         )
         if url_token is None:
             return parse_bearer_token(header)
@@ -222,8 +224,8 @@ class StreamingBody:
         "_buffered_bytes",
         "_chunks",
         "_is_disconnected",
+        "_next_chunk_future",
         "_transport",
-        "_waiter",
         "is_complete",
         "received_bytes",
     )
@@ -233,7 +235,7 @@ class StreamingBody:
         self._chunks: deque[bytes] = deque()
         self._buffered_bytes = 0
         self._is_disconnected = False
-        self._waiter: asyncio.Future[None] | None = None
+        self._next_chunk_future: asyncio.Future[None] | None = None
         self.is_complete = False
         self.received_bytes = 0
 
@@ -269,9 +271,9 @@ class StreamingBody:
                 raise ClientDisconnected
             if self.is_complete:
                 return
-            self._waiter = asyncio.get_running_loop().create_future()
-            await self._waiter
+            self._next_chunk_future = asyncio.get_running_loop().create_future()
+            await self._next_chunk_future
 
     def _wake_reader(self) -> None:
-        if self._waiter is not None and not self._waiter.done():
-            self._waiter.set_result(None)
+        if self._next_chunk_future is not None and not self._next_chunk_future.done():
+            self._next_chunk_future.set_result(None)

@@ -17,23 +17,23 @@ from http import HTTPStatus
 from triplewire.broker.errors import BrokerError, Overloaded, TooManyRequests
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, json_to_utf8
-from triplewire.gates.http.response import JSON_TYPE, build_error_headers
+from triplewire.gates.http.response import JSON_CONTENT_TYPE, build_error_headers
 from triplewire.gates.stream.formats import StreamFormat
 
 CONTINUE_RESPONSE = b"HTTP/1.1 100 Continue\r\n\r\n"
-LAST_CHUNK = b"0\r\n\r\n"
+TERMINATING_HTTP_CHUNK = b"0\r\n\r\n"
 # Pages of any origin may read the responses, and must not interpret them as scripts.
 _COMMON_HEADERS = b"Access-Control-Allow-Origin: *\r\nX-Content-Type-Options: nosniff\r\n"
-_EXPOSED_HEADERS = "Location, Retry-After, Content-Encoding, WWW-Authenticate, Triplewire-Position"
+_CORS_EXPOSED_HEADERS = "Location, Retry-After, Content-Encoding, WWW-Authenticate, Triplewire-Position"
 _GZIP_LEVEL = 6
 
 
-def encode_chunk(data: bytes) -> bytes:
+def encode_http_chunk(data: bytes) -> bytes:
     """Encode data as an HTTP chunk (RFC 9112, 7.1). Empty data gives b"", never the terminating chunk."""
     return b"%x\r\n%b\r\n" % (len(data), data) if data else b""
 
 
-def build_stream_head(wire_format: StreamFormat, *, deflate: bool, chunked: bool) -> bytes:
+def build_streaming_response_head(wire_format: StreamFormat, *, deflate: bool, chunked: bool) -> bytes:
     """Build the head of an endless response, with headers that disable caching and proxy buffering."""
     return (
         b"HTTP/1.1 200 OK\r\n"
@@ -91,11 +91,13 @@ def build_error_response(
     """
     is_publisher_quota = publishing and isinstance(error, TooManyRequests)
     status = 503 if isinstance(error, Overloaded) and not is_publisher_quota else error.status
-    headers = [*build_error_headers(error), ("Access-Control-Expose-Headers", _EXPOSED_HEADERS)]
+    headers = [*build_error_headers(error), ("Access-Control-Expose-Headers", _CORS_EXPOSED_HEADERS)]
     if status >= 500 and not publishing:
         return build_response(status, headers=headers, keep_alive=keep_alive, head_only=head_only)
     body = json_to_utf8(encode_failure(Failure(error.code, status, error.description)))
-    return build_response(status, body, JSON_TYPE, headers, keep_alive=keep_alive, head_only=head_only)
+    return build_response(
+        status, body, JSON_CONTENT_TYPE, headers, keep_alive=keep_alive, head_only=head_only
+    )
 
 
 def build_preflight_response(allow: tuple[str, ...], *, keep_alive: bool = True) -> bytes:

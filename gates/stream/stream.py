@@ -22,22 +22,28 @@ from uuid import uuid4
 from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.errors import Forbidden, ShuttingDown
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.wire.items import STREAM_FINISHED, TEST_CONNECTION, Item, create_command, encode_event
+from triplewire.broker.wire.items import (
+    HEARTBEAT_COMMAND,
+    STREAM_FINISHED_COMMAND,
+    Item,
+    create_command_event,
+    encode_event,
+)
 from triplewire.gates.stream.history.history import StreamHistory
 from triplewire.gates.stream.history.persistent import PersistentHistory
 
-from .entry import EntryBatch, StreamEntry
-from .feed import FeedListeners, PublishReceipt
+from .entry import StreamEntry, StreamEntryBatch
+from .feed import FeedListenersMixin, PublishEventsResult
 from .window import MAX_BATCH_BYTES, MAX_BATCH_EVENTS, BatchingWindow
 
 log = logging.getLogger("triplewire.gates.stream")
 
 STREAMS_FOLDER = "streams"  # for persistent histories, below store.data
-_DEFAULT_HEARTBEAT_AFTER_S = 300.0
-_REACHABILITY_POLL_S = 1.0  # while heartbeats are suspended
+_DEFAULT_IDLE_BEFORE_HEARTBEAT_S = 300.0
+_RELAY_REACHABILITY_POLL_S = 1.0  # while heartbeats are suspended
 # Consumers are disconnected when heartbeats have been suspended for this many intervals.
-_ISOLATED_AFTER_INTERVALS = 3
-_CONFLICT_LOG_INTERVAL_S = 60.0
+_MISSED_HEARTBEATS_UNTIL_CUT_OFF = 3
+_ID_CONFLICT_LOG_INTERVAL_S = 60.0
 
 
 @dataclass(slots=True)
@@ -51,7 +57,7 @@ class StreamCounts:
     batches: int = 0
 
 
-class Stream(FeedListeners):
+class Stream(FeedListenersMixin):
     """The `Feed` that accepts events. It continues the numbering of `history`, and must be its only writer."""
 
     def __init__(
@@ -61,62 +67,64 @@ class Stream(FeedListeners):
         loop: asyncio.AbstractEventLoop,
         *,
         source_id: str = "",
-        heartbeat_after_s: float = _DEFAULT_HEARTBEAT_AFTER_S,
+        heartbeat_after_s: float = _DEFAULT_IDLE_BEFORE_HEARTBEAT_S,
     ) -> None:
         super().__init__()
         self.name = history.name
         self.config = config
         self.history = history
         self.source_id = source_id or config.source_id or str(uuid4())
-        self.window = BatchingWindow(config.window_s, config.window_most_s)
-        self.timer = time.perf_counter  # The event loop's clock does not advance within an iteration.
-        self.counts = StreamCounts()
-        self.last_sent_number = history.last_number
+        self.batching_window = BatchingWindow(config.window_s, config.window_most_s)
+        self.perf_counter_clock = (
+            time.perf_counter
+        )  # The event loop's clock does not advance within an iteration.
+        self.event_counters = StreamCounts()
+        self.last_sent_event_number = history.last_event_number
         self.closed = False
         # Heartbeats are suspended while the stream's other relays are unreachable.
-        self.is_overlay_reachable: Callable[[], bool] = lambda: True
+        self.are_other_relays_reachable: Callable[[], bool] = lambda: True
         self._loop = loop
-        self._pending_entries: list[StreamEntry] = []  # for the next batch
-        self._pending_bytes = 0
-        self._unbatched_entries: list[StreamEntry] = []  # for the next iteration of the event loop
-        self._send_handle: asyncio.Handle | None = None
+        self._next_batch_entries: list[StreamEntry] = []  # for the next batch
+        self._next_batch_bytes = 0
+        self._entries_for_event_listeners: list[StreamEntry] = []  # for the next iteration of the event loop
+        self._batch_send_timer: asyncio.Handle | None = None
         self._is_batch_full = False
-        self._heartbeat_after_s = heartbeat_after_s
-        self._last_batch_at = loop.time()
-        self._conflict_logged_at = -math.inf
-        self._unreachable_since: float | None = None  # when a due heartbeat was first withheld
+        self._idle_before_heartbeat_s = heartbeat_after_s
+        self._last_batch_sent_at = loop.time()
+        self._id_conflict_logged_at = -math.inf
+        self._relays_unreachable_since: float | None = None  # when a due heartbeat was first withheld
         self._heartbeat_timer = (
-            loop.call_later(heartbeat_after_s, self._check_heartbeat) if heartbeat_after_s else None
+            loop.call_later(heartbeat_after_s, self._send_heartbeat_if_idle) if heartbeat_after_s else None
         )
 
     @property
     def heartbeat_interval_s(self) -> float:
-        """The longest time between two batches: the idle time before a heartbeat, plus the batching window."""
+        """The longest time that a consumer waits for data: the idle time before a heartbeat, plus batching delay."""
         window_s = max(self.config.window_s, self.config.window_most_s)
-        return self._heartbeat_after_s + window_s if self._heartbeat_after_s else 0.0
+        return self._idle_before_heartbeat_s + window_s if self._idle_before_heartbeat_s else 0.0
 
     @property
-    def is_isolated(self) -> bool:
+    def is_cut_off_from_relays(self) -> bool:
         """Whether the other relays have been unreachable for several heartbeat intervals."""
-        since = self._unreachable_since
+        since = self._relays_unreachable_since
         is_overdue = (
             since is not None
-            and self._loop.time() - since >= _ISOLATED_AFTER_INTERVALS * self._heartbeat_after_s
+            and self._loop.time() - since >= _MISSED_HEARTBEATS_UNTIL_CUT_OFF * self._idle_before_heartbeat_s
         )
-        return is_overdue and not self.is_overlay_reachable()
+        return is_overdue and not self.are_other_relays_reachable()
 
     def adjust_consumer_count(self, delta: int) -> None:
         """Ignore changes in the number of consumers. A local stream runs regardless of them."""
 
-    def record_send_time(self, seconds: float) -> None:
+    def record_batch_send_duration(self, seconds: float) -> None:
         """Report how long a worker process took to write the last batch."""
-        self.window.record_send_time(seconds)
+        self.batching_window.record_batch_send_duration(seconds)
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
-        """Accept all of the events or none. See `accept`."""
-        return self.accept(events, publisher)
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
+        """Accept all of the events or none. See `accept_events`."""
+        return self.accept_events(events, publisher)
 
-    def accept(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
+    def accept_events(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Accept all of the events or none, synchronously.
 
         An event whose ID is in the history is dropped, because publishers retry when they get no response. An
@@ -129,18 +137,18 @@ class Stream(FeedListeners):
         """
         if self.closed:
             raise ShuttingDown(f"the stream {self.name} has ended")
-        if any(event.command == STREAM_FINISHED for event in events):
+        if any(event.command == STREAM_FINISHED_COMMAND for event in events):
             # Every consumer would conclude that the stream has ended.
-            raise Forbidden(f"{STREAM_FINISHED} may not be sent by publishers ({publisher})")
-        entries, receipt, conflicts = self._classify_events(events)
+            raise Forbidden(f"{STREAM_FINISHED_COMMAND} may not be sent by publishers ({publisher})")
+        entries, receipt, conflicts = self._deduplicate_and_number_events(events)
         if entries:
             self.history.add(entries)
-            self._queue_for_listeners(entries)
-        self.counts.taken += receipt.accepted_count
-        self.counts.duplicates += receipt.duplicate_count
-        self.counts.loops += receipt.loop_count
+            self._queue_entries_for_listeners(entries)
+        self.event_counters.taken += receipt.accepted_event_count
+        self.event_counters.duplicates += receipt.duplicate_event_count
+        self.event_counters.loops += receipt.looped_back_event_count
         if conflicts:
-            self._report_conflicts(conflicts, publisher)
+            self._report_event_id_conflicts(conflicts, publisher)
         return receipt
 
     def close(self) -> None:
@@ -148,47 +156,51 @@ class Stream(FeedListeners):
         if self.closed:
             return
         self.closed = True
-        for timer in (self._heartbeat_timer, self._send_handle):
+        for timer in (self._heartbeat_timer, self._batch_send_timer):
             if timer is not None:
                 timer.cancel()
-        self._send_unbatched()
+        self._notify_event_listeners()
         self._send_batch()
         self._close_listeners.notify(None)
         self.history.close()
 
-    def _classify_events(
+    def _deduplicate_and_number_events(
         self, events: Sequence[Item]
-    ) -> tuple[list[StreamEntry], PublishReceipt, list[Item]]:
-        """Return the entries for the new events, the receipt, and the duplicates whose body differs from the original."""
+    ) -> tuple[list[StreamEntry], PublishEventsResult, list[Item]]:
+        """Drop the events that this stream has already seen, and number the others consecutively.
+
+        Return the new history entries, the counts for the publisher, and the duplicates whose body differs from the
+        original.
+        """
         now = self.history.clock()
         default_timestamp = format_timestamp(now)
-        number, loops = self.history.last_number, 0
+        number, loops = self.history.last_event_number, 0
         new_entries: dict[str, StreamEntry] = {}
         conflicts: list[Item] = []
         for event in events:
             if self.source_id in event.aggregator_ids:
                 loops += 1
                 continue
-            existing = new_entries.get(event.event_id) or self.history.find_entry(event.event_id)
+            existing = new_entries.get(event.event_id) or self.history.find_entry_by_event_id(event.event_id)
             if existing is None:
                 number += 1
                 new_entries[event.event_id] = StreamEntry(
-                    number, self._stamp_event(event, default_timestamp), now
+                    number, self._add_stream_id_and_timestamp(event, default_timestamp), now
                 )
             elif existing.event.body != event.body:
                 conflicts.append(event)
         accepted_count = len(new_entries)
-        receipt = PublishReceipt(
+        receipt = PublishEventsResult(
             accepted_count, len(events) - accepted_count - loops, loops, number if accepted_count else 0
         )
         return [*new_entries.values()], receipt, conflicts
 
-    def _report_conflicts(self, conflicts: list[Item], publisher: str) -> None:
+    def _report_event_id_conflicts(self, conflicts: list[Item], publisher: str) -> None:
         """Count and log events that reuse an ID with another body, whether by mistake or to suppress the original."""
-        self.counts.conflicts += len(conflicts)
+        self.event_counters.conflicts += len(conflicts)
         now = self._loop.time()
-        if now - self._conflict_logged_at >= _CONFLICT_LOG_INTERVAL_S:
-            self._conflict_logged_at = now
+        if now - self._id_conflict_logged_at >= _ID_CONFLICT_LOG_INTERVAL_S:
+            self._id_conflict_logged_at = now
             event_id = conflicts[0].event_id
             log.warning(
                 "%s already has a different event with the ID %.60s, now sent by %.60s",
@@ -197,7 +209,7 @@ class Stream(FeedListeners):
                 publisher,
             )
 
-    def _stamp_event(self, event: Item, default_timestamp: str) -> Item:
+    def _add_stream_id_and_timestamp(self, event: Item, default_timestamp: str) -> Item:
         """Return a copy of an event with this stream's ID in Aggregator-Ids, and with a timestamp if it had none."""
         return replace(
             event,
@@ -205,77 +217,81 @@ class Stream(FeedListeners):
             timestamp=event.timestamp if event.timestamp is not None else default_timestamp,
         )
 
-    def _queue_for_listeners(self, entries: list[StreamEntry]) -> None:
+    def _queue_entries_for_listeners(self, entries: list[StreamEntry]) -> None:
         if len(self._event_listeners):
-            if not self._unbatched_entries:
-                self._loop.call_soon(self._send_unbatched)
-            self._unbatched_entries += entries
-        self._pending_entries += entries
+            if not self._entries_for_event_listeners:
+                self._loop.call_soon(self._notify_event_listeners)
+            self._entries_for_event_listeners += entries
+        self._next_batch_entries += entries
         size = sum([len(encode_event(entry.event)) for entry in entries])
-        self._pending_bytes += size
-        metrics.STREAM_BYTES.inc(size)
-        self._schedule_batch()
+        self._next_batch_bytes += size
+        metrics.STREAM_EVENT_BYTES_ACCEPTED.inc(size)
+        self._schedule_batch_send()
 
-    def _schedule_batch(self) -> None:
-        is_full = self._pending_bytes >= MAX_BATCH_BYTES or len(self._pending_entries) >= MAX_BATCH_EVENTS
-        if self._send_handle is not None:
+    def _schedule_batch_send(self) -> None:
+        is_full = (
+            self._next_batch_bytes >= MAX_BATCH_BYTES or len(self._next_batch_entries) >= MAX_BATCH_EVENTS
+        )
+        if self._batch_send_timer is not None:
             if self._is_batch_full or not is_full:
                 return
-            self._send_handle.cancel()
+            self._batch_send_timer.cancel()
         self._is_batch_full = is_full
         now = self._loop.time()
-        wait_s = 0.0 if is_full else self.window.due_time(now) - now
+        wait_s = 0.0 if is_full else self.batching_window.next_batch_due_at(now) - now
         # Even without a window, wait one iteration so that the publisher gets its response first.
         if wait_s <= 0:
-            self._send_handle = self._loop.call_soon(self._send_batch)
+            self._batch_send_timer = self._loop.call_soon(self._send_batch)
         else:
-            self._send_handle = self._loop.call_later(wait_s, self._send_batch)
+            self._batch_send_timer = self._loop.call_later(wait_s, self._send_batch)
 
     def _send_batch(self) -> None:
-        self._send_handle = None
-        if self._pending_entries:
-            batch = EntryBatch(self.name, tuple(self._pending_entries))
-            self._pending_entries = []
-            self._pending_bytes = 0
-            self._last_batch_at = self._loop.time()
-            self.window.record_batch(self._last_batch_at, len(batch))
-            self.last_sent_number = batch.last_number
-            self.counts.batches += 1
-            started_at = self.timer()
+        self._batch_send_timer = None
+        if self._next_batch_entries:
+            batch = StreamEntryBatch(self.name, tuple(self._next_batch_entries))
+            self._next_batch_entries = []
+            self._next_batch_bytes = 0
+            self._last_batch_sent_at = self._loop.time()
+            self.batching_window.record_batch_sent(self._last_batch_sent_at, len(batch))
+            self.last_sent_event_number = batch.last_event_number
+            self.event_counters.batches += 1
+            started_at = self.perf_counter_clock()
             self._batch_listeners.notify(batch)
-            self.window.record_send_time(self.timer() - started_at)  # includes the work for filtered feeds
+            self.batching_window.record_batch_send_duration(
+                self.perf_counter_clock() - started_at
+            )  # includes the work for filtered feeds
 
-    def _send_unbatched(self) -> None:
-        if self._unbatched_entries:
-            batch = EntryBatch(self.name, tuple(self._unbatched_entries))
-            self._unbatched_entries = []
+    def _notify_event_listeners(self) -> None:
+        if self._entries_for_event_listeners:
+            batch = StreamEntryBatch(self.name, tuple(self._entries_for_event_listeners))
+            self._entries_for_event_listeners = []
             self._event_listeners.notify(batch)
 
-    def _check_heartbeat(self) -> None:
+    def _send_heartbeat_if_idle(self) -> None:
         """Send a heartbeat if the stream has been idle, because proxies and clients drop idle connections."""
-        idle_s = self._loop.time() - self._last_batch_at
-        if self._pending_entries or idle_s < self._heartbeat_after_s:
-            wait_s = self._heartbeat_after_s - idle_s
-            self._unreachable_since = None
-        elif not self.is_overlay_reachable():
+        idle_s = self._loop.time() - self._last_batch_sent_at
+        if self._next_batch_entries or idle_s < self._idle_before_heartbeat_s:
+            wait_s = self._idle_before_heartbeat_s - idle_s
+            self._relays_unreachable_since = None
+        elif not self.are_other_relays_reachable():
             # No heartbeat, so that consumers move to another relay.
-            wait_s = min(_REACHABILITY_POLL_S, self._heartbeat_after_s)
-            if self._unreachable_since is None:
-                self._unreachable_since = self._loop.time()
+            wait_s = min(_RELAY_REACHABILITY_POLL_S, self._idle_before_heartbeat_s)
+            if self._relays_unreachable_since is None:
+                self._relays_unreachable_since = self._loop.time()
                 log.warning("%s is cut off from the other relays; suspending heartbeats", self.name)
         else:
             wait_s = 0.0
-            self._unreachable_since = None
+            self._relays_unreachable_since = None
             if len(self._batch_listeners) or len(self._event_listeners):
                 self._send_heartbeat()
         self._heartbeat_timer = self._loop.call_later(
-            wait_s if wait_s > 0 else self._heartbeat_after_s, self._check_heartbeat
+            wait_s if wait_s > 0 else self._idle_before_heartbeat_s, self._send_heartbeat_if_idle
         )
 
     def _send_heartbeat(self) -> None:
-        entry = create_heartbeat(self.history, self.history.last_number + 1)
+        entry = create_heartbeat(self.history, self.history.last_event_number + 1)
         self.history.add([entry])
-        self._queue_for_listeners([entry])
+        self._queue_entries_for_listeners([entry])
 
 
 def create_heartbeat(history: StreamHistory, number: int) -> StreamEntry:
@@ -283,7 +299,7 @@ def create_heartbeat(history: StreamHistory, number: int) -> StreamEntry:
     now = history.clock()
     return StreamEntry(
         number,
-        create_command(TEST_CONNECTION, history.new_heartbeat_id(), timestamp=format_timestamp(now)),
+        create_command_event(HEARTBEAT_COMMAND, history.new_heartbeat_id(), timestamp=format_timestamp(now)),
         now,
     )
 
@@ -293,7 +309,7 @@ def format_timestamp(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds")
 
 
-def configured_heartbeat_s(config: Config, stream: StreamConfig) -> float:
+def configured_heartbeat_interval_s(config: Config, stream: StreamConfig) -> float:
     """Return the idle time in seconds after which a stream sends a heartbeat, or 0 for never.
 
     Streams in an overlay use a shorter time, so that consumers soon notice a failed relay and move to another.
@@ -309,7 +325,7 @@ def open_stream(
     loop: asyncio.AbstractEventLoop,
     *,
     folder: Path | None = None,
-    heartbeat_after_s: float = _DEFAULT_HEARTBEAT_AFTER_S,
+    heartbeat_after_s: float = _DEFAULT_IDLE_BEFORE_HEARTBEAT_S,
 ) -> Stream:
     """Create a stream from its settings. If `config.keep` is set, its history is a file in `folder`.
 
@@ -334,5 +350,5 @@ def ensure_stream_folder(config: Config, stream: StreamConfig) -> Path | None:
 def sum_stream_counts(streams: Collection[Stream]) -> dict[str, int]:
     """Return the number of streams, the sums of their counters, and their total number of retained events."""
     names = [field.name for field in fields(StreamCounts)]
-    counts = {name: sum(getattr(stream.counts, name) for stream in streams) for name in names}
+    counts = {name: sum(getattr(stream.event_counters, name) for stream in streams) for name in names}
     return {"count": len(streams), **counts, "kept": sum(len(stream.history) for stream in streams)}

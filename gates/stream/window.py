@@ -24,9 +24,9 @@ from __future__ import annotations
 
 import math
 
-PERIOD_TO_SEND_TIME_RATIO = 2.0
+BATCH_PERIOD_TO_SEND_TIME_RATIO = 2.0
 # The measured send time decays by half in this time.
-HALF_LIFE_S = 1.0
+SEND_TIME_DECAY_HALF_LIFE_S = 1.0
 # A batch of this size is sent immediately. With 500 consumers it is half a gigabyte on the wire.
 MAX_BATCH_BYTES = 1024 * 1024
 MAX_BATCH_EVENTS = 4096
@@ -38,32 +38,36 @@ class BatchingWindow:
     def __init__(self, min_period_s: float, max_period_s: float) -> None:
         self._min_period_s = min_period_s
         self._max_period_s = max(min_period_s, max_period_s)
-        self._last_sent_at = -math.inf
-        self._is_quiet = True  # The last batch had one event.
-        self.period_s = min_period_s  # current time between two batches
-        self._decayed_send_time_s = 0.0  # as of the last batch
-        self._latest_send_time_s = 0.0  # slowest report since the last batch
+        self._last_batch_sent_at = -math.inf
+        self._last_batch_had_one_event = True  # The last batch had one event.
+        self.batch_period_s = min_period_s  # current time between two batches
+        self._decayed_peak_send_duration_s = 0.0  # as of the last batch
+        self._last_batch_send_duration_s = 0.0  # slowest report since the last batch
 
-    def due_time(self, now: float) -> float:
+    def next_batch_due_at(self, now: float) -> float:
         """Return when to send a batch whose first event arrives at `now`. A past time means immediately."""
-        due_at = self._last_sent_at + self.period_s
-        return due_at if self._is_quiet else max(due_at, now + self._min_period_s)
+        due_at = self._last_batch_sent_at + self.batch_period_s
+        return due_at if self._last_batch_had_one_event else max(due_at, now + self._min_period_s)
 
-    def record_send_time(self, seconds: float) -> None:
+    def record_batch_send_duration(self, seconds: float) -> None:
         """Record how long writing a batch took. If several processes report a time, the longest counts."""
-        self._latest_send_time_s = max(self._latest_send_time_s, seconds)
-        self._update_period()
+        self._last_batch_send_duration_s = max(self._last_batch_send_duration_s, seconds)
+        self._update_batch_period()
 
-    def record_batch(self, now: float, event_count: int) -> None:
+    def record_batch_sent(self, now: float, event_count: int) -> None:
         """Record that a batch of `event_count` events is sent at `now`."""
-        if self._last_sent_at > -math.inf:
-            decayed_s = self._decayed_send_time_s * 0.5 ** ((now - self._last_sent_at) / HALF_LIFE_S)
-            self._decayed_send_time_s = max(decayed_s, self._latest_send_time_s)
-            self._latest_send_time_s = 0.0
-        self._last_sent_at = now
-        self._is_quiet = event_count == 1
-        self._update_period()
+        if self._last_batch_sent_at > -math.inf:
+            decayed_s = self._decayed_peak_send_duration_s * 0.5 ** (
+                (now - self._last_batch_sent_at) / SEND_TIME_DECAY_HALF_LIFE_S
+            )
+            self._decayed_peak_send_duration_s = max(decayed_s, self._last_batch_send_duration_s)
+            self._last_batch_send_duration_s = 0.0
+        self._last_batch_sent_at = now
+        self._last_batch_had_one_event = event_count == 1
+        self._update_batch_period()
 
-    def _update_period(self) -> None:
-        busy_s = PERIOD_TO_SEND_TIME_RATIO * max(self._decayed_send_time_s, self._latest_send_time_s)
-        self.period_s = min(max(self._min_period_s, busy_s), self._max_period_s)
+    def _update_batch_period(self) -> None:
+        busy_s = BATCH_PERIOD_TO_SEND_TIME_RATIO * max(
+            self._decayed_peak_send_duration_s, self._last_batch_send_duration_s
+        )
+        self.batch_period_s = min(max(self._min_period_s, busy_s), self._max_period_s)

@@ -11,15 +11,15 @@ from triplewire.broker.model import SubscriberId
 
 from .send_queue import BoundedSendQueue
 
-_STALLED_WRITE_S = 1.0  # a write that takes longer is waiting for the client to read
+_STALLED_WRITE_THRESHOLD_S = 1.0  # a write that takes longer is waiting for the client to read
 
 
 @dataclass(slots=True)
 class SubscriberConnection:
     """The open connection of one subscriber."""
 
-    subscriber: SubscriberId
-    kind: str  # "websocket" or "events"
+    subscriber_id: SubscriberId
+    transport_name: str  # "websocket" or "events"
     address: str | None
     send_queue: BoundedSendQueue
     get_client_id: Callable[[], str]  # returns the client ID in the most recent token
@@ -31,44 +31,49 @@ class SubscriberConnections:
     """The open connections of all subscribers. Use this only on the event loop."""
 
     def __init__(self) -> None:
-        self._by_subscriber: dict[SubscriberId, SubscriberConnection] = {}
+        self._connections_by_subscriber_id: dict[SubscriberId, SubscriberConnection] = {}
 
     def add(self, connection: SubscriberConnection) -> None:
         """Register a connection that has opened."""
-        self._by_subscriber[connection.subscriber] = connection
+        self._connections_by_subscriber_id[connection.subscriber_id] = connection
 
     def remove(self, subscriber: SubscriberId) -> None:
         """Unregister the closed connection of a subscriber."""
-        del self._by_subscriber[subscriber]
+        del self._connections_by_subscriber_id[subscriber]
 
     def describe_slowest(
         self, limit: int, count_subscriptions: Callable[[SubscriberId], int]
     ) -> list[dict[str, Any]]:
         """Describe up to `limit` connections as JSON objects: stalled ones first, then by the length of their backlog."""
         backlogs = [
-            (connection.send_queue.backlog, connection) for connection in self._by_subscriber.values()
+            (connection.send_queue.backlog, connection)
+            for connection in self._connections_by_subscriber_id.values()
         ]
         backlogs.sort(
-            key=lambda pair: (pair[0].stalled_s < _STALLED_WRITE_S, -pair[0].messages, pair[1].subscriber)
+            key=lambda pair: (
+                pair[0].current_write_duration_s < _STALLED_WRITE_THRESHOLD_S,
+                -pair[0].unsent_message_count,
+                pair[1].subscriber_id,
+            )
         )
         return [
             {
-                "id": connection.subscriber,
-                "kind": connection.kind,
+                "id": connection.subscriber_id,
+                "kind": connection.transport_name,
                 "client": connection.get_client_id(),
                 "address": connection.address,
                 "since": connection.connected_at,
-                "subscriptions": count_subscriptions(connection.subscriber),
-                "waiting": backlog.messages,
-                "stalled_s": round(backlog.stalled_s, 1),
-                "coalesced": backlog.coalesced,
+                "subscriptions": count_subscriptions(connection.subscriber_id),
+                "waiting": backlog.unsent_message_count,
+                "stalled_s": round(backlog.current_write_duration_s, 1),
+                "coalesced": backlog.is_coalescing_notifications,
             }
             for backlog, connection in backlogs[:limit]
         ]
 
     def disconnect(self, subscriber: SubscriberId) -> bool:
         """Disconnect a subscriber. Return False if it is not connected."""
-        connection = self._by_subscriber.get(subscriber)
+        connection = self._connections_by_subscriber_id.get(subscriber)
         if connection is not None:
             connection.disconnect()
         return connection is not None

@@ -11,119 +11,130 @@ from triplewire.broker.model import BindingsDelta, Notification
 ESTIMATED_ROW_BYTES = 200
 
 
-def count_rows(delta: BindingsDelta) -> int:
+def count_changed_rows(delta: BindingsDelta) -> int:
     """Return the number of distinct rows that a delta adds or removes."""
     return len(delta.added) + len(delta.removed)
 
 
-class CoalescedChange:
-    """Deltas that will be sent as one notification.
+class CoalescedNotification:
+    """Several changes of one subscription's results, merged to be sent as one notification.
 
     As long as there is only one delta, it is not copied, and stays shared with the other subscribers.
     """
 
-    __slots__ = ("_change", "alias")
+    __slots__ = ("_accumulated_delta", "subscription_alias")
 
     def __init__(self, notification: Notification) -> None:
-        self.alias = notification.alias
-        self._change: BindingsDelta | CoalescedDelta = notification.delta
+        self.subscription_alias = notification.alias
+        self._accumulated_delta: BindingsDelta | CoalescedDelta = notification.delta
 
     @property
     def vars(self) -> tuple[str, ...]:
         """The variables of the rows."""
-        return self._change.vars
+        return self._accumulated_delta.vars
 
     @property
-    def size(self) -> int:
+    def estimated_bytes(self) -> int:
         """The approximate memory size in bytes."""
-        change = self._change
+        change = self._accumulated_delta
         return ESTIMATED_ROW_BYTES * (
-            1 + (len(change) if isinstance(change, CoalescedDelta) else count_rows(change))
+            1 + (len(change) if isinstance(change, CoalescedDelta) else count_changed_rows(change))
         )
 
-    def add(self, delta: BindingsDelta) -> None:
+    def merge_delta(self, delta: BindingsDelta) -> None:
         """Merge in another delta that has the same variables."""
-        if not isinstance(self._change, CoalescedDelta):
-            first_delta, self._change = self._change, CoalescedDelta(delta.vars)
-            self._change.add(first_delta)
-        self._change.add(delta)
+        if not isinstance(self._accumulated_delta, CoalescedDelta):
+            first_delta, self._accumulated_delta = self._accumulated_delta, CoalescedDelta(delta.vars)
+            self._accumulated_delta.add(first_delta)
+        self._accumulated_delta.add(delta)
 
-    def seal(self) -> BindingsDelta:
+    def compute_and_cache_delta(self) -> BindingsDelta:
         """Return the combined delta, which remains the same object until another delta is added."""
-        self._change = self.delta()
-        return self._change
+        self._accumulated_delta = self.combined_delta()
+        return self._accumulated_delta
 
-    def delta(self) -> BindingsDelta:
+    def combined_delta(self) -> BindingsDelta:
         """Return the combined delta."""
-        change = self._change
-        return change.delta() if isinstance(change, CoalescedDelta) else change
+        change = self._accumulated_delta
+        return change.net_delta() if isinstance(change, CoalescedDelta) else change
 
 
-class DeliveryState:
+class SubscriptionDeliveryState:
     """The delivery state of one subscription in a send queue.
 
     Attributes:
-        sequence: The sequence number of the last notification that was sent.
-        sent_deltas: The most recently sent deltas, ending with that of `sequence`.
-        pending: The queued change into which further deltas are being merged.
-        missed_changes: The changes that occurred while the client was disconnected.
-        has_sent_first: False while the client waits for the response to its subscribe request, which must be
+        last_sent_sequence_number: The sequence number of the last notification that was sent.
+        sent_deltas: The most recently sent deltas, ending with that of `last_sent_sequence_number`.
+        coalescing_notification: The queued change into which further deltas are being merged.
+        changes_while_disconnected: The changes that occurred while the client was disconnected.
+        has_sent_first_notification: False while the client waits for the response to its subscribe request, which must be
             sent even if it is empty.
     """
 
     __slots__ = (
-        "has_sent_first",
+        "changes_while_disconnected",
+        "coalescing_notification",
+        "has_sent_first_notification",
         "is_resumable",
-        "missed_changes",
-        "pending",
+        "last_sent_sequence_number",
         "sent_deltas",
-        "sequence",
-        "spuid",
+        "subscription_id",
         "vars",
     )
 
     def __init__(self, next_notification: Notification, *, resumable: bool) -> None:
         """Create the state so that `next_notification` is the next to be sent."""
-        self.spuid = next_notification.spuid
-        self.sequence = next_notification.sequence - 1
+        self.subscription_id = next_notification.spuid
+        self.last_sent_sequence_number = next_notification.sequence - 1
         self.vars = next_notification.delta.vars
         self.is_resumable = resumable
-        self.has_sent_first = next_notification.sequence > 0 and not resumable
-        self.pending: CoalescedChange | None = None
+        self.has_sent_first_notification = next_notification.sequence > 0 and not resumable
+        self.coalescing_notification: CoalescedNotification | None = None
         self.sent_deltas: deque[BindingsDelta] = deque()
-        self.missed_changes: CoalescedDelta | None = None
+        self.changes_while_disconnected: CoalescedDelta | None = None
 
-    def assign_sequence(self, notification: Notification) -> Notification:
+    def assign_next_sequence_number(self, notification: Notification) -> Notification:
         """Return the notification with its sequence number on the wire, which is one more than the previous number."""
-        self.sequence += 1
-        self.has_sent_first = True
-        if notification.sequence == self.sequence:
+        self.last_sent_sequence_number += 1
+        self.has_sent_first_notification = True
+        if notification.sequence == self.last_sent_sequence_number:
             return notification
-        return Notification(notification.spuid, notification.alias, self.sequence, notification.delta)
+        return Notification(
+            notification.spuid, notification.alias, self.last_sent_sequence_number, notification.delta
+        )
 
-    def rewind_to(self, notification: Notification) -> None:
-        """Move the sequence number back for an unsent notification that was queued before this state was created."""
-        if notification.sequence <= self.sequence:
-            self.sequence = notification.sequence - 1
-            self.has_sent_first = notification.sequence > 0
+    def rewind_sequence_number(self, notification: Notification) -> None:
+        """Lower the last sent sequence number to just before `notification`, which has not been sent yet.
 
-    def record_missed(self, delta: BindingsDelta) -> int:
+        This is needed for a notification that was queued before this state was created.
+        """
+        if notification.sequence <= self.last_sent_sequence_number:
+            self.last_sent_sequence_number = notification.sequence - 1
+            self.has_sent_first_notification = notification.sequence > 0
+
+    def record_delta_while_disconnected(self, delta: BindingsDelta) -> int:
         """Record a delta that occurred while the client was disconnected. Return the change in the number of stored rows."""
-        if self.missed_changes is None:
-            self.missed_changes = CoalescedDelta(self.vars)
-        previous_rows = len(self.missed_changes)
-        self.missed_changes.add(delta)
-        return len(self.missed_changes) - previous_rows
+        if self.changes_while_disconnected is None:
+            self.changes_while_disconnected = CoalescedDelta(self.vars)
+        previous_rows = len(self.changes_while_disconnected)
+        self.changes_while_disconnected.add(delta)
+        return len(self.changes_while_disconnected) - previous_rows
 
-    def can_replay_from(self, sequence: int) -> bool:
+    def can_replay_after_sequence(self, sequence: int) -> bool:
         """Return whether all changes after the notification with this sequence number are still available."""
-        return self.sequence - len(self.sent_deltas) <= sequence <= self.sequence
+        return (
+            self.last_sent_sequence_number - len(self.sent_deltas)
+            <= sequence
+            <= self.last_sent_sequence_number
+        )
 
-    def combine_changes_after(self, sequence: int) -> BindingsDelta:
+    def combine_deltas_after_sequence(self, sequence: int) -> BindingsDelta:
         """Return all changes after `sequence` as one delta. `can_replay_from(sequence)` must be true."""
         composition = CoalescedDelta(self.vars)
-        for index in range(len(self.sent_deltas) - (self.sequence - sequence), len(self.sent_deltas)):
+        for index in range(
+            len(self.sent_deltas) - (self.last_sent_sequence_number - sequence), len(self.sent_deltas)
+        ):
             composition.add(self.sent_deltas[index])
-        if self.missed_changes is not None:
-            composition.add(self.missed_changes.delta())
-        return composition.delta()
+        if self.changes_while_disconnected is not None:
+            composition.add(self.changes_while_disconnected.net_delta())
+        return composition.net_delta()

@@ -49,7 +49,7 @@ class InternalSubscription:
 
     def __init__(self, name: str, query: Query, scheduler: Scheduler, limits: LimitsConfig) -> None:
         self.name = name
-        self.subscribe_count = 0  # the number of successful subscribe requests
+        self.successful_subscribe_count = 0  # the number of successful subscribe requests
         self.last_error = ""  # why the last subscription ended; empty while subscribed
         self._query = query
         self._scheduler = scheduler
@@ -60,7 +60,7 @@ class InternalSubscription:
         """Whether the subscription is no longer needed."""
         return False
 
-    async def wait_for_capacity(self) -> None:
+    async def wait_for_room_for_results(self) -> None:
         """Wait until the subclass has room for the results of a new subscription."""
 
     async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
@@ -71,29 +71,29 @@ class InternalSubscription:
         """Subscribe, and subscribe again after each failure, until `is_stopped` is true."""
         backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
         while not self.is_stopped:
-            await self.wait_for_capacity()
-            previous_count = self.subscribe_count
+            await self.wait_for_room_for_results()
+            previous_count = self.successful_subscribe_count
             try:
                 await self._subscribe_and_consume()
             except (BrokerError, SlowSubscriber) as error:
                 self.last_error = str(error)
                 log.warning("the subscription of %s has ended: %.300s", self.name, error)
-            if self.subscribe_count > previous_count:
+            if self.successful_subscribe_count > previous_count:
                 backoff.reset()
-            await asyncio.sleep(backoff.next_s())
+            await asyncio.sleep(backoff.next_delay_s())
 
     async def _subscribe_and_consume(self) -> None:
         send_queue = BoundedSendQueue(self._limits)
         subscriber = self._scheduler.add_subscriber(send_queue)
         try:
             await self._scheduler.submit(SubscribeRequest(self._query, subscriber))
-            self.subscribe_count += 1
+            self.successful_subscribe_count += 1
             self.last_error = ""
-            await send_queue.run(self._handle_batch)
+            await send_queue.run_send_loop(self._handle_message_batch)
         finally:
             self._scheduler.remove_subscriber(subscriber)
 
-    async def _handle_batch(self, batch: MessageBatch) -> None:
+    async def _handle_message_batch(self, batch: MessageBatch) -> None:
         notifications = [(message, text) for message, text in batch if isinstance(message, Notification)]
         if notifications:
             await self.handle_notifications(notifications)

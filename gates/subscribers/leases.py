@@ -1,6 +1,6 @@
 """Token expiry for subscriptions: a subscriber receives notifications only while it has a valid token.
 
-`SubscriptionLeases` sits between the scheduler and the send queue of one connection. There it sees which
+`SubscriptionTokenGuard` sits between the scheduler and the send queue of one connection. There it sees which
 subscription results from which subscribe request, and thus from which token. The subscriptions of a client are in
 one of three states:
 
@@ -22,43 +22,48 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.errors import EvaluationFailed, Forbidden, UnknownSubscription
+from triplewire.broker.errors import Forbidden, SubscriptionEvaluationFailed, UnknownSubscription
 from triplewire.broker.model import BindingsDelta, Failure, Notification, Query, SubscriberMessage
 from triplewire.broker.rights import Access, GraphSet, Scope
-from triplewire.broker.security.authority import Authority, OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority, Authority
 from triplewire.broker.telemetry import metrics
 
 from .send_queue import BoundedSendQueue
 from .withholding import WithholdingSendQueue
 
-_EXPIRY_NOTICE_DELAY_S = 1.0
-_MAX_TIMER_DELAY_S = 3600.0  # the system clock may be adjusted, so expiry is checked at least this often
+_TOKEN_EXPIRY_NOTICE_DELAY_S = 1.0
+_MAX_EXPIRY_CHECK_INTERVAL_S = (
+    3600.0  # the system clock may be adjusted, so expiry is checked at least this often
+)
 
-_HolderKey: TypeAlias = "tuple[str, str, GraphSet]"
+_ClientAndReadRightsKey: TypeAlias = "tuple[str, str, GraphSet]"
 _AliasAndQuery: TypeAlias = "tuple[str | None, Query]"
 
 
-class _Lease(NamedTuple):
+class _RequestedSubscription(NamedTuple):
     """The alias and query with which a client requested one subscription."""
 
     alias: str | None
     query: Query
 
-    def build_failure(self, error: tuple[str, int, str], spuid: str) -> Failure:
+    def build_error_message(self, error: tuple[str, int, str], spuid: str) -> Failure:
         code, status, description = error
         return Failure(code, status, description, self.alias, spuid)
 
 
-class _TokenHolder:
-    """One client on one connection, with its subscriptions. A change of its readable graphs makes a new holder."""
+class _ClientTokenState:
+    """The token and subscriptions of one client on one connection.
 
-    __slots__ = ("access", "expired_at", "leases", "was_notified")
+    If the client's readable graphs change, it gets a new instance.
+    """
+
+    __slots__ = ("expired_at", "granted_access", "subscriptions_by_id", "was_notified_of_expiry")
 
     def __init__(self, access: Access) -> None:
-        self.access = access  # from the token that expires last
-        self.leases: dict[str, _Lease] = {}
+        self.granted_access = access  # from the token that expires last
+        self.subscriptions_by_id: dict[str, _RequestedSubscription] = {}
         self.expired_at: float | None = None
-        self.was_notified = False
+        self.was_notified_of_expiry = False
 
 
 _TOKEN_EXPIRED_ERROR = (
@@ -66,16 +71,20 @@ _TOKEN_EXPIRED_ERROR = (
     401,
     "the token has expired: renew it to receive the changes since then",
 )
-_NOT_RENEWED_ERROR = (
-    EvaluationFailed.code,
+_TOKEN_NOT_RENEWED_ERROR = (
+    SubscriptionEvaluationFailed.code,
     401,
     "the token expired and was not renewed in time (security.renew_s)",
 )
-_RIGHTS_CHANGED_ERROR = (Forbidden.code, 403, "what this client may read has changed: subscribe again")
-_SCOPE_LOST_ERROR = ("insufficient_scope", 403, f"the token has no scope {Scope.SUBSCRIBE.value} any more")
+_READ_RIGHTS_CHANGED_ERROR = (Forbidden.code, 403, "what this client may read has changed: subscribe again")
+_SUBSCRIBE_SCOPE_LOST_ERROR = (
+    "insufficient_scope",
+    403,
+    f"the token has no scope {Scope.SUBSCRIBE.value} any more",
+)
 
 
-class SubscriptionLeases:
+class SubscriptionTokenGuard:
     """A wrapper around a connection's send queue that withholds and ends subscriptions whose tokens are no longer valid.
 
     Args:
@@ -94,109 +103,113 @@ class SubscriptionLeases:
         unsubscribe: Callable[[Iterable[str]], None] = lambda _: None,
         now: Callable[[], float] = time.time,
     ) -> None:
-        self._authority = authority
+        self._token_authority = authority
         self._send_queue = send_queue
-        self._renew_s = renew_s
+        self._token_renewal_grace_s = renew_s
         self._unsubscribe = unsubscribe
-        self._now = now
+        self._wall_clock = now
         self._loop = asyncio.get_running_loop()
-        self._holders: dict[_HolderKey, _TokenHolder] = {}
-        self._holder_by_spuid: dict[str, _TokenHolder] = {}
-        self._notified_spuids: dict[
+        self._client_token_states: dict[_ClientAndReadRightsKey, _ClientTokenState] = {}
+        self._token_state_by_subscription_id: dict[str, _ClientTokenState] = {}
+        self._subscriptions_notified_of_expiry: dict[
             _AliasAndQuery, list[str]
         ] = {}  # subscriptions whose client was told that the token expired
-        self._pending_subscribe: tuple[Access, _AliasAndQuery] | None = None
-        self._timer: asyncio.TimerHandle | None = None
-        self._stop_listening: Callable[[], None] | None = None
+        self._pending_subscribe_request: tuple[Access, _AliasAndQuery] | None = None
+        self._expiry_timer: asyncio.TimerHandle | None = None
+        self._unregister_revocation_listener: Callable[[], None] | None = None
         self.on_subscription_end: Callable[[str], None] = lambda _: None  # called with the client ID
-        send_queue.now, send_queue.on_expiry, send_queue.on_notice_sent = (
+        send_queue.wall_clock, send_queue.on_token_expiry, send_queue.on_token_expiry_notice_sent = (
             now,
-            self._check_expiry,
+            self._check_token_expiry,
             self._record_expiry_notice,
         )
 
     # Requests from the client
 
-    def expect_subscription(self, access: Access, alias: str | None, query: Query) -> None:
+    def record_subscribe_request(self, access: Access, alias: str | None, query: Query) -> None:
         """Record a subscribe request, so that the next initial results from the core are attributed to its token."""
-        self._pending_subscribe = access, (alias, query)
+        self._pending_subscribe_request = access, (alias, query)
 
-    def end_replaced_subscription(self, access: Access, alias: str | None, query: Query) -> None:
+    def end_expired_duplicate_subscription(self, access: Access, alias: str | None, query: Query) -> None:
         """End the expired subscription that a client replaces by subscribing again instead of renewing its token."""
-        for spuid in self._notified_spuids.get((alias, query), ()):
-            holder = self._holder_by_spuid[spuid]
-            if _get_client_identity(holder.access) == _get_client_identity(access):
+        for spuid in self._subscriptions_notified_of_expiry.get((alias, query), ()):
+            holder = self._token_state_by_subscription_id[spuid]
+            if _get_client_identity(holder.granted_access) == _get_client_identity(access):
                 self._end_subscriptions({spuid: None})
                 return
 
-    def renew(self, access: Access, *, is_explicit: bool = False) -> None:
+    def renew_client_token(self, access: Access, *, is_explicit: bool = False) -> None:
         """Extend all subscriptions of the client of `access`, and release their withheld notifications.
 
         `is_explicit` means that the client sent a renew message, so it will not replace its expired subscriptions.
         """
-        for key, holder in tuple(self._holders.items()):
+        for key, holder in tuple(self._client_token_states.items()):
             if key[:2] != _get_client_identity(access):
                 continue
             if is_explicit:
-                self._notified_spuids = {
+                self._subscriptions_notified_of_expiry = {
                     request: remaining
-                    for request, spuids in self._notified_spuids.items()
-                    if (remaining := [spuid for spuid in spuids if spuid not in holder.leases])
+                    for request, spuids in self._subscriptions_notified_of_expiry.items()
+                    if (remaining := [spuid for spuid in spuids if spuid not in holder.subscriptions_by_id])
                 }
             is_expired = holder.expired_at is not None
-            if key == _get_holder_key(access):
-                if is_expired or access.expires_at > holder.access.expires_at:
-                    holder.access, holder.expired_at, holder.was_notified = access, None, False
-                    self._restart_timer()
+            if key == _get_client_and_read_rights_key(access):
+                if is_expired or access.expires_at > holder.granted_access.expires_at:
+                    holder.granted_access, holder.expired_at, holder.was_notified_of_expiry = (
+                        access,
+                        None,
+                        False,
+                    )
+                    self._restart_expiry_timer()
                 if is_expired:
                     metrics.TOKENS_RENEWED.inc()
-                    self._send_queue.release(holder.leases)
+                    self._send_queue.release_withheld_notifications(holder.subscriptions_by_id)
             elif is_expired:
-                self._end_holder(holder, _RIGHTS_CHANGED_ERROR)
+                self._end_client_subscriptions(holder, _READ_RIGHTS_CHANGED_ERROR)
 
-    def check_owner(self, spuid: str, access: Access) -> None:
+    def check_subscription_owner(self, spuid: str, access: Access) -> None:
         """Check that the client of `access` owns a subscription, and so may unsubscribe.
 
         Raises:
             UnknownSubscription: The subscription does not exist or belongs to another client. The error does
                 not reveal which.
         """
-        holder = self._holder_by_spuid.get(spuid)
-        if holder is None or _get_client_identity(holder.access) != _get_client_identity(access):
+        holder = self._token_state_by_subscription_id.get(spuid)
+        if holder is None or _get_client_identity(holder.granted_access) != _get_client_identity(access):
             raise UnknownSubscription(f"there is no subscription {spuid:.200} on this connection")
 
     @property
-    def seconds_until_expiry(self) -> float | None:
+    def seconds_until_token_expiry(self) -> float | None:
         """The time in seconds until the next token expires, or None if no token does."""
-        expires_at = self._send_queue.expires_at
-        return None if expires_at == math.inf else expires_at - self._now()
+        expires_at = self._send_queue.token_expires_at
+        return None if expires_at == math.inf else expires_at - self._wall_clock()
 
     def close(self) -> None:
-        """Cancel the timer and discard all leases, because the connection is closed."""
-        if self._timer is not None:
-            self._timer.cancel()
-        if self._stop_listening is not None:
-            self._stop_listening()
-        self._timer = self._stop_listening = None
-        self._holders.clear()
-        self._holder_by_spuid.clear()
-        self._notified_spuids.clear()
-        self._send_queue.expires_at = math.inf
+        """Cancel the expiry timer and forget all subscriptions, because the connection is closed."""
+        if self._expiry_timer is not None:
+            self._expiry_timer.cancel()
+        if self._unregister_revocation_listener is not None:
+            self._unregister_revocation_listener()
+        self._expiry_timer = self._unregister_revocation_listener = None
+        self._client_token_states.clear()
+        self._token_state_by_subscription_id.clear()
+        self._subscriptions_notified_of_expiry.clear()
+        self._send_queue.token_expires_at = math.inf
 
     # Messages from the core: the `SendQueue` interface
 
     def put(self, message: SubscriberMessage) -> None:
-        """Queue a message, and create or remove the lease if the message starts or ends a subscription."""
+        """Queue a message, and start or stop tracking the token of a subscription that it starts or ends."""
         if isinstance(message, Notification):
             if not message.sequence:
-                self._create_lease(message)
+                self._track_subscription(message)
         elif message.spuid is not None:
-            self._remove_lease(message.spuid)
+            self._untrack_subscription(message.spuid)
         self._send_queue.put(message)
 
     def start_resumable(self, notification: Notification) -> None:
-        """Create the lease of a resumable subscription, and queue its first notification."""
-        self._create_lease(notification)
+        """Start tracking the token of a resumable subscription, and queue its first notification."""
+        self._track_subscription(notification)
         self._send_queue.start_resumable(notification)
 
     def flush(self) -> None:
@@ -208,7 +221,7 @@ class SubscriptionLeases:
         self._send_queue.finish()
 
     def mark_lost(self) -> frozenset[str]:
-        """Discard the leases of a lost connection, and return the IDs of the subscriptions that can be resumed."""
+        """Stop tracking the tokens of a lost connection, and return the IDs of its resumable subscriptions."""
         self.close()
         return self._send_queue.mark_lost()
 
@@ -220,121 +233,139 @@ class SubscriptionLeases:
         """Remove a subscription, and return its changes after notification `sequence`, or None if they are not available."""
         return self._send_queue.pop_missed_changes(spuid, sequence)
 
-    def _create_lease(self, notification: Notification) -> None:
-        pending, self._pending_subscribe = self._pending_subscribe, None
+    def _track_subscription(self, notification: Notification) -> None:
+        pending, self._pending_subscribe_request = self._pending_subscribe_request, None
         assert pending is not None
         access, lease = pending
-        holder = self._holders.get(_get_holder_key(access))
+        holder = self._client_token_states.get(_get_client_and_read_rights_key(access))
         if holder is None:
-            holder = self._holders[_get_holder_key(access)] = _TokenHolder(access)
-            if self._stop_listening is None:
-                self._stop_listening = self._authority.listen(self._revalidate_tokens)
-            self._restart_timer()
-        holder.leases[notification.spuid] = _Lease(*lease)
-        self._holder_by_spuid[notification.spuid] = holder
+            holder = self._client_token_states[_get_client_and_read_rights_key(access)] = _ClientTokenState(
+                access
+            )
+            if self._unregister_revocation_listener is None:
+                self._unregister_revocation_listener = self._token_authority.add_permission_change_listener(
+                    self._revalidate_tokens
+                )
+            self._restart_expiry_timer()
+        holder.subscriptions_by_id[notification.spuid] = _RequestedSubscription(*lease)
+        self._token_state_by_subscription_id[notification.spuid] = holder
 
-    def _remove_lease(self, spuid: str) -> None:
-        holder = self._holder_by_spuid.pop(spuid, None)
+    def _untrack_subscription(self, spuid: str) -> None:
+        holder = self._token_state_by_subscription_id.pop(spuid, None)
         if holder is None:
             return
-        lease = holder.leases.pop(spuid)
-        self.on_subscription_end(holder.access.client)
-        if not holder.leases:
-            del self._holders[_get_holder_key(holder.access)]
-        notified_spuids = self._notified_spuids.get(lease)
+        lease = holder.subscriptions_by_id.pop(spuid)
+        self.on_subscription_end(holder.granted_access.client_id)
+        if not holder.subscriptions_by_id:
+            del self._client_token_states[_get_client_and_read_rights_key(holder.granted_access)]
+        notified_spuids = self._subscriptions_notified_of_expiry.get(lease)
         if notified_spuids is not None and spuid in notified_spuids:
             notified_spuids.remove(spuid)
             if not notified_spuids:
-                del self._notified_spuids[lease]
+                del self._subscriptions_notified_of_expiry[lease]
 
     # Expiry and revocation
 
-    def _check_expiry(self) -> None:
-        """Expire, notify or end each client whose deadline has passed, and restart the timer."""
-        now = self._now()
-        for holder in tuple(self._holders.values()):
+    def _check_token_expiry(self) -> None:
+        """Withhold or end the subscriptions of clients whose tokens have expired, and restart the timer."""
+        now = self._wall_clock()
+        for holder in tuple(self._client_token_states.values()):
             if holder.expired_at is None:
-                if holder.access.expires_at <= now:
-                    self._expire_holder(holder, now)
-            elif holder.expired_at + self._renew_s <= now:
-                self._end_holder(holder, _NOT_RENEWED_ERROR)
-            elif holder.expired_at + _EXPIRY_NOTICE_DELAY_S <= now:
+                if holder.granted_access.expires_at <= now:
+                    self._withhold_for_expired_token(holder, now)
+            elif holder.expired_at + self._token_renewal_grace_s <= now:
+                self._end_client_subscriptions(holder, _TOKEN_NOT_RENEWED_ERROR)
+            elif holder.expired_at + _TOKEN_EXPIRY_NOTICE_DELAY_S <= now:
                 self._notify_of_expiry(holder)
-        self._restart_timer()
+        self._restart_expiry_timer()
 
     def _revalidate_tokens(self) -> None:
         """Check every client's access again, after a revocation or a change of permissions."""
-        for holder in tuple(self._holders.values()):
-            access = self._authority.revalidate(holder.access)
+        for holder in tuple(self._client_token_states.values()):
+            access = self._token_authority.revalidate_access(holder.granted_access)
             if access is None:
                 if holder.expired_at is None:
-                    self._expire_holder(holder, self._now())
+                    self._withhold_for_expired_token(holder, self._wall_clock())
                 self._notify_of_expiry(holder)
             elif Scope.SUBSCRIBE not in access.scopes:
-                self._end_holder(holder, _SCOPE_LOST_ERROR)
-            elif _get_holder_key(access) != _get_holder_key(holder.access):
-                self._end_holder(holder, _RIGHTS_CHANGED_ERROR)
+                self._end_client_subscriptions(holder, _SUBSCRIBE_SCOPE_LOST_ERROR)
+            elif _get_client_and_read_rights_key(access) != _get_client_and_read_rights_key(
+                holder.granted_access
+            ):
+                self._end_client_subscriptions(holder, _READ_RIGHTS_CHANGED_ERROR)
             elif holder.expired_at is None:
-                holder.access = access
-        self._restart_timer()
+                holder.granted_access = access
+        self._restart_expiry_timer()
 
-    def _expire_holder(self, holder: _TokenHolder, now: float) -> None:
+    def _withhold_for_expired_token(self, holder: _ClientTokenState, now: float) -> None:
         metrics.TOKENS_EXPIRED.inc()
         holder.expired_at = now
-        self._send_queue.withhold(
+        self._send_queue.withhold_notifications(
             {
-                spuid: lease.build_failure(_TOKEN_EXPIRED_ERROR, spuid)
-                for spuid, lease in holder.leases.items()
+                spuid: lease.build_error_message(_TOKEN_EXPIRED_ERROR, spuid)
+                for spuid, lease in holder.subscriptions_by_id.items()
             }
         )
 
-    def _notify_of_expiry(self, holder: _TokenHolder) -> None:
-        holder.was_notified = True
-        self._send_queue.send_expiry_notices(tuple(holder.leases))
+    def _notify_of_expiry(self, holder: _ClientTokenState) -> None:
+        holder.was_notified_of_expiry = True
+        self._send_queue.send_token_expiry_notices(tuple(holder.subscriptions_by_id))
 
     def _record_expiry_notice(self, spuid: str) -> None:
         """Remember that the client is being told that the token of this subscription has expired."""
-        self._notified_spuids.setdefault(self._holder_by_spuid[spuid].leases[spuid], []).append(spuid)
+        self._subscriptions_notified_of_expiry.setdefault(
+            self._token_state_by_subscription_id[spuid].subscriptions_by_id[spuid], []
+        ).append(spuid)
 
-    def _end_holder(self, holder: _TokenHolder, error: tuple[str, int, str]) -> None:
+    def _end_client_subscriptions(self, holder: _ClientTokenState, error: tuple[str, int, str]) -> None:
         self._end_subscriptions(
-            {spuid: lease.build_failure(error, spuid) for spuid, lease in holder.leases.items()}
+            {
+                spuid: lease.build_error_message(error, spuid)
+                for spuid, lease in holder.subscriptions_by_id.items()
+            }
         )
 
     def _end_subscriptions(self, failures: dict[str, Failure | None]) -> None:
         for spuid in failures:
-            self._remove_lease(spuid)
-        self._send_queue.drop(failures)
+            self._untrack_subscription(spuid)
+        self._send_queue.drop_subscriptions(failures)
         self._unsubscribe(failures)
 
-    def _restart_timer(self) -> None:
+    def _restart_expiry_timer(self) -> None:
         """Set the timer, and the send queue's deadline, to the next time at which a token or a grace period expires."""
         token_expiries = [
-            holder.access.expires_at for holder in self._holders.values() if holder.expired_at is None
+            holder.granted_access.expires_at
+            for holder in self._client_token_states.values()
+            if holder.expired_at is None
         ]
         grace_deadlines = [
             holder.expired_at
-            + (self._renew_s if holder.was_notified else min(_EXPIRY_NOTICE_DELAY_S, self._renew_s))
-            for holder in self._holders.values()
+            + (
+                self._token_renewal_grace_s
+                if holder.was_notified_of_expiry
+                else min(_TOKEN_EXPIRY_NOTICE_DELAY_S, self._token_renewal_grace_s)
+            )
+            for holder in self._client_token_states.values()
             if holder.expired_at is not None
         ]
-        self._send_queue.expires_at = min(token_expiries, default=math.inf)
-        next_deadline = min([self._send_queue.expires_at, *grace_deadlines])
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._send_queue.token_expires_at = min(token_expiries, default=math.inf)
+        next_deadline = min([self._send_queue.token_expires_at, *grace_deadlines])
+        if self._expiry_timer is not None:
+            self._expiry_timer.cancel()
+            self._expiry_timer = None
         if next_deadline < math.inf:
-            self._timer = self._loop.call_later(
-                min(max(0.0, next_deadline - self._now()), _MAX_TIMER_DELAY_S), self._check_expiry
+            self._expiry_timer = self._loop.call_later(
+                min(max(0.0, next_deadline - self._wall_clock()), _MAX_EXPIRY_CHECK_INTERVAL_S),
+                self._check_token_expiry,
             )
 
 
 def _get_client_identity(access: Access) -> tuple[str, str]:
-    return access.issuer, access.client
+    return access.issuer, access.client_id
 
 
-def _get_holder_key(access: Access) -> _HolderKey:
-    return access.issuer, access.client, access.rights.read
+def _get_client_and_read_rights_key(access: Access) -> _ClientAndReadRightsKey:
+    return access.issuer, access.client_id, access.rights.readable_graphs
 
 
 def create_send_queue(
@@ -342,9 +373,9 @@ def create_send_queue(
     limits: LimitsConfig,
     renew_s: float,
     unsubscribe: Callable[[Iterable[str]], None] = lambda _: None,
-) -> tuple[BoundedSendQueue, SubscriptionLeases | None]:
-    """Create the send queue of a connection, and the leases that wrap it if security is enabled."""
-    if isinstance(authority, OpenAuthority):
+) -> tuple[BoundedSendQueue, SubscriptionTokenGuard | None]:
+    """Create a connection's send queue and, if security is enabled, a wrapper that enforces token expiry."""
+    if isinstance(authority, AllowAllAuthority):
         return BoundedSendQueue(limits), None
     send_queue = WithholdingSendQueue(limits)
-    return send_queue, SubscriptionLeases(authority, send_queue, renew_s, unsubscribe)
+    return send_queue, SubscriptionTokenGuard(authority, send_queue, renew_s, unsubscribe)

@@ -30,27 +30,32 @@ from typing import NamedTuple, Protocol, TypeAlias
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import BindingsDelta, Failure, Notification, SubscriberMessage
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.wire.results import encode_delta
-from triplewire.broker.wire.subscribe import RenewedMessage, encode_broker_message_bytes
+from triplewire.broker.wire.results import encode_added_and_removed_rows
+from triplewire.broker.wire.subscribe import TokenRenewedMessage, encode_broker_message_bytes
 
-from .delivery_state import ESTIMATED_ROW_BYTES, CoalescedChange, DeliveryState, count_rows
+from .delivery_state import (
+    ESTIMATED_ROW_BYTES,
+    CoalescedNotification,
+    SubscriptionDeliveryState,
+    count_changed_rows,
+)
 
 # Large enough to make a write worth its cost, and small enough not to delay other subscribers.
 MAX_BATCH_BYTES = 64 * 1024
 
 # Messages, each with its encoded text in UTF-8.
-MessageBatch: TypeAlias = "list[tuple[SubscriberMessage | RenewedMessage, bytes]]"
+MessageBatch: TypeAlias = "list[tuple[SubscriberMessage | TokenRenewedMessage, bytes]]"
 # Encoding takes about 3 microseconds per row. Larger deltas are encoded in a thread.
-MAX_INLINE_ENCODED_ROWS = 1000
+MAX_ROWS_ENCODED_ON_EVENT_LOOP = 1000
 
-_encoding_tasks: dict[int, asyncio.Task[bytes]] = {}
+_encoding_tasks_by_delta_id: dict[int, asyncio.Task[bytes]] = {}
 
 
 class SlowSubscriber(Exception):
     """The subscriber does not read its notifications fast enough, so its connection must be closed."""
 
 
-class ResumedElsewhere(Exception):
+class ResumedOnAnotherConnection(Exception):
     """The client has resumed on another connection, so this connection must be closed."""
 
 
@@ -66,11 +71,11 @@ class BatchWriter(Protocol):
 
 
 class SendBacklog(NamedTuple):
-    """The state of a subscriber's unsent messages. `stalled_s` is the duration of the current write."""
+    """The state of a subscriber's unsent messages. `current_write_duration_s` is the duration of the current write."""
 
-    messages: int
-    stalled_s: float
-    coalesced: bool
+    unsent_message_count: int
+    current_write_duration_s: float
+    is_coalescing_notifications: bool
 
 
 class BoundedSendQueue:
@@ -79,28 +84,34 @@ class BoundedSendQueue:
     def __init__(self, limits: LimitsConfig) -> None:
         self._limits = limits
         self._queue: deque[
-            tuple[SubscriberMessage | RenewedMessage | CoalescedChange, DeliveryState | None, int]
+            tuple[
+                SubscriberMessage | TokenRenewedMessage | CoalescedNotification,
+                SubscriptionDeliveryState | None,
+                int,
+            ]
         ] = deque()
         self._queued_bytes = 0  # includes the batch that is being sent
-        self._states: dict[str, DeliveryState] = {}  # by spuid; only for coalesced or resumable subscriptions
+        self._delivery_states_by_subscription: dict[
+            str, SubscriptionDeliveryState
+        ] = {}  # by spuid; only for coalesced or resumable subscriptions
         # The owner of each delta kept for resuming, oldest first.
-        self._replay_order: deque[DeliveryState] = deque()
-        self._replay_rows = 0
+        self._retained_delta_eviction_order: deque[SubscriptionDeliveryState] = deque()
+        self._row_count_retained_for_resume = 0
         # From `expires_at` on, by the clock `now`, nothing is sent until `on_expiry` has been called and has moved
         # it forward.
-        self.now: Callable[[], float] = time.time
-        self.expires_at = math.inf
-        self.on_expiry: Callable[[], None] = lambda: None
-        self._wakeup = asyncio.Event()
-        self._idle_writer: BatchWriter | None = (
+        self.wall_clock: Callable[[], float] = time.time
+        self.token_expires_at = math.inf
+        self.on_token_expiry: Callable[[], None] = lambda: None
+        self._sender_wakeup_event = asyncio.Event()
+        self._writer_for_immediate_flush: BatchWriter | None = (
             None  # set while `run` waits for messages, until the next flush
         )
         self._send_timeout: asyncio.Timeout | None = None
         self._send_started_at = 0.0  # in monotonic time
-        self._is_coalescing = False
+        self._is_coalescing_notifications = False
         self._has_overflowed = False
-        self._is_lost = False
-        self._is_finished = False
+        self._is_connection_lost = False
+        self._is_closed_to_new_messages = False
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -109,55 +120,60 @@ class BoundedSendQueue:
     def backlog(self) -> SendBacklog:
         """The current number of unsent messages, and whether the client is stalling."""
         stalled_s = 0.0 if self._send_timeout is None else time.monotonic() - self._send_started_at
-        return SendBacklog(len(self._queue), stalled_s, self._is_coalescing)
+        return SendBacklog(len(self._queue), stalled_s, self._is_coalescing_notifications)
 
     def put(self, message: SubscriberMessage) -> None:
-        """Queue a message. If the queue overflows, drop the message and make `run` raise SlowSubscriber."""
-        if self._is_lost:
-            self._put_while_lost(message)
-        elif not self._is_finished and not self._has_overflowed:
+        """Queue a message. If the queue overflows, drop the message and make `run_send_loop` raise SlowSubscriber."""
+        if self._is_connection_lost:
+            self._put_while_disconnected(message)
+        elif not self._is_closed_to_new_messages and not self._has_overflowed:
             if isinstance(message, Notification):
                 self._put_notification(message)
             else:
                 self._remove_subscription(message.spuid)
                 self._append_entry(message, None, ESTIMATED_ROW_BYTES)
-            self._wakeup.set()
+            self._sender_wakeup_event.set()
 
     def start_resumable(self, notification: Notification) -> None:
         """Queue the first notification of a resumable subscription: its initial results, or the changes that it missed."""
-        if self._is_lost or self._is_finished or self._has_overflowed:
+        if self._is_connection_lost or self._is_closed_to_new_messages or self._has_overflowed:
             return
-        state = self._states[notification.spuid] = DeliveryState(notification, resumable=True)
-        self._append_entry(notification, state, _estimate_size(notification))
-        self._wakeup.set()
+        state = self._delivery_states_by_subscription[notification.spuid] = SubscriptionDeliveryState(
+            notification, resumable=True
+        )
+        self._append_entry(notification, state, _estimate_notification_bytes(notification))
+        self._sender_wakeup_event.set()
 
-    def put_notice(self, message: Failure | RenewedMessage) -> None:
-        """Queue a message that, unlike a failure passed to `put`, does not end the subscription that it names."""
-        if not self._is_lost and not self._is_finished and not self._has_overflowed:
+    def put_status_message(self, message: Failure | TokenRenewedMessage) -> None:
+        """Queue an error or token renewal message for the client, without ending any subscription.
+
+        A failure passed to `put`, in contrast, ends the subscription that it names.
+        """
+        if not self._is_connection_lost and not self._is_closed_to_new_messages and not self._has_overflowed:
             self._append_entry(message, None, ESTIMATED_ROW_BYTES)
-            self._wakeup.set()
+            self._sender_wakeup_event.set()
 
     def finish(self) -> None:
-        """Stop accepting messages. `run` returns when the queued messages have been sent."""
-        self._is_finished = True
-        self._wakeup.set()
+        """Stop accepting messages. `run_send_loop` returns when the queued messages have been sent."""
+        self._is_closed_to_new_messages = True
+        self._sender_wakeup_event.set()
 
     def flush(self) -> None:
-        """Write the queued messages now, if `run` is idle. Messages added before `run` wakes up are then sent together."""
-        writer = self._idle_writer
+        """Write the queued messages now, if `run_send_loop` is idle. Messages added before `run_send_loop` wakes up are then sent together."""
+        writer = self._writer_for_immediate_flush
         if writer is None or not self._queue or not writer.is_writable:
             return
-        self._idle_writer = None
+        self._writer_for_immediate_flush = None
         try:
             batch, size = self._pop_batch()
             if batch:
                 writer.write(batch)
         except Exception:
-            self._overflow()  # a message is lost, so the client must be disconnected
+            self._discard_all_on_overflow()  # a message is lost, so the client must be disconnected
             raise
         self._queued_bytes -= size
 
-    async def run(
+    async def run_send_loop(
         self, send: Callable[[MessageBatch], Awaitable[None] | None], writer: BatchWriter | None = None
     ) -> None:
         """Send messages as they arrive, until `finish` is called.
@@ -173,156 +189,166 @@ class BoundedSendQueue:
         while True:
             while self._queue:
                 await self._send_next_batch(send)
-            self._is_coalescing = False
-            if self._is_lost:
-                raise ResumedElsewhere
+            self._is_coalescing_notifications = False
+            if self._is_connection_lost:
+                raise ResumedOnAnotherConnection
             if self._has_overflowed:
-                metrics.SLOW_SUBSCRIBERS_CLOSED.inc()
+                metrics.SLOW_SUBSCRIBERS_DISCONNECTED.inc()
                 raise SlowSubscriber(
                     f"more than {self._limits.outbox_composed_bytes} bytes were not read "
                     "(limits.outbox_composed_bytes)"
                 )
-            if self._is_finished:
+            if self._is_closed_to_new_messages:
                 return
-            self._wakeup.clear()
-            self._idle_writer = writer
+            self._sender_wakeup_event.clear()
+            self._writer_for_immediate_flush = writer
             try:
-                await self._wakeup.wait()
+                await self._sender_wakeup_event.wait()
             finally:
-                self._idle_writer = None
+                self._writer_for_immediate_flush = None
 
     # Resuming after a lost connection
 
     @property
-    def resumable_spuids(self) -> frozenset[str]:
+    def resumable_subscription_ids(self) -> frozenset[str]:
         """The IDs of the subscriptions that the client could resume."""
         # The client does not know a subscription whose initial results were never sent.
         return frozenset(
-            state.spuid for state in self._states.values() if state.is_resumable and state.sequence >= 0
+            state.subscription_id
+            for state in self._delivery_states_by_subscription.values()
+            if state.is_resumable and state.last_sent_sequence_number >= 0
         )
 
     def mark_lost(self) -> frozenset[str]:
-        """Mark the connection as lost, stop `run`, and keep only the changes that a resuming client needs.
+        """Mark the connection as lost, stop `run_send_loop`, and keep only the changes that a resuming client needs.
 
         Returns the IDs of the subscriptions that can be resumed.
         """
-        if not self._is_lost and not self._has_overflowed:
-            self._is_lost = True
+        if not self._is_connection_lost and not self._has_overflowed:
+            self._is_connection_lost = True
             unsent, self._queue = self._queue, deque()
             self._queued_bytes = 0
-            resumable_spuids = self.resumable_spuids
-            self._states = {spuid: self._states[spuid] for spuid in resumable_spuids}
+            resumable_spuids = self.resumable_subscription_ids
+            self._delivery_states_by_subscription = {
+                spuid: self._delivery_states_by_subscription[spuid] for spuid in resumable_spuids
+            }
             for entry, state, _ in unsent:
                 if (
                     state is not None
-                    and state.spuid in resumable_spuids
-                    and isinstance(entry, Notification | CoalescedChange)
+                    and state.subscription_id in resumable_spuids
+                    and isinstance(entry, Notification | CoalescedNotification)
                 ):
                     self._record_missed_delta(
-                        state, entry.delta if isinstance(entry, Notification) else entry.delta()
+                        state, entry.delta if isinstance(entry, Notification) else entry.combined_delta()
                     )
-        self._wakeup.set()
+        self._sender_wakeup_event.set()
         if self._send_timeout is not None and not self._send_timeout.expired():
             self._send_timeout.reschedule(asyncio.get_running_loop().time())
-        return self.resumable_spuids
+        return self.resumable_subscription_ids
 
     def can_replay_from(self, spuid: str, sequence: int) -> bool:
         """Return whether all changes of a subscription after notification `sequence` are still available."""
-        state = self._states.get(spuid)
-        return state is not None and state.is_resumable and state.can_replay_from(sequence)
+        state = self._delivery_states_by_subscription.get(spuid)
+        return state is not None and state.is_resumable and state.can_replay_after_sequence(sequence)
 
     def pop_missed_changes(self, spuid: str, sequence: int) -> BindingsDelta | None:
         """Remove a subscription, and return its changes after notification `sequence`, or None if they are not available."""
         change = (
-            self._states[spuid].combine_changes_after(sequence)
+            self._delivery_states_by_subscription[spuid].combine_deltas_after_sequence(sequence)
             if self.can_replay_from(spuid, sequence)
             else None
         )
         self._remove_subscription(spuid)
         return change
 
-    def _put_while_lost(self, message: SubscriberMessage) -> None:
+    def _put_while_disconnected(self, message: SubscriberMessage) -> None:
         if not isinstance(message, Notification):
             self._remove_subscription(message.spuid)
-        elif (state := self._states.get(message.spuid)) is not None:
+        elif (state := self._delivery_states_by_subscription.get(message.spuid)) is not None:
             self._record_missed_delta(state, message.delta)
 
-    def _record_missed_delta(self, state: DeliveryState, delta: BindingsDelta) -> None:
+    def _record_missed_delta(self, state: SubscriptionDeliveryState, delta: BindingsDelta) -> None:
         if delta.vars != state.vars:  # a remote endpoint may change the variables
-            self._remove_subscription(state.spuid)
+            self._remove_subscription(state.subscription_id)
             return
-        self._queued_bytes += ESTIMATED_ROW_BYTES * state.record_missed(delta)
+        self._queued_bytes += ESTIMATED_ROW_BYTES * state.record_delta_while_disconnected(delta)
         if self._queued_bytes > self._limits.outbox_composed_bytes:
-            self._overflow()
+            self._discard_all_on_overflow()
 
     # Queueing and coalescing
 
     def _put_notification(self, notification: Notification) -> None:
         limits = self._limits
-        size = _estimate_size(notification)
+        size = _estimate_notification_bytes(notification)
         is_full = len(self._queue) >= limits.outbox_messages
-        if not self._is_coalescing and (
+        if not self._is_coalescing_notifications and (
             is_full or (self._queue and self._queued_bytes + size > limits.outbox_bytes)
         ):
-            self._is_coalescing = True
+            self._is_coalescing_notifications = True
             metrics.SLOW_SUBSCRIBERS_COALESCED.inc()
         # Initial results are the response to a request, so they are never coalesced.
-        if self._is_coalescing and notification.sequence:
-            self._coalesce(notification)
+        if self._is_coalescing_notifications and notification.sequence:
+            self._coalesce_notification(notification)
         else:
             self._append_entry(
-                notification, self._states.get(notification.spuid) if self._states else None, size
+                notification,
+                self._delivery_states_by_subscription.get(notification.spuid)
+                if self._delivery_states_by_subscription
+                else None,
+                size,
             )
 
     def _append_entry(
         self,
-        entry: SubscriberMessage | RenewedMessage | CoalescedChange,
-        state: DeliveryState | None,
+        entry: SubscriberMessage | TokenRenewedMessage | CoalescedNotification,
+        state: SubscriptionDeliveryState | None,
         size: int,
     ) -> None:
         # A single message larger than the bound must be able to pass through an empty queue.
         if self._queue and self._queued_bytes + size > self._limits.outbox_composed_bytes:
-            self._overflow()
+            self._discard_all_on_overflow()
         else:
             self._queue.append((entry, state, size))
             self._queued_bytes += size
 
-    def _coalesce(self, notification: Notification) -> None:
-        state = self._states.get(notification.spuid)
+    def _coalesce_notification(self, notification: Notification) -> None:
+        state = self._delivery_states_by_subscription.get(notification.spuid)
         if state is None:
-            state = self._states[notification.spuid] = DeliveryState(notification, resumable=False)
-        pending = state.pending
+            state = self._delivery_states_by_subscription[notification.spuid] = SubscriptionDeliveryState(
+                notification, resumable=False
+            )
+        pending = state.coalescing_notification
         if pending is None or pending.vars != notification.delta.vars:
-            state.pending = pending = CoalescedChange(notification)
-            self._append_entry(pending, state, pending.size)
+            state.coalescing_notification = pending = CoalescedNotification(notification)
+            self._append_entry(pending, state, pending.estimated_bytes)
             return
-        previous_size = pending.size
-        pending.add(notification.delta)
-        self._queued_bytes += pending.size - previous_size
+        previous_size = pending.estimated_bytes
+        pending.merge_delta(notification.delta)
+        self._queued_bytes += pending.estimated_bytes - previous_size
         if self._queued_bytes > self._limits.outbox_composed_bytes:
-            self._overflow()
+            self._discard_all_on_overflow()
 
     def _remove_subscription(self, spuid: str | None) -> None:
         """Discard the state of a subscription that has ended or moved to another queue."""
-        state = self._states.pop(spuid, None) if spuid is not None else None
+        state = self._delivery_states_by_subscription.pop(spuid, None) if spuid is not None else None
         if state is not None:
             state.is_resumable = False
-            self._replay_rows -= sum(map(count_rows, state.sent_deltas))
+            self._row_count_retained_for_resume -= sum(map(count_changed_rows, state.sent_deltas))
             state.sent_deltas.clear()
 
-    def _overflow(self) -> None:
-        """Discard all messages and accept no more, so that `run` raises SlowSubscriber."""
+    def _discard_all_on_overflow(self) -> None:
+        """Discard all messages and accept no more, so that `run_send_loop` raises SlowSubscriber."""
         self._has_overflowed = True
         self._queue.clear()
-        self._states.clear()
-        self._replay_order.clear()
+        self._delivery_states_by_subscription.clear()
+        self._retained_delta_eviction_order.clear()
 
     # Sending
 
     async def _send_next_batch(self, send: Callable[[MessageBatch], Awaitable[None] | None]) -> None:
         batch, size = self._pop_batch()
-        if not batch and self._queue and (large_delta := self._peek_large_delta()) is not None:
-            await encode_in_background(large_delta)
+        if not batch and self._queue and (large_delta := self._peek_delta_to_encode_in_thread()) is not None:
+            await encode_delta_in_thread(large_delta)
         drain = send(batch) if batch else None
         if drain is not None:
             self._send_started_at = time.monotonic()
@@ -330,13 +356,13 @@ class BoundedSendQueue:
                 async with asyncio.timeout(self._limits.send_s) as self._send_timeout:
                     await drain
             except TimeoutError as error:
-                if self._is_lost:
-                    raise ResumedElsewhere from error
-                metrics.SLOW_SUBSCRIBERS_CLOSED.inc()
+                if self._is_connection_lost:
+                    raise ResumedOnAnotherConnection from error
+                metrics.SLOW_SUBSCRIBERS_DISCONNECTED.inc()
                 raise SlowSubscriber(f"a message took more than {self._limits.send_s} s") from error
             finally:
                 self._send_timeout = None
-        if not self._is_lost:
+        if not self._is_connection_lost:
             self._queued_bytes -= size
         if self._queue:
             await asyncio.sleep(0)  # let other subscribers send
@@ -346,10 +372,10 @@ class BoundedSendQueue:
         batch: MessageBatch = []
         encoded_bytes = released_bytes = 0
         while self._queue and encoded_bytes < MAX_BATCH_BYTES:
-            if self.expires_at <= self.now():
-                self.on_expiry()
+            if self.token_expires_at <= self.wall_clock():
+                self.on_token_expiry()
                 continue
-            if self._peek_large_delta() is not None:
+            if self._peek_delta_to_encode_in_thread() is not None:
                 break  # a popped message must not wait for the encoding, because its token could expire
             message, size = self._pop_message()
             released_bytes += size
@@ -360,66 +386,68 @@ class BoundedSendQueue:
             encoded_bytes += len(data)
         return batch, released_bytes
 
-    def _peek_large_delta(self) -> BindingsDelta | None:
+    def _peek_delta_to_encode_in_thread(self) -> BindingsDelta | None:
         """Return the delta of the next message if it must first be encoded in a thread."""
         entry, state, _ = self._queue[0]
-        if isinstance(entry, CoalescedChange):
-            if entry.size <= ESTIMATED_ROW_BYTES * MAX_INLINE_ENCODED_ROWS:
+        if isinstance(entry, CoalescedNotification):
+            if entry.estimated_bytes <= ESTIMATED_ROW_BYTES * MAX_ROWS_ENCODED_ON_EVENT_LOOP:
                 return None
-            if state is not None and state.pending is entry:
-                state.pending = None
-            delta = entry.seal()
+            if state is not None and state.coalescing_notification is entry:
+                state.coalescing_notification = None
+            delta = entry.compute_and_cache_delta()
         elif isinstance(entry, Notification):
             delta = entry.delta
         else:
             return None
-        return delta if needs_background_encoding(delta) else None
+        return delta if is_too_large_to_encode_on_loop(delta) else None
 
-    def _pop_message(self) -> tuple[SubscriberMessage | RenewedMessage | None, int]:
+    def _pop_message(self) -> tuple[SubscriberMessage | TokenRenewedMessage | None, int]:
         """Remove the next message and number it. Return it, or None if its changes cancelled out, and its accounted size."""
         entry, state, size = self._queue.popleft()
-        if isinstance(entry, CoalescedChange):
+        if isinstance(entry, CoalescedNotification):
             assert state is not None
-            if state.pending is entry:
-                state.pending = None
-            size, change = entry.size, entry.delta()
-            if not change and state.has_sent_first:  # the changes cancelled out
+            if state.coalescing_notification is entry:
+                state.coalescing_notification = None
+            size, change = entry.estimated_bytes, entry.combined_delta()
+            if not change and state.has_sent_first_notification:  # the changes cancelled out
                 return None, size
-            entry = Notification(state.spuid, entry.alias, state.sequence + 1, change)
+            entry = Notification(
+                state.subscription_id, entry.subscription_alias, state.last_sent_sequence_number + 1, change
+            )
         if state is not None and isinstance(entry, Notification):
-            entry = state.assign_sequence(entry)
+            entry = state.assign_next_sequence_number(entry)
             if state.is_resumable and entry.sequence:
-                self._retain_for_replay(state, entry.delta)
+                self._retain_sent_delta_for_resume(state, entry.delta)
         return entry, size
 
-    def _retain_for_replay(self, state: DeliveryState, delta: BindingsDelta) -> None:
+    def _retain_sent_delta_for_resume(self, state: SubscriptionDeliveryState, delta: BindingsDelta) -> None:
         state.sent_deltas.append(delta)
-        self._replay_order.append(state)
-        self._replay_rows += count_rows(delta)
+        self._retained_delta_eviction_order.append(state)
+        self._row_count_retained_for_resume += count_changed_rows(delta)
         while (
-            len(self._replay_order) > self._limits.resume_messages
-            or self._replay_rows > self._limits.resume_rows
+            len(self._retained_delta_eviction_order) > self._limits.resume_messages
+            or self._row_count_retained_for_resume > self._limits.resume_rows
         ):
-            oldest = self._replay_order.popleft()
+            oldest = self._retained_delta_eviction_order.popleft()
             if oldest.sent_deltas:  # empty if the subscription has ended
-                self._replay_rows -= count_rows(oldest.sent_deltas.popleft())
+                self._row_count_retained_for_resume -= count_changed_rows(oldest.sent_deltas.popleft())
 
 
-def _estimate_size(notification: Notification) -> int:
+def _estimate_notification_bytes(notification: Notification) -> int:
     encoded = notification.delta.encoded
-    return len(encoded[0]) if encoded else ESTIMATED_ROW_BYTES * (1 + count_rows(notification.delta))
+    return len(encoded[0]) if encoded else ESTIMATED_ROW_BYTES * (1 + count_changed_rows(notification.delta))
 
 
-def needs_background_encoding(delta: BindingsDelta) -> bool:
+def is_too_large_to_encode_on_loop(delta: BindingsDelta) -> bool:
     """Return whether a delta is not encoded yet and is too large to encode on the event loop."""
-    return count_rows(delta) > MAX_INLINE_ENCODED_ROWS and not delta.encoded
+    return count_changed_rows(delta) > MAX_ROWS_ENCODED_ON_EVENT_LOOP and not delta.encoded
 
 
-async def encode_in_background(delta: BindingsDelta) -> None:
+async def encode_delta_in_thread(delta: BindingsDelta) -> None:
     """Encode a large delta in a thread, once for all its subscribers."""
-    task = _encoding_tasks.get(id(delta))
+    task = _encoding_tasks_by_delta_id.get(id(delta))
     if task is None:
-        task = asyncio.create_task(asyncio.to_thread(encode_delta, delta))
-        _encoding_tasks[id(delta)] = task
-        task.add_done_callback(lambda _: _encoding_tasks.pop(id(delta)))
+        task = asyncio.create_task(asyncio.to_thread(encode_added_and_removed_rows, delta))
+        _encoding_tasks_by_delta_id[id(delta)] = task
+        task.add_done_callback(lambda _: _encoding_tasks_by_delta_id.pop(id(delta)))
     await asyncio.shield(task)

@@ -13,11 +13,11 @@ from typing import Any
 import yaml
 from prometheus_client.core import Metric
 
-from .promql import LOOKBACK_S, Labels, Points, PromqlExpression, compile_promql
+from .promql import LOOKBACK_S, Labels, PromqlExpression, TimeSeriesSamples, compile_promql
 
-_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
-_TEMPLATE_VARIABLE = re.compile(r"\{\{\s*\$(?:labels\.(\w+)|(value))(?:\s*\|\s*(\w+))?\s*\}\}")
-_DEFAULT_INSTANCE = "this broker"
+_SECONDS_BY_DURATION_UNIT = {"s": 1, "m": 60, "h": 3600}
+_ANNOTATION_VARIABLE_PATTERN = re.compile(r"\{\{\s*\$(?:labels\.(\w+)|(value))(?:\s*\|\s*(\w+))?\s*\}\}")
+_DEFAULT_INSTANCE_LABEL = "this broker"
 
 
 @dataclass(slots=True)
@@ -26,19 +26,21 @@ class AlertRule:
 
     name: str
     expression: PromqlExpression
-    for_s: float
+    duration_before_firing_s: float
     severity: str
     summary: str
     description: str
-    active_since: dict[Labels, float] = field(default_factory=dict)
-    values: dict[Labels, float] = field(default_factory=dict)
+    active_since_by_labels: dict[Labels, float] = field(default_factory=dict)
+    current_values_by_labels: dict[Labels, float] = field(default_factory=dict)
 
     def evaluate(self, source: AlertEvaluator, now: float) -> None:
         """Evaluate the rule's expression at time `now`, and record since when each label set has been active."""
         vector = self.expression(source, now)
         assert isinstance(vector, dict), self.name
-        self.values = vector
-        self.active_since = {labels: self.active_since.get(labels, now) for labels in vector}
+        self.current_values_by_labels = vector
+        self.active_since_by_labels = {
+            labels: self.active_since_by_labels.get(labels, now) for labels in vector
+        }
 
     def list_alerts(self, now: float) -> list[dict[str, Any]]:
         """Return the rule's pending and firing alerts as JSON objects."""
@@ -46,12 +48,16 @@ class AlertRule:
             {
                 "alert": self.name,
                 "severity": self.severity,
-                "state": "firing" if now - since >= self.for_s else "pending",
+                "state": "firing" if now - since >= self.duration_before_firing_s else "pending",
                 "since": since,
-                "summary": _render_annotation(self.summary, dict(labels), self.values[labels]),
-                "description": _render_annotation(self.description, dict(labels), self.values[labels]),
+                "summary": _render_annotation(
+                    self.summary, dict(labels), self.current_values_by_labels[labels]
+                ),
+                "description": _render_annotation(
+                    self.description, dict(labels), self.current_values_by_labels[labels]
+                ),
             }
-            for labels, since in self.active_since.items()
+            for labels, since in self.active_since_by_labels.items()
         ]
 
 
@@ -63,17 +69,19 @@ class AlertEvaluator:
     ) -> None:
         self._collect_metrics = collect_metrics
         self._clock = clock
-        self._series: dict[str, dict[Labels, deque[tuple[float, float]]]] = defaultdict(dict)
-        self._retention_s: dict[str, float] = {}
+        self._samples_by_metric: dict[str, dict[Labels, deque[tuple[float, float]]]] = defaultdict(dict)
+        self._sample_retention_s_by_metric: dict[str, float] = {}
         self.rules = [self._compile_rule(document) for document in _load_bundled_rules()]
 
     def _compile_rule(self, document: dict[str, Any]) -> AlertRule:
         """Parse one rule of alerts.yml, and extend the retention of the metrics that it reads."""
         expression, lookback_s = compile_promql(document["expr"])
         for name, span_s in lookback_s.items():
-            self._retention_s[name] = max(span_s, LOOKBACK_S, self._retention_s.get(name, 0.0))
+            self._sample_retention_s_by_metric[name] = max(
+                span_s, LOOKBACK_S, self._sample_retention_s_by_metric.get(name, 0.0)
+            )
         duration, annotations = document.get("for", "0s"), document["annotations"]
-        for_s = float(duration[:-1]) * _UNIT_SECONDS[duration[-1]]
+        for_s = float(duration[:-1]) * _SECONDS_BY_DURATION_UNIT[duration[-1]]
         severity = document["labels"]["severity"]
         return AlertRule(
             document["alert"],
@@ -84,24 +92,24 @@ class AlertEvaluator:
             annotations.get("description", ""),
         )
 
-    def series(self, name: str) -> Mapping[Labels, Points]:
+    def get_metric_series(self, name: str) -> Mapping[Labels, TimeSeriesSamples]:
         """Return the retained samples of a metric, by label set."""
-        return self._series.get(name, {})
+        return self._samples_by_metric.get(name, {})
 
     def sample_and_evaluate(self) -> None:
         """Sample the current metrics, then evaluate all rules."""
         now = self._clock()
         for metric in self._collect_metrics():
             for sample in metric.samples:
-                if sample.name in self._retention_s:
+                if sample.name in self._sample_retention_s_by_metric:
                     self.add_sample(sample.name, frozenset(sample.labels.items()), now, sample.value)
         self.evaluate_rules(now)
 
     def add_sample(self, name: str, labels: Labels, timestamp: float, value: float) -> None:
         """Store a sample, and drop the samples of its series that no rule needs any more."""
-        points = self._series[name].setdefault(labels, deque())
+        points = self._samples_by_metric[name].setdefault(labels, deque())
         points.append((timestamp, value))
-        while points[0][0] < timestamp - self._retention_s[name]:
+        while points[0][0] < timestamp - self._sample_retention_s_by_metric[name]:
             points.popleft()
 
     def evaluate_rules(self, now: float) -> None:
@@ -125,10 +133,10 @@ def _render_annotation(template: str, labels: dict[str, str], value: float) -> s
 
     def substitute(match: re.Match[str]) -> str:
         if match[1]:
-            return labels.get(match[1], _DEFAULT_INSTANCE if match[1] == "instance" else "")
+            return labels.get(match[1], _DEFAULT_INSTANCE_LABEL if match[1] == "instance" else "")
         return f"{value:.3g} s" if match[3] == "humanizeDuration" else _format_value(value)
 
-    rendered = _TEMPLATE_VARIABLE.sub(substitute, template)
+    rendered = _ANNOTATION_VARIABLE_PATTERN.sub(substitute, template)
     return rendered[:1].upper() + rendered[1:]
 
 

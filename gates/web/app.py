@@ -19,21 +19,21 @@ from starlette.exceptions import HTTPException
 from triplewire.broker.config import PathsConfig
 from triplewire.broker.model import SubscriberId
 from triplewire.broker.rights import Access, Scope
-from triplewire.gates.http.router import ACCESS_KEY
+from triplewire.gates.http.router import CLIENT_ACCESS_ASGI_KEY
 
-from .assets import CLIENT_PATH, load_client_asset, load_page_assets
+from .assets import JS_CLIENT_URL_PATH, load_javascript_client_asset, load_page_assets
 from .metrics import BrokerMetrics
 from .monitor import OperationsMonitor
 from .openapi import install_openapi
-from .static_routes import build_security_policy, serve_file, serve_page
+from .static_routes import add_html_page_routes, add_static_file_route, build_security_policy
 
 # Origins that may appear in the Content-Security-Policy. The host can come from a Host header, so it must be
 # validated. A policy cannot contain IPv6 addresses (CSP Level 3, 2.3.1).
-_SAFE_ORIGIN = re.compile(
+_CSP_SAFE_ORIGIN_PATTERN = re.compile(
     r"(https?://[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?(?::[0-9]{1,5})?)(?:/.*)?"
 )
-_LAZY_MODULE = "/vendor/land.js"  # not preloaded, but fetched with the first map
-_ERROR_CODES = {404: "not_found", 405: "method_not_allowed"}
+_NOT_PRELOADED_JS_MODULE = "/vendor/land.js"  # not preloaded, but fetched with the first map
+_ERROR_CODES_BY_HTTP_STATUS = {404: "not_found", 405: "method_not_allowed"}
 _MAX_LISTED_CONNECTIONS = 500
 
 
@@ -67,7 +67,7 @@ def create_application(  # noqa: PLR0913 - one argument for each source of data
     async def get_health(request: Request) -> JSONResponse:
         """Return the broker's status, with 503 if it is stuck. Administrators also get its counters."""
         state = health()
-        access: Access | None = request.scope.get(ACCESS_KEY)
+        access: Access | None = request.scope.get(CLIENT_ACCESS_ASGI_KEY)
         body = state if access is not None and Scope.ADMIN in access.scopes else {"status": state["status"]}
         return JSONResponse(body, 503 if state["status"] == "stuck" else 200)
 
@@ -104,7 +104,7 @@ def create_application(  # noqa: PLR0913 - one argument for each source of data
             description += f"; the available paths are {paths.query}, {paths.update}, {paths.sparql}, {paths.graph_store}"
             description += f", {paths.subscribe}, /explain, /health, /subscriptions, /metrics and /"
         body = {
-            "error": _ERROR_CODES.get(error.status_code, "bad_request"),
+            "error": _ERROR_CODES_BY_HTTP_STATUS.get(error.status_code, "bad_request"),
             "status_code": error.status_code,
             "error_description": description,
         }
@@ -113,7 +113,7 @@ def create_application(  # noqa: PLR0913 - one argument for each source of data
     return app
 
 
-def operation_routes(
+def create_monitoring_routes(
     monitor: OperationsMonitor, count_subscriptions: Callable[[SubscriberId], int]
 ) -> APIRouter:
     """Create the routes /alerts, /errors and /connections, which require the scope admin."""
@@ -127,14 +127,14 @@ def operation_routes(
     @router.get("/errors")
     async def list_errors() -> JSONResponse:
         """List the recent errors and rejected requests, newest first."""
-        return JSONResponse({"errors": monitor.errors.list_entries()})
+        return JSONResponse({"errors": monitor.recent_errors.list_entries()})
 
     @router.get("/connections")
     async def list_connections() -> JSONResponse:
         """List the connections that can hold subscriptions, those with the most unread messages first."""
         return JSONResponse(
             {
-                "connections": monitor.connections.describe_slowest(
+                "connections": monitor.subscriber_connections.describe_slowest(
                     _MAX_LISTED_CONNECTIONS, count_subscriptions
                 )
             }
@@ -143,7 +143,7 @@ def operation_routes(
     @router.delete("/connections/{number}", status_code=204)
     async def close_connection(number: int) -> Response:
         """Close a connection. Its client may reconnect."""
-        if not monitor.connections.disconnect(number):
+        if not monitor.subscriber_connections.disconnect(number):
             raise HTTPException(404, "no such connection")
         return Response(status_code=204)
 
@@ -154,10 +154,10 @@ def _add_page_routes(
     app: FastAPI, paths: PathsConfig, get_stream_url: Callable[[str | None, str], str]
 ) -> None:
     def policy(request: Request) -> str:
-        return _build_page_policy(get_stream_url(request.url.hostname, request.url.scheme))
+        return _build_page_security_policy(get_stream_url(request.url.hostname, request.url.scheme))
 
-    serve_page(app.router, _render_index(paths), load_page_assets(), policy)
-    serve_file(app.router, CLIENT_PATH, load_client_asset())
+    add_html_page_routes(app.router, _render_index(paths), load_page_assets(), policy)
+    add_static_file_route(app.router, JS_CLIENT_URL_PATH, load_javascript_client_asset())
 
 
 def _render_index(paths: PathsConfig) -> str:
@@ -169,26 +169,26 @@ def _render_index(paths: PathsConfig) -> str:
         "SUBSCRIBE": paths.subscribe,
         "TOKEN": paths.token,
         "GRAPHS": paths.graph_store,
-        "PAGE": _make_relative(load_page_assets().base),
+        "PAGE": _strip_leading_slash(load_page_assets().base_url_path),
     }
     for name, path in placeholders.items():
         page = page.replace(f"__{name}__", escape(path))
     # Without preloading, a browser discovers each module only from its importer, one round trip after another.
     modules = [
         path
-        for path in load_page_assets().by_path
-        if path.endswith(".js") and not path.endswith(_LAZY_MODULE)
+        for path in load_page_assets().assets_by_url_path
+        if path.endswith(".js") and not path.endswith(_NOT_PRELOADED_JS_MODULE)
     ]
-    links = (f'<link rel="modulepreload" href="{escape(_make_relative(path))}">\n' for path in modules)
+    links = (f'<link rel="modulepreload" href="{escape(_strip_leading_slash(path))}">\n' for path in modules)
     return page.replace("<!-- modules -->\n", "".join(links))
 
 
-def _build_page_policy(stream_url: str) -> str:
+def _build_page_security_policy(stream_url: str) -> str:
     """Return the page's Content-Security-Policy, which also allows requests to the stream port."""
-    origin = _SAFE_ORIGIN.fullmatch(stream_url)
+    origin = _CSP_SAFE_ORIGIN_PATTERN.fullmatch(stream_url)
     return build_security_policy("" if origin is None else origin[1])
 
 
-def _make_relative(path: str) -> str:
+def _strip_leading_slash(path: str) -> str:
     """Strip the leading slash, so that a link also works behind a reverse proxy with a path prefix."""
     return path.removeprefix("/")

@@ -15,15 +15,15 @@ from importlib.resources import files
 from importlib.resources.abc import Traversable
 from pathlib import PurePosixPath
 
-PATH = "/page"
-CLIENT_PATH = "/triplewire.js"  # Other sites import the JavaScript client, so its path has no hash.
-_MEDIA_TYPES = {
+ASSETS_URL_PATH = "/page"
+JS_CLIENT_URL_PATH = "/triplewire.js"  # Other sites import the JavaScript client, so its path has no hash.
+_MEDIA_TYPES_BY_SUFFIX = {
     ".js": "text/javascript; charset=utf-8",
     ".css": "text/css; charset=utf-8",
     ".svg": "image/svg+xml",
     ".txt": "text/plain; charset=utf-8",
 }
-_HASH_LENGTH = 16  # 64 bits, enough against accidental collisions
+_BUNDLE_HASH_LENGTH = 16  # 64 bits, enough against accidental collisions
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Asset:
     @classmethod
     def from_file(cls, name: str, content: bytes) -> Asset:
         """Create an asset, deriving the media type from the file name."""
-        return cls(content, _MEDIA_TYPES[PurePosixPath(name).suffix], compute_etag(content))
+        return cls(content, _MEDIA_TYPES_BY_SUFFIX[PurePosixPath(name).suffix], compute_etag(content))
 
     def compress(self) -> bytes:
         """Return the content compressed with gzip."""
@@ -46,10 +46,10 @@ class Asset:
 
 @dataclass(frozen=True, slots=True)
 class AssetBundle:
-    """Static files by URL path, all under the versioned directory `base`."""
+    """Static files by URL path, all under the versioned directory `base_url_path`."""
 
-    base: str
-    by_path: Mapping[str, Asset]
+    base_url_path: str
+    assets_by_url_path: Mapping[str, Asset]
 
 
 @cache
@@ -58,15 +58,15 @@ def load_page_assets() -> AssetBundle:
     return build_bundle(_read_static_files(files(__package__).joinpath("page")))
 
 
-def load_client_asset() -> Asset:
+def load_javascript_client_asset() -> Asset:
     """Return the JavaScript client library that other sites can import."""
-    name = CLIENT_PATH.removeprefix("/")
+    name = JS_CLIENT_URL_PATH.removeprefix("/")
     return Asset.from_file(name, files(__package__).joinpath("client", name).read_bytes())
 
 
 def public_paths() -> frozenset[str]:
     """Return the paths that need no token, apart from the OAuth endpoints: the page, its files and /health."""
-    return frozenset({"/", "/health", CLIENT_PATH, *load_page_assets().by_path})
+    return frozenset({"/", "/health", JS_CLIENT_URL_PATH, *load_page_assets().assets_by_url_path})
 
 
 def build_bundle(named_contents: Iterable[tuple[str, bytes]]) -> AssetBundle:
@@ -75,7 +75,7 @@ def build_bundle(named_contents: Iterable[tuple[str, bytes]]) -> AssetBundle:
     digest = hashlib.sha256()
     for name, content in contents_by_name.items():
         digest.update(f"{name}\0{len(content)}\0".encode() + content)
-    base = f"{PATH}/{digest.hexdigest()[:_HASH_LENGTH]}"
+    base = f"{ASSETS_URL_PATH}/{digest.hexdigest()[:_BUNDLE_HASH_LENGTH]}"
     return AssetBundle(
         base, {f"{base}/{name}": Asset.from_file(name, content) for name, content in contents_by_name.items()}
     )
@@ -109,5 +109,5 @@ def _read_static_files(folder: Traversable, prefix: str = "") -> Iterator[tuple[
         if entry.is_dir():
             if entry.name != "node_modules":
                 yield from _read_static_files(entry, f"{name}/")
-        elif PurePosixPath(name).suffix in _MEDIA_TYPES:
+        elif PurePosixPath(name).suffix in _MEDIA_TYPES_BY_SUFFIX:
             yield name, entry.read_bytes()

@@ -33,8 +33,8 @@ class MetricsExporter:
 
 
 @cache  # reading the version takes milliseconds
-def build_info(prefix: str) -> Metric:
-    """Return the `build_info` gauge, whose label is the installed version."""
+def create_build_info_metric(prefix: str) -> Metric:
+    """Return the `create_build_info_metric` gauge, whose label is the installed version."""
     info = GaugeMetricFamily(
         f"{prefix}build_info", "Always 1; the label gives the running version", labels=["version"]
     )

@@ -14,10 +14,10 @@ from prometheus_client.registry import Collector
 
 from triplewire.broker.telemetry.health import HEALTH_COMPONENTS
 
-from .exposition import MetricsExporter, build_info, build_metric
+from .exposition import MetricsExporter, build_metric, create_build_info_metric
 
 # The metrics of a relay in an overlay, in the same form as the table below.
-RELAY_METRICS: tuple[tuple[str, str, str], ...] = (
+RELAY_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
     ("relay.members", "relay_streams", "Overlays that this relay has joined for a consumer or a publisher"),
     ("relay.links", "relay_links", "Open links to other relays"),
     ("relay.links_opened", "relay_links_opened_total", "Links opened"),
@@ -59,7 +59,7 @@ RELAY_METRICS: tuple[tuple[str, str, str], ...] = (
     ("relay.instructions_ignored", "relay_instructions_ignored_total", "Stale tracker instructions ignored"),
 )
 # Each entry is the dotted path of a value in the broker's state, the metric's name, and its description.
-_STATE_METRICS: tuple[tuple[str, str, str], ...] = (
+_BROKER_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
     ("uptime_s", "uptime_seconds", "Time since the broker started"),
     ("subscriptions", "subscriptions", "Active subscriptions"),
     ("away", "subscriptions_away", "Subscriptions of disconnected clients that can still resume"),
@@ -131,7 +131,7 @@ _STATE_METRICS: tuple[tuple[str, str, str], ...] = (
     ("outputs.waiting", "output_messages_waiting", "Messages that outputs have not yet delivered"),
     ("inputs.taken", "input_messages_total", "Messages processed by inputs"),
     ("inputs.refused", "input_messages_refused_total", "Input messages that could not become an update"),
-    *RELAY_METRICS,
+    *RELAY_METRIC_DEFINITIONS,
 )
 
 
@@ -139,20 +139,20 @@ class BrokerMetrics:
     """Prometheus collector for the broker's state, exported together with the collectors in `meters`."""
 
     def __init__(self, state: Callable[[], dict[str, Any]], meters: tuple[Collector, ...]) -> None:
-        self._get_state = state
+        self._get_broker_health = state
         exporter = MetricsExporter(self, meters)
         self.render, self.collect_all = exporter.render, exporter.collect_all
 
     def collect(self) -> Iterator[Metric]:
         """Yield the current metrics. This is the interface of a Prometheus collector."""
-        state = self._get_state()
+        state = self._get_broker_health()
         yield build_metric(
             "triplewire_healthy", "Whether the core responds in time", state["status"] != "stuck"
         )
-        yield from _collect_problems(state.get("problems"))
-        yield build_info("triplewire_")
-        yield from _collect_subscription_kinds(state.get("kinds", ()))
-        for path, name, description in _STATE_METRICS:
+        yield from _collect_component_failure_gauge(state.get("problems"))
+        yield create_build_info_metric("triplewire_")
+        yield from _collect_subscription_count_gauges(state.get("kinds", ()))
+        for path, name, description in _BROKER_METRIC_DEFINITIONS:
             value: Any = state
             for key in path.split("."):
                 value = value.get(key) if isinstance(value, dict) else None
@@ -161,7 +161,7 @@ class BrokerMetrics:
             yield build_metric(f"triplewire_{name}", description, value)
 
 
-def _collect_problems(problems: Container[str] | None) -> Iterator[Metric]:
+def _collect_component_failure_gauge(problems: Container[str] | None) -> Iterator[Metric]:
     """Yield a gauge with a sample for every part of the broker, including the healthy ones."""
     if problems is None:
         return
@@ -173,7 +173,7 @@ def _collect_problems(problems: Container[str] | None) -> Iterator[Metric]:
     yield gauge
 
 
-def _collect_subscription_kinds(kinds: Iterable[dict[str, Any]]) -> Iterator[Metric]:
+def _collect_subscription_count_gauges(kinds: Iterable[dict[str, Any]]) -> Iterator[Metric]:
     """Yield the numbers of subscriptions and of distinct queries, by evaluation strategy and query form."""
     labels = ["followed", "form"]
     suffix = "by evaluation strategy and query form"

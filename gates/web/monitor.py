@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("triplewire.gates.web")
 
-_EVALUATION_INTERVAL_S = 15.0
+_ALERT_EVALUATION_INTERVAL_S = 15.0
 _ALERT_CACHE_S = 5.0  # requests within this period get the same evaluation
 _ROOT_LOGGER_NAME = "triplewire"
 _MAX_RECENT_ERRORS = 100
-_MAX_MESSAGE_CHARS = 500
+_MAX_ERROR_MESSAGE_CHARS = 500
 
 
 class RecentErrors(logging.Handler):
@@ -41,7 +41,7 @@ class RecentErrors(logging.Handler):
         is_failure = getattr(record, "is_failure", False)
         if record.levelno < logging.WARNING and not is_failure:
             return
-        text = record.getMessage().strip()[:_MAX_MESSAGE_CHARS]
+        text = record.getMessage().strip()[:_MAX_ERROR_MESSAGE_CHARS]
         timestamp = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="seconds")
         last = self._entries[-1] if self._entries else None
         if last is not None and last["message"] == text:
@@ -62,48 +62,48 @@ class OperationsMonitor:
 
     def __init__(self, metrics: Callable[[], BrokerMetrics]) -> None:
         self._get_metrics = metrics
-        self._evaluator: AlertEvaluator | None = None
-        self._evaluated_at = 0.0
-        self.connections = SubscriberConnections()
-        self.errors = RecentErrors()
+        self._alert_evaluator: AlertEvaluator | None = None
+        self._alerts_evaluated_at = 0.0
+        self.subscriber_connections = SubscriberConnections()
+        self.recent_errors = RecentErrors()
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Collect errors from the log and evaluate the alert rules periodically while the context is open."""
         logger = logging.getLogger(_ROOT_LOGGER_NAME)
-        logger.addHandler(self.errors)
-        task = asyncio.create_task(self._evaluate_periodically())
+        logger.addHandler(self.recent_errors)
+        task = asyncio.create_task(self._evaluate_alerts_periodically())
         try:
             yield
         finally:
             task.cancel()
-            logger.removeHandler(self.errors)
+            logger.removeHandler(self.recent_errors)
 
     def list_alerts(self) -> list[dict[str, Any]]:
         """Return the pending and firing alerts, evaluating the rules first unless that was done recently."""
-        if self._evaluator is None:
-            self._evaluator = self._create_evaluator()
-        if time.monotonic() - self._evaluated_at >= _ALERT_CACHE_S:
-            self._evaluate(self._evaluator)
-        return self._evaluator.list_alerts()
+        if self._alert_evaluator is None:
+            self._alert_evaluator = self._create_alert_evaluator()
+        if time.monotonic() - self._alerts_evaluated_at >= _ALERT_CACHE_S:
+            self._evaluate_alert_rules(self._alert_evaluator)
+        return self._alert_evaluator.list_alerts()
 
-    def _evaluate(self, evaluator: AlertEvaluator) -> None:
-        self._evaluated_at = time.monotonic()
+    def _evaluate_alert_rules(self, evaluator: AlertEvaluator) -> None:
+        self._alerts_evaluated_at = time.monotonic()
         evaluator.sample_and_evaluate()
 
-    def _create_evaluator(self) -> AlertEvaluator:
+    def _create_alert_evaluator(self) -> AlertEvaluator:
         from .alerts import AlertEvaluator  # noqa: PLC0415 - YAML and the Prometheus client are slow to import
 
         return AlertEvaluator(self._get_metrics().collect_all)
 
-    async def _evaluate_periodically(self) -> None:
+    async def _evaluate_alerts_periodically(self) -> None:
         while True:
-            await asyncio.sleep(_EVALUATION_INTERVAL_S)
+            await asyncio.sleep(_ALERT_EVALUATION_INTERVAL_S)
             try:
-                if self._evaluator is None:
-                    evaluator = await asyncio.to_thread(self._create_evaluator)
-                    self._evaluator = self._evaluator or evaluator
-                self._evaluate(self._evaluator)
+                if self._alert_evaluator is None:
+                    evaluator = await asyncio.to_thread(self._create_alert_evaluator)
+                    self._alert_evaluator = self._alert_evaluator or evaluator
+                self._evaluate_alert_rules(self._alert_evaluator)
             except OSError as error:  # usually temporary, such as running out of file descriptors
                 log.warning("cannot evaluate the alert rules: %s", error)
             except Exception:

@@ -18,20 +18,20 @@ from fastapi.routing import APIRoute
 
 from triplewire.broker.config import PathsConfig
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
-from triplewire.gates.http.echo import PATH as ECHO
-from triplewire.gates.http.request import FORM_TYPE
-from triplewire.gates.sparql.explain import PATH as EXPLAIN
-from triplewire.gates.sparql.query import SPARQL_QUERY
+from triplewire.gates.http.echo import ECHO_URL_PATH as ECHO
+from triplewire.gates.http.request import FORM_MEDIA_TYPE
+from triplewire.gates.sparql.explain import EXPLAIN_URL_PATH as EXPLAIN
+from triplewire.gates.sparql.query import SPARQL_QUERY_MEDIA_TYPE
 from triplewire.gates.sparql.update import SPARQL_UPDATE
-from triplewire.gates.sse.gate import EVENT_STREAM_TYPE
+from triplewire.gates.sse.gate import EVENT_STREAM_MEDIA_TYPE
 
-Document: TypeAlias = dict[str, Any]
+OpenApiObject: TypeAlias = dict[str, Any]
 
-_JSON = "application/json"
-_STRING_SCHEMA: Document = {"type": "string"}
-_IRI_SCHEMA: Document = {"type": "string", "format": "iri"}
-_IRI_LIST_SCHEMA: Document = {"type": "array", "items": _IRI_SCHEMA}
-_ERROR_SCHEMA: Document = {
+_JSON_MEDIA_TYPE = "application/json"
+_STRING_SCHEMA: OpenApiObject = {"type": "string"}
+_IRI_SCHEMA: OpenApiObject = {"type": "string", "format": "iri"}
+_IRI_LIST_SCHEMA: OpenApiObject = {"type": "array", "items": _IRI_SCHEMA}
+_ERROR_SCHEMA: OpenApiObject = {
     "type": "object",
     "required": ["error", "status_code", "error_description"],
     "properties": {
@@ -40,7 +40,7 @@ _ERROR_SCHEMA: Document = {
         "error_description": _STRING_SCHEMA,
     },
 }
-_UPDATE_RESPONSE_SCHEMA: Document = {
+_UPDATE_RESPONSE_SCHEMA: OpenApiObject = {
     "type": "object",
     "required": ["response"],
     "properties": {"response": {"type": "object"}, "quads": {"type": "object"}},
@@ -59,13 +59,13 @@ def install_openapi(app: FastAPI, paths: PathsConfig) -> None:
     """Replace FastAPI's OpenAPI document with the complete one, which is built on the first request."""
 
     @cache
-    def get_document() -> Document:
+    def get_document() -> OpenApiObject:
         return build_openapi(app, paths)
 
     app.openapi = get_document  # type: ignore[method-assign]  # as FastAPI's documentation recommends
 
 
-def build_openapi(app: FastAPI, paths: PathsConfig) -> Document:
+def build_openapi(app: FastAPI, paths: PathsConfig) -> OpenApiObject:
     """Build the OpenAPI document for the HTTP port.
 
     Routes with several methods are described by hand, because FastAPI would give all their operations the same ID.
@@ -80,7 +80,7 @@ def build_openapi(app: FastAPI, paths: PathsConfig) -> Document:
             "responses": {
                 "error": {
                     "description": "SEPA's error object",
-                    "content": _describe_content(_ERROR_SCHEMA, _JSON),
+                    "content": _describe_content(_ERROR_SCHEMA, _JSON_MEDIA_TYPE),
                 }
             },
         }
@@ -90,20 +90,20 @@ def build_openapi(app: FastAPI, paths: PathsConfig) -> Document:
         for method, operation in operations.items():
             created = {"201": _describe_status(HTTPStatus.CREATED)} if method == "post" else {}
             operation["responses"] |= created | _error_responses(404)
-    document["paths"] = _describe_sparql_paths(paths) | _describe_multi_method_routes() | document["paths"]
+    document["paths"] = _describe_sparql_paths(paths) | _describe_get_and_head_routes() | document["paths"]
     return document
 
 
-def _describe_sparql_paths(paths: PathsConfig) -> Document:
+def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
     query, update = _describe_query_endpoint(), _describe_update_endpoint()
     combined = {
         "get": query["get"],
         "post": _build_operation(
             "Run a query or an update, depending on the media type or form field",
-            ok=_describe_content({}, *_RESULT_MEDIA_TYPES, _JSON),
+            ok=_describe_content({}, *_RESULT_MEDIA_TYPES, _JSON_MEDIA_TYPE),
             parameters=_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS, *_UPDATE_GRAPH_PARAMETERS),
-            body=_describe_form("query", *_QUERY_GRAPH_PARAMETERS)
-            | _describe_content(_STRING_SCHEMA, SPARQL_QUERY, SPARQL_UPDATE),
+            body=_describe_form_body("query", *_QUERY_GRAPH_PARAMETERS)
+            | _describe_content(_STRING_SCHEMA, SPARQL_QUERY_MEDIA_TYPE, SPARQL_UPDATE),
             refusals=(406, 500, 502),
         ),
     }
@@ -117,7 +117,7 @@ def _describe_sparql_paths(paths: PathsConfig) -> Document:
         paths.subscribe: {
             "get": _build_operation(
                 "Subscribe to a query with server-sent events",
-                ok=_describe_content(_STRING_SCHEMA, EVENT_STREAM_TYPE),
+                ok=_describe_content(_STRING_SCHEMA, EVENT_STREAM_MEDIA_TYPE),
                 parameters=[
                     _describe_parameter("query", _STRING_SCHEMA, required=True),
                     *_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS),
@@ -129,7 +129,7 @@ def _describe_sparql_paths(paths: PathsConfig) -> Document:
         ECHO: {
             "get": _build_operation(
                 "Return the request as the broker received it",
-                ok=_describe_content({"type": "object"}, _JSON),
+                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
             )
         },
         paths.journal: {
@@ -143,8 +143,11 @@ def _describe_sparql_paths(paths: PathsConfig) -> Document:
     }
 
 
-def _describe_query_endpoint() -> Document:
-    responses: Document = {"ok": _describe_content({}, *_RESULT_MEDIA_TYPES), "refusals": (406, 500, 502)}
+def _describe_query_endpoint() -> OpenApiObject:
+    responses: OpenApiObject = {
+        "ok": _describe_content({}, *_RESULT_MEDIA_TYPES),
+        "refusals": (406, 500, 502),
+    }
     return {
         "get": _build_operation(
             "Run a query, or return the service description if there is none",
@@ -157,14 +160,14 @@ def _describe_query_endpoint() -> Document:
         "post": _build_operation(
             "Run a query",
             parameters=_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS),
-            body=_describe_form("query", *_QUERY_GRAPH_PARAMETERS)
-            | _describe_content(_STRING_SCHEMA, SPARQL_QUERY),
+            body=_describe_form_body("query", *_QUERY_GRAPH_PARAMETERS)
+            | _describe_content(_STRING_SCHEMA, SPARQL_QUERY_MEDIA_TYPE),
             **responses,
         ),
     }
 
 
-def _describe_explain_endpoint() -> Document:
+def _describe_explain_endpoint() -> OpenApiObject:
     schema = {
         "type": "object",
         "required": ["followed", "touched_by"],
@@ -174,7 +177,10 @@ def _describe_explain_endpoint() -> Document:
             "next": {"type": "string", "format": "date-time"},
         },
     }
-    summary, ok = "Explain how a subscription to a query would be evaluated", _describe_content(schema, _JSON)
+    summary, ok = (
+        "Explain how a subscription to a query would be evaluated",
+        _describe_content(schema, _JSON_MEDIA_TYPE),
+    )
     return {
         "get": _build_operation(
             summary,
@@ -188,29 +194,29 @@ def _describe_explain_endpoint() -> Document:
             summary,
             ok=ok,
             parameters=_describe_graph_parameters(*_QUERY_GRAPH_PARAMETERS),
-            body=_describe_form("query", *_QUERY_GRAPH_PARAMETERS)
-            | _describe_content(_STRING_SCHEMA, SPARQL_QUERY),
+            body=_describe_form_body("query", *_QUERY_GRAPH_PARAMETERS)
+            | _describe_content(_STRING_SCHEMA, SPARQL_QUERY_MEDIA_TYPE),
         ),
     }
 
 
-def _describe_update_endpoint() -> Document:
+def _describe_update_endpoint() -> OpenApiObject:
     return {
         "post": _build_operation(
             "Apply an update, and respond after the subscriptions have been evaluated",
-            ok=_describe_content(_UPDATE_RESPONSE_SCHEMA, _JSON),
+            ok=_describe_content(_UPDATE_RESPONSE_SCHEMA, _JSON_MEDIA_TYPE),
             parameters=[
                 _describe_parameter("quads", _STRING_SCHEMA),
                 *_describe_graph_parameters(*_UPDATE_GRAPH_PARAMETERS),
             ],
-            body=_describe_form("update", *_UPDATE_GRAPH_PARAMETERS)
+            body=_describe_form_body("update", *_UPDATE_GRAPH_PARAMETERS)
             | _describe_content(_STRING_SCHEMA, SPARQL_UPDATE),
             refusals=(500, 502),
         )
     }
 
 
-def _describe_graph_store() -> Document:
+def _describe_graph_store() -> OpenApiObject:
     graph_parameters = [
         _describe_parameter("graph", _IRI_SCHEMA),
         _describe_parameter("default", {"type": "string", "enum": [""]}),
@@ -220,7 +226,7 @@ def _describe_graph_store() -> Document:
         "201": _describe_status(HTTPStatus.CREATED),
         "204": _describe_status(HTTPStatus.NO_CONTENT),
     }
-    operations: list[tuple[str, str, Document]] = [
+    operations: list[tuple[str, str, OpenApiObject]] = [
         ("get", "Read a graph, or the whole dataset if none is named", {"ok": document}),
         ("put", "Replace a graph", {"body": document, "others": success_responses}),
         ("post", "Add to a graph", {"body": document, "others": success_responses}),
@@ -232,21 +238,21 @@ def _describe_graph_store() -> Document:
     }
 
 
-def _describe_multi_method_routes() -> Document:
+def _describe_get_and_head_routes() -> OpenApiObject:
     """Describe the FastAPI routes that accept both GET and HEAD."""
-    health_schema: Document = {"type": "object", "required": ["status"]}
-    pages: list[tuple[str, str, Document, tuple[int, ...]]] = [
+    health_schema: OpenApiObject = {"type": "object", "required": ["status"]}
+    pages: list[tuple[str, str, OpenApiObject, tuple[int, ...]]] = [
         ("/", "The web interface", _describe_content(_STRING_SCHEMA, "text/html"), ()),
         (
             "/subscriptions",
             "The queries of active subscriptions, and how their results are kept up to date",
-            _describe_content({"type": "object"}, _JSON),
+            _describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
             (),
         ),
         (
             "/units",
             "The contents of /subscriptions with the older field names",
-            _describe_content({"type": "object"}, _JSON),
+            _describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
             (),
         ),
         ("/metrics", "The broker's Prometheus metrics", _describe_content(_STRING_SCHEMA, "text/plain"), ()),
@@ -255,10 +261,12 @@ def _describe_multi_method_routes() -> Document:
         path: {"get": _build_operation(summary, ok=ok, refusals=statuses)}
         for path, summary, ok, statuses in pages
     }
-    health_operation = _build_operation("The broker's health", ok=_describe_content(health_schema, _JSON))
+    health_operation = _build_operation(
+        "The broker's health", ok=_describe_content(health_schema, _JSON_MEDIA_TYPE)
+    )
     health_operation["responses"]["503"] = {
         "description": "The broker is stuck",
-        "content": _describe_content(health_schema, _JSON),
+        "content": _describe_content(health_schema, _JSON_MEDIA_TYPE),
     }
     return {**paths, "/health": {"get": health_operation}}
 
@@ -266,14 +274,14 @@ def _describe_multi_method_routes() -> Document:
 def _build_operation(  # noqa: PLR0913 - one argument for each part of an OpenAPI operation
     summary: str,
     *,
-    ok: Document | None = None,
-    parameters: Iterable[Document] = (),
-    body: Document | None = None,
+    ok: OpenApiObject | None = None,
+    parameters: Iterable[OpenApiObject] = (),
+    body: OpenApiObject | None = None,
     refusals: tuple[int, ...] = (),
-    others: Document | None = None,
-) -> Document:
+    others: OpenApiObject | None = None,
+) -> OpenApiObject:
     responses = {"200": {**_describe_status(HTTPStatus.OK), "content": ok}} if ok is not None else {}
-    operation: Document = {
+    operation: OpenApiObject = {
         "summary": summary,
         "parameters": list(parameters),
         "responses": responses | (others or {}) | _error_responses(*refusals),
@@ -283,31 +291,31 @@ def _build_operation(  # noqa: PLR0913 - one argument for each part of an OpenAP
     return operation
 
 
-def _error_responses(*extra_statuses: int) -> Document:
+def _error_responses(*extra_statuses: int) -> OpenApiObject:
     return {
         str(status): {"$ref": "#/components/responses/error"}
         for status in sorted({*_COMMON_ERROR_STATUSES, *extra_statuses})
     }
 
 
-def _describe_status(status: HTTPStatus) -> Document:
+def _describe_status(status: HTTPStatus) -> OpenApiObject:
     return {"description": status.phrase}
 
 
-def _describe_content(schema: Document, *media_types: str) -> Document:
+def _describe_content(schema: OpenApiObject, *media_types: str) -> OpenApiObject:
     return {media_type: {"schema": schema} for media_type in media_types}
 
 
-def _describe_form(text_field: str, *graph_fields: str) -> Document:
+def _describe_form_body(text_field: str, *graph_fields: str) -> OpenApiObject:
     properties = {text_field: _STRING_SCHEMA} | dict.fromkeys(graph_fields, _IRI_LIST_SCHEMA)
     return _describe_content(
-        {"type": "object", "required": [text_field], "properties": properties}, FORM_TYPE
+        {"type": "object", "required": [text_field], "properties": properties}, FORM_MEDIA_TYPE
     )
 
 
-def _describe_graph_parameters(*names: str) -> list[Document]:
+def _describe_graph_parameters(*names: str) -> list[OpenApiObject]:
     return [_describe_parameter(name, _IRI_LIST_SCHEMA) for name in names]
 
 
-def _describe_parameter(name: str, schema: Document, *, required: bool = False) -> Document:
+def _describe_parameter(name: str, schema: OpenApiObject, *, required: bool = False) -> OpenApiObject:
     return {"name": name, "in": "query", "required": required, "schema": schema}

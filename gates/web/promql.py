@@ -15,14 +15,16 @@ from itertools import pairwise
 from typing import Protocol, TypeAlias
 
 Labels: TypeAlias = frozenset[tuple[str, str]]
-Vector: TypeAlias = "dict[Labels, float]"
-Points: TypeAlias = "Sequence[tuple[float, float]]"
-PromqlExpression: TypeAlias = "Callable[[SampleSource, float], Vector | float]"
+InstantVector: TypeAlias = "dict[Labels, float]"
+TimeSeriesSamples: TypeAlias = "Sequence[tuple[float, float]]"
+PromqlExpression: TypeAlias = "Callable[[SampleSource, float], InstantVector | float]"
 RangeSelector: TypeAlias = "Callable[[SampleSource, float], dict[Labels, list[tuple[float, float]]]]"
 
 LOOKBACK_S = 300.0  # as in Prometheus, a series without a sample in this period is stale
-_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
-_TOKEN = re.compile(r'\s*([A-Za-z_:][\w:]*|\d+(?:\.\d+)?[smhd]?|"[^"]*"|=~|==|[-+*(){}\[\],<>=])')
+_SECONDS_BY_DURATION_UNIT = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+_LEXER_TOKEN_PATTERN = re.compile(
+    r'\s*([A-Za-z_:][\w:]*|\d+(?:\.\d+)?[smhd]?|"[^"]*"|=~|==|[-+*(){}\[\],<>=])'
+)
 _COMPARISON_OPERATORS = {"==": operator.eq, ">": operator.gt, "<": operator.lt}
 _ARITHMETIC_OPERATORS = {"+": operator.add, "-": operator.sub, "*": operator.mul}
 _AGGREGATIONS: dict[str, Callable[[Iterable[float]], float]] = {"sum": sum, "max": max}
@@ -31,7 +33,7 @@ _AGGREGATIONS: dict[str, Callable[[Iterable[float]], float]] = {"sum": sum, "max
 class SampleSource(Protocol):
     """Source of time series, each a sequence of (time, value) with the oldest sample first."""
 
-    def series(self, name: str) -> Mapping[Labels, Points]:
+    def get_metric_series(self, name: str) -> Mapping[Labels, TimeSeriesSamples]:
         """Return all series of a metric, by label set."""
 
 
@@ -49,7 +51,7 @@ def compile_promql(text: str) -> tuple[PromqlExpression, dict[str, float]]:
     expression = parser.parse_expression()
     if parser.lookahead:
         raise UnsupportedPromqlError(f"unexpected {parser.lookahead!r} in {text!r}")
-    return expression, parser.lookback_s
+    return expression, parser.lookback_s_by_metric
 
 
 class _PromqlParser:
@@ -58,7 +60,7 @@ class _PromqlParser:
     def __init__(self, text: str) -> None:
         self._tokens = _tokenize(text)
         self.lookahead = next(self._tokens, "")
-        self.lookback_s: dict[str, float] = {}
+        self.lookback_s_by_metric: dict[str, float] = {}
 
     def consume(self, expected: str = "") -> str:
         """Return the next token and advance. If `expected` is given, the token must equal it."""
@@ -76,7 +78,7 @@ class _PromqlParser:
             if self.lookahead == "on":
                 self.consume()
                 on = self._parse_label_names()
-            left = _build_intersection(left, self._parse_comparison(), on)
+            left = _build_and_operator(left, self._parse_comparison(), on)
         return left
 
     def _parse_comparison(self) -> PromqlExpression:
@@ -122,10 +124,10 @@ class _PromqlParser:
         inner = self.parse_expression()
         self.consume(")")
 
-        def evaluate(source: SampleSource, now: float) -> Vector:
+        def evaluate(source: SampleSource, now: float) -> InstantVector:
             groups = defaultdict(list)
             for labels, value in _as_vector(inner(source, now)).items():
-                groups[_project_labels(labels, label_names, keep=modifier == "by")].append(value)
+                groups[_keep_or_drop_labels(labels, label_names, keep=modifier == "by")].append(value)
             return {labels: _AGGREGATIONS[name](values) for labels, values in groups.items()}
 
         return evaluate
@@ -146,15 +148,17 @@ class _PromqlParser:
 
     def _parse_range_function(self, name: str) -> PromqlExpression:
         select, span_s = self._parse_range_selector()
-        reduce_points = self._parse_reducer(name, span_s)
+        reduce_points = self._parse_range_function_arguments(name, span_s)
 
-        def evaluate(source: SampleSource, now: float) -> Vector:
+        def evaluate(source: SampleSource, now: float) -> InstantVector:
             results = ((labels, reduce_points(points, now)) for labels, points in select(source, now).items())
             return {labels: result for labels, result in results if result is not None}
 
         return evaluate
 
-    def _parse_reducer(self, name: str, span_s: float) -> Callable[[Points, float], float | None]:
+    def _parse_range_function_arguments(
+        self, name: str, span_s: float
+    ) -> Callable[[TimeSeriesSamples, float], float | None]:
         """Parse a range function's remaining arguments, and return the function that reduces a range to a value."""
         if name == "predict_linear":
             self.consume(",")
@@ -173,7 +177,7 @@ class _PromqlParser:
         self.consume("[")
         duration = self.consume()
         self.consume("]")
-        span_s = float(duration[:-1]) * _UNIT_SECONDS[duration[-1]]
+        span_s = float(duration[:-1]) * _SECONDS_BY_DURATION_UNIT[duration[-1]]
         return self._build_selector(name, matchers, span_s), span_s
 
     def _parse_instant_selector(self, name: str, span_s: float) -> RangeSelector:
@@ -182,11 +186,11 @@ class _PromqlParser:
     def _build_selector(
         self, name: str, matchers: list[tuple[str, re.Pattern[str]]], span_s: float
     ) -> RangeSelector:
-        self.lookback_s[name] = max(span_s, self.lookback_s.get(name, 0.0))
+        self.lookback_s_by_metric[name] = max(span_s, self.lookback_s_by_metric.get(name, 0.0))
 
         def select(source: SampleSource, now: float) -> dict[Labels, list[tuple[float, float]]]:
             selected = {}
-            for labels, points in source.series(name).items():
+            for labels, points in source.get_metric_series(name).items():
                 label_values = dict(labels)
                 if all(pattern.fullmatch(label_values.get(label, "")) for label, pattern in matchers):
                     points_in_range = [point for point in points if now - span_s <= point[0] <= now]
@@ -219,31 +223,31 @@ class _PromqlParser:
 def _tokenize(text: str) -> Iterator[str]:
     offset, text = 0, text.rstrip()
     while offset < len(text):
-        match = _TOKEN.match(text, offset)
+        match = _LEXER_TOKEN_PATTERN.match(text, offset)
         if match is None:
             raise UnsupportedPromqlError(f"unsupported syntax at {text[offset:]!r}")
         yield match[1]
         offset = match.end()
 
 
-def _as_vector(value: Vector | float) -> Vector:
+def _as_vector(value: InstantVector | float) -> InstantVector:
     return value if isinstance(value, dict) else {frozenset(): value}
 
 
-def _project_labels(labels: Labels, names: frozenset[str], *, keep: bool) -> Labels:
+def _keep_or_drop_labels(labels: Labels, names: frozenset[str], *, keep: bool) -> Labels:
     """Return only the named labels if `keep` is true, otherwise all other labels."""
     return frozenset(pair for pair in labels if (pair[0] in names) == keep)
 
 
-def _build_intersection(
+def _build_and_operator(
     left: PromqlExpression, right: PromqlExpression, on: frozenset[str] | None
 ) -> PromqlExpression:
     """Build the `and` operator, which keeps the samples of `left` whose labels also occur in `right`."""
 
     def key(labels: Labels) -> Labels:
-        return labels if on is None else _project_labels(labels, on, keep=True)
+        return labels if on is None else _keep_or_drop_labels(labels, on, keep=True)
 
-    def evaluate(source: SampleSource, now: float) -> Vector:
+    def evaluate(source: SampleSource, now: float) -> InstantVector:
         right_keys = {key(labels) for labels in _as_vector(right(source, now))}
         left_vector = _as_vector(left(source, now))
         return {labels: value for labels, value in left_vector.items() if key(labels) in right_keys}
@@ -251,7 +255,9 @@ def _build_intersection(
     return evaluate
 
 
-def _match_operands(left: Vector | float, right: Vector | float) -> Iterator[tuple[Labels, float, float]]:
+def _pair_operands_by_labels(
+    left: InstantVector | float, right: InstantVector | float
+) -> Iterator[tuple[Labels, float, float]]:
     """Yield the operands of a binary operator. Vectors are matched by labels, and a number matches every sample."""
     if isinstance(left, dict):
         for labels, value in left.items():
@@ -268,7 +274,7 @@ def _build_comparison(
 ) -> PromqlExpression:
     return lambda source, now: {
         labels: left_value
-        for labels, left_value, right_value in _match_operands(left(source, now), right(source, now))
+        for labels, left_value, right_value in _pair_operands_by_labels(left(source, now), right(source, now))
         if compare(left_value, right_value)
     }
 
@@ -278,11 +284,11 @@ def _build_arithmetic(
 ) -> PromqlExpression:
     return lambda source, now: {
         labels: operation(left_value, right_value)
-        for labels, left_value, right_value in _match_operands(left(source, now), right(source, now))
+        for labels, left_value, right_value in _pair_operands_by_labels(left(source, now), right(source, now))
     }
 
 
-def _compute_rate(points: Points, factor: float) -> float | None:
+def _compute_rate(points: TimeSeriesSamples, factor: float) -> float | None:
     """Return a counter's increase per second, multiplied by `factor`. After a reset the counter starts from zero."""
     if len(points) < 2:
         return None
@@ -293,7 +299,7 @@ def _compute_rate(points: Points, factor: float) -> float | None:
     return factor * increase / (points[-1][0] - points[0][0])
 
 
-def _predict_linear(points: Points, target_time: float) -> float | None:
+def _predict_linear(points: TimeSeriesSamples, target_time: float) -> float | None:
     """Return the value at `target_time` of the least-squares line through the points."""
     if len(points) < 2:
         return None
@@ -307,13 +313,13 @@ def _predict_linear(points: Points, target_time: float) -> float | None:
     return mean_value + slope * (target_time - mean_time)
 
 
-def _histogram_quantile(quantile: float, buckets: Vector) -> Vector:
+def _histogram_quantile(quantile: float, buckets: InstantVector) -> InstantVector:
     """Estimate a quantile of each histogram by linear interpolation within a bucket, as Prometheus does."""
     groups: dict[Labels, list[tuple[float, float]]] = defaultdict(list)
     for labels, count in buckets.items():
         le = dict(labels).get("le")
         if le is not None:
-            groups[_project_labels(labels, frozenset({"le"}), keep=False)].append((float(le), count))
+            groups[_keep_or_drop_labels(labels, frozenset({"le"}), keep=False)].append((float(le), count))
     quantiles = {}
     for labels, counts in groups.items():
         counts.sort()

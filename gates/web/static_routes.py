@@ -13,7 +13,9 @@ from .assets import Asset, AssetBundle, compute_etag, etag_matches
 _CACHE_FOREVER = "public, max-age=31536000, immutable"
 
 
-def serve_page(router: APIRouter, html: str, files: AssetBundle, policy: Callable[[Request], str]) -> None:
+def add_html_page_routes(
+    router: APIRouter, html: str, files: AssetBundle, policy: Callable[[Request], str]
+) -> None:
     """Add routes for `html` at / and for its static files. `policy` returns the Content-Security-Policy for a request.
 
     If a reverse proxy announces a path prefix, the page's links include it, so they work without a trailing
@@ -43,11 +45,13 @@ def serve_page(router: APIRouter, html: str, files: AssetBundle, policy: Callabl
             return Response(status_code=304, headers=headers)
         return HTMLResponse(page, headers=headers)
 
-    for path, asset in files.by_path.items():
-        serve_file(router, path, asset, _CACHE_FOREVER)
+    for path, asset in files.assets_by_url_path.items():
+        add_static_file_route(router, path, asset, _CACHE_FOREVER)
 
 
-def serve_file(router: APIRouter, path: str, asset: Asset, cache_control: str = "no-cache") -> None:
+def add_static_file_route(
+    router: APIRouter, path: str, asset: Asset, cache_control: str = "no-cache"
+) -> None:
     """Add a route for one static file. By default, browsers revalidate the file on each use."""
     router.add_api_route(
         path, _make_file_handler(asset, cache_control), methods=["GET", "HEAD"], include_in_schema=False

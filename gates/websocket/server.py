@@ -27,10 +27,10 @@ from triplewire.broker.config import LimitsConfig, PathsConfig, WebSocketConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import SubscriberId
-from triplewire.broker.security.authority import Authority, OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority, Authority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.subscribers.connections import SubscriberConnection, SubscriberConnections
-from triplewire.gates.subscribers.send_queue import MessageBatch, ResumedElsewhere, SlowSubscriber
+from triplewire.gates.subscribers.send_queue import MessageBatch, ResumedOnAnotherConnection, SlowSubscriber
 from triplewire.gates.tls import ServerCertificate
 
 from .session import WebSocketSession
@@ -38,10 +38,10 @@ from .session import WebSocketSession
 log = logging.getLogger("triplewire.gates.websocket")
 
 # Close codes in the range for applications (RFC 6455, 7.4.2). After either, the client may reconnect.
-CLOSE_SLOW_SUBSCRIBER = 4008
-CLOSE_BY_ADMINISTRATOR = 4009
-CLOSE_UNAUTHENTICATED = 1008  # policy violation (RFC 6455, 7.4.1)
-_MAX_IN_ORDER_WAIT_S = (
+CLOSE_CODE_SLOW_SUBSCRIBER = 4008
+CLOSE_CODE_BY_ADMINISTRATOR = 4009
+CLOSE_CODE_UNAUTHENTICATED = 1008  # policy violation (RFC 6455, 7.4.1)
+_MAX_PREVIOUS_MESSAGE_WAIT_S = (
     1.0  # how long a message waits for the previous message of its connection to be handled
 )
 # The codes of a client that closes on purpose: normal closure, going away, or no code (RFC 6455, 7.4.1).
@@ -82,7 +82,7 @@ async def listen(
     return await serve(
         handler,
         compression=None,
-        extensions=_build_extensions(config),
+        extensions=_build_compression_extensions(config),
         max_size=max_bytes,
         open_timeout=config.open_timeout_s,
         process_request=_require_upgrade,
@@ -97,27 +97,29 @@ async def listen(
 
 def create_upgraded_connection(server: Server, config: WebSocketConfig, max_bytes: int) -> ServerConnection:
     """Create the WebSocket connection for an upgrade on the HTTP port. The caller then feeds it the handshake request."""
-    protocol = ServerProtocol(extensions=_build_extensions(config), max_size=max_bytes, logger=_protocol_log)
+    protocol = ServerProtocol(
+        extensions=_build_compression_extensions(config), max_size=max_bytes, logger=_protocol_log
+    )
     return ServerConnection(protocol, server, **_build_connection_options(config))
 
 
 class _WebSocketPortConnection(ServerConnection):
     """A connection that responds 426 to methods other than GET, which websockets would drop without a response."""
 
-    _is_get: bool | None = None
+    _is_get_request: bool | None = None
 
     def data_received(self, data: bytes) -> None:
         """Check the method in the first bytes, and pass the data on to websockets if it is GET."""
-        if self._is_get is None:
-            self._is_get = b"GET ".startswith(data[:4])
-            if not self._is_get:
+        if self._is_get_request is None:
+            self._is_get_request = b"GET ".startswith(data[:4])
+            if not self._is_get_request:
                 self.transport.write(_UPGRADE_REQUIRED_RESPONSE)
                 # Closing with an unread body could reset the connection before the client reads the response.
                 if self.transport.can_write_eof():
                     self.transport.write_eof()
                 else:
                     self.transport.close()
-        if self._is_get:
+        if self._is_get_request:
             super().data_received(data)
 
 
@@ -129,7 +131,7 @@ def _build_connection_options(config: WebSocketConfig) -> dict[str, Any]:
     }
 
 
-def _build_extensions(config: WebSocketConfig) -> list[ServerPerMessageDeflateFactory] | None:
+def _build_compression_extensions(config: WebSocketConfig) -> list[ServerPerMessageDeflateFactory] | None:
     # Use windows of 4 KiB, because the default of 32 KiB would be most of a subscriber's memory.
     settings = {"memLevel": 5}
     factory = ServerPerMessageDeflateFactory(
@@ -176,44 +178,44 @@ class WebSocketGate:
         self._quotas = quotas
         self._scheduler = scheduler
         self._limits = limits
-        self._authority = authority
-        self._renew_s = renew_s
+        self._token_authority = authority
+        self._token_renewal_grace_s = renew_s
         self._subscribe_path = paths.subscribe
         self._connections = connections or SubscriberConnections()
 
-    async def handle(self, connection: ServerConnection) -> None:
+    async def serve_connection(self, connection: ServerConnection) -> None:
         """Serve one connection until it closes."""
         try:
             session = WebSocketSession(
                 self._scheduler,
                 self._limits,
-                self._authority,
+                self._token_authority,
                 self._quotas,
-                self._renew_s,
+                self._token_renewal_grace_s,
                 address=_get_client_address(connection),
-                path_error=self._check_path(connection),
+                path_error=self._describe_wrong_url_path(connection),
             )
         except BrokerError as error:
             await connection.close(1013, error.description)  # 1013: try again later
             return
-        log.info("subscriber %d opened from %s", session.subscriber, connection.remote_address)
+        log.info("subscriber %d opened from %s", session.subscriber_id, connection.remote_address)
         tasks = {asyncio.create_task(self._send_queued_messages(session, connection))}
-        if self._authentication_timeout_s and not isinstance(self._authority, OpenAuthority):
+        if self._authentication_timeout_s and not isinstance(self._token_authority, AllowAllAuthority):
             tasks.add(asyncio.create_task(self._close_if_unauthenticated(session, connection)))
 
         def disconnect() -> None:
             tasks.add(
                 asyncio.create_task(
-                    _close_or_abort(connection, CLOSE_BY_ADMINISTRATOR, "an administrator ended it")
+                    _close_or_abort(connection, CLOSE_CODE_BY_ADMINISTRATOR, "an administrator ended it")
                 )
             )
 
         registry_entry = SubscriberConnection(
-            session.subscriber,
+            session.subscriber_id,
             "websocket",
             _get_client_address(connection),
             session.send_queue,
-            lambda: session.client,
+            lambda: session.client_id,
             disconnect,
         )
         self._connections.add(registry_entry)
@@ -224,8 +226,8 @@ class WebSocketGate:
                     await connection.send(_PONG_MESSAGE)
                     await asyncio.sleep(0)  # a burst of pings must not hold up other connections
                     continue
-                receive_task = asyncio.create_task(session.receive(message))
-                await self._wait_before_next_message(receive_task, connection)
+                receive_task = asyncio.create_task(session.handle_client_message(message))
+                await self._wait_until_message_handled(receive_task, connection)
                 if receive_task.done():
                     receive_task.result()
                 else:
@@ -234,16 +236,16 @@ class WebSocketGate:
         except ConnectionClosed:
             pass
         except Exception:
-            log.exception("failed to handle a message of subscriber %d", session.subscriber)
+            log.exception("failed to handle a message of subscriber %d", session.subscriber_id)
             raise  # the library closes with 1011
         finally:
-            self._connections.remove(session.subscriber)
+            self._connections.remove(session.subscriber_id)
             session.close(lost=not _was_closed_normally(connection))
             for task in tuple(tasks):
                 task.cancel()
-            log.info("subscriber %d closed with %s", session.subscriber, connection.close_code)
+            log.info("subscriber %d closed with %s", session.subscriber_id, connection.close_code)
 
-    async def _wait_before_next_message(
+    async def _wait_until_message_handled(
         self, receive_task: asyncio.Task[None], connection: ServerConnection
     ) -> None:
         """Wait until a message is handled, so that messages are handled in order, but not for long.
@@ -251,11 +253,15 @@ class WebSocketGate:
         A slow subscribe must not block later messages or the close frame. If it is slow because the scheduler's
         queue is crowded, however, keep waiting, because the next message would only fill the queue further.
         """
-        await asyncio.wait((receive_task,), timeout=_MAX_IN_ORDER_WAIT_S)
-        while not receive_task.done() and self._scheduler.is_half_full and connection.state is State.OPEN:
-            await asyncio.wait((receive_task,), timeout=_MAX_IN_ORDER_WAIT_S)
+        await asyncio.wait((receive_task,), timeout=_MAX_PREVIOUS_MESSAGE_WAIT_S)
+        while (
+            not receive_task.done()
+            and self._scheduler.is_write_queue_half_full
+            and connection.state is State.OPEN
+        ):
+            await asyncio.wait((receive_task,), timeout=_MAX_PREVIOUS_MESSAGE_WAIT_S)
 
-    def _check_path(self, connection: ServerConnection) -> str | None:
+    def _describe_wrong_url_path(self, connection: ServerConnection) -> str | None:
         """Return an error description if the client connected to a path other than the subscribe path."""
         path = connection.request.path.partition("?")[0] if connection.request else ""
         if path.removeprefix("/secure").rstrip("/") == self._subscribe_path:
@@ -267,24 +273,24 @@ class WebSocketGate:
     ) -> None:
         await asyncio.sleep(self._authentication_timeout_s)
         if not session.is_authenticated:
-            await connection.close(CLOSE_UNAUTHENTICATED, "no token was sent (security.stranger_s)")
+            await connection.close(CLOSE_CODE_UNAUTHENTICATED, "no token was sent (security.stranger_s)")
 
     async def _send_queued_messages(self, session: WebSocketSession, connection: ServerConnection) -> None:
-        socket = _WebSocketWriter(connection, session.subscriber)
+        socket = _WebSocketWriter(connection, session.subscriber_id)
         try:
-            await session.send_queue.run(socket.send, socket)
+            await session.send_queue.run_send_loop(socket.send, socket)
         except ConnectionClosed:
             pass
         except SlowSubscriber as error:
-            log.warning("subscriber %d is slow and is closed: %s", session.subscriber, error)
+            log.warning("subscriber %d is slow and is closed: %s", session.subscriber_id, error)
             await _close_or_abort(
-                connection, CLOSE_SLOW_SUBSCRIBER, "the notifications were not read fast enough"
+                connection, CLOSE_CODE_SLOW_SUBSCRIBER, "the notifications were not read fast enough"
             )
-        except ResumedElsewhere:
-            log.info("subscriber %d resumed on another connection", session.subscriber)
+        except ResumedOnAnotherConnection:
+            log.info("subscriber %d resumed on another connection", session.subscriber_id)
             connection.transport.abort()
         except Exception:
-            log.exception("failed to send to subscriber %d", session.subscriber)
+            log.exception("failed to send to subscriber %d", session.subscriber_id)
             connection.transport.abort()  # the client must notice that it missed a message
 
 
@@ -294,11 +300,11 @@ class _WebSocketWriter:
     `ServerConnection.send` is a coroutine, so a send queue could not use it to flush without waiting.
     """
 
-    __slots__ = ("_connection", "_subscriber")
+    __slots__ = ("_connection", "_subscriber_id")
 
     def __init__(self, connection: ServerConnection, subscriber: SubscriberId) -> None:
         self._connection = connection
-        self._subscriber = subscriber
+        self._subscriber_id = subscriber
 
     @property
     def is_writable(self) -> bool:
@@ -309,7 +315,7 @@ class _WebSocketWriter:
         """Write the messages as text frames, without waiting."""
         if log.isEnabledFor(logging.DEBUG):
             for _, text in batch:
-                log.debug("> %d %.75s", self._subscriber, text.decode())
+                log.debug("> %d %.75s", self._subscriber_id, text.decode())
         protocol = self._connection.protocol
         for _, text in batch:
             protocol.send_text(text)

@@ -24,13 +24,13 @@ from triplewire.broker.model import Failure, SubscribeRequest, SubscriberId, Uns
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authority, authenticate
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.logs import FAILURE
+from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 from triplewire.broker.wire.subscribe import (
     ClientMessage,
-    MessageError,
-    RenewedMessage,
-    RenewMessage,
+    InvalidClientMessageError,
+    RenewTokenMessage,
     SubscribeMessage,
+    TokenRenewedMessage,
     UnsubscribeMessage,
     decode_client_message,
 )
@@ -74,27 +74,31 @@ class WebSocketSession:
         """
         self._scheduler = scheduler
         self._limits = limits
-        self._authority = authority
-        self._path_error = path_error
+        self._token_authority = authority
+        self._wrong_url_path_message = path_error
         self._unsubscriber = BackgroundUnsubscriber(scheduler)
         self._quota_usage = ConnectionQuotaUsage(quotas, address)
         self.is_authenticated = False  # whether the client has sent a valid token
-        self.client = ""  # the client ID in the most recent token
-        self.send_queue, self._leases = create_send_queue(authority, limits, renew_s, self._unsubscriber.add)
-        if self._leases is not None:
-            self._leases.on_subscription_end = self._quota_usage.release_subscription
+        self.client_id = ""  # the client ID in the most recent token
+        self.send_queue, self._token_expiry_guard = create_send_queue(
+            authority, limits, renew_s, self._unsubscriber.queue_unsubscribes
+        )
+        if self._token_expiry_guard is not None:
+            self._token_expiry_guard.on_subscription_end = self._quota_usage.release_subscription
         try:
-            self.subscriber = self._unsubscriber.subscriber = scheduler.add_subscriber(
-                self._leases or self.send_queue
+            self.subscriber_id = self._unsubscriber.subscriber_id = scheduler.add_subscriber(
+                self._token_expiry_guard or self.send_queue
             )
         except BrokerError:
             self._quota_usage.close()
             raise
 
-    async def receive(self, message: str | bytes) -> None:
+    async def handle_client_message(self, message: str | bytes) -> None:
         """Handle one message from the client. If it fails, queue an error message for the client."""
-        if self._path_error is not None:
-            self._send_error("wrong_path", 404, self._path_error, _extract_alias(message))
+        if self._wrong_url_path_message is not None:
+            self._send_error(
+                "wrong_path", 404, self._wrong_url_path_message, _extract_subscription_alias(message)
+            )
             return
         if isinstance(message, bytes):
             self._send_error(
@@ -103,10 +107,10 @@ class WebSocketSession:
             return
         try:
             request = decode_client_message(message)
-        except MessageError as error:
+        except InvalidClientMessageError as error:
             self._send_error(error.code, 400, str(error), error.alias)
             return
-        log.debug("< %d %s", self.subscriber, _format_for_log(request))
+        log.debug("< %d %s", self.subscriber_id, _format_request_for_log(request))
         try:
             await self._execute_request(request, len(message))
         except BrokerError as error:
@@ -116,61 +120,69 @@ class WebSocketSession:
 
     def close(self, *, lost: bool = False) -> None:
         """End the session and its subscriptions. If the connection was `lost`, the client may still resume them."""
-        self._scheduler.remove_subscriber(self.subscriber, lost=lost)
+        self._scheduler.remove_subscriber(self.subscriber_id, lost=lost)
         self._unsubscriber.close()
         self._quota_usage.close()
-        if self._leases is not None:
-            self._leases.close()
+        if self._token_expiry_guard is not None:
+            self._token_expiry_guard.close()
         self.send_queue.finish()
 
     async def _execute_request(self, request: ClientMessage, size: int) -> None:
-        access = await authenticate(self._authority, request.authorization)
+        access = await authenticate(self._token_authority, request.authorization)
         self.is_authenticated = True
-        self.client = access.client
-        self._quota_usage.count_message(access.client, size)
+        self.client_id = access.client_id
+        self._quota_usage.count_message(access.client_id, size)
         access.require_scope(Scope.SUBSCRIBE)
         match request:
             case SubscribeMessage():
                 await self._subscribe(request, access)
             case UnsubscribeMessage():
                 await self._unsubscribe(request, access)
-            case RenewMessage():
-                self.send_queue.put_notice(RenewedMessage(_seconds_until_expiry(access), request.alias))
-                if self._leases is not None:
-                    self._leases.renew(access, is_explicit=True)
+            case RenewTokenMessage():
+                self.send_queue.put_status_message(
+                    TokenRenewedMessage(_seconds_until_token_expiry(access), request.alias)
+                )
+                if self._token_expiry_guard is not None:
+                    self._token_expiry_guard.renew_client_token(access, is_explicit=True)
 
     async def _subscribe(self, request: SubscribeMessage, access: Access) -> None:
-        if self._leases is not None:
-            self._leases.end_replaced_subscription(access, request.alias, request.query)
-            self._leases.renew(access)
-            self._leases.expect_subscription(access, request.alias, request.query)
-        resumable = request.resumable and self._limits.resume_s > 0
+        if self._token_expiry_guard is not None:
+            self._token_expiry_guard.end_expired_duplicate_subscription(access, request.alias, request.query)
+            self._token_expiry_guard.renew_client_token(access)
+            self._token_expiry_guard.record_subscribe_request(access, request.alias, request.query)
+        resumable = request.is_resumable and self._limits.resume_s > 0
         query = (
             request.query
-            if access.rights.read is None
-            else replace(request.query, readable_graphs=access.rights.read)
+            if access.rights.readable_graphs is None
+            else replace(request.query, readable_graphs=access.rights.readable_graphs)
         )
         subscribe = SubscribeRequest(
-            query, self.subscriber, request.alias, resumable, request.resume, access.client
+            query, self.subscriber_id, request.alias, resumable, request.resume_point, access.client_id
         )
-        self._quota_usage.acquire_subscription(access.client)
+        self._quota_usage.acquire_subscription(access.client_id)
         try:
             await self._scheduler.submit(subscribe)
         except BrokerError:
-            self._quota_usage.release_subscription(access.client)
+            self._quota_usage.release_subscription(access.client_id)
             raise
 
     async def _unsubscribe(self, request: UnsubscribeMessage, access: Access) -> None:
-        if self._leases is not None:
-            self._leases.renew(access)
-            self._leases.check_owner(request.spuid, access)
-        await self._scheduler.submit(UnsubscribeRequest(request.spuid, self.subscriber))
-        if self._leases is None:  # otherwise the leases release the quota when the subscription ends
-            self._quota_usage.release_subscription(access.client)
+        if self._token_expiry_guard is not None:
+            self._token_expiry_guard.renew_client_token(access)
+            self._token_expiry_guard.check_subscription_owner(request.spuid, access)
+        await self._scheduler.submit(UnsubscribeRequest(request.spuid, self.subscriber_id))
+        if (
+            self._token_expiry_guard is None
+        ):  # otherwise the leases release the quota when the subscription ends
+            self._quota_usage.release_subscription(access.client_id)
 
     def _send_error(self, code: str, status: int, description: str, alias: str | None) -> None:
         log.info(
-            "request of subscriber %d failed: %s: %.200s", self.subscriber, code, description, extra=FAILURE
+            "request of subscriber %d failed: %s: %.200s",
+            self.subscriber_id,
+            code,
+            description,
+            extra=FAILED_REQUEST_LOG_EXTRA,
         )
         metrics.count_error_response("websocket", status)
         self.send_queue.put(Failure(code, status, description, alias))
@@ -181,54 +193,56 @@ class BackgroundUnsubscriber:
 
     def __init__(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
-        self._spuids: deque[str] = deque()
+        self._queued_subscription_ids: deque[str] = deque()
         self._task: asyncio.Task[None] | None = None
-        self.subscriber: SubscriberId = 0
+        self.subscriber_id: SubscriberId = 0
 
-    def add(self, spuids: Iterable[str]) -> None:
+    def queue_unsubscribes(self, spuids: Iterable[str]) -> None:
         """Queue the subscriptions with these IDs for unsubscribing."""
-        self._spuids.extend(spuids)
-        if self._spuids and (self._task is None or self._task.done()):
+        self._queued_subscription_ids.extend(spuids)
+        if self._queued_subscription_ids and (self._task is None or self._task.done()):
             self._task = asyncio.create_task(self._unsubscribe_queued())
 
     def close(self) -> None:
         """Stop unsubscribing, because closing the connection ends all its subscriptions."""
-        self._spuids.clear()
+        self._queued_subscription_ids.clear()
         if self._task is not None:
             self._task.cancel()
 
     async def _unsubscribe_queued(self) -> None:
-        while self._spuids:
+        while self._queued_subscription_ids:
             try:
-                await self._scheduler.submit(UnsubscribeRequest(self._spuids[0], self.subscriber))
+                await self._scheduler.submit(
+                    UnsubscribeRequest(self._queued_subscription_ids[0], self.subscriber_id)
+                )
             except ShuttingDown:
                 return
             except Overloaded:
                 await asyncio.sleep(_UNSUBSCRIBE_RETRY_DELAY_S)
                 continue
             except BrokerError as error:  # the core has already ended the subscription
-                log.debug("= %d %s", self.subscriber, error.description)
-            self._spuids.popleft()
+                log.debug("= %d %s", self.subscriber_id, error.description)
+            self._queued_subscription_ids.popleft()
 
 
-def _format_for_log(request: ClientMessage) -> str:
+def _format_request_for_log(request: ClientMessage) -> str:
     """Describe a client's message for the log, without its token."""
     match request:
         case SubscribeMessage():
             return f"subscribe {request.alias!r:.40} {request.query.sparql[:_MAX_LOGGED_QUERY_CHARS]!r}"
         case UnsubscribeMessage():
             return f"unsubscribe {request.spuid!r:.75}"
-        case RenewMessage():
+        case RenewTokenMessage():
             return "renew"
 
 
-def _seconds_until_expiry(access: Access) -> int | None:
+def _seconds_until_token_expiry(access: Access) -> int | None:
     return None if access.expires_at == math.inf else max(0, int(access.expires_at - time.time()))
 
 
-def _extract_alias(message: str | bytes) -> str | None:
+def _extract_subscription_alias(message: str | bytes) -> str | None:
     """Return the alias in a message, by which the client matches an error to its request."""
     try:
         return decode_client_message(message).alias if isinstance(message, str) else None
-    except MessageError as error:
+    except InvalidClientMessageError as error:
         return error.alias

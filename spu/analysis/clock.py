@@ -18,14 +18,14 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from triplewire.broker.namespaces import XSD
-from triplewire.broker.sparql.parser import Parsed, Rewriter
+from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter
 from triplewire.broker.sparql.tree import (
     MIRRORED_OPERATORS,
+    BinaryOperationChain,
     Bind,
-    Call,
     Expression,
     Filter,
-    Operation,
+    FunctionCall,
     Select,
     Term,
     TermKind,
@@ -34,13 +34,13 @@ from triplewire.broker.sparql.tree import (
     walk,
 )
 
-_COMPARISONS = frozenset({"=", "!=", "<", ">", "<=", ">="})
+_COMPARISON_OPERATORS = frozenset({"=", "!=", "<", ">", "<=", ">="})
 # Functions whose result is one of the values that they are given.
-_SELECTING_FUNCTIONS = frozenset({"MAX", "MIN", "SAMPLE", f"<{XSD}dateTime>"})
+_VALUE_PRESERVING_FUNCTIONS = frozenset({"MAX", "MIN", "SAMPLE", f"<{XSD}dateTime>"})
 # Functions of NOW() whose result never changes.
-_ZONE_FUNCTIONS = frozenset({"TZ", "TIMEZONE"})
+_TIME_ZONE_FUNCTIONS = frozenset({"TZ", "TIMEZONE"})
 # Functions of a time, and the period during which each keeps its value.
-_PERIOD_OF_FUNCTION = {
+_CALENDAR_UNIT_BY_FUNCTION = {
     "MINUTES": "minute",
     "HOURS": "hour",
     "DAY": "day",
@@ -49,82 +49,88 @@ _PERIOD_OF_FUNCTION = {
     "YEAR": "year",
 }
 # The period during which a prefix of a timestamp's string keeps its value, by the prefix's length.
-_PERIOD_OF_LENGTH = {"4": "year", "7": "month", "10": "day", "13": "hour", "16": "minute"}
-_DURATION = re.compile(r"(-)?P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d{1,9})0*)?S)?)?", re.ASCII)
-_DURATION_SUFFIXES = frozenset({f"^^<{XSD}duration>", f"^^<{XSD}dayTimeDuration>"})
+_CALENDAR_UNIT_BY_PREFIX_LENGTH = {"4": "year", "7": "month", "10": "day", "13": "hour", "16": "minute"}
+_XSD_DURATION_PATTERN = re.compile(
+    r"(-)?P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d{1,9})0*)?S)?)?", re.ASCII
+)
+_DURATION_DATATYPE_SUFFIXES = frozenset({f"^^<{XSD}duration>", f"^^<{XSD}dayTimeDuration>"})
 
 
 class TimeThreshold(NamedTuple):
-    """A comparison with NOW() that flips `offset_ns` nanoseconds after the timestamp in `variable`."""
+    """A comparison with NOW() that flips `offset_from_timestamp_ns` nanoseconds after the timestamp in `timestamp_variable`."""
 
-    variable: str
-    offset_ns: int
+    timestamp_variable: str
+    offset_from_timestamp_ns: int
 
 
 class CalendarPeriod(NamedTuple):
-    """A calendar unit (minute, hour, day, month or year) that a query reads from NOW() plus `offset_ns` nanoseconds."""
+    """A calendar unit (minute, hour, day, month or year) that a query reads from NOW() plus `offset_from_now_ns` nanoseconds."""
 
     unit: str
-    offset_ns: int
+    offset_from_now_ns: int
 
 
 @dataclass(frozen=True, slots=True)
-class ClockUsage:
-    """All uses of NOW() in a query. The usage is predictable if it consists only of `thresholds` and `periods`."""
+class NowFunctionUsage:
+    """All uses of NOW() in a query. The usage is predictable if it consists only of `time_thresholds` and `calendar_periods`."""
 
-    thresholds: frozenset[TimeThreshold] = frozenset()
-    periods: frozenset[CalendarPeriod] = frozenset()
-    is_predictable: bool = True
+    time_thresholds: frozenset[TimeThreshold] = frozenset()
+    calendar_periods: frozenset[CalendarPeriod] = frozenset()
+    has_predictable_change_times: bool = True
 
 
 class NowComparison(NamedTuple):
-    """The condition `?variable operator NOW() - offset_ns`. `text` is the query's own condition in normal spelling."""
+    """The condition `?variable operator NOW() - offset_ns`. `sparql_text` is the query's own condition in normal spelling."""
 
     variable: str
     operator: str
-    offset_ns: int
-    text: str
+    offset_before_now_ns: int
+    sparql_text: str
 
 
-class _TimeSum(NamedTuple):
-    """The value `now_factor` * NOW() + `variable_factor` * `variable` + `offset_ns` nanoseconds."""
+class _LinearTimeExpression(NamedTuple):
+    """The value `now_coefficient` * NOW() + `variable_coefficient` * `variable` + `offset_ns` nanoseconds."""
 
-    now_factor: int = 0
-    variable_factor: int = 0
+    now_coefficient: int = 0
+    variable_coefficient: int = 0
     variable: str = ""
     offset_ns: int = 0
 
-    def plus(self, other: _TimeSum, sign: int) -> _TimeSum | None:
+    def add_or_subtract(self, other: _LinearTimeExpression, sign: int) -> _LinearTimeExpression | None:
         """Add or subtract another sum. Return None if both have a variable."""
         if self.variable and other.variable:
             return None
-        return _TimeSum(
-            self.now_factor + sign * other.now_factor,
-            self.variable_factor + sign * other.variable_factor,
+        return _LinearTimeExpression(
+            self.now_coefficient + sign * other.now_coefficient,
+            self.variable_coefficient + sign * other.variable_coefficient,
             self.variable or other.variable,
             self.offset_ns + sign * other.offset_ns,
         )
 
     @property
-    def crosses_zero(self) -> bool:
+    def crosses_zero_once(self) -> bool:
         """Whether the sum is zero at exactly one time for each value of the variable."""
-        return abs(self.now_factor) == 1 and self.variable_factor == -self.now_factor
+        return abs(self.now_coefficient) == 1 and self.variable_coefficient == -self.now_coefficient
 
 
-def find_clock_usage(parsed: Parsed[Select]) -> ClockUsage | None:
+def find_now_usage(parsed: ParsedSparql[Select]) -> NowFunctionUsage | None:
     """Find how a query uses NOW(). Return None if it does not."""
-    if not any(isinstance(node, Call) and node.name == "NOW" for node in walk(parsed.root)):
+    if not any(isinstance(node, FunctionCall) and node.name == "NOW" for node in walk(parsed.syntax_tree)):
         return None
-    return _ClockUsageFinder(parsed).find_usage()
+    return _NowUsageFinder(parsed).find_usage()
 
 
-def find_now_comparisons(parsed: Parsed[Select]) -> tuple[NowComparison, ...] | None:
+def find_now_comparisons(parsed: ParsedSparql[Select]) -> tuple[NowComparison, ...] | None:
     """List the conditions of all FILTERs, if each compares a variable with NOW(). Otherwise return None."""
     conditions = []
-    for node in walk(parsed.root):
+    for node in walk(parsed.syntax_tree):
         for condition in node.expression.conjuncts() if isinstance(node, Filter) else ():
-            difference = _subtract_operands(condition, {})
-            if difference is None or not difference.crosses_zero or not isinstance(condition, Operation):
+            difference = _subtract_comparison_sides(condition, {})
+            if (
+                difference is None
+                or not difference.crosses_zero_once
+                or not isinstance(condition, BinaryOperationChain)
+            ):
                 return None
             (operator,) = condition.operators
             if operator not in MIRRORED_OPERATORS:
@@ -132,118 +138,141 @@ def find_now_comparisons(parsed: Parsed[Select]) -> tuple[NowComparison, ...] | 
             conditions.append(
                 NowComparison(
                     difference.variable,
-                    operator if difference.variable_factor > 0 else MIRRORED_OPERATORS[operator],
-                    -difference.now_factor * difference.offset_ns,
-                    Rewriter(parsed).spelling(condition.start, condition.end),
+                    operator if difference.variable_coefficient > 0 else MIRRORED_OPERATORS[operator],
+                    -difference.now_coefficient * difference.offset_ns,
+                    SparqlTextRewriter(parsed).text_between(condition.start_offset, condition.end_offset),
                 )
             )
     return tuple(conditions)
 
 
-class _ClockUsageFinder:
+class _NowUsageFinder:
     """Classifier of every use of NOW() in a query, and of the variables that BIND derives from NOW()."""
 
-    def __init__(self, parsed: Parsed[Select]) -> None:
-        self._parsed = parsed
-        self._aliases: dict[str, _TimeSum] = {}
-        self._thresholds: set[TimeThreshold] = set()
-        self._periods: set[CalendarPeriod] = set()
+    def __init__(self, parsed: ParsedSparql[Select]) -> None:
+        self._parsed_query = parsed
+        self._variables_derived_from_now: dict[str, _LinearTimeExpression] = {}
+        self._time_thresholds: set[TimeThreshold] = set()
+        self._calendar_periods: set[CalendarPeriod] = set()
 
-    def find_usage(self) -> ClockUsage:
-        nodes = list(walk(self._parsed.root))
+    def find_usage(self) -> NowFunctionUsage:
+        nodes = list(walk(self._parsed_query.syntax_tree))
         expressions: list[Expression] = []
         for node in nodes:
             if isinstance(node, Select):
-                expressions += node.expressions
-            elif isinstance(node, Filter) or (isinstance(node, Bind) and not self._define_alias(node)):
+                expressions += node.expressions_outside_where
+            elif isinstance(node, Filter) or (isinstance(node, Bind) and not self._record_bind_of_now(node)):
                 expressions.append(node.expression)
-        uses_are_known = [self._classify(expression) for expression in expressions]
-        is_predictable = all(uses_are_known) and not self._alias_escapes(nodes)
-        return ClockUsage(frozenset(self._thresholds), frozenset(self._periods), is_predictable)
-
-    def _define_alias(self, bind: Bind) -> bool:
-        value = _to_time_sum(bind.expression, self._aliases)
-        if value is None or not value.now_factor or bind.variable in self._aliases:
-            return False
-        self._aliases[bind.variable] = value
-        return True
-
-    def _alias_escapes(self, nodes: list[TreeNode]) -> bool:
-        """Check whether an alias occurs outside expressions, as a column or in a pattern, or could be in `SELECT *`."""
-        if not self._aliases:
-            return False
-        in_expressions = Counter(node.name for node in nodes if isinstance(node, Variable))
-        in_text = Counter(token.text[1:] for token in self._parsed.variables)
-        return any(isinstance(node, Select) and node.star_span for node in nodes) or any(
-            in_text[name] != in_expressions[name] + 1 for name in self._aliases
+        uses_are_known = [self._record_expression_change_times(expression) for expression in expressions]
+        is_predictable = all(uses_are_known) and not self._is_alias_used_outside_expressions(nodes)
+        return NowFunctionUsage(
+            frozenset(self._time_thresholds), frozenset(self._calendar_periods), is_predictable
         )
 
-    def _classify(self, expression: Expression) -> bool:
+    def _record_bind_of_now(self, bind: Bind) -> bool:
+        value = _to_linear_time_expression(bind.expression, self._variables_derived_from_now)
+        if value is None or not value.now_coefficient or bind.variable in self._variables_derived_from_now:
+            return False
+        self._variables_derived_from_now[bind.variable] = value
+        return True
+
+    def _is_alias_used_outside_expressions(self, nodes: list[TreeNode]) -> bool:
+        """Check whether a variable that BIND derives from NOW() is used as a column or in a pattern.
+
+        `SELECT *` counts as such a use.
+        """
+        if not self._variables_derived_from_now:
+            return False
+        in_expressions = Counter(node.name for node in nodes if isinstance(node, Variable))
+        in_text = Counter(token.text[1:] for token in self._parsed_query.variable_tokens)
+        return any(isinstance(node, Select) and node.star_text_span for node in nodes) or any(
+            in_text[name] != in_expressions[name] + 1 for name in self._variables_derived_from_now
+        )
+
+    def _record_expression_change_times(self, expression: Expression) -> bool:
         """Record when the value of an expression changes with time. Return False if that is not known."""
-        if (difference := _subtract_operands(expression, self._aliases)) is not None:
-            if difference.crosses_zero:
-                self._thresholds.add(
-                    TimeThreshold(difference.variable, -difference.now_factor * difference.offset_ns)
+        if (
+            difference := _subtract_comparison_sides(expression, self._variables_derived_from_now)
+        ) is not None:
+            if difference.crosses_zero_once:
+                self._time_thresholds.add(
+                    TimeThreshold(difference.variable, -difference.now_coefficient * difference.offset_ns)
                 )
-            return difference.crosses_zero or not difference.now_factor
-        part, time = _date_part(expression)
-        value = None if time is None else _to_time_sum(time, self._aliases)
-        if value is not None and value.now_factor == 1 and not value.variable:
+            return difference.crosses_zero_once or not difference.now_coefficient
+        part, time = _match_date_part_function(expression)
+        value = None if time is None else _to_linear_time_expression(time, self._variables_derived_from_now)
+        if value is not None and value.now_coefficient == 1 and not value.variable:
             if part is not None:
-                self._periods.add(CalendarPeriod(part, value.offset_ns))
+                self._calendar_periods.add(CalendarPeriod(part, value.offset_ns))
             return True
         match expression:
-            case Call("NOW"):
+            case FunctionCall("NOW"):
                 return False
             case Variable(name):
-                return name not in self._aliases
-        children_are_known = [self._classify(child) for child in expression.children]
+                return name not in self._variables_derived_from_now
+        children_are_known = [self._record_expression_change_times(child) for child in expression.children]
         return all(children_are_known)
 
 
-def _date_part(expression: Expression) -> tuple[str | None, Expression | None]:
+def _match_date_part_function(expression: Expression) -> tuple[str | None, Expression | None]:
     """Recognize a function of a time that keeps its value for a period, and return the period and the time.
 
     The period is None for a function of the zone. Both are None for any other expression.
     """
     match expression:
-        case Call(name, [time]) if name in _PERIOD_OF_FUNCTION or name in _ZONE_FUNCTIONS:
-            return _PERIOD_OF_FUNCTION.get(name), time
-        case Call("STRBEFORE", [Call("STR", [time]), Term(separator)]) if separator.text.strip("\"'") == "T":
-            return "day", time
-        case Call("SUBSTR", [Call("STR", [time]), Term(first), Term(length)]) if (
-            first.text == "1" and length.text in _PERIOD_OF_LENGTH
+        case FunctionCall(name, [time]) if name in _CALENDAR_UNIT_BY_FUNCTION or name in _TIME_ZONE_FUNCTIONS:
+            return _CALENDAR_UNIT_BY_FUNCTION.get(name), time
+        case FunctionCall("STRBEFORE", [FunctionCall("STR", [time]), Term(separator)]) if (
+            separator.text.strip("\"'") == "T"
         ):
-            return _PERIOD_OF_LENGTH[length.text], time
+            return "day", time
+        case FunctionCall("SUBSTR", [FunctionCall("STR", [time]), Term(first), Term(length)]) if (
+            first.text == "1" and length.text in _CALENDAR_UNIT_BY_PREFIX_LENGTH
+        ):
+            return _CALENDAR_UNIT_BY_PREFIX_LENGTH[length.text], time
     return None, None
 
 
-def _subtract_operands(expression: Expression, aliases: dict[str, _TimeSum]) -> _TimeSum | None:
+def _subtract_comparison_sides(
+    expression: Expression, aliases: dict[str, _LinearTimeExpression]
+) -> _LinearTimeExpression | None:
     """Return the left side of a comparison minus its right side, if both are sums."""
     match expression:
-        case Operation([operator], [left, right]) if operator in _COMPARISONS:
-            left_sum, right_sum = _to_time_sum(left, aliases), _to_time_sum(right, aliases)
-            return None if left_sum is None or right_sum is None else left_sum.plus(right_sum, -1)
+        case BinaryOperationChain([operator], [left, right]) if operator in _COMPARISON_OPERATORS:
+            left_sum, right_sum = (
+                _to_linear_time_expression(left, aliases),
+                _to_linear_time_expression(right, aliases),
+            )
+            return None if left_sum is None or right_sum is None else left_sum.add_or_subtract(right_sum, -1)
     return None
 
 
-def _to_time_sum(expression: Expression, aliases: dict[str, _TimeSum]) -> _TimeSum | None:
+def _to_linear_time_expression(
+    expression: Expression, aliases: dict[str, _LinearTimeExpression]
+) -> _LinearTimeExpression | None:
     match expression:
         case Variable(name):
-            return aliases.get(name, _TimeSum(variable_factor=1, variable=name))
-        case Call("NOW"):
-            return _TimeSum(now_factor=1)
-        case Call(name, [argument]) if name in _SELECTING_FUNCTIONS:
-            return _to_time_sum(argument, aliases)
-        case Term(constant) if constant.kind is TermKind.STRING and constant.suffix in _DURATION_SUFFIXES:
-            length = parse_duration_ns(constant.text.removesuffix(constant.suffix).strip("\"'"))
-            return None if length is None else _TimeSum(offset_ns=length)
-        case Operation(operators, [first, *rest]) if operators[0] in {"+", "-"}:
-            total = _to_time_sum(first, aliases)
+            return aliases.get(name, _LinearTimeExpression(variable_coefficient=1, variable=name))
+        case FunctionCall("NOW"):
+            return _LinearTimeExpression(now_coefficient=1)
+        case FunctionCall(name, [argument]) if name in _VALUE_PRESERVING_FUNCTIONS:
+            return _to_linear_time_expression(argument, aliases)
+        case Term(constant) if (
+            constant.kind is TermKind.STRING
+            and constant.language_or_datatype_suffix in _DURATION_DATATYPE_SUFFIXES
+        ):
+            length = parse_duration_ns(
+                constant.text.removesuffix(constant.language_or_datatype_suffix).strip("\"'")
+            )
+            return None if length is None else _LinearTimeExpression(offset_ns=length)
+        case BinaryOperationChain(operators, [first, *rest]) if operators[0] in {"+", "-"}:
+            total = _to_linear_time_expression(first, aliases)
             for operator, operand in zip(operators, rest, strict=True):
-                term = _to_time_sum(operand, aliases)
+                term = _to_linear_time_expression(operand, aliases)
                 total = (
-                    None if total is None or term is None else total.plus(term, 1 if operator == "+" else -1)
+                    None
+                    if total is None or term is None
+                    else total.add_or_subtract(term, 1 if operator == "+" else -1)
                 )
             return total
     return None
@@ -251,7 +280,7 @@ def _to_time_sum(expression: Expression, aliases: dict[str, _TimeSum]) -> _TimeS
 
 def parse_duration_ns(text: str) -> int | None:
     """Return the length of a duration. Return None if it has months or years, or is finer than a nanosecond."""
-    match = _DURATION.fullmatch(text)
+    match = _XSD_DURATION_PATTERN.fullmatch(text)
     if match is None or text[-1] in "PT":
         return None
     sign, days, hours, minutes, seconds, fraction = match.groups(default="0")

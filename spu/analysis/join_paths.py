@@ -23,64 +23,79 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import NamedTuple
 
-from triplewire.broker.sparql.tree import Alternative, Closure, Constant, Inverse, Link, Negated, Path
+from triplewire.broker.sparql.tree import (
+    AlternativePath,
+    Constant,
+    InversePath,
+    NegatedPropertySet,
+    PredicatePath,
+    PropertyPath,
+    RepeatedPath,
+)
 
 # Pairs of a predicate (None for any) and whether it is followed from object to subject.
 DirectedPredicates = tuple[tuple[Constant | None, bool], ...]
 
 # A subject usually has one object for a predicate, but an object often has many subjects.
-_FORWARD_COST, _BACKWARD_COST, _REPETITION_COST = 1, 3, 3
+_SUBJECT_TO_OBJECT_COST, _OBJECT_TO_SUBJECT_COST, _REPEATED_PATH_COST = 1, 3, 3
 
 
 @dataclass(frozen=True, slots=True)
 class GraphContext:
     """The active graph of a pattern: the default graph, one named graph, or each named graph.
 
-    `variable` is the variable of `GRAPH ?g`, if it is the same variable outside the clause.
+    `graph_variable` is the variable of `GRAPH ?g`, if it is the same variable outside the clause.
     """
 
     kind: str = "default"  # default | one | each
-    name: Constant | None = None
-    variable: str | None = None
+    graph_name: Constant | None = None
+    graph_variable: str | None = None
 
 
 class JoinEdge(NamedTuple):
     """A pattern or path that connects two variables. A repeated edge can be followed any number of times."""
 
-    source: str
-    target: str
+    source_variable: str
+    target_variable: str
     predicates: DirectedPredicates
-    is_repeated: bool
-    context: GraphContext
+    is_repeated_path: bool
+    graph_context: GraphContext
 
     def reverse(self) -> JoinEdge:
         """Return the same edge in the opposite direction."""
         predicates = tuple((predicate, not backwards) for predicate, backwards in self.predicates)
-        return self._replace(source=self.target, target=self.source, predicates=predicates)
+        return self._replace(
+            source_variable=self.target_variable, target_variable=self.source_variable, predicates=predicates
+        )
 
     @property
-    def cost(self) -> int:
+    def traversal_cost(self) -> int:
         """An estimate of how many terms following the edge yields."""
-        step_cost = max(_BACKWARD_COST if backwards else _FORWARD_COST for _, backwards in self.predicates)
-        return step_cost + _REPETITION_COST if self.is_repeated else step_cost
+        step_cost = max(
+            _OBJECT_TO_SUBJECT_COST if backwards else _SUBJECT_TO_OBJECT_COST
+            for _, backwards in self.predicates
+        )
+        return step_cost + _REPEATED_PATH_COST if self.is_repeated_path else step_cost
 
 
 class JoinScope(NamedTuple):
     """A group around a pattern: the variables that reach it from inside (None for all), and its join edges."""
 
     exported_variables: Collection[str] | None
-    edges: Sequence[JoinEdge]
+    join_edges: Sequence[JoinEdge]
 
 
 class JoinPath(NamedTuple):
     """A chain of join edges from a variable of a triple pattern to a key."""
 
-    start: str
+    start_variable: str
     edges: tuple[JoinEdge, ...]
-    key: str
+    key_variable: str
 
 
-def path_to_edges(source: object, path: Path, target: object, context: GraphContext) -> list[JoinEdge]:
+def property_path_to_join_edges(
+    source: object, path: PropertyPath, target: object, context: GraphContext
+) -> list[JoinEdge]:
     """Return the join edge for a property path, or no edge if an end is not a variable or the path is too complex."""
     steps = _path_predicates(path)
     if not isinstance(source, str) or not isinstance(target, str) or steps is None:
@@ -88,20 +103,20 @@ def path_to_edges(source: object, path: Path, target: object, context: GraphCont
     return [JoinEdge(source, target, *steps, context)]
 
 
-def _path_predicates(path: Path) -> tuple[DirectedPredicates, bool] | None:
+def _path_predicates(path: PropertyPath) -> tuple[DirectedPredicates, bool] | None:
     """Return the predicates that a path follows and whether it repeats, or None if one edge cannot express it."""
     match path:
-        case Link(predicate):
+        case PredicatePath(predicate):
             return ((None if isinstance(predicate, str) else predicate, False),), False
-        case Negated(forward, backward):
+        case NegatedPropertySet(forward, backward):
             return ((None, False),) * forward + ((None, True),) * backward, False
-        case Inverse(inner):
+        case InversePath(inner):
             steps = _path_predicates(inner)
             return steps and (tuple((item, not backwards) for item, backwards in steps[0]), steps[1])
-        case Closure(inner):
+        case RepeatedPath(inner):
             steps = _path_predicates(inner)
             return steps and (steps[0], True)
-        case Alternative(paths):
+        case AlternativePath(paths):
             parts = [_path_predicates(item) for item in paths]
             if all(part is not None and not part[1] for part in parts):
                 return tuple(item for part in parts if part is not None for item in part[0]), False
@@ -128,19 +143,26 @@ def find_join_path(
                 heappush(queue, (cost, next(tiebreaker), level + 1, name, path))
         elif name in key_costs:
             heappush(
-                queue, (cost + key_costs[name], next(tiebreaker), len(scopes), name, path._replace(key=name))
+                queue,
+                (
+                    cost + key_costs[name],
+                    next(tiebreaker),
+                    len(scopes),
+                    name,
+                    path._replace(key_variable=name),
+                ),
             )
-        for edge in scopes[level].edges:
+        for edge in scopes[level].join_edges:
             for directed_edge in (edge, edge.reverse()):
-                if directed_edge.source == name:
+                if directed_edge.source_variable == name:
                     extended_path = path._replace(edges=(*path.edges, directed_edge))
                     heappush(
                         queue,
                         (
-                            cost + directed_edge.cost,
+                            cost + directed_edge.traversal_cost,
                             next(tiebreaker),
                             level,
-                            directed_edge.target,
+                            directed_edge.target_variable,
                             extended_path,
                         ),
                     )

@@ -12,10 +12,10 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, QueryS
 from triplewire.broker.model import GraphName, Term
 
 # None matches any term without binding it. It represents blank nodes and the inner nodes of a path.
-OccurrenceTerm: TypeAlias = "Term | Variable | None"
-_SIMPLE_IRI = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:[^\\]*>")
-_SIMPLE_STRING = re.compile(r'"[^"\\]*"')
-_EMPTY_STORE = Store()
+TriplePatternTerm: TypeAlias = "Term | Variable | None"
+_UNESCAPED_IRI_PATTERN = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:[^\\]*>")
+_UNESCAPED_STRING_PATTERN = re.compile(r'"[^"\\]*"')
+_TERM_PARSING_STORE = Store()
 _PLACEHOLDER_IRI = NamedNode("urn:x-triplewire:any")
 
 
@@ -28,93 +28,100 @@ class GraphSet:
     """The graphs in which a pattern is matched.
 
     Attributes:
-        named: The named graphs, or None for all of them.
-        includes_default: Whether the unnamed default graph is included.
-        variable: The variable of `GRAPH ?g`, if it is the same variable outside the clause.
+        named_graphs: The named graphs, or None for all of them.
+        includes_default_graph: Whether the unnamed default graph is included.
+        graph_variable: The variable of `GRAPH ?g`, if it is the same variable outside the clause.
     """
 
-    named: frozenset[NamedNode] | None
-    includes_default: bool = False
-    variable: Variable | None = None
+    named_graphs: frozenset[NamedNode] | None
+    includes_default_graph: bool = False
+    graph_variable: Variable | None = None
 
     @property
     def is_single_graph(self) -> bool:
         """Whether the set is one fixed graph."""
-        if self.variable is not None or self.named is None:
+        if self.graph_variable is not None or self.named_graphs is None:
             return False
-        return len(self.named) + self.includes_default == 1
+        return len(self.named_graphs) + self.includes_default_graph == 1
 
     @property
     def single_graph(self) -> GraphName | None:
         """The graph if the set is one fixed graph, or else None."""
         if not self.is_single_graph:
             return None
-        return DefaultGraph() if self.includes_default else next(iter(self.named or ()))
+        return DefaultGraph() if self.includes_default_graph else next(iter(self.named_graphs or ()))
 
     @property
-    def is_per_named_graph(self) -> bool:
+    def matches_each_graph_separately(self) -> bool:
         """Whether the pattern is matched in each named graph separately, as in `GRAPH ?g`."""
-        return self.variable is not None and not self.includes_default
+        return self.graph_variable is not None and not self.includes_default_graph
 
     def __contains__(self, graph: NamedNode | BlankNode | DefaultGraph) -> bool:
         if isinstance(graph, DefaultGraph):
-            return self.includes_default
-        return self.named is None or graph in self.named
+            return self.includes_default_graph
+        return self.named_graphs is None or graph in self.named_graphs
 
 
-class LookupHop(NamedTuple):
+class GraphTraversalStep(NamedTuple):
     """One step of a key lookup, from a term to its neighbors in the data.
 
     Attributes:
         predicates: Pairs of a predicate (None for any) and whether to follow it backward, from object to subject.
-        is_repeated: Whether the step is taken any number of times, including zero.
+        is_repeated_path: Whether the step is taken any number of times, including zero.
         graph: The graph to search, or None for any.
     """
 
     predicates: tuple[tuple[NamedNode | None, bool], ...]
-    is_repeated: bool
+    is_repeated_path: bool
     graph: GraphName | None
 
 
-class KeyLookup(NamedTuple):
+class KeyVariableLookup(NamedTuple):
     """The hops that lead from one term of a changed quad (position 0 is the subject) to the values of a key variable."""
 
-    start_position: int
-    hops: tuple[LookupHop, ...]
-    key: Variable
+    start_position_in_quad: int
+    traversal_steps: tuple[GraphTraversalStep, ...]
+    key_variable: Variable
 
 
 @dataclass(frozen=True, slots=True)
-class PatternOccurrence:
-    """A triple pattern at one position in a query, with the keys by which the rows that it changes can be found.
+class AnalyzedTriplePattern:
+    """A triple pattern of a query, with the key variables that identify the rows a matching quad can change.
 
-    Every row that a matching quad changes agrees with the quad on `keys`, and with one of the terms that
-    `key_lookup` reaches.
+    Every row that a matching quad changes agrees with the quad on `key_variables`, and with one of the terms that
+    `key_variable_lookup` reaches.
     If the pattern has neither, any row can change.
     """
 
-    subject: OccurrenceTerm
-    predicate: OccurrenceTerm
-    object: OccurrenceTerm
+    subject: TriplePatternTerm
+    predicate: TriplePatternTerm
+    object: TriplePatternTerm
     graphs: GraphSet
-    keys: tuple[Variable, ...] = ()
+    key_variables: tuple[Variable, ...] = ()
     # The pattern is inside a path with `*`, `+` or `?`, or represents the nodes that a zero-length path matches.
-    is_in_closure: bool = False
+    is_in_repeated_path: bool = False
     depends_on_graph_existence: bool = (
         False  # creating or dropping even an empty graph can change the results
     )
     has_blank_subject: bool = False  # only blank subjects match; DESCRIBE follows those
-    key_lookup: KeyLookup | None = None
+    key_variable_lookup: KeyVariableLookup | None = None
 
     @property
-    def all_keys(self) -> tuple[Variable, ...]:
-        """The pattern's own keys and its looked-up key. If there are none, a matching quad requires full evaluation."""
-        return self.keys if self.key_lookup is None else (*self.keys, self.key_lookup.key)
+    def all_key_variables(self) -> tuple[Variable, ...]:
+        """The variables whose values identify the rows that a matching quad can change, including by lookup.
+
+        If there are none, a matching quad requires full evaluation.
+        """
+        return (
+            self.key_variables
+            if self.key_variable_lookup is None
+            else (*self.key_variables, self.key_variable_lookup.key_variable)
+        )
 
     @property
     def matches_every_quad(self) -> bool:
         """Whether every quad of the pattern's graphs matches and can change any row."""
-        return not self.all_keys and self.subject is self.predicate is self.object is None
+        return not self.all_key_variables and self.subject is self.predicate is self.object is None
 
     def match_quad(self, quad: Quad) -> dict[Variable, Term] | None:
         """Return the values that a quad gives the pattern's variables, or None if the quad does not match."""
@@ -130,19 +137,19 @@ class PatternOccurrence:
                     return None
             elif pattern_term is not None and pattern_term != term:
                 return None
-        if self.graphs.variable is not None:
-            bindings[self.graphs.variable] = quad.graph_name  # type: ignore[assignment]  # `GRAPH ?g` never matches the default graph
+        if self.graphs.graph_variable is not None:
+            bindings[self.graphs.graph_variable] = quad.graph_name  # type: ignore[assignment]  # `GRAPH ?g` never matches the default graph
         return bindings
 
-    def depends_on_graph(self, graph: NamedNode) -> bool:
+    def depends_on_existence_of(self, graph: NamedNode) -> bool:
         """Check whether creating or dropping this graph, even without quads, can change the results."""
         return self.depends_on_graph_existence and graph in self.graphs
 
-    def match_graph(self, graph: NamedNode) -> dict[Variable, Term] | None:
+    def match_created_or_dropped_graph(self, graph: NamedNode) -> dict[Variable, Term] | None:
         """Return the bindings for a graph that is created or dropped, or None if that cannot change the results."""
-        if not self.depends_on_graph(graph):
+        if not self.depends_on_existence_of(graph):
             return None
-        return {} if self.graphs.variable is None else {self.graphs.variable: graph}
+        return {} if self.graphs.graph_variable is None else {self.graphs.graph_variable: graph}
 
 
 def parse_canonical_term(text: str, base_iri: str | None) -> Term:
@@ -151,9 +158,9 @@ def parse_canonical_term(text: str, base_iri: str | None) -> Term:
     Raises:
         UnsupportedQuery: The text is not a term.
     """
-    if _SIMPLE_IRI.fullmatch(text):
+    if _UNESCAPED_IRI_PATTERN.fullmatch(text):
         return NamedNode(text[1:-1])
-    if _SIMPLE_STRING.fullmatch(text):
+    if _UNESCAPED_STRING_PATTERN.fullmatch(text):
         return Literal(text[1:-1])
     return _canonicalize_in_store(text, base_iri)
 
@@ -161,7 +168,7 @@ def parse_canonical_term(text: str, base_iri: str | None) -> Term:
 @lru_cache(maxsize=4096)
 def _canonicalize_in_store(text: str, base_iri: str | None) -> Term:
     try:
-        solutions = _EMPTY_STORE.query(f"SELECT ({text} AS ?term) {{}}", base_iri=base_iri)
+        solutions = _TERM_PARSING_STORE.query(f"SELECT ({text} AS ?term) {{}}", base_iri=base_iri)
     except (SyntaxError, ValueError, RuntimeError) as error:
         raise UnsupportedQuery(f"{text!r:.80} is not a term") from error
     assert isinstance(solutions, QuerySolutions), "the query is a SELECT"

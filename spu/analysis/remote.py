@@ -10,13 +10,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from triplewire.broker.model import Query, QueryForm
-from triplewire.broker.sparql.tree import Call, TreeNode, walk
+from triplewire.broker.sparql.tree import FunctionCall, TreeNode, walk
 
 from .analysis import QueryAnalysis, analyze_query
 from .reasons import FullEvaluationReason
 
 
-def analyze_remote(
+def analyze_query_for_remote_store(
     query: Query,
     base_iri: str | None = None,
     prefixes: Mapping[str, str] | None = None,
@@ -25,13 +25,13 @@ def analyze_remote(
 ) -> QueryAnalysis:
     """Analyze a query for a remote store with any SPARQL engine, without ever raising."""
     analysis = analyze_query(query, base_iri, prefixes, union_default_graph=not separate_graphs)
-    if analysis.depends_on_everything:
+    if analysis.is_affected_by_every_write:
         return analysis
     reasons = tuple(_find_engine_specific_features(analysis))
     return (
         replace(
             analysis,
-            volatility_reasons=reasons,
+            nondeterminism_reasons=reasons,
             full_evaluation_reasons=(*analysis.full_evaluation_reasons, *reasons),
         )
         if reasons
@@ -43,13 +43,15 @@ def _find_engine_specific_features(analysis: QueryAnalysis) -> list[FullEvaluati
     reasons = []
     if analysis.form is QueryForm.DESCRIBE:
         reasons.append(FullEvaluationReason.REMOTE_DESCRIBE)
-    if analysis.features:
+    if analysis.syntax_extensions:
         reasons.append(FullEvaluationReason.REMOTE_TRIPLE_TERMS)
     # In the tree of the shape, the IRI of a cast is a placeholder. Only the query's own tree tells a cast from an extension.
-    if _calls_extension(analysis.walk_shape()) and _calls_extension(walk(analysis.parse().root)):
+    if _calls_extension_function(analysis.walk_syntax_tree()) and _calls_extension_function(
+        walk(analysis.parse().syntax_tree)
+    ):
         reasons.append(FullEvaluationReason.REMOTE_EXTENSION_FUNCTION)
     return reasons
 
 
-def _calls_extension(nodes: Iterable[TreeNode]) -> bool:
-    return any(isinstance(node, Call) and node.is_extension for node in nodes)
+def _calls_extension_function(nodes: Iterable[TreeNode]) -> bool:
+    return any(isinstance(node, FunctionCall) and node.is_extension_function for node in nodes)

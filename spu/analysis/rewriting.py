@@ -1,7 +1,7 @@
 """Text edits that derive other queries from a query: with additional columns, or with constants turned into parameters.
 
 An edit is `(start, end, replacement)` in the parsed text. Edits are applied once per shape and give a
-`SlottedText`, so each query of that shape only has to fill in its constants.
+`QueryTextTemplate`, so each query of that shape only has to fill in its constants.
 """
 
 from __future__ import annotations
@@ -13,46 +13,50 @@ from typing import NamedTuple
 from triplewire.broker.sparql.tree import (
     MIRRORED_OPERATORS,
     RDF_TYPE,
-    Call,
+    BinaryOperationChain,
     Column,
     Constant,
     Expression,
     Filter,
-    Group,
-    InGraph,
-    Link,
-    Operation,
-    Path,
+    FunctionCall,
+    GroupGraphPattern,
+    NamedGraphPattern,
+    PredicatePath,
+    PropertyPath,
     Select,
     Term,
     TermKind,
     Triple,
-    Triples,
-    Union,
+    TriplesBlock,
+    UnionPattern,
     Variable,
-    is_sequence,
-    variables_of,
+    is_predicate_chain,
+    variables_of_triple,
 )
 
 TextEdit = tuple[int, int, str]
 
 _DUMMY_COLUMN = " (1 AS ?something)"
-_SIMPLE_AGGREGATES = frozenset({"COUNT", "SUM", "AVG", "MIN", "MAX"})
-_PARAMETER_TERM_KINDS = frozenset({TermKind.IRI, TermKind.STRING, TermKind.NUMBER})
+_INCREMENTAL_AGGREGATE_FUNCTIONS = frozenset({"COUNT", "SUM", "AVG", "MIN", "MAX"})
+_PARAMETERIZABLE_TERM_KINDS = frozenset({TermKind.IRI, TermKind.STRING, TermKind.NUMBER})
 
 
 @dataclass(frozen=True, slots=True)
-class SlottedText:
+class QueryTextTemplate:
     """A query text as a sequence of strings and slots. A slot is the index of the constant that belongs there."""
 
-    parts: tuple[str | int, ...]
+    texts_and_constant_indexes: tuple[str | int, ...]
 
-    def fill(self, constants: Sequence[str]) -> str:
+    def fill_in_constants(self, constants: Sequence[str]) -> str:
         """Return the text with these constants in its slots."""
-        return "".join([part if isinstance(part, str) else constants[part] for part in self.parts])
+        return "".join(
+            [part if isinstance(part, str) else constants[part] for part in self.texts_and_constant_indexes]
+        )
 
 
-def apply_edits(text: str, slots: Iterable[tuple[int, int, int]], edits: Iterable[TextEdit]) -> SlottedText:
+def apply_text_edits(
+    text: str, slots: Iterable[tuple[int, int, int]], edits: Iterable[TextEdit]
+) -> QueryTextTemplate:
     """Apply edits to a text whose constants are at `slots`, each `(start, end, index)`. Slots inside an edit disappear."""
     sorted_edits = sorted(edits)
     parts: list[str | int] = []
@@ -65,7 +69,7 @@ def apply_edits(text: str, slots: Iterable[tuple[int, int, int]], edits: Iterabl
         parts += (text[offset:start], replacement)
         offset = end
     parts.append(text[offset:])
-    return SlottedText(tuple(part for part in parts if part != ""))
+    return QueryTextTemplate(tuple(part for part in parts if part != ""))
 
 
 def result_columns(select: Select, visible: Iterable[str]) -> tuple[str, ...]:
@@ -75,7 +79,7 @@ def result_columns(select: Select, visible: Iterable[str]) -> tuple[str, ...]:
             return ("boolean",)
         case "CONSTRUCT" | "DESCRIBE":
             return ("subject", "predicate", "object")
-    if select.star_span is not None:
+    if select.star_text_span is not None:
         return tuple(visible)
     return tuple(item.variable for item in select.columns)
 
@@ -94,23 +98,25 @@ def edits_to_add_columns(
     if select.has_limit_or_offset or select.form == "DESCRIBE":
         return []
     new_text = "".join(f" ?{name}" for name in new_columns)
-    edits: list[TextEdit] = [(item.start, item.end, " ") for item in dropped_items]
-    if select.order_span is not None:
-        edits.append((*select.order_span, " "))
+    edits: list[TextEdit] = [(item.start_offset, item.end_offset, " ") for item in dropped_items]
+    if select.order_by_text_span is not None:
+        edits.append((*select.order_by_text_span, " "))
     implicit_text = "".join(f" ?{name}" for name in implicit_columns)
     if select.form == "ASK":
-        edits.append((*select.head_span, f" SELECT{new_text or _DUMMY_COLUMN} "))
+        edits.append((*select.form_keyword_and_template_span, f" SELECT{new_text or _DUMMY_COLUMN} "))
     elif select.form == "CONSTRUCT":
         edits.append(
             (
-                *select.head_span,
+                *select.form_keyword_and_template_span,
                 f" SELECT{implicit_text}{new_text}{'' if implicit_text or new_text else _DUMMY_COLUMN} ",
             )
         )
-    elif select.star_span is not None:
-        edits.append((*select.star_span, f"{implicit_text}{new_text} " if implicit_text or new_text else "*"))
+    elif select.star_text_span is not None:
+        edits.append(
+            (*select.star_text_span, f"{implicit_text}{new_text} " if implicit_text or new_text else "*")
+        )
     else:
-        end = select.columns[-1].end
+        end = select.columns[-1].end_offset
         edits.append((end, end, f"{new_text} "))
     return edits
 
@@ -118,7 +124,7 @@ def edits_to_add_columns(
 class AggregateColumn(NamedTuple):
     """A result column that applies an aggregate function, named in upper case, to a variable or to `*`."""
 
-    column: str
+    column_name: str
     function: str
     argument: str
 
@@ -128,22 +134,24 @@ def find_simple_aggregates(select: Select) -> tuple[AggregateColumn, ...] | None
 
     Return None if the query has anything else, such as DISTINCT, HAVING, LIMIT or an expression.
     """
-    if select.distinct or select.having or select.has_limit_or_offset or select.star_span is not None:
+    if select.distinct or select.having or select.has_limit_or_offset or select.star_text_span is not None:
         return None
     aggregate_columns = []
     for item in select.columns:
         match item.expression:
-            case None if item.variable in select.group_keys:
+            case None if item.variable in select.group_by_variables:
                 pass
-            case Call("COUNT", [], distinct=False):
+            case FunctionCall("COUNT", [], distinct=False):
                 aggregate_columns.append(AggregateColumn(item.variable, "COUNT", "*"))
-            case Call(function, [Variable(name)], distinct=False) if function in _SIMPLE_AGGREGATES:
+            case FunctionCall(function, [Variable(name)], distinct=False) if (
+                function in _INCREMENTAL_AGGREGATE_FUNCTIONS
+            ):
                 aggregate_columns.append(AggregateColumn(item.variable, function, name))
             case _:
                 return None
     return (
         tuple(aggregate_columns)
-        if aggregate_columns and len(select.group_keys) == len(select.group_by)
+        if aggregate_columns and len(select.group_by_variables) == len(select.group_by)
         else None
     )
 
@@ -156,12 +164,12 @@ def find_parameterizable_constants(select: Select) -> list[Constant]:
     """
     constants: dict[int, Constant] = {}
     for (subject, path, object_), _ in _mandatory_triples(select.where):
-        if is_sequence(path):
+        if is_predicate_chain(path):
             ends = (subject,) if _is_rdf_type(path) else (subject, object_)
             constants |= {
-                end.start: end
+                end.start_offset: end
                 for end in ends
-                if isinstance(end, Constant) and end.kind in _PARAMETER_TERM_KINDS
+                if isinstance(end, Constant) and end.kind in _PARAMETERIZABLE_TERM_KINDS
             }
     return [constants[start] for start in sorted(constants) if start >= 0]
 
@@ -179,9 +187,13 @@ def find_numeric_comparisons(expression: Expression) -> list[NumericComparison]:
     comparisons = []
     for condition in expression.conjuncts():
         match condition:
-            case Operation([operator], [Variable(name), Term(number)]) if operator in MIRRORED_OPERATORS:
+            case BinaryOperationChain([operator], [Variable(name), Term(number)]) if (
+                operator in MIRRORED_OPERATORS
+            ):
                 comparisons.append(NumericComparison(name, operator, number))
-            case Operation([operator], [Term(number), Variable(name)]) if operator in MIRRORED_OPERATORS:
+            case BinaryOperationChain([operator], [Term(number), Variable(name)]) if (
+                operator in MIRRORED_OPERATORS
+            ):
                 comparisons.append(NumericComparison(name, MIRRORED_OPERATORS[operator], number))
             case _:
                 return []
@@ -204,22 +216,22 @@ def find_parameterizable_filters(select: Select, bound: Collection[str]) -> list
 
 
 def _mandatory_triples(
-    group: Group, graph_variables: frozenset[str] = frozenset()
+    group: GroupGraphPattern, graph_variables: frozenset[str] = frozenset()
 ) -> Iterator[tuple[Triple, frozenset[str]]]:
     """Yield the triples that every solution must match, each with the variables of its enclosing GRAPH clauses."""
     for element in group.elements:
         match element:
-            case Triples(items):
+            case TriplesBlock(items):
                 yield from ((triple, graph_variables) for triple in items)
-            case Union([inner]):
+            case UnionPattern([inner]):
                 yield from _mandatory_triples(inner, graph_variables)
-            case InGraph(name, inner):
+            case NamedGraphPattern(name, inner):
                 yield from _mandatory_triples(
                     inner, graph_variables | {name} if isinstance(name, str) else graph_variables
                 )
 
 
-def is_connected(where: Group, parameters_by_offset: Mapping[int, str]) -> bool:
+def are_required_triples_connected(where: GroupGraphPattern, parameters_by_offset: Mapping[int, str]) -> bool:
     """Check whether the mandatory triples are connected by variables, after constants are replaced by parameters.
 
     If they are not, the query template would be a Cartesian product.
@@ -241,16 +253,20 @@ def is_connected(where: Group, parameters_by_offset: Mapping[int, str]) -> bool:
 def _triple_variables(triple: Triple, parameters_by_offset: Mapping[int, str]) -> set[str]:
     subject, _, object_ = triple
     constants = [node for node in (subject, object_) if isinstance(node, Constant)]
-    return variables_of(triple) | {
-        parameters_by_offset[constant.start]
+    return variables_of_triple(triple) | {
+        parameters_by_offset[constant.start_offset]
         for constant in constants
-        if constant.start in parameters_by_offset
+        if constant.start_offset in parameters_by_offset
     }
 
 
-def _is_rdf_type(path: Path) -> bool:
+def _is_rdf_type(path: PropertyPath) -> bool:
     """Check whether a path is `a`. Classes stay constants, since nearly every subject has one and they select distinct queries."""
-    return isinstance(path, Link) and isinstance(path.predicate, Constant) and path.predicate.text == RDF_TYPE
+    return (
+        isinstance(path, PredicatePath)
+        and isinstance(path.predicate, Constant)
+        and path.predicate.text == RDF_TYPE
+    )
 
 
 def find_constant_columns(select: Select) -> list[Column]:

@@ -9,61 +9,63 @@ from functools import lru_cache
 from itertools import islice
 
 from triplewire.broker.errors import QueryTooComplex, SparqlSyntaxError
-from triplewire.broker.sparql.parser import parse_query, unused_names
+from triplewire.broker.sparql.parser import parse_query, unused_variable_names
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.shapes import Shape
+from triplewire.broker.sparql.shapes import SparqlTextShape
 from triplewire.broker.sparql.tree import (
     Constant,
-    Element,
-    Feature,
     Filter,
-    Group,
-    InGraph,
-    Node,
-    Path,
+    GroupElement,
+    GroupGraphPattern,
+    NamedGraphPattern,
+    PropertyPath,
     Select,
+    SubjectOrObject,
+    SyntaxExtension,
     Term,
-    Triples,
-    is_plain_triple,
+    TriplesBlock,
+    is_plain_triple_pattern,
 )
 
 from . import rewriting
-from .algebra import GroupAnalysis, PatternCollector, ShapePattern
+from .algebra import GroupPatternAnalysis, PlaceholderTriplePattern, TriplePatternCollector
 from .join_paths import GraphContext, JoinPath, find_join_path
 from .occurrence import UnsupportedQuery
-from .rewriting import AggregateColumn, NumericComparison, SlottedText
+from .rewriting import AggregateColumn, NumericComparison, QueryTextTemplate
 
 # A variable that only one pattern uses is a poor key: it may be a value that many rows share.
-_LEAF_VARIABLE_COST = 10
+_SINGLE_USE_VARIABLE_COST = 10
 
 
 @dataclass(frozen=True, slots=True)
-class ParameterizedShape:
-    """A shape rewritten as a query template: constants are parameters, and FILTERs with numeric comparisons are removed."""
+class ParameterizedQueryShape:
+    """A query text in which constants are replaced by variables, and numeric FILTERs are removed."""
 
-    text: SlottedText
+    text_template: QueryTextTemplate
     parameters: tuple[str, ...]
-    constants: tuple[Constant, ...]
-    comparisons: tuple[NumericComparison, ...]
-    columns: tuple[str | Constant, ...]  # the source of each original column: a template column or a constant
+    replaced_constants: tuple[Constant, ...]
+    numeric_comparisons: tuple[NumericComparison, ...]
+    column_sources: tuple[
+        str | Constant, ...
+    ]  # the source of each original column: a template column or a constant
 
 
 @dataclass(frozen=True, slots=True)
-class ShapeAnalysis:
-    """The syntax tree, patterns and keys of a query shape, with placeholders for its constants."""
+class QueryShapeAnalysis:
+    """The syntax tree, triple patterns and variables shared by all queries that differ only in constants."""
 
-    text: str
-    slots: tuple[tuple[int, int, int], ...]
+    query_text: str
+    constant_spans: tuple[tuple[int, int, int], ...]
     base_iri: str | None
-    features: frozenset[Feature]
+    syntax_extensions: frozenset[SyntaxExtension]
     variable_names: tuple[str, ...]  # all variables in the text
     construct_variables: tuple[str, ...] | None  # the variables of an explicit CONSTRUCT template
-    select: Select
-    root_group: GroupAnalysis
-    columns: tuple[str, ...]
-    visible_variables: tuple[str, ...]
-    key_candidates: frozenset[str]  # the variables that may be keys
-    certain_variables: frozenset[str]
+    syntax_tree: Select
+    where_clause_analysis: GroupPatternAnalysis
+    result_columns: tuple[str, ...]
+    in_scope_variables: tuple[str, ...]
+    substitutable_variables: frozenset[str]  # the variables that may be keys
+    always_bound_variables: frozenset[str]
     join_paths: tuple[JoinPath | None, ...]  # for each pattern, the path to a key that the pattern lacks
     graph_contexts: tuple[GraphContext, ...]  # the active graphs of the patterns and of the join paths
     parameterizable_constants: tuple[Constant, ...]
@@ -71,45 +73,55 @@ class ShapeAnalysis:
     @property
     def simple_aggregates(self) -> tuple[AggregateColumn, ...] | None:
         """The aggregate columns, if the shape selects only those and group keys, which include any parameters."""
-        return rewriting.find_simple_aggregates(self.select)
+        return rewriting.find_simple_aggregates(self.syntax_tree)
 
     @property
-    def basic_triples(self) -> list[tuple[Node, Path, Node]] | None:
+    def basic_graph_pattern_triples(
+        self,
+    ) -> list[tuple[SubjectOrObject, PropertyPath, SubjectOrObject]] | None:
         """The triples of the WHERE clause in order, if it has only plain triples and FILTERs in one graph or GRAPH clause."""
-        elements = _without_filters(self.select.where)
-        if len(elements) == 1 and isinstance(elements[0], InGraph):
-            elements = _without_filters(elements[0].group)
+        elements = _without_filters(self.syntax_tree.where)
+        if len(elements) == 1 and isinstance(elements[0], NamedGraphPattern):
+            elements = _without_filters(elements[0].group_pattern)
         triple_patterns = []
         for element in elements:
-            if not isinstance(element, Triples):
+            if not isinstance(element, TriplesBlock):
                 return None
-            triple_patterns += element.items
-        return triple_patterns if triple_patterns and all(map(is_plain_triple, triple_patterns)) else None
+            triple_patterns += element.triple_patterns
+        return (
+            triple_patterns
+            if triple_patterns and all(map(is_plain_triple_pattern, triple_patterns))
+            else None
+        )
 
-    def select_with_columns(self, names: tuple[str, ...]) -> SlottedText:
+    def select_with_columns(self, names: tuple[str, ...]) -> QueryTextTemplate:
         """Rewrite the shape as a SELECT that also has the columns `names`."""
         implicit_columns = (
-            self.visible_variables if self.construct_variables is None else self.construct_variables
+            self.in_scope_variables if self.construct_variables is None else self.construct_variables
         )
-        existing_columns = {"SELECT": self.columns, "CONSTRUCT": implicit_columns}.get(self.select.form, ())
+        existing_columns = {"SELECT": self.result_columns, "CONSTRUCT": implicit_columns}.get(
+            self.syntax_tree.form, ()
+        )
         new_columns = tuple(name for name in names if name not in existing_columns)
-        return rewriting.apply_edits(
-            self.text, self.slots, rewriting.edits_to_add_columns(self.select, new_columns, implicit_columns)
+        return rewriting.apply_text_edits(
+            self.query_text,
+            self.constant_spans,
+            rewriting.edits_to_add_columns(self.syntax_tree, new_columns, implicit_columns),
         )
 
-    def with_projection(self, columns: str, modifiers: str) -> SlottedText:
+    def with_projection(self, columns: str, modifiers: str) -> QueryTextTemplate:
         """Rewrite the shape with the same WHERE clause, but other columns and solution modifiers."""
-        select = self.select
-        end = select.star_span[1] if select.star_span is not None else select.columns[-1].end
+        select = self.syntax_tree
+        end = select.star_text_span[1] if select.star_text_span is not None else select.columns[-1].end_offset
         edits = [
-            (select.head_span[1], end, f" {columns} "),
-            (select.where_end, len(self.text), f" {modifiers} "),
+            (select.form_keyword_and_template_span[1], end, f" {columns} "),
+            (select.where_end_offset, len(self.query_text), f" {modifiers} "),
         ]
-        return rewriting.apply_edits(self.text, self.slots, edits)
+        return rewriting.apply_text_edits(self.query_text, self.constant_spans, edits)
 
 
 @lru_cache(maxsize=1024)
-def analyze_shape(shape: Shape, defaults: Prologue) -> ShapeAnalysis | str:
+def analyze_query_shape(shape: SparqlTextShape, defaults: Prologue) -> QueryShapeAnalysis | str:
     """Return the cached analysis of a shape, or a message that says why the shape is not understood."""
     try:
         return _build_shape_analysis(shape, defaults)
@@ -121,44 +133,46 @@ def analyze_shape(shape: Shape, defaults: Prologue) -> ShapeAnalysis | str:
         return "the query is nested too deeply"
 
 
-def _build_shape_analysis(shape: Shape, defaults: Prologue) -> ShapeAnalysis:
-    parsed = parse_query(shape.example(), defaults, shape.slots())
-    if parsed.features & {Feature.LATERAL, Feature.REIFIER}:
+def _build_shape_analysis(shape: SparqlTextShape, defaults: Prologue) -> QueryShapeAnalysis:
+    parsed = parse_query(shape.build_example_text(), defaults, shape.constant_indexes_by_offset())
+    if parsed.syntax_extensions & {SyntaxExtension.LATERAL, SyntaxExtension.REIFIER}:
         raise UnsupportedQuery(
-            "LATERAL" if Feature.LATERAL in parsed.features else "a reifier or an annotation"
+            "LATERAL" if SyntaxExtension.LATERAL in parsed.syntax_extensions else "a reifier or an annotation"
         )
-    select = parsed.root
-    root = PatternCollector().analyze_query(select)
+    select = parsed.syntax_tree
+    root = TriplePatternCollector().analyze_query(select)
     visible = tuple(
-        name for name in parsed.variable_names(select.head_span[1]) if name in root.visible_variables
+        name
+        for name in parsed.variable_names(select.form_keyword_and_template_span[1])
+        if name in root.in_scope_variables
     )
-    has_template = select.template is not None and not select.is_construct_where
+    has_template = select.construct_template is not None and not select.is_construct_where
     columns = rewriting.result_columns(select, visible)
-    key_candidates = _find_key_candidates(select, root, columns)
-    if root.has_unstable_sub_select:
-        key_candidates = _find_central_key(root.patterns, key_candidates)
-    certain = {name for name in root.certain_variables if not name.startswith("_:")}
+    key_candidates = _find_substitutable_variables(select, root, columns)
+    if root.has_order_sensitive_sub_select:
+        key_candidates = _find_cheapest_common_key_variable(root.triple_patterns, key_candidates)
+    certain = {name for name in root.always_bound_variables if not name.startswith("_:")}
     if select.form == "SELECT":
         certain &= set(columns)
     parameterizable = (
         ()
-        if root.full_evaluation_reasons or root.volatility_reasons or root.has_unstable_sub_select
+        if root.full_evaluation_reasons or root.nondeterminism_reasons or root.has_order_sensitive_sub_select
         else tuple(rewriting.find_parameterizable_constants(select))
     )
-    join_paths = tuple(_find_join_paths(root.patterns, key_candidates))
-    for pattern in root.patterns:
-        pattern.enclosing_scopes.clear()  # saves memory, as very many shapes can be cached
-    contexts = dict.fromkeys(pattern.context for pattern in root.patterns)
+    join_paths = tuple(_find_join_paths(root.triple_patterns, key_candidates))
+    for pattern in root.triple_patterns:
+        pattern.enclosing_join_scopes.clear()  # saves memory, as very many shapes can be cached
+    contexts = dict.fromkeys(pattern.graph_context for pattern in root.triple_patterns)
     contexts.update(
-        dict.fromkeys(edge.context for path in join_paths if path is not None for edge in path.edges)
+        dict.fromkeys(edge.graph_context for path in join_paths if path is not None for edge in path.edges)
     )
-    return ShapeAnalysis(
+    return QueryShapeAnalysis(
         parsed.text,
         tuple(shape.constant_spans()),
         parsed.prologue.base_iri,
-        frozenset(parsed.features),
+        frozenset(parsed.syntax_extensions),
         tuple(parsed.variable_names()),
-        tuple(parsed.variable_names(*select.head_span)) if has_template else None,
+        tuple(parsed.variable_names(*select.form_keyword_and_template_span)) if has_template else None,
         select,
         root,
         columns,
@@ -172,36 +186,39 @@ def _build_shape_analysis(shape: Shape, defaults: Prologue) -> ShapeAnalysis:
 
 
 @lru_cache(maxsize=1024)
-def parameterize_shape(
-    shape: Shape, defaults: Prologue, first_equal_indexes: tuple[int, ...]
-) -> ParameterizedShape | None:
+def parameterize_query_shape(
+    shape: SparqlTextShape, defaults: Prologue, first_equal_indexes: tuple[int, ...]
+) -> ParameterizedQueryShape | None:
     """Rewrite a shape as a query template, or return None if that is impossible.
 
     `first_equal_indexes` gives, for each parameterizable constant, the index of the first constant equal to
     it. Equal constants become one parameter, because two would form a Cartesian product.
     """
-    shape_analysis = analyze_shape(shape, defaults)
-    assert isinstance(shape_analysis, ShapeAnalysis), "the caller has analyzed the shape"
-    select, root = shape_analysis.select, shape_analysis.root_group
-    if select.form not in {"SELECT", "ASK"} or root.full_evaluation_reasons or root.volatility_reasons:
+    shape_analysis = analyze_query_shape(shape, defaults)
+    assert isinstance(shape_analysis, QueryShapeAnalysis), "the caller has analyzed the shape"
+    select, root = shape_analysis.syntax_tree, shape_analysis.where_clause_analysis
+    if select.form not in {"SELECT", "ASK"} or root.full_evaluation_reasons or root.nondeterminism_reasons:
         return None
     constants = shape_analysis.parameterizable_constants
     filters = rewriting.find_parameterizable_filters(
-        select, shape_analysis.certain_variables if select.distinct else root.certain_variables
+        select, shape_analysis.always_bound_variables if select.distinct else root.always_bound_variables
     )
-    if not (constants or filters) or any(pattern.is_in_closure for pattern in root.patterns):
+    if not (constants or filters) or any(pattern.is_in_repeated_path for pattern in root.triple_patterns):
         return None
     distinct_indexes = list(dict.fromkeys(first_equal_indexes))
-    parameters = tuple(islice(unused_names("param", shape_analysis.variable_names), len(distinct_indexes)))
+    parameters = tuple(
+        islice(unused_variable_names("param", shape_analysis.variable_names), len(distinct_indexes))
+    )
     parameters_by_offset = {
-        constants[index].start: parameters[distinct_indexes.index(first)]
+        constants[index].start_offset: parameters[distinct_indexes.index(first)]
         for index, first in enumerate(first_equal_indexes)
     }
-    if not rewriting.is_connected(select.where, parameters_by_offset):
+    if not rewriting.are_required_triples_connected(select.where, parameters_by_offset):
         return None
     constant_columns = rewriting.find_constant_columns(select) if select.form == "SELECT" else []
     edits = [
-        (constant.start, constant.end, f" ?{parameters_by_offset[constant.start]} ") for constant in constants
+        (constant.start_offset, constant.end_offset, f" ?{parameters_by_offset[constant.start_offset]} ")
+        for constant in constants
     ]
     comparisons = [
         comparison
@@ -209,23 +226,26 @@ def parameterize_shape(
         for comparison in rewriting.find_numeric_comparisons(filter_.expression)
     ]
     compared_variables = tuple(dict.fromkeys(comparison.variable for comparison in comparisons))
-    edits += [(filter_.start, filter_.end, " . " if filter_.after_triples else " ") for filter_ in filters]
-    original_columns = shape_analysis.columns if select.form == "SELECT" else ()
+    edits += [
+        (filter_.start_offset, filter_.end_offset, " . " if filter_.follows_triples_without_dot else " ")
+        for filter_ in filters
+    ]
+    original_columns = shape_analysis.result_columns if select.form == "SELECT" else ()
     extra_columns = tuple(name for name in compared_variables if name not in original_columns)
     edits += rewriting.edits_to_add_columns(
-        select, (*parameters, *extra_columns), shape_analysis.visible_variables, constant_columns
+        select, (*parameters, *extra_columns), shape_analysis.in_scope_variables, constant_columns
     )
     if select.has_group_by:
         parameter_text = "".join(f" ?{name}" for name in parameters)
-        edits.append((select.group_end, select.group_end, f"{parameter_text} "))
+        edits.append((select.group_by_end_offset, select.group_by_end_offset, f"{parameter_text} "))
     constants_by_column = {
         item.variable: item.expression.constant
         for item in constant_columns
         if isinstance(item.expression, Term)
     }
     columns = tuple(constants_by_column.get(name) or name for name in original_columns)
-    return ParameterizedShape(
-        rewriting.apply_edits(shape_analysis.text, shape_analysis.slots, edits),
+    return ParameterizedQueryShape(
+        rewriting.apply_text_edits(shape_analysis.query_text, shape_analysis.constant_spans, edits),
         parameters,
         tuple(constants[first] for first in distinct_indexes),
         tuple(comparisons),
@@ -233,51 +253,63 @@ def parameterize_shape(
     )
 
 
-def _find_central_key(patterns: Sequence[ShapePattern], key_candidates: set[str]) -> set[str]:
-    """Return a set with the key that all patterns reach most cheaply, or an empty set if no key is reachable from all."""
+def _find_cheapest_common_key_variable(
+    patterns: Sequence[PlaceholderTriplePattern], key_candidates: set[str]
+) -> set[str]:
+    """Find the key variable that all triple patterns can reach through the cheapest joins.
+
+    Return a set with that variable, or an empty set if no key is reachable from all patterns.
+    """
     costs = {}
     for name in sorted(key_candidates):
         paths = [
-            find_join_path(filter(None, pattern.variable_names), pattern.enclosing_scopes, {name: 0})
+            find_join_path(filter(None, pattern.variable_names), pattern.enclosing_join_scopes, {name: 0})
             for pattern in patterns
         ]
         existing_paths = [path for path in paths if path is not None]
         if len(existing_paths) == len(patterns):
-            costs[name] = sum(edge.cost for path in existing_paths for edge in path.edges)
+            costs[name] = sum(edge.traversal_cost for path in existing_paths for edge in path.edges)
     return {min(costs, key=costs.__getitem__)} if costs else set()
 
 
-def _find_join_paths(patterns: Sequence[ShapePattern], key_candidates: set[str]) -> Iterator[JoinPath | None]:
+def _find_join_paths(
+    patterns: Sequence[PlaceholderTriplePattern], key_candidates: set[str]
+) -> Iterator[JoinPath | None]:
     """Yield for each pattern a join path to a key, or None if the pattern has a key that other patterns use too.
 
     A key that no other pattern uses is not enough, because many rows may share its value.
     """
     use_counts = Counter(end for pattern in patterns for end in pattern.variable_names)
     for pattern in patterns:
-        own_keys = pattern.keys & key_candidates
+        own_keys = pattern.key_variables & key_candidates
         other_variables = {end for end in pattern.variable_names if end is not None} - own_keys
         if own_keys and (not other_variables or any(use_counts[name] > 1 for name in own_keys)):
             yield None
         else:
             key_costs = {
-                name: 0 if use_counts[name] > 1 else _LEAF_VARIABLE_COST for name in key_candidates - own_keys
+                name: 0 if use_counts[name] > 1 else _SINGLE_USE_VARIABLE_COST
+                for name in key_candidates - own_keys
             }
-            yield find_join_path(sorted(other_variables), pattern.enclosing_scopes, key_costs)
+            yield find_join_path(sorted(other_variables), pattern.enclosing_join_scopes, key_costs)
 
 
-def _without_filters(group: Group) -> list[Element]:
+def _without_filters(group: GroupGraphPattern) -> list[GroupElement]:
     return [element for element in group.elements if not isinstance(element, Filter)]
 
 
-def _find_key_candidates(select: Select, root: GroupAnalysis, columns: tuple[str, ...]) -> set[str]:
+def _find_substitutable_variables(
+    select: Select, root: GroupPatternAnalysis, columns: tuple[str, ...]
+) -> set[str]:
     """Return the variables that can be substituted in the store to select the rows that can change."""
     if select.form == "DESCRIBE":
         return set()
     candidates = {
-        name for name in root.certain_variables - root.unsafe_variables if not name.startswith("_:")
+        name
+        for name in root.always_bound_variables - root.unsubstitutable_variables
+        if not name.startswith("_:")
     }
     if select.form == "SELECT" and select.distinct:
         return candidates & set(columns)
     if select.has_group_by:
-        return candidates & set(select.group_keys)
+        return candidates & set(select.group_by_variables)
     return candidates

@@ -11,31 +11,31 @@ from pyoxigraph import Variable
 from triplewire.broker.model import Term
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.tree import (
-    Alternative,
+    AlternativePath,
     Bind,
-    Call,
-    Closure,
     Expression,
     Filter,
-    Group,
-    InGraph,
-    Inverse,
+    FunctionCall,
+    GroupGraphPattern,
+    InversePath,
     Minus,
-    Optional,
-    Path,
+    NamedGraphPattern,
+    OptionalPattern,
+    PropertyPath,
+    RepeatedPath,
     Select,
-    Sequence,
+    SequencePath,
     Service,
     SubSelect,
-    Triples,
+    TriplesBlock,
     TripleTerm,
-    Union,
+    UnionPattern,
     Values,
 )
 
-from .clock import CalendarPeriod, ClockUsage, TimeThreshold
-from .occurrence import PatternOccurrence
-from .shape_analysis import ShapeAnalysis
+from .clock import CalendarPeriod, NowFunctionUsage, TimeThreshold
+from .occurrence import AnalyzedTriplePattern
+from .shape_analysis import QueryShapeAnalysis
 
 
 class VariableProvenance:
@@ -45,8 +45,10 @@ class VariableProvenance:
     """
 
     def __init__(self, select: Select) -> None:
-        self._copied_from: dict[str, set[str]] = {}  # the variables from which each variable gets its values
-        self._untraceable_variables: set[str] = set()
+        self._source_variables_by_variable: dict[
+            str, set[str]
+        ] = {}  # the variables from which each variable gets its values
+        self._variables_of_unknown_origin: set[str] = set()
         self._visit_select(select)
 
     def trace_origins(self, name: str) -> frozenset[str] | None:
@@ -55,72 +57,72 @@ class VariableProvenance:
         pending = {name}
         while pending:
             variable = pending.pop()
-            if variable in self._untraceable_variables:
+            if variable in self._variables_of_unknown_origin:
                 return None
             origins.add(variable)
-            pending |= self._copied_from.get(variable, set()) - origins
+            pending |= self._source_variables_by_variable.get(variable, set()) - origins
         return frozenset(origins)
 
     def _visit_select(self, select: Select) -> None:
         self._visit_group(select.where)
-        for expression in select.expressions:
+        for expression in select.expressions_outside_where:
             self._visit_expression(expression)
-        for item in select.named_columns:
+        for item in select.columns_and_named_group_keys:
             if item.expression is not None:
                 self._record_assignment(item.variable, item.expression)
 
     def _record_assignment(self, variable: str, expression: Expression) -> None:
         match expression:
-            case tree.Variable(source) | Call("MAX" | "MIN" | "SAMPLE", [tree.Variable(source)]):
-                self._copied_from.setdefault(variable, set()).add(source)
+            case tree.Variable(source) | FunctionCall("MAX" | "MIN" | "SAMPLE", [tree.Variable(source)]):
+                self._source_variables_by_variable.setdefault(variable, set()).add(source)
             case _:
-                self._untraceable_variables.add(variable)
+                self._variables_of_unknown_origin.add(variable)
 
     def _visit_expression(self, expression: Expression) -> None:
-        for group in expression.exists_groups:
+        for group in expression.exists_patterns:
             self._visit_group(group)
 
-    def _visit_group(self, group: Group) -> None:  # noqa: C901 - one case for each kind of element
+    def _visit_group(self, group: GroupGraphPattern) -> None:  # noqa: C901 - one case for each kind of element
         for element in group.elements:
             match element:
-                case Triples(items):
+                case TriplesBlock(items):
                     for subject, path, object_ in items:
-                        self._untraceable_variables |= set(
-                            _find_untraceable_variables(subject, path, object_)
+                        self._variables_of_unknown_origin |= set(
+                            _find_variables_not_from_quads(subject, path, object_)
                         )
                 case Filter(expression):
                     self._visit_expression(expression)
                 case Bind(expression, variable):
                     self._visit_expression(expression)
                     self._record_assignment(variable, expression)
-                case Optional(inner) | Minus(inner) | InGraph(_, inner):
+                case OptionalPattern(inner) | Minus(inner) | NamedGraphPattern(_, inner):
                     self._visit_group(inner)
-                case Union(groups):
+                case UnionPattern(groups):
                     for inner in groups:
                         self._visit_group(inner)
                 case Values(variables) | Service(variables):
-                    self._untraceable_variables |= variables
+                    self._variables_of_unknown_origin |= variables
                 case SubSelect(select):
                     self._visit_select(select)
 
 
-def _find_untraceable_variables(subject: object, path: Path, object_: object) -> Iterator[str]:
+def _find_variables_not_from_quads(subject: object, path: PropertyPath, object_: object) -> Iterator[str]:
     """Yield the variables of a triple pattern whose values need not be terms of a quad that the pattern matches."""
     for end in (subject, object_):
         if isinstance(end, TripleTerm):
             yield from end.variables
-        elif isinstance(end, str) and _has_repetition(path):
+        elif isinstance(end, str) and _has_repeated_path(path):
             yield end
 
 
-def _has_repetition(path: Path) -> bool:
+def _has_repeated_path(path: PropertyPath) -> bool:
     match path:
-        case Closure():
+        case RepeatedPath():
             return True
-        case Inverse(inner):
-            return _has_repetition(inner)
-        case Sequence(parts) | Alternative(parts):
-            return any(map(_has_repetition, parts))
+        case InversePath(inner):
+            return _has_repeated_path(inner)
+        case SequencePath(parts) | AlternativePath(parts):
+            return any(map(_has_repeated_path, parts))
     return False
 
 
@@ -132,53 +134,63 @@ class TimestampSource(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class TimeDependence:
+class QueryTimeDependence:
     """The times at which a query's results can change without a write.
 
-    These are the timestamps in `sources` plus each of `offsets_ns`, and the start of each of `periods`. If
+    These are the timestamps in `timestamp_sources` plus each of `offsets_from_timestamp_ns`, and the start of each of `calendar_periods`. If
     the dependence is not predictable, the results can change at any time.
     """
 
     # The variables that bind those timestamps in triple patterns.
     timestamp_variables: frozenset[str] = frozenset()
-    sources: tuple[TimestampSource, ...] = ()
-    offsets_ns: frozenset[int] = frozenset()
-    periods: frozenset[CalendarPeriod] = frozenset()
-    is_predictable: bool = True
+    timestamp_sources: tuple[TimestampSource, ...] = ()
+    offsets_from_timestamp_ns: frozenset[int] = frozenset()
+    calendar_periods: frozenset[CalendarPeriod] = frozenset()
+    has_predictable_change_times: bool = True
     # If NOW() is used outside the WHERE clause, groups can change although their solutions do not.
     uses_now_outside_where: bool = False
     # The comparisons, with the variables that the query compares.
-    thresholds: frozenset[TimeThreshold] = frozenset()
+    time_thresholds: frozenset[TimeThreshold] = frozenset()
 
     @property
     def depends_only_on_timestamps(self) -> bool:
         """Whether time changes only the rows that belong to a stored timestamp, when that timestamp is due."""
-        return self.is_predictable and not self.periods
+        return self.has_predictable_change_times and not self.calendar_periods
 
 
 def find_time_dependence(
-    usage: ClockUsage, shape_analysis: ShapeAnalysis | None, occurrences: Iterable[PatternOccurrence]
-) -> TimeDependence:
+    usage: NowFunctionUsage,
+    shape_analysis: QueryShapeAnalysis | None,
+    occurrences: Iterable[AnalyzedTriplePattern],
+) -> QueryTimeDependence:
     """Find the stored timestamps that a query compares with NOW(). `shape_analysis` is None if it is not understood."""
-    provenance = None if shape_analysis is None else VariableProvenance(shape_analysis.select)
+    provenance = None if shape_analysis is None else VariableProvenance(shape_analysis.syntax_tree)
     names: set[str] = set()
-    is_predictable = usage.is_predictable
-    for threshold in usage.thresholds:
-        origins = None if provenance is None else provenance.trace_origins(threshold.variable)
+    is_predictable = usage.has_predictable_change_times
+    for threshold in usage.time_thresholds:
+        origins = None if provenance is None else provenance.trace_origins(threshold.timestamp_variable)
         is_predictable = is_predictable and origins is not None
         names |= origins or frozenset()
     sources = find_timestamp_sources(names, occurrences)
     offsets_ns = (
-        frozenset(threshold.offset_ns for threshold in usage.thresholds) if sources else frozenset[int]()
+        frozenset(threshold.offset_from_timestamp_ns for threshold in usage.time_thresholds)
+        if sources
+        else frozenset[int]()
     )
-    outside_where = shape_analysis is None or "NOW" in shape_analysis.select.functions
-    return TimeDependence(
-        frozenset(names), sources, offsets_ns, usage.periods, is_predictable, outside_where, usage.thresholds
+    outside_where = shape_analysis is None or "NOW" in shape_analysis.syntax_tree.functions_outside_where
+    return QueryTimeDependence(
+        frozenset(names),
+        sources,
+        offsets_ns,
+        usage.calendar_periods,
+        is_predictable,
+        outside_where,
+        usage.time_thresholds,
     )
 
 
 def find_timestamp_sources(
-    names: Collection[str], occurrences: Iterable[PatternOccurrence]
+    names: Collection[str], occurrences: Iterable[AnalyzedTriplePattern]
 ) -> tuple[TimestampSource, ...]:
     """Return the subjects and predicates of the patterns that have one of these variables as their object."""
     matching = (

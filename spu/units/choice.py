@@ -25,21 +25,21 @@ from triplewire.broker.model import Query, QueryForm
 from triplewire.spu.analysis.analysis import ParameterizedQuery, QueryAnalysis
 from triplewire.spu.analysis.reasons import FullEvaluationReason
 
-from .construct_template import split_construct
-from .constructed import ConstructedSpu
-from .grouped import GroupedSpu
-from .joined import JoinRowFinder
+from .construct_template import split_construct_query
+from .constructed import ConstructQuerySpu
+from .grouped import AggregateQuerySpu
+from .joined import ChangedRowJoinFinder
 from .key_lookup import AffectedKeyFinder
-from .keyed import DEFAULT_FULL_COST_IN_KEYS, KeyedRowFinder
-from .sliced import SlicedSpu, split_ordered_limit
-from .template import TemplateSpu
-from .timed import TimedRowFinder
-from .unit import RowFinder, Spu
+from .keyed import DEFAULT_BREAK_EVEN_KEY_COUNT, KeyedChangedRowFinder
+from .sliced import OrderedLimitSpu, split_off_order_by_and_limit
+from .template import QueryTemplateSpu
+from .timed import NowFilteredRowFinder
+from .unit import ChangedRowFinder, Spu
 
-Analyzer = Callable[[Query], QueryAnalysis]
+QueryAnalyzerFunction = Callable[[Query], QueryAnalysis]
 
 # A query template covers very many instances, so its full evaluation pays off only for very many keys.
-_TEMPLATE_FULL_COST_IN_KEYS = 2000
+_TEMPLATE_BREAK_EVEN_KEY_COUNT = 2000
 # Planning a join of more patterns is slow, and is better left to the store.
 _MAX_JOINED_PATTERNS = 16
 
@@ -47,59 +47,67 @@ _MAX_JOINED_PATTERNS = 16
 class SpuChoice(NamedTuple):
     """A new SPU, the key under which other queries can share it, and the analysis that says which writes affect it."""
 
-    key: Hashable
+    sharing_key: Hashable
     spu: Spu
-    analysis: QueryAnalysis
+    query_analysis: QueryAnalysis
 
 
-def sharing_key(analysis: QueryAnalysis) -> Hashable:
+def query_sharing_key(analysis: QueryAnalysis) -> Hashable:
     """Return a key that is equal for all queries that could share an SPU."""
-    parameterized = analysis.parameterized
+    parameterized = analysis.parameterized_query
     return (
         analysis.query
         if parameterized is None
-        else ("shape", analysis.form, parameterized.query, parameterized.parameters)
+        else ("shape", analysis.form, parameterized.template_query, parameterized.parameters)
     )
 
 
-def choose_spu(analysis: QueryAnalysis, analyze: Analyzer, max_changed_rows: int) -> SpuChoice | None:
+def choose_spu(
+    analysis: QueryAnalysis, analyze: QueryAnalyzerFunction, max_changed_rows: int
+) -> SpuChoice | None:
     """Create the cheapest exact SPU for an analyzed query, or return None if the query needs full evaluation.
 
     `max_changed_rows` limits the number of rows that one update may change.
     """
     query = analysis.query
     timing = analysis.time_dependence
-    if (timing is not None and not timing.depends_only_on_timestamps) or analysis.has_groups_without_columns:
+    if (
+        timing is not None and not timing.depends_only_on_timestamps
+    ) or analysis.has_grouping_without_projection:
         return None
     if analysis.form in {QueryForm.SELECT, QueryForm.ASK}:
-        if analysis.parameterized is not None:
-            template = analyze(analysis.parameterized.query)
-            spu = _try_template_spu(
-                analysis.form, template, analysis.parameterized, analyze, max_changed_rows
+        if analysis.parameterized_query is not None:
+            template = analyze(analysis.parameterized_query.template_query)
+            spu = _try_create_query_template_spu(
+                analysis.form, template, analysis.parameterized_query, analyze, max_changed_rows
             )
             if spu is not None:
-                return SpuChoice(sharing_key(analysis), spu, template)
-        unshared = replace(analysis, parameterized=None)
-        spu = _try_template_spu(analysis.form, unshared, None, analyze, max_changed_rows)
+                return SpuChoice(query_sharing_key(analysis), spu, template)
+        unshared = replace(analysis, parameterized_query=None)
+        spu = _try_create_query_template_spu(analysis.form, unshared, None, analyze, max_changed_rows)
         if spu is not None:
             return SpuChoice(query, spu, unshared)
         if FullEvaluationReason.SLICE in analysis.full_evaluation_reasons:
-            return _try_sliced_spu(analysis, analyze, max_changed_rows)
+            return _try_create_ordered_limit_spu(analysis, analyze, max_changed_rows)
     if (
         analysis.form is QueryForm.CONSTRUCT
-        and not analysis.is_order_dependent
-        and _has_useful_keys(analysis)
+        and not analysis.depends_on_evaluation_order
+        and _can_evaluate_by_key_variables(analysis)
     ):
-        parts = split_construct(query)
+        parts = split_construct_query(query)
         if parts is not None:
             return SpuChoice(
-                query, ConstructedSpu(query, *parts, _choose_row_finder(analysis, max_changed_rows)), analysis
+                query,
+                ConstructQuerySpu(query, *parts, _choose_changed_row_finder(analysis, max_changed_rows)),
+                analysis,
             )
     return None
 
 
-def _try_sliced_spu(analysis: QueryAnalysis, analyze: Analyzer, max_changed_rows: int) -> SpuChoice | None:
-    parts = split_ordered_limit(analysis.parse())
+def _try_create_ordered_limit_spu(
+    analysis: QueryAnalysis, analyze: QueryAnalyzerFunction, max_changed_rows: int
+) -> SpuChoice | None:
+    parts = split_off_order_by_and_limit(analysis.parse())
     if parts is None:
         return None
     text, slice_ = parts
@@ -107,33 +115,33 @@ def _try_sliced_spu(analysis: QueryAnalysis, analyze: Analyzer, max_changed_rows
     if (
         unsliced.form is not QueryForm.SELECT
         or unsliced.is_distinct
-        or unsliced.is_order_dependent
-        or unsliced.group_keys is not None
+        or unsliced.depends_on_evaluation_order
+        or unsliced.group_by_variables is not None
     ):
         return None
-    variable = Variable(slice_.variable)
-    rows = analyze(unsliced.select_with_keys((variable,)))
+    variable = Variable(slice_.sort_variable)
+    rows = analyze(unsliced.select_with_key_columns((variable,)))
     is_unbound = (
         rows.has_one_row_per_solution
         and rows.basic_graph_pattern is not None
-        and variable not in rows.certain_variables
+        and variable not in rows.always_bound_variables
     )
-    if is_unbound or not _has_keys_for_all_patterns(rows):
+    if is_unbound or not _all_patterns_have_key_variables(rows):
         return None
     return SpuChoice(
         analysis.query,
-        SlicedSpu(analysis.query, slice_, rows, _choose_row_finder(rows, max_changed_rows)),
+        OrderedLimitSpu(analysis.query, slice_, rows, _choose_changed_row_finder(rows, max_changed_rows)),
         analysis,
     )
 
 
-def _try_template_spu(
+def _try_create_query_template_spu(
     form: QueryForm,
     template: QueryAnalysis,
     parameterized: ParameterizedQuery | None,
-    analyze: Analyzer,
+    analyze: QueryAnalyzerFunction,
     max_changed_rows: int,
-) -> TemplateSpu | None:
+) -> QueryTemplateSpu | None:
     """Create an SPU for a query template, or for a single query if `parameterized` is None. Return None if none fits.
 
     A template can lack parameters, if its instances differ only in the numbers that their FILTERs compare with.
@@ -142,61 +150,68 @@ def _try_template_spu(
         () if parameterized is None else tuple(variable.value for variable in parameterized.parameters)
     )
     timing = template.time_dependence
-    if timing is not None and timing.uses_now_outside_where and template.group_keys is not None:
-        return _try_stored_rows_spu(template) if parameterized is None else None
-    if template.group_keys is not None and (
+    if timing is not None and timing.uses_now_outside_where and template.group_by_variables is not None:
+        return _try_create_rows_by_key_spu(template) if parameterized is None else None
+    if template.group_by_variables is not None and (
         template.simple_aggregates is not None or not template.full_evaluation_reasons
     ):
-        spu = _try_aggregate_spu(template, parameters, analyze, max_changed_rows)
+        spu = _try_create_aggregate_spu(template, parameters, analyze, max_changed_rows)
         if spu is not None:
             return spu
-    if template.is_order_dependent:
-        is_select = form is QueryForm.SELECT and template.group_keys is None
-        return _try_stored_rows_spu(template) if is_select and parameterized is None else None
+    if template.depends_on_evaluation_order:
+        is_select = form is QueryForm.SELECT and template.group_by_variables is None
+        return _try_create_rows_by_key_spu(template) if is_select and parameterized is None else None
     if parameters:
-        if not _has_keys_for_all_patterns(template):
+        if not _all_patterns_have_key_variables(template):
             return None
-        return TemplateSpu(
-            _choose_row_finder(template, max_changed_rows, _TEMPLATE_FULL_COST_IN_KEYS), parameters, form
+        return QueryTemplateSpu(
+            _choose_changed_row_finder(template, max_changed_rows, _TEMPLATE_BREAK_EVEN_KEY_COUNT),
+            parameters,
+            form,
         )
     return (
-        TemplateSpu(_choose_row_finder(template, max_changed_rows), (), form)
-        if _has_useful_keys(template)
+        QueryTemplateSpu(_choose_changed_row_finder(template, max_changed_rows), (), form)
+        if _can_evaluate_by_key_variables(template)
         else None
     )
 
 
-def _try_aggregate_spu(
-    template: QueryAnalysis, parameters: tuple[str, ...], analyze: Analyzer, max_changed_rows: int
-) -> GroupedSpu | None:
-    keys = template.group_keys
+def _try_create_aggregate_spu(
+    template: QueryAnalysis,
+    parameters: tuple[str, ...],
+    analyze: QueryAnalyzerFunction,
+    max_changed_rows: int,
+) -> AggregateQuerySpu | None:
+    keys = template.group_by_variables
     if keys is None or template.form is not QueryForm.SELECT or template.has_exists_outside_where:
         return None
     solutions = analyze(template.without_aggregation())
-    if solutions.is_order_dependent or not _has_keys_for_all_patterns(solutions):
+    if solutions.depends_on_evaluation_order or not _all_patterns_have_key_variables(solutions):
         return None
     if template.simple_aggregates is None and not (
         keys
         and not template.full_evaluation_reasons
-        and template.can_be_keys(keys)
-        and set(keys) <= solutions.certain_variables
+        and template.can_substitute_variables(keys)
+        and set(keys) <= solutions.always_bound_variables
     ):
         return None
-    return GroupedSpu(template, keys, _choose_row_finder(solutions, max_changed_rows), parameters)
+    return AggregateQuerySpu(
+        template, keys, _choose_changed_row_finder(solutions, max_changed_rows), parameters
+    )
 
 
-def _try_stored_rows_spu(analysis: QueryAnalysis) -> GroupedSpu | None:
+def _try_create_rows_by_key_spu(analysis: QueryAnalysis) -> AggregateQuerySpu | None:
     """Create an SPU that stores the rows by their single key and evaluates the affected keys again, if there is such a key."""
-    keys = {key for occurrence in analysis.occurrences for key in occurrence.all_keys}
-    if len(keys) != 1 or not _has_keys_for_all_patterns(analysis):
+    keys = {key for occurrence in analysis.triple_patterns for key in occurrence.all_key_variables}
+    if len(keys) != 1 or not _all_patterns_have_key_variables(analysis):
         return None
     (key,) = keys
-    return GroupedSpu(analysis, (key,), AffectedKeyFinder(analysis, key), ())
+    return AggregateQuerySpu(analysis, (key,), AffectedKeyFinder(analysis, key), ())
 
 
-def _choose_row_finder(
-    analysis: QueryAnalysis, max_changed_rows: int, full_cost_in_keys: int = DEFAULT_FULL_COST_IN_KEYS
-) -> RowFinder:
+def _choose_changed_row_finder(
+    analysis: QueryAnalysis, max_changed_rows: int, full_cost_in_keys: int = DEFAULT_BREAK_EVEN_KEY_COUNT
+) -> ChangedRowFinder:
     pattern = analysis.basic_graph_pattern
     if (
         pattern is not None
@@ -205,24 +220,34 @@ def _choose_row_finder(
     ):
         comparisons = analysis.now_comparisons
         if comparisons is not None:
-            joined = JoinRowFinder(pattern, max_changed_rows)
-            return TimedRowFinder(joined, KeyedRowFinder(analysis), comparisons) if comparisons else joined
-    return KeyedRowFinder(analysis, full_cost_in_keys)
+            joined = ChangedRowJoinFinder(pattern, max_changed_rows)
+            return (
+                NowFilteredRowFinder(joined, KeyedChangedRowFinder(analysis), comparisons)
+                if comparisons
+                else joined
+            )
+    return KeyedChangedRowFinder(analysis, full_cost_in_keys)
 
 
-def _has_keys_for_all_patterns(analysis: QueryAnalysis) -> bool:
+def _all_patterns_have_key_variables(analysis: QueryAnalysis) -> bool:
     """Check whether the changed rows can be found by key for every pattern of a query."""
-    return _has_useful_keys(analysis) and all(occurrence.all_keys for occurrence in analysis.occurrences)
+    return _can_evaluate_by_key_variables(analysis) and all(
+        occurrence.all_key_variables for occurrence in analysis.triple_patterns
+    )
 
 
-def _has_useful_keys(analysis: QueryAnalysis) -> bool:
-    """Check whether some patterns have keys. Others are assumed to match rarely, except for zero-length paths."""
+def _can_evaluate_by_key_variables(analysis: QueryAnalysis) -> bool:
+    """Check whether a query can be evaluated only for the values that changed quads give its key variables.
+
+    Some patterns must have keys. Others are assumed to match rarely, except for zero-length paths.
+    """
     return (
-        not analysis.depends_on_everything
+        not analysis.is_affected_by_every_write
         and not analysis.full_evaluation_reasons
-        and any(occurrence.all_keys for occurrence in analysis.occurrences)
+        and any(occurrence.all_key_variables for occurrence in analysis.triple_patterns)
         and not any(
-            occurrence.is_in_closure and occurrence.matches_every_quad for occurrence in analysis.occurrences
+            occurrence.is_in_repeated_path and occurrence.matches_every_quad
+            for occurrence in analysis.triple_patterns
         )
-        and not analysis.features
+        and not analysis.syntax_extensions
     )

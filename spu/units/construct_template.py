@@ -20,8 +20,8 @@ from pyoxigraph import BlankNode, NamedNode, Triple
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, DatasetView, Query, QueryForm, Row, Term
 from triplewire.broker.sparql import placeholders
-from triplewire.broker.sparql.lexer import splice
-from triplewire.broker.sparql.parser import Rewriter, parse_query, unused_names
+from triplewire.broker.sparql.lexer import replace_text_spans
+from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query, unused_variable_names
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.tree import variables_in_scope
 
@@ -38,7 +38,7 @@ class ConstructTemplate:
         self.has_blank_nodes = has_blank_nodes
         self._triples: tuple[Row, ...] | None = None
 
-    def load_triples(self, dataset: DatasetView) -> None:
+    def parse_template_triples(self, dataset: DatasetView) -> None:
         """Let the store parse the template, unless it already has. Raises BrokerError."""
         if self._triples is None:
             self._triples = _renumber_blank_nodes(dataset.evaluate(self._template_query).rows)
@@ -57,7 +57,7 @@ class ConstructTemplate:
         return [triple for triple in triples if _is_valid_triple(triple)]
 
 
-def split_construct(query: Query) -> tuple[Query, ConstructTemplate] | None:
+def split_construct_query(query: Query) -> tuple[Query, ConstructTemplate] | None:
     """Split a CONSTRUCT query into a SELECT for its solutions and its template. Return None for any other text."""
     if query_form(query.sparql) is not QueryForm.CONSTRUCT:
         return None
@@ -65,18 +65,20 @@ def split_construct(query: Query) -> tuple[Query, ConstructTemplate] | None:
         parsed = parse_query(query.sparql)
     except RequestError:
         return None
-    select, block = parsed.root, parsed.root.template
+    select, block = parsed.syntax_tree, parsed.syntax_tree.construct_template
     assert block is not None, "the query is a CONSTRUCT"
-    names = parsed.variable_names(block.start, block.end)
+    names = parsed.variable_names(block.start_offset, block.end_offset)
     columns = (
         " ".join(f"?{name}" for name in names)
-        or f"(1 AS ?{next(unused_names('solution', parsed.variable_names()))})"
+        or f"(1 AS ?{next(unused_variable_names('solution', parsed.variable_names()))})"
     )
-    solutions = splice(query.sparql, [(*select.head_span, f" SELECT {columns} ")])
-    rewriter = Rewriter(parsed)
-    for token in parsed.variables:
-        rewriter.replace(token.start, token.end, placeholders.for_variable(token.text[1:]))
-    template = f"{query.sparql[: select.head_span[0]]}CONSTRUCT {rewriter.spelling(block.start, block.end)} WHERE {{}}"
+    solutions = replace_text_spans(
+        query.sparql, [(*select.form_keyword_and_template_span, f" SELECT {columns} ")]
+    )
+    rewriter = SparqlTextRewriter(parsed)
+    for token in parsed.variable_tokens:
+        rewriter.replace(token.start_offset, token.end_offset, placeholders.for_variable(token.text[1:]))
+    template = f"{query.sparql[: select.form_keyword_and_template_span[0]]}CONSTRUCT {rewriter.text_between(block.start_offset, block.end_offset)} WHERE {{}}"
     has_blank_nodes = any(name.startswith("_:") for name in variables_in_scope(block))
     return replace(query, sparql=solutions), ConstructTemplate(
         Query(template), tuple(names), has_blank_nodes=has_blank_nodes
@@ -84,7 +86,7 @@ def split_construct(query: Query) -> tuple[Query, ConstructTemplate] | None:
 
 
 @dataclass(frozen=True, slots=True)
-class StableConstruct:
+class StableBlankNodeConstruct:
     """A CONSTRUCT query with blank nodes in its template, evaluated so that those nodes are the same each time."""
 
     query: Query
@@ -92,9 +94,9 @@ class StableConstruct:
     template: ConstructTemplate
 
     @classmethod
-    def from_query(cls, query: Query) -> StableConstruct | None:
+    def from_query(cls, query: Query) -> StableBlankNodeConstruct | None:
         """Wrap a CONSTRUCT query that has blank nodes in its template. Return None for queries that the store can handle."""
-        parts = split_construct(query)
+        parts = split_construct_query(query)
         return cls(query, *parts) if parts is not None and parts[1].has_blank_nodes else None
 
     def evaluate(self, dataset: DatasetView) -> Bindings:
@@ -104,7 +106,7 @@ class StableConstruct:
             BrokerError: The query cannot be evaluated.
         """
         try:
-            self.template.load_triples(dataset)
+            self.template.parse_template_triples(dataset)
             solutions = dataset.evaluate(self.solutions_query)
         except RequestError:
             return dataset.evaluate(self.query)  # so that the error refers to the client's own text
@@ -133,8 +135,8 @@ def _renumber_blank_nodes(template: tuple[Row, ...]) -> tuple[Row, ...]:
 
 
 def _instantiate_term(term: Term | None, values: Mapping[str, Term | None], seed: str) -> Term | None:
-    if isinstance(term, NamedNode) and term.value.startswith(placeholders.VARIABLE):
-        return values.get(term.value.removeprefix(placeholders.VARIABLE))
+    if isinstance(term, NamedNode) and term.value.startswith(placeholders.VARIABLE_IRI_PREFIX):
+        return values.get(term.value.removeprefix(placeholders.VARIABLE_IRI_PREFIX))
     if isinstance(term, BlankNode):
         digest = hashlib.blake2b(f"{term.value} {seed}".encode(), digest_size=16)
         return BlankNode(f"c{digest.hexdigest()}")

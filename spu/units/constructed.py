@@ -13,92 +13,113 @@ from typing import NamedTuple
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, QueryForm, Row
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.instances import TemplateInstance
+from triplewire.spu.instances import QueryTemplateInstance
 
 from .construct_template import TRIPLE_COLUMNS, ConstructTemplate
-from .template import TemplateSpu
-from .unit import EvaluationStrategy, RowFinder
+from .template import QueryTemplateSpu
+from .unit import ChangedRowFinder, EvaluationStrategy
 
 
-class ConstructState(NamedTuple):
+class ConstructQueryState(NamedTuple):
     """The number of solutions behind each constructed triple and, if there are blank nodes, the count of each solution."""
 
     triple_counts: Counter[Row]
     solution_counts: Counter[Row]
 
 
-class ConstructedSpu(TemplateSpu):
+class ConstructQuerySpu(QueryTemplateSpu):
     """SPU that incrementally maintains the triples of one CONSTRUCT query."""
 
-    keeps_results = True
+    stores_current_results = True
 
     def __init__(
-        self, query: Query, solutions_query: Query, template: ConstructTemplate, row_finder: RowFinder
+        self, query: Query, solutions_query: Query, template: ConstructTemplate, row_finder: ChangedRowFinder
     ) -> None:
         """Create the SPU. `solutions_query` selects the solutions for `template`, and `row_finder` finds their changes."""
         super().__init__(row_finder, (), QueryForm.CONSTRUCT)
-        self.strategy = EvaluationStrategy.CONSTRUCTED
+        self.evaluation_strategy = EvaluationStrategy.CONSTRUCTED
         self._query = query
         self._solutions_query = solutions_query
-        self._template = template
-        self._state: ConstructState | None = None
-        self._deferred_changes: list[tuple[Counter[Row], Counter[Row], Mapping[str, int]]] = []
+        self._construct_template = template
+        self._triple_and_solution_counts: ConstructQueryState | None = None
+        self._changes_while_loading: list[tuple[Counter[Row], Counter[Row], Mapping[str, int]]] = []
 
-    def load(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> ConstructState:  # noqa: ARG002 - there is one instance
+    def load_initial_state(
+        self,
+        query: Query,
+        instance: QueryTemplateInstance,
+        dataset: DatasetView,
+    ) -> ConstructQueryState:
         """Evaluate the solutions and count the triples that they produce, unless the SPU already has those counts."""
-        if self._state is not None:
-            return self._state
+        if self._triple_and_solution_counts is not None:
+            return self._triple_and_solution_counts
         try:
-            self._template.load_triples(dataset)
+            self._construct_template.parse_template_triples(dataset)
             solutions = dataset.evaluate(self._solutions_query)
         except RequestError:
             dataset.evaluate(self._query)  # so that the error refers to the client's own text
             raise
-        state = ConstructState(Counter(), Counter())
+        state = ConstructQueryState(Counter(), Counter())
         column_indexes = {name: index for index, name in enumerate(solutions.vars)}
-        self._count_triples(
+        self._update_triple_counts(
             Counter(solutions.rows), column_indexes, state.triple_counts, state.solution_counts, 1
         )
         return state
 
-    def install(self, instance: TemplateInstance, state: ConstructState, dataset: DatasetView) -> Bindings:  # noqa: ARG002 - there is one instance
+    def install_initial_state(
+        self,
+        instance: QueryTemplateInstance,
+        state: ConstructQueryState,
+        dataset: DatasetView,  # noqa: ARG002 - there is one instance
+    ) -> Bindings:
         """Adopt the loaded counts, apply the changes since they were loaded, and return the current triples."""
-        if self._state is None:
-            self._state = state
-            deferred_changes, self._deferred_changes = self._deferred_changes, []
+        if self._triple_and_solution_counts is None:
+            self._triple_and_solution_counts = state
+            deferred_changes, self._changes_while_loading = self._changes_while_loading, []
             for added_solutions, removed_solutions, column_indexes in deferred_changes:
-                self._apply_solutions(self._state, added_solutions, removed_solutions, column_indexes)
-        return Bindings(TRIPLE_COLUMNS, tuple(self._state.triple_counts))
+                self._apply_solution_changes(
+                    self._triple_and_solution_counts, added_solutions, removed_solutions, column_indexes
+                )
+        return Bindings(TRIPLE_COLUMNS, tuple(self._triple_and_solution_counts.triple_counts))
 
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[TemplateInstance, BindingsDelta]:
+    ) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Return the triples that the write has added and removed. While the counts are loading, defer the change."""
-        added_solutions, removed_solutions = self.row_finder.after_write(delta, dataset)
-        if self._state is None:
-            self._deferred_changes.append(
-                (added_solutions, removed_solutions, self.row_finder.column_indexes)
+        added_solutions, removed_solutions = self.changed_row_finder.after_write(delta, dataset)
+        if self._triple_and_solution_counts is None:
+            self._changes_while_loading.append(
+                (added_solutions, removed_solutions, self.changed_row_finder.column_indexes)
             )
             return {}
-        change = self._apply_solutions(
-            self._state, added_solutions, removed_solutions, self.row_finder.column_indexes
+        change = self._apply_solution_changes(
+            self._triple_and_solution_counts,
+            added_solutions,
+            removed_solutions,
+            self.changed_row_finder.column_indexes,
         )
-        return dict.fromkeys(self._instances.match_row((), {}), change) if change else {}
+        return (
+            dict.fromkeys(self._template_instance_index.find_instances_for_row((), {}), change)
+            if change
+            else {}
+        )
 
-    def describe(self, analysis: QueryAnalysis) -> str:
+    def describe_evaluation(self, analysis: QueryAnalysis) -> str:
         """Describe how the constructed triples are kept up to date."""
-        return f"the CONSTRUCT template is filled with the changed solutions: {super().describe(analysis)}"
+        return f"the CONSTRUCT template is filled with the changed solutions: {super().describe_evaluation(analysis)}"
 
-    def _apply_solutions(
+    def _apply_solution_changes(
         self,
-        state: ConstructState,
+        state: ConstructQueryState,
         added_solutions: Counter[Row],
         removed_solutions: Counter[Row],
         column_indexes: Mapping[str, int],
     ) -> BindingsDelta:
         count_changes: Counter[Row] = Counter()
-        self._count_triples(removed_solutions, column_indexes, count_changes, state.solution_counts, -1)
-        self._count_triples(added_solutions, column_indexes, count_changes, state.solution_counts, 1)
+        self._update_triple_counts(
+            removed_solutions, column_indexes, count_changes, state.solution_counts, -1
+        )
+        self._update_triple_counts(added_solutions, column_indexes, count_changes, state.solution_counts, 1)
         added: Counter[Row] = Counter()
         removed: Counter[Row] = Counter()
         for triple, count in count_changes.items():
@@ -113,7 +134,7 @@ class ConstructedSpu(TemplateSpu):
                 del state.triple_counts[triple]
         return BindingsDelta(TRIPLE_COLUMNS, added, removed)
 
-    def _count_triples(
+    def _update_triple_counts(
         self,
         rows: Counter[Row],
         column_indexes: Mapping[str, int],
@@ -122,11 +143,11 @@ class ConstructedSpu(TemplateSpu):
         sign: int,
     ) -> None:
         """Add the triples that these solutions produce to `triple_counts`, or subtract them if `sign` is -1."""
-        names = self._template.variables
+        names = self._construct_template.variables
         for row, count in rows.items():
             values = {name: row[column_indexes[name]] if name in column_indexes else None for name in names}
-            if not self._template.has_blank_nodes:
-                for triple in set(self._template.instantiate(values, 0)):
+            if not self._construct_template.has_blank_nodes:
+                for triple in set(self._construct_template.instantiate(values, 0)):
                     triple_counts[triple] += sign * count
                 continue
             solution = tuple(values.values())
@@ -137,7 +158,7 @@ class ConstructedSpu(TemplateSpu):
                 else:
                     solution_counts[solution] += 1
                     duplicate_number = solution_counts[solution]
-                for triple in set(self._template.instantiate(values, duplicate_number)):
+                for triple in set(self._construct_template.instantiate(values, duplicate_number)):
                     triple_counts[triple] += sign
             if not solution_counts[solution]:
                 del solution_counts[solution]

@@ -1,7 +1,7 @@
 """The SPU for aggregates, which stores each group and updates its counts, sums and extremes from the changed solutions.
 
 The millionth solution of a group therefore costs as much as the tenth. If a result cannot be derived that way
-(HAVING, other functions, expressions, or `NeedsEvaluation`), the store evaluates the affected groups, selected by
+(HAVING, other functions, expressions, or `StoreEvaluationRequired`), the store evaluates the affected groups, selected by
 their keys if possible.
 
 Each row is stored as subscribers received it, because another evaluation could differ: a sum of doubles in
@@ -33,132 +33,156 @@ from triplewire.broker.model import (
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.instances import TemplateInstance
+from triplewire.spu.instances import QueryTemplateInstance
 
 from .key_lookup import AffectedKeyFinder
 from .keyed import EvaluationCostModel
-from .template import TemplateSpu, make_projector
-from .top_values import NeedsEvaluation
-from .totals import AggregatePlan, StoredGroup
-from .unit import EvaluationStrategy, RowFinder
+from .template import QueryTemplateSpu, make_row_projector
+from .top_values import StoreEvaluationRequired
+from .totals import AggregatePlan, StoredAggregateGroup
+from .unit import ChangedRowFinder, EvaluationStrategy
 
-GroupKey: TypeAlias = tuple[Term | None, ...]
+GroupByValues: TypeAlias = tuple[Term | None, ...]
 # The change in the number of solutions for each combination of aggregated values.
-SolutionChanges: TypeAlias = Counter[Row]
+SolutionCountChanges: TypeAlias = Counter[Row]
 
 # With at most this many groups, each may be large, so their totals are loaded with the initial results.
-_MAX_EAGERLY_TOTALED_GROUPS = 64
+_MAX_GROUPS_TO_PRELOAD_TOTALS = 64
 
 
-class _GroupQuery(NamedTuple):
+class _AggregateQueryVariants(NamedTuple):
     """A query for groups in two forms: for all groups, and for the groups with given keys."""
 
-    all_groups: Query
-    by_key: Query
-    accepts_values: bool
+    all_groups_query: Query
+    selected_groups_query: Query
+    accepts_values_block: bool
 
 
-class GroupedState(NamedTuple):
+class AggregateQueryState(NamedTuple):
     """The groups of a template instance at one time, and its ordered results if the query has ORDER BY."""
 
-    groups: dict[GroupKey, StoredGroup]
+    groups_by_key: dict[GroupByValues, StoredAggregateGroup]
     ordered_results: Bindings | None
 
 
-class GroupedSpu(TemplateSpu):
+class AggregateQuerySpu(QueryTemplateSpu):
     """SPU for a query template with aggregates. It stores the results of each subscribed instance, group by group."""
 
-    keeps_results = True
+    stores_current_results = True
 
     def __init__(
         self,
         template: QueryAnalysis,
         keys: tuple[Variable, ...],
-        row_finder: RowFinder,
+        row_finder: ChangedRowFinder,
         parameters: tuple[str, ...],
     ) -> None:
         """Create the SPU. `row_finder` finds the changed solutions that `template` groups by `keys`, or only their keys."""
         super().__init__(row_finder, parameters, QueryForm.SELECT)
         aggregates = template.simple_aggregates
         self._aggregate_plan = None if aggregates is None else AggregatePlan(aggregates)
-        self.has_only_counts = aggregates is not None and all(
+        self.has_only_count_aggregates = aggregates is not None and all(
             aggregate.function == "COUNT" for aggregate in aggregates
         )
-        self.strategy = EvaluationStrategy.COUNTED if self.has_only_counts else EvaluationStrategy.GROUPED
-        self._parameters = tuple(map(Variable, parameters))
-        self._instance_keys = tuple(key for key in keys if key.value not in parameters)
-        self._all_keys = keys
-        self._substitutable_keys = tuple(key for key in self._instance_keys if template.can_be_keys([key]))
-        substituted = (*self._parameters, *self._substitutable_keys)
-        rows_query = template.select_with_keys(keys)
-        self._rows_query = _GroupQuery(rows_query, *template.optimize_for_keys(rows_query, substituted))
-        self._totals_query = self._rows_query
+        self.evaluation_strategy = (
+            EvaluationStrategy.COUNTED if self.has_only_count_aggregates else EvaluationStrategy.GROUPED
+        )
+        self._template_parameters = tuple(map(Variable, parameters))
+        self._non_parameter_group_variables = tuple(key for key in keys if key.value not in parameters)
+        self._all_group_variables = keys
+        self._substitutable_group_variables = tuple(
+            key for key in self._non_parameter_group_variables if template.can_substitute_variables([key])
+        )
+        substituted = (*self._template_parameters, *self._substitutable_group_variables)
+        rows_query = template.select_with_key_columns(keys)
+        self._result_rows_query = _AggregateQueryVariants(
+            rows_query, *template.reorder_joins_from_variables(rows_query, substituted)
+        )
+        self._running_totals_query = self._result_rows_query
         if self._aggregate_plan is not None:
             names = [key.value for key in keys]
             group_by = f"GROUP BY {' '.join(map(str, keys))}" if names else ""
             totals_query = template.with_projection(self._aggregate_plan.build_projection(names), group_by)
-            self._totals_query = _GroupQuery(
-                totals_query, *template.optimize_for_keys(totals_query, substituted)
+            self._running_totals_query = _AggregateQueryVariants(
+                totals_query, *template.reorder_joins_from_variables(totals_query, substituted)
             )
             # The number of columns before the totals.
-            self._totals_offset = len(names) + len(self._aggregate_plan.aggregates)
-        self._groups_by_instance: dict[TemplateInstance, dict[GroupKey, StoredGroup]] = {}
+            self._first_totals_column_index = len(names) + len(self._aggregate_plan.aggregates)
+        self._groups_by_template_instance: dict[
+            QueryTemplateInstance, dict[GroupByValues, StoredAggregateGroup]
+        ] = {}
         # The changes of subscribed instances whose groups are still being loaded.
-        self._deferred_changes: dict[TemplateInstance, dict[GroupKey, SolutionChanges]] = {}
+        self._changes_while_loading: dict[
+            QueryTemplateInstance, dict[GroupByValues, SolutionCountChanges]
+        ] = {}
         self._cost_model = EvaluationCostModel()
 
-    def remove_instance(self, instance: TemplateInstance) -> None:
+    def remove_template_instance(self, instance: QueryTemplateInstance) -> None:
         """Stop computing changes for an instance, and drop its groups."""
-        super().remove_instance(instance)
-        self._groups_by_instance.pop(instance, None)
-        self._deferred_changes.pop(instance, None)
+        super().remove_template_instance(instance)
+        self._groups_by_template_instance.pop(instance, None)
+        self._changes_while_loading.pop(instance, None)
 
-    def load(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> GroupedState:
+    def load_initial_state(
+        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
+    ) -> AggregateQueryState:
         """Evaluate an instance's groups unless they are stored, and its ordered results if the query has ORDER BY."""
         try:
-            groups = {} if instance in self._groups_by_instance else self._load_all_groups(instance, dataset)
+            groups = (
+                {}
+                if instance in self._groups_by_template_instance
+                else self._load_all_groups(instance, dataset)
+            )
         except RequestError:
             dataset.evaluate(query)  # so that the error refers to the client's own text
             raise
-        is_ordered = contains_any(query.sparql, "ORDER") and parse_query(query.sparql).root.order
-        return GroupedState(groups, dataset.evaluate(query) if is_ordered else None)
+        is_ordered = contains_any(query.sparql, "ORDER") and parse_query(query.sparql).syntax_tree.order_by
+        return AggregateQueryState(groups, dataset.evaluate(query) if is_ordered else None)
 
-    def install(self, instance: TemplateInstance, state: GroupedState, dataset: DatasetView) -> Bindings:
+    def install_initial_state(
+        self, instance: QueryTemplateInstance, state: AggregateQueryState, dataset: DatasetView
+    ) -> Bindings:
         """Adopt an instance's loaded groups, apply the changes since they were loaded, and return its current results."""
-        if instance not in self._groups_by_instance:
-            self._groups_by_instance[instance] = state.groups
-            self._update_groups(instance, self._deferred_changes.pop(instance, {}), dataset)
-        stored_rows = [row for group in self._groups_by_instance[instance].values() for row in group.rows]
+        if instance not in self._groups_by_template_instance:
+            self._groups_by_template_instance[instance] = state.groups_by_key
+            self._update_groups(instance, self._changes_while_loading.pop(instance, {}), dataset)
+        stored_rows = [
+            row for group in self._groups_by_template_instance[instance].values() for row in group.result_rows
+        ]
         if state.ordered_results is None:
             return Bindings(instance.column_names, tuple(stored_rows))
         return _order_stored_rows(
-            state.ordered_results, Counter(stored_rows), {key.value for key in self._instance_keys}
+            state.ordered_results,
+            Counter(stored_rows),
+            {key.value for key in self._non_parameter_group_variables},
         )
 
     def _load_all_groups(
-        self, instance: TemplateInstance, dataset: DatasetView
-    ) -> dict[GroupKey, StoredGroup]:
+        self, instance: QueryTemplateInstance, dataset: DatasetView
+    ) -> dict[GroupByValues, StoredAggregateGroup]:
         """Evaluate all groups of an instance. If there are many, the totals of each are only loaded when it first changes."""
         groups = (
-            {} if self.has_only_counts else self._evaluate_groups(self._rows_query, instance, [{}], dataset)
+            {}
+            if self.has_only_count_aggregates
+            else self._evaluate_groups(self._result_rows_query, instance, [{}], dataset)
         )
         return (
-            self._evaluate_groups(self._totals_query, instance, [{}], dataset)
-            if len(groups) <= _MAX_EAGERLY_TOTALED_GROUPS
+            self._evaluate_groups(self._running_totals_query, instance, [{}], dataset)
+            if len(groups) <= _MAX_GROUPS_TO_PRELOAD_TOTALS
             else groups
         )
 
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[TemplateInstance, BindingsDelta]:
+    ) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Update the groups whose solutions changed, and return the change of each instance's results."""
-        if delta is None and isinstance(self.row_finder, AffectedKeyFinder):
-            return self._reevaluate_all(dataset)
-        added_solutions, removed_solutions = self.row_finder.after_write(delta, dataset)
+        if delta is None and isinstance(self.changed_row_finder, AffectedKeyFinder):
+            return self._reevaluate_all_groups(dataset)
+        added_solutions, removed_solutions = self.changed_row_finder.after_write(delta, dataset)
         changes = {}
         for instance, groups in self._group_changed_solutions(added_solutions, removed_solutions).items():
-            if instance not in self._groups_by_instance:
-                deferred = self._deferred_changes.setdefault(instance, {})
+            if instance not in self._groups_by_template_instance:
+                deferred = self._changes_while_loading.setdefault(instance, {})
                 for key, solutions in groups.items():
                     deferred.setdefault(key, Counter()).update(solutions)
                 continue
@@ -167,22 +191,24 @@ class GroupedSpu(TemplateSpu):
                 changes[instance] = change
         return changes
 
-    def describe(self, analysis: QueryAnalysis) -> str:
+    def describe_evaluation(self, analysis: QueryAnalysis) -> str:
         """Describe how the groups are kept up to date."""
-        keys = " ".join(map(str, self._all_keys))
-        if analysis.group_keys is None:
-            return f"rows are stored by {keys}, and evaluated again for the keys that are {self.row_finder.description}"
+        keys = " ".join(map(str, self._all_group_variables))
+        if analysis.group_by_variables is None:
+            return f"rows are stored by {keys}, and evaluated again for the keys that are {self.changed_row_finder.strategy_description}"
         scope = f" per {keys}" if keys else ""
-        subject = "counts" if self.has_only_counts else "aggregates"
-        return f"{subject}{scope} are updated from the changed solutions: {self.row_finder.description}"
+        subject = "counts" if self.has_only_count_aggregates else "aggregates"
+        return f"{subject}{scope} are updated from the changed solutions: {self.changed_row_finder.strategy_description}"
 
-    def _reevaluate_all(self, dataset: DatasetView) -> dict[TemplateInstance, BindingsDelta]:
+    def _reevaluate_all_groups(self, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Evaluate all groups of all instances again, after a write whose delta is unknown."""
         changes = {}
-        for instance, stored_groups in self._groups_by_instance.items():
-            new_groups = self._groups_by_instance[instance] = self._load_all_groups(instance, dataset)
+        for instance, stored_groups in self._groups_by_template_instance.items():
+            new_groups = self._groups_by_template_instance[instance] = self._load_all_groups(
+                instance, dataset
+            )
             before, after = (
-                Counter(row for group in groups.values() for row in group.rows)
+                Counter(row for group in groups.values() for row in group.result_rows)
                 for groups in (stored_groups, new_groups)
             )
             if change := BindingsDelta.between(instance.column_names, before, after):
@@ -191,148 +217,165 @@ class GroupedSpu(TemplateSpu):
 
     def _group_changed_solutions(
         self, added_solutions: Counter[Row], removed_solutions: Counter[Row]
-    ) -> dict[TemplateInstance, dict[GroupKey, SolutionChanges]]:
+    ) -> dict[QueryTemplateInstance, dict[GroupByValues, SolutionCountChanges]]:
         """Sort the added and removed solutions by template instance and group."""
-        changes: dict[TemplateInstance, dict[GroupKey, SolutionChanges]] = {}
-        column_indexes = self.row_finder.column_indexes
+        changes: dict[QueryTemplateInstance, dict[GroupByValues, SolutionCountChanges]] = {}
+        column_indexes = self.changed_row_finder.column_indexes
         # A variable that no solution binds has no column.
-        key_indexes = [column_indexes.get(key.value, -1) for key in self._instance_keys]
-        variables = () if self._aggregate_plan is None else self._aggregate_plan.variables
+        key_indexes = [column_indexes.get(key.value, -1) for key in self._non_parameter_group_variables]
+        variables = () if self._aggregate_plan is None else self._aggregate_plan.aggregated_variables
         value_indexes = [column_indexes.get(name, -1) for name in variables]
         for rows, sign in ((added_solutions, 1), (removed_solutions, -1)):
             for row, count in rows.items():
                 key = tuple([None if index < 0 else row[index] for index in key_indexes])
                 value = tuple([None if index < 0 else row[index] for index in value_indexes])
-                for instance in self._instances.match_row(row, column_indexes):
+                for instance in self._template_instance_index.find_instances_for_row(row, column_indexes):
                     changes.setdefault(instance, {}).setdefault(key, Counter())[value] += sign * count
         return changes
 
     def _update_groups(
         self,
-        instance: TemplateInstance,
-        changed_groups: dict[GroupKey, SolutionChanges],
+        instance: QueryTemplateInstance,
+        changed_groups: dict[GroupByValues, SolutionCountChanges],
         dataset: DatasetView,
     ) -> BindingsDelta:
-        stored_groups = self._groups_by_instance[instance]
-        old_rows = {key: stored_groups[key].rows if key in stored_groups else () for key in changed_groups}
+        stored_groups = self._groups_by_template_instance[instance]
+        old_rows = {
+            key: stored_groups[key].result_rows if key in stored_groups else () for key in changed_groups
+        }
         keys_to_evaluate = [
             key
             for key, solutions in changed_groups.items()
-            if not self._try_update_totals(instance, key, solutions)
+            if not self._try_update_running_totals(instance, key, solutions)
         ]
         if keys_to_evaluate:
-            stored_groups.update(self._reload_groups(instance, keys_to_evaluate, dataset))
+            stored_groups.update(self._reevaluate_groups(instance, keys_to_evaluate, dataset))
         added: Counter[Row] = Counter()
         removed: Counter[Row] = Counter()
         for key, rows in old_rows.items():
             group = stored_groups[key]
-            if group.rows != rows:
-                added.update(group.rows)
+            if group.result_rows != rows:
+                added.update(group.result_rows)
                 removed.update(rows)
-            if not group.rows:
+            if not group.result_rows:
                 del stored_groups[key]
         return BindingsDelta(instance.column_names, added - removed, removed - added)
 
-    def _try_update_totals(
-        self, instance: TemplateInstance, key: GroupKey, solutions: SolutionChanges
+    def _try_update_running_totals(
+        self, instance: QueryTemplateInstance, key: GroupByValues, solutions: SolutionCountChanges
     ) -> bool:
         """Update a group from its changed solutions. Return False if the store must evaluate the group instead."""
-        plan, stored_groups = self._aggregate_plan, self._groups_by_instance[instance]
+        plan, stored_groups = self._aggregate_plan, self._groups_by_template_instance[instance]
         if plan is None:
             return False
         group = stored_groups.get(key)
         if group is None:
             group = stored_groups[key] = plan.empty_group()
-        if group.size is None:
+        if group.solution_count is None:
             return False
         # Apply additions first, so that no value temporarily appears to be the last one.
         for value, count in sorted(solutions.items(), key=itemgetter(1), reverse=True):
-            group.size += count
+            group.solution_count += count
             if count:
-                for totals, term in zip(group.totals, value, strict=True):
-                    totals.update_count(term, count)
+                for totals, term in zip(group.running_totals, value, strict=True):
+                    totals.add_or_remove_value(term, count)
         try:
             self._compute_group_row(instance, key, group, plan)
-        except NeedsEvaluation:
+        except StoreEvaluationRequired:
             return False
         return True
 
     def _compute_group_row(
-        self, instance: TemplateInstance, key: GroupKey, group: StoredGroup, plan: AggregatePlan
+        self,
+        instance: QueryTemplateInstance,
+        key: GroupByValues,
+        group: StoredAggregateGroup,
+        plan: AggregatePlan,
     ) -> None:
         """Set a group's result row from its totals, or raise NeedsEvaluation."""
-        if not group.size and self._instance_keys:
-            group.rows = ()
+        if not group.solution_count and self._non_parameter_group_variables:
+            group.result_rows = ()
             return
         names = (
-            *(key.value for key in self._instance_keys),
-            *(aggregate.column for aggregate in plan.aggregates),
+            *(key.value for key in self._non_parameter_group_variables),
+            *(aggregate.column_name for aggregate in plan.aggregates),
         )
-        project = make_projector(instance.columns, {name: index for index, name in enumerate(names)})
-        group.rows = (project((*key, *plan.compute_aggregates(group))),)
+        project = make_row_projector(
+            instance.column_sources, {name: index for index, name in enumerate(names)}
+        )
+        group.result_rows = (project((*key, *plan.compute_aggregates(group))),)
 
-    def _reload_groups(
-        self, instance: TemplateInstance, group_keys: list[GroupKey], dataset: DatasetView
-    ) -> dict[GroupKey, StoredGroup]:
+    def _reevaluate_groups(
+        self, instance: QueryTemplateInstance, group_keys: list[GroupByValues], dataset: DatasetView
+    ) -> dict[GroupByValues, StoredAggregateGroup]:
         """Evaluate these groups in the store, by key if that is cheaper. A group that no longer exists has no rows."""
         started_at = time.perf_counter()
-        if (self._substitutable_keys or not self._instance_keys) and self._cost_model.is_keyed_cheaper(
-            len(group_keys)
-        ):
-            column_indexes = [self._instance_keys.index(key) for key in self._substitutable_keys]
+        if (
+            self._substitutable_group_variables or not self._non_parameter_group_variables
+        ) and self._cost_model.is_per_key_evaluation_cheaper(len(group_keys)):
+            column_indexes = [
+                self._non_parameter_group_variables.index(key) for key in self._substitutable_group_variables
+            ]
             key_values = dict.fromkeys(tuple([key[index] for index in column_indexes]) for key in group_keys)
             groups = self._evaluate_groups(
-                self._totals_query,
+                self._running_totals_query,
                 instance,
-                [dict(zip(self._substitutable_keys, values, strict=True)) for values in key_values],
+                [
+                    dict(zip(self._substitutable_group_variables, values, strict=True))
+                    for values in key_values
+                ],
                 dataset,
             )
-            self._cost_model.record_keyed(len(group_keys), time.perf_counter() - started_at)
+            self._cost_model.record_per_key_duration(len(group_keys), time.perf_counter() - started_at)
         else:
-            groups = self._evaluate_groups(self._totals_query, instance, [{}], dataset)
-            self._cost_model.record_full(time.perf_counter() - started_at)
-        return {key: groups.get(key) or StoredGroup() for key in group_keys}
+            groups = self._evaluate_groups(self._running_totals_query, instance, [{}], dataset)
+            self._cost_model.record_full_evaluation_duration(time.perf_counter() - started_at)
+        return {key: groups.get(key) or StoredAggregateGroup() for key in group_keys}
 
     def _evaluate_groups(
         self,
-        group_query: _GroupQuery,
-        instance: TemplateInstance,
+        group_query: _AggregateQueryVariants,
+        instance: QueryTemplateInstance,
         key_values: Sequence[Mapping[Variable, Term | None]],
         dataset: DatasetView,
-    ) -> dict[GroupKey, StoredGroup]:
+    ) -> dict[GroupByValues, StoredAggregateGroup]:
         """Evaluate the groups with these key values. A single empty mapping selects all groups of the instance."""
-        constants = dict(zip(self._parameters, instance.parameter_values, strict=True))
+        constants = dict(zip(self._template_parameters, instance.parameter_values, strict=True))
         substitutions = [{**constants, **keys} for keys in key_values]
         if substitutions[0]:
-            results = dataset.evaluate(group_query.by_key, substitutions, group_query.accepts_values)  # type: ignore[arg-type]  # keys are certainly bound
+            results = dataset.evaluate(
+                group_query.selected_groups_query,
+                substitutions,  # type: ignore[arg-type]  # keys are certainly bound
+                group_query.accepts_values_block,
+            )
         else:
-            results = dataset.evaluate(group_query.all_groups)
+            results = dataset.evaluate(group_query.all_groups_query)
         column_indexes = {name: index for index, name in enumerate(results.vars)}
-        project = make_projector(instance.columns, column_indexes)
-        key_indexes = [column_indexes[key.value] for key in self._instance_keys]
-        rows_by_key: dict[GroupKey, list[Row]] = {}
+        project = make_row_projector(instance.column_sources, column_indexes)
+        key_indexes = [column_indexes[key.value] for key in self._non_parameter_group_variables]
+        rows_by_key: dict[GroupByValues, list[Row]] = {}
         for row in results.rows:
             rows_by_key.setdefault(tuple([row[index] for index in key_indexes]), []).append(row)
-        plan = None if group_query is self._rows_query else self._aggregate_plan
+        plan = None if group_query is self._result_rows_query else self._aggregate_plan
         groups = {
             key: self._build_group(tuple(map(project, group_rows)), group_rows, plan)
             for key, group_rows in rows_by_key.items()
         }
-        if not self._instance_keys and not groups and self._aggregate_plan is not None:
+        if not self._non_parameter_group_variables and not groups and self._aggregate_plan is not None:
             groups[()] = self._aggregate_plan.empty_group()
             self._compute_group_row(instance, (), groups[()], self._aggregate_plan)
         return groups
 
     def _build_group(
         self, projected_rows: tuple[Row, ...], rows: list[Row], plan: AggregatePlan | None
-    ) -> StoredGroup:
+    ) -> StoredAggregateGroup:
         if plan is None:
             # Sort the rows, so that equal bags compare equal as tuples.
-            return StoredGroup(
+            return StoredAggregateGroup(
                 tuple(sorted(projected_rows, key=str)) if len(projected_rows) > 1 else projected_rows
             )
         (row,) = rows
-        return plan.load_group(projected_rows, row[self._totals_offset :])
+        return plan.build_group_from_results(projected_rows, row[self._first_totals_column_index :])
 
 
 def _order_stored_rows(ordered: Bindings, stored_rows: Counter[Row], keys: Collection[str]) -> Bindings:

@@ -10,14 +10,14 @@ from collections.abc import Iterable, Iterator
 
 from pyoxigraph import Literal, NamedNode, Quad, Triple, Variable
 
-from triplewire.broker.errors import OverBudget
+from triplewire.broker.errors import TimeBudgetExceeded
 from triplewire.broker.model import DatasetView, GraphName, QuadDelta, QuadMatcher, Row, Term
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.analysis.occurrence import KeyLookup, LookupHop
+from triplewire.spu.analysis.occurrence import GraphTraversalStep, KeyVariableLookup
 
 from .unit import EvaluationStrategy
 
-_NON_SUBJECT_TYPES = (Literal, Triple)
+_INVALID_SUBJECT_TERM_TYPES = (Literal, Triple)
 _MAX_VISITED_TERMS = 200_000  # takes about a tenth of a second
 
 
@@ -25,7 +25,7 @@ class LookupLimitExceeded(Exception):
     """A key lookup would have to visit more terms than it may."""
 
 
-def find_key_values(
+def find_affected_key_values(
     analysis: QueryAnalysis, delta: QuadDelta, match: QuadMatcher, max_terms: int
 ) -> Iterator[dict[Variable, Term]]:
     """Yield the key values of the rows that a delta can change. An empty mapping means that any row can change.
@@ -33,105 +33,116 @@ def find_key_values(
     Raises:
         LookupLimitExceeded: The lookups would visit more than `max_terms` terms.
     """
-    walker = KeyLookupWalker(delta, match, max_terms)
-    for occurrence, quad, keys in analysis.match_delta(delta):
-        if occurrence.key_lookup is None or quad is None:
+    walker = KeyValueGraphWalker(delta, match, max_terms)
+    for occurrence, quad, keys in analysis.match_changed_quads(delta):
+        if occurrence.key_variable_lookup is None or quad is None:
             yield keys
         else:
-            for term in walker.follow_lookup(quad, occurrence.key_lookup):
-                yield {**keys, occurrence.key_lookup.key: term}
+            for term in walker.find_key_values_from_quad(quad, occurrence.key_variable_lookup):
+                yield {**keys, occurrence.key_variable_lookup.key_variable: term}
 
 
 class AffectedKeyFinder:
     """Row finder for a query with a single key, which reports each affected key value as an added row."""
 
-    strategy = EvaluationStrategy.KEYED
-    description = "found by lookup"
+    evaluation_strategy = EvaluationStrategy.KEYED
+    strategy_description = "found by lookup"
 
     def __init__(self, analysis: QueryAnalysis, key: Variable) -> None:
-        self._analysis = analysis
-        self._affected_keys: Counter[Row] = Counter()
+        self._query_analysis = analysis
+        self._affected_key_values: Counter[Row] = Counter()
         self.column_indexes = {key.value: 0}
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Look up the key values that a delta affects, or raise OverBudget if there are too many."""
-        self._affected_keys = Counter()
+        self._affected_key_values = Counter()
         if delta is None:
-            return  # any key can be affected, so `GroupedSpu` evaluates all groups
+            return  # any key can be affected, so `AggregateQuerySpu` evaluates all groups
         try:
-            key_values = find_key_values(self._analysis, delta, dataset.match, _MAX_VISITED_TERMS)
-            self._affected_keys = Counter(dict.fromkeys((tuple(keys.values()) for keys in key_values), 1))
+            key_values = find_affected_key_values(
+                self._query_analysis, delta, dataset.match_quads, _MAX_VISITED_TERMS
+            )
+            self._affected_key_values = Counter(
+                dict.fromkeys((tuple(keys.values()) for keys in key_values), 1)
+            )
         except LookupLimitExceeded as error:
-            raise OverBudget("more rows may have changed than the core has time for") from error
+            raise TimeBudgetExceeded("more rows may have changed than the core has time for") from error
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:  # noqa: ARG002 - the key values were found before the write
         """Return the affected key values as added rows, and no removed rows."""
-        return self._affected_keys, Counter()
+        return self._affected_key_values, Counter()
 
 
-class KeyLookupWalker:
-    """Walker that follows key lookups through the stored and the inserted quads, for one write."""
+class KeyValueGraphWalker:
+    """Traversal of the RDF graph from a changed quad to the variable values that identify the affected rows.
+
+    It serves one write, and sees the stored quads together with the inserted ones.
+    """
 
     def __init__(self, delta: QuadDelta, match: QuadMatcher, max_terms: int) -> None:
         """Create a walker that visits at most `max_terms` terms in total."""
-        self._match = match
-        self._remaining_terms = max_terms
-        self._hop_cache: dict[tuple[LookupHop, Term], tuple[Term, ...]] = {}
-        self._delta = delta
+        self._match_quads = match
+        self._remaining_visit_budget = max_terms
+        self._traversal_step_cache: dict[tuple[GraphTraversalStep, Term], tuple[Term, ...]] = {}
+        self._quad_delta = delta
         # Built on first use, because most deltas need no lookup.
-        self._inserted_by_subject: dict[Term, list[Quad]] = {}
-        self._inserted_by_object: dict[Term, list[Quad]] = {}
+        self._inserted_quads_by_subject: dict[Term, list[Quad]] = {}
+        self._inserted_quads_by_object: dict[Term, list[Quad]] = {}
 
-    def follow_lookup(self, quad: Quad, lookup: KeyLookup) -> Iterable[Term]:
+    def find_key_values_from_quad(self, quad: Quad, lookup: KeyVariableLookup) -> Iterable[Term]:
         """Return the key values that a lookup reaches from a changed quad.
 
         Raises:
             LookupLimitExceeded: The lookup visits too many terms.
         """
-        if not self._inserted_by_subject:
-            for item in self._delta.inserted:
-                self._inserted_by_subject.setdefault(item.subject, []).append(item)
-                self._inserted_by_object.setdefault(item.object, []).append(item)
-        start = (quad.subject, quad.predicate, quad.object)[lookup.start_position]
+        if not self._inserted_quads_by_subject:
+            for item in self._quad_delta.inserted:
+                self._inserted_quads_by_subject.setdefault(item.subject, []).append(item)
+                self._inserted_quads_by_object.setdefault(item.object, []).append(item)
+        start = (quad.subject, quad.predicate, quad.object)[lookup.start_position_in_quad]
         terms: dict[Term, None] = {start: None}
-        for hop in lookup.hops:
-            terms = dict.fromkeys(term for item in terms for term in self._follow_hop(hop, item))
+        for hop in lookup.traversal_steps:
+            terms = dict.fromkeys(term for item in terms for term in self._follow_traversal_step(hop, item))
         return terms
 
-    def _follow_hop(self, hop: LookupHop, term: Term) -> Iterable[Term]:
-        terms = self._hop_cache.get((hop, term))
+    def _follow_traversal_step(self, hop: GraphTraversalStep, term: Term) -> Iterable[Term]:
+        terms = self._traversal_step_cache.get((hop, term))
         if terms is None:
-            terms = self._hop_cache[hop, term] = tuple(
-                self._transitive_neighbors(hop, term) if hop.is_repeated else self._neighbors(hop, term)
+            terms = self._traversal_step_cache[hop, term] = tuple(
+                self._transitively_linked_terms(hop, term)
+                if hop.is_repeated_path
+                else self._terms_linked_by_predicates(hop, term)
             )
         return terms
 
-    def _transitive_neighbors(self, hop: LookupHop, term: Term) -> Iterable[Term]:
+    def _transitively_linked_terms(self, hop: GraphTraversalStep, term: Term) -> Iterable[Term]:
         """Return a term and all terms that repeating a hop reaches from it."""
         visited = {term: None}
         pending = [term]
         while pending:
-            for neighbor in self._neighbors(hop, pending.pop()):
+            for neighbor in self._terms_linked_by_predicates(hop, pending.pop()):
                 if neighbor not in visited:
                     visited[neighbor] = None
                     pending.append(neighbor)
         return visited
 
-    def _neighbors(self, hop: LookupHop, term: Term) -> Iterator[Term]:
+    def _terms_linked_by_predicates(self, hop: GraphTraversalStep, term: Term) -> Iterator[Term]:
         for predicate, backwards in hop.predicates:
-            for quad in self._adjacent_quads(term, predicate, hop.graph, backwards=backwards):
-                self._remaining_terms -= 1
-                if self._remaining_terms < 0:
+            for quad in self._quads_linked_to_term(term, predicate, hop.graph, backwards=backwards):
+                self._remaining_visit_budget -= 1
+                if self._remaining_visit_budget < 0:
                     raise LookupLimitExceeded
                 yield quad.subject if backwards else quad.object
 
-    def _adjacent_quads(
+    def _quads_linked_to_term(
         self, term: Term, predicate: NamedNode | None, graph: GraphName | None, *, backwards: bool
     ) -> Iterator[Quad]:
         if backwards:
-            yield from self._match(None, predicate, term, graph)
-        elif not isinstance(term, _NON_SUBJECT_TYPES):
-            yield from self._match(term, predicate, None, graph)
-        for quad in (self._inserted_by_object if backwards else self._inserted_by_subject).get(term, ()):
+            yield from self._match_quads(None, predicate, term, graph)
+        elif not isinstance(term, _INVALID_SUBJECT_TERM_TYPES):
+            yield from self._match_quads(term, predicate, None, graph)
+        for quad in (self._inserted_quads_by_object if backwards else self._inserted_quads_by_subject).get(
+            term, ()
+        ):
             if predicate in {None, quad.predicate} and graph in {None, quad.graph_name}:
                 yield quad

@@ -18,97 +18,115 @@ from pyoxigraph import Variable
 from triplewire.broker.model import DatasetView, QuadDelta, Row, Term
 from triplewire.spu.analysis.analysis import QueryAnalysis
 
-from .key_lookup import LookupLimitExceeded, find_key_values
+from .key_lookup import LookupLimitExceeded, find_affected_key_values
 from .unit import EvaluationStrategy
 
-KeyValues = dict[Variable, Term]
+KeyVariableBindings = dict[Variable, Term]
 
 # The search for key values stops here, because evaluating that many would take seconds.
-_MAX_KEY_VALUES = 20_000
-DEFAULT_FULL_COST_IN_KEYS = 1000
-_LATEST_SAMPLE_WEIGHT = 0.2  # in the moving average of the costs
+_MAX_KEY_BINDINGS_PER_WRITE = 20_000
+DEFAULT_BREAK_EVEN_KEY_COUNT = 1000
+_MOVING_AVERAGE_SAMPLE_WEIGHT = 0.2  # in the moving average of the costs
 
 
-class KeyedRowFinder:
+class KeyedChangedRowFinder:
     """Row finder that evaluates a query for the changed key values. Between writes it stores only timing statistics."""
 
-    strategy = EvaluationStrategy.KEYED
+    evaluation_strategy = EvaluationStrategy.KEYED
 
-    def __init__(self, analysis: QueryAnalysis, full_cost_in_keys: int = DEFAULT_FULL_COST_IN_KEYS) -> None:
-        keys = dict.fromkeys(key for occurrence in analysis.occurrences for key in occurrence.all_keys)
-        self._analysis = analysis
-        query = analysis.select_with_keys(tuple(keys))
-        self._full_query = query
-        # Cached by the substituted keys.
-        self._query_for_keys = lru_cache(maxsize=None)(partial(analysis.optimize_for_keys, query))
-        first_subject = analysis.occurrences[0].subject if analysis.occurrences else None
-        is_star = all(
-            occurrence.subject == first_subject and first_subject in occurrence.keys
-            for occurrence in analysis.occurrences
+    def __init__(
+        self, analysis: QueryAnalysis, full_cost_in_keys: int = DEFAULT_BREAK_EVEN_KEY_COUNT
+    ) -> None:
+        keys = dict.fromkeys(
+            key for occurrence in analysis.triple_patterns for key in occurrence.all_key_variables
         )
-        self._common_subject = first_subject if isinstance(first_subject, Variable) and is_star else None
+        self._query_analysis = analysis
+        query = analysis.select_with_key_columns(tuple(keys))
+        self._unrestricted_query = query
+        # Cached by the substituted keys.
+        self._get_query_for_key_variables = lru_cache(maxsize=None)(
+            partial(analysis.reorder_joins_from_variables, query)
+        )
+        first_subject = analysis.triple_patterns[0].subject if analysis.triple_patterns else None
+        is_star = all(
+            occurrence.subject == first_subject and first_subject in occurrence.key_variables
+            for occurrence in analysis.triple_patterns
+        )
+        self._common_subject_variable = (
+            first_subject if isinstance(first_subject, Variable) and is_star else None
+        )
         self._cost_model = EvaluationCostModel(full_cost_in_keys)
-        self._key_values: list[KeyValues] | None = None
-        self._old_rows: Counter[Row] = Counter()
+        self._affected_key_bindings: list[KeyVariableBindings] | None = None
+        self._rows_before_write: Counter[Row] = Counter()
         self.column_indexes: Mapping[str, int] = {}
 
     @property
-    def description(self) -> str:
+    def strategy_description(self) -> str:
         """A description of the keys of each pattern."""
-        return self._analysis.describe_keys()
+        return self._query_analysis.describe_incremental_evaluation()
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Find the key values of a delta, and evaluate their rows before the write."""
-        self._key_values = None if delta is None else self._find_key_values(delta, dataset)
-        self._old_rows = self._evaluate_rows(dataset)
+        self._affected_key_bindings = (
+            None if delta is None else self._find_affected_key_bindings(delta, dataset)
+        )
+        self._rows_before_write = self._evaluate_affected_rows(dataset)
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:  # noqa: ARG002 - the key values were found before the write
         """Evaluate the same key values after the write, and return the added and the removed rows."""
-        old_rows, self._old_rows = self._old_rows, Counter()
-        new_rows = self._evaluate_rows(dataset)
+        old_rows, self._rows_before_write = self._rows_before_write, Counter()
+        new_rows = self._evaluate_affected_rows(dataset)
         return new_rows - old_rows, old_rows - new_rows
 
-    def _find_key_values(self, delta: QuadDelta, dataset: DatasetView) -> list[KeyValues] | None:
+    def _find_affected_key_bindings(
+        self, delta: QuadDelta, dataset: DatasetView
+    ) -> list[KeyVariableBindings] | None:
         """Return the key values to evaluate for a delta, or None if the whole query should be evaluated."""
-        distinct_values: dict[tuple[tuple[Variable, Term], ...], KeyValues] = {}
+        distinct_values: dict[tuple[tuple[Variable, Term], ...], KeyVariableBindings] = {}
         try:
-            for keys in find_key_values(self._analysis, delta, dataset.match, _MAX_KEY_VALUES):
+            for keys in find_affected_key_values(
+                self._query_analysis, delta, dataset.match_quads, _MAX_KEY_BINDINGS_PER_WRITE
+            ):
                 if not keys:
                     return None
                 distinct_values[tuple(keys.items())] = keys
-                if len(distinct_values) > _MAX_KEY_VALUES:
+                if len(distinct_values) > _MAX_KEY_BINDINGS_PER_WRITE:
                     return None
         except LookupLimitExceeded:
             return None
-        minimal_values = _remove_subsumed(self._reduce_to_subject(distinct_values.values()))
-        return minimal_values if self._cost_model.is_keyed_cheaper(len(minimal_values)) else None
+        minimal_values = _remove_subsumed_key_bindings(
+            self._keep_only_subject_bindings(distinct_values.values())
+        )
+        return minimal_values if self._cost_model.is_per_key_evaluation_cheaper(len(minimal_values)) else None
 
-    def _reduce_to_subject(self, key_values: Collection[KeyValues]) -> list[KeyValues]:
+    def _keep_only_subject_bindings(
+        self, key_values: Collection[KeyVariableBindings]
+    ) -> list[KeyVariableBindings]:
         """Keep only the subject of each key value, if all patterns have the same subject and several were matched."""
-        if self._common_subject is None or len({tuple(keys) for keys in key_values}) == 1:
+        if self._common_subject_variable is None or len({tuple(keys) for keys in key_values}) == 1:
             return list(key_values)
         return [
-            {self._common_subject: term}
-            for term in dict.fromkeys(keys[self._common_subject] for keys in key_values)
+            {self._common_subject_variable: term}
+            for term in dict.fromkeys(keys[self._common_subject_variable] for keys in key_values)
         ]
 
-    def _evaluate_rows(self, dataset: DatasetView) -> Counter[Row]:
+    def _evaluate_affected_rows(self, dataset: DatasetView) -> Counter[Row]:
         started_at = time.perf_counter()
         bag: Counter[Row] = Counter()
-        if self._key_values is None:
-            results = dataset.evaluate(self._full_query)
+        if self._affected_key_bindings is None:
+            results = dataset.evaluate(self._unrestricted_query)
             self.column_indexes = {name: index for index, name in enumerate(results.vars)}
             bag.update(results.rows)
-            self._cost_model.record_full(time.perf_counter() - started_at)
+            self._cost_model.record_full_evaluation_duration(time.perf_counter() - started_at)
             return bag
-        values_by_variables: dict[tuple[Variable, ...], list[KeyValues]] = {}
-        for keys in self._key_values:
+        values_by_variables: dict[tuple[Variable, ...], list[KeyVariableBindings]] = {}
+        for keys in self._affected_key_bindings:
             values_by_variables.setdefault(tuple(keys), []).append(keys)
         # A row that agrees with several key values counts once. Values for the same variables have no row in
         # common.
         covered: list[tuple[tuple[int, ...], set[tuple[Term, ...]]]] = []
         for variables, values in values_by_variables.items():
-            query, accepts_values = self._query_for_keys(variables)
+            query, accepts_values = self._get_query_for_key_variables(variables)
             results = dataset.evaluate(query, values, accepts_values)
             self.column_indexes = {name: index for index, name in enumerate(results.vars)}
             for row in results.rows:
@@ -116,16 +134,18 @@ class KeyedRowFinder:
                     bag[row] += 1
             key_indexes = tuple(self.column_indexes[variable.value] for variable in variables)
             covered.append((key_indexes, {tuple(keys.values()) for keys in values}))
-        self._cost_model.record_keyed(len(self._key_values), time.perf_counter() - started_at)
+        self._cost_model.record_per_key_duration(
+            len(self._affected_key_bindings), time.perf_counter() - started_at
+        )
         return bag
 
 
-def _remove_subsumed(key_values: list[KeyValues]) -> list[KeyValues]:
-    """Drop each key value that extends another, because its rows are among those of the shorter one."""
+def _remove_subsumed_key_bindings(key_values: list[KeyVariableBindings]) -> list[KeyVariableBindings]:
+    """Drop each set of variable bindings that is a superset of another, because it selects no further rows."""
     variable_sets = {tuple(keys) for keys in key_values}
     if len(variable_sets) == 1:
         return key_values
-    minimal: list[KeyValues] = []
+    minimal: list[KeyVariableBindings] = []
     kept_by_variables: dict[tuple[Variable, ...], set[tuple[Term, ...]]] = {}
     for keys in sorted(key_values, key=len):
         is_subsumed = any(
@@ -141,27 +161,27 @@ def _remove_subsumed(key_values: list[KeyValues]) -> list[KeyValues]:
 class EvaluationCostModel:
     """Moving averages of evaluation times, for choosing between evaluation by key and full evaluation."""
 
-    def __init__(self, full_cost_in_keys: int = DEFAULT_FULL_COST_IN_KEYS) -> None:
+    def __init__(self, full_cost_in_keys: int = DEFAULT_BREAK_EVEN_KEY_COUNT) -> None:
         """Create the model. Until it has measurements, a full evaluation is assumed to cost `full_cost_in_keys` keys."""
-        self._full_cost_in_keys = full_cost_in_keys
+        self._break_even_key_count = full_cost_in_keys
         self._seconds_per_key: float | None = None
-        self._full_seconds: float | None = None
+        self._full_evaluation_seconds: float | None = None
 
-    def is_keyed_cheaper(self, key_count: int) -> bool:
+    def is_per_key_evaluation_cheaper(self, key_count: int) -> bool:
         """Check whether evaluating `key_count` key values is cheaper than one full evaluation."""
-        if self._full_seconds is None or self._seconds_per_key is None:
-            return key_count <= self._full_cost_in_keys
-        return key_count * self._seconds_per_key <= self._full_seconds
+        if self._full_evaluation_seconds is None or self._seconds_per_key is None:
+            return key_count <= self._break_even_key_count
+        return key_count * self._seconds_per_key <= self._full_evaluation_seconds
 
-    def record_keyed(self, key_count: int, seconds: float) -> None:
+    def record_per_key_duration(self, key_count: int, seconds: float) -> None:
         """Record the duration of an evaluation of `key_count` key values."""
         if key_count:
             self._seconds_per_key = _moving_average(self._seconds_per_key, seconds / key_count)
 
-    def record_full(self, seconds: float) -> None:
+    def record_full_evaluation_duration(self, seconds: float) -> None:
         """Record the duration of a full evaluation."""
-        self._full_seconds = _moving_average(self._full_seconds, seconds)
+        self._full_evaluation_seconds = _moving_average(self._full_evaluation_seconds, seconds)
 
 
 def _moving_average(average: float | None, sample: float) -> float:
-    return sample if average is None else average + _LATEST_SAMPLE_WEIGHT * (sample - average)
+    return sample if average is None else average + _MOVING_AVERAGE_SAMPLE_WEIGHT * (sample - average)

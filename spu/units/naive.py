@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections import Counter
 
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row
-from triplewire.spu.instances import ONLY_INSTANCE, TemplateInstance
+from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE, QueryTemplateInstance
 
-from .construct_template import StableConstruct
+from .construct_template import StableBlankNodeConstruct
 from .unit import Spu
 
 
@@ -21,9 +21,9 @@ class NaiveSpu(Spu):
     def __init__(self, query: Query, results: Bindings | None = None) -> None:
         """Create the SPU. Pass `results` to continue from results that subscribers already have."""
         self._query = query
-        self._stable_construct = StableConstruct.from_query(query)
+        self._stable_blank_node_construct = StableBlankNodeConstruct.from_query(query)
         self._results = results
-        self._result_bag: Counter[Row] | None = None  # cache of `_results.bag()`
+        self._cached_row_counts: Counter[Row] | None = None  # cache of `_results.bag()`
 
     @property
     def stored_results(self) -> Bindings | None:
@@ -41,11 +41,16 @@ class NaiveSpu(Spu):
         old_results, new_results = self._results, self._evaluate(dataset)
         if old_results is not None and new_results.rows == old_results.rows:
             return BindingsDelta(new_results.vars, Counter(), Counter())
-        old_bag = self._result_bag or (Counter() if old_results is None else old_results.bag())
-        self._results, self._result_bag = new_results, new_results.bag()
-        return BindingsDelta.between(new_results.vars, old_bag, self._result_bag)
+        old_bag = self._cached_row_counts or (Counter() if old_results is None else old_results.bag())
+        self._results, self._cached_row_counts = new_results, new_results.bag()
+        return BindingsDelta.between(new_results.vars, old_bag, self._cached_row_counts)
 
-    def initial_results(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Bindings:  # noqa: ARG002 - there is one instance
+    def initial_results(
+        self,
+        query: Query,
+        instance: QueryTemplateInstance,
+        dataset: DatasetView,
+    ) -> Bindings:
         """Return the stored results for a new subscriber."""
         return self.current_results(dataset)
 
@@ -54,12 +59,12 @@ class NaiveSpu(Spu):
 
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[TemplateInstance, BindingsDelta]:
+    ) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Evaluate the query again, and return the change of its results if there is one."""
         change = self.reevaluate(delta, dataset)
-        return {ONLY_INSTANCE: change} if change else {}
+        return {UNPARAMETERIZED_QUERY_INSTANCE: change} if change else {}
 
     def _evaluate(self, dataset: DatasetView) -> Bindings:
-        if self._stable_construct is not None:
-            return self._stable_construct.evaluate(dataset)
+        if self._stable_blank_node_construct is not None:
+            return self._stable_blank_node_construct.evaluate(dataset)
         return dataset.evaluate(self._query)

@@ -14,27 +14,27 @@ from typing import NamedTuple
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, QueryForm, Row
-from triplewire.broker.sparql.parser import Parsed
+from triplewire.broker.sparql.parser import ParsedSparql
 from triplewire.broker.sparql.tree import Select, SortKey, Variable
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.instances import TemplateInstance
+from triplewire.spu.instances import QueryTemplateInstance
 
-from .template import TemplateSpu, make_projector
-from .top_values import RESERVE_SIZE, NeedsEvaluation, TopValues, kind_expression
-from .unit import EvaluationStrategy, RowFinder
+from .template import QueryTemplateSpu, make_row_projector
+from .top_values import RUNNER_UP_VALUE_COUNT, StoreEvaluationRequired, TopValues, comparable_type_expression
+from .unit import ChangedRowFinder, EvaluationStrategy
 
 
 class OrderedLimit(NamedTuple):
     """The solution modifiers `ORDER BY` one variable and `LIMIT`."""
 
-    variable: str
+    sort_variable: str
     is_descending: bool
     limit: int
 
 
-def split_ordered_limit(parsed: Parsed[Select]) -> tuple[str, OrderedLimit] | None:
+def split_off_order_by_and_limit(parsed: ParsedSparql[Select]) -> tuple[str, OrderedLimit] | None:
     """Split a query into its text without modifiers and its modifiers, if those are ORDER BY one variable and LIMIT."""
-    select = parsed.root
+    select = parsed.syntax_tree
     if (
         select.limit is None
         or select.offset is not None
@@ -43,95 +43,105 @@ def split_ordered_limit(parsed: Parsed[Select]) -> tuple[str, OrderedLimit] | No
         or select.has_trailing_values
     ):
         return None
-    match select.order:
+    match select.order_by:
         case [SortKey(Variable(name), descending)]:
-            return parsed.text[: select.where_end], OrderedLimit(name, descending, int(select.limit.text))
+            return parsed.text[: select.where_end_offset], OrderedLimit(
+                name, descending, int(select.limit.text)
+            )
     return None
 
 
-class SlicedState(NamedTuple):
+class OrderedLimitState(NamedTuple):
     """The results of a query at one time, and its top rows, which are None if their values have different kinds."""
 
     results: Bindings
     top_rows: TopValues[Row] | None
 
 
-class SlicedSpu(TemplateSpu):
+class OrderedLimitSpu(QueryTemplateSpu):
     """SPU that incrementally maintains the results of one query with ORDER BY and LIMIT."""
 
-    keeps_results = True
+    stores_current_results = True
 
     def __init__(
-        self, query: Query, ordered_limit: OrderedLimit, unlimited: QueryAnalysis, row_finder: RowFinder
+        self,
+        query: Query,
+        ordered_limit: OrderedLimit,
+        unlimited: QueryAnalysis,
+        row_finder: ChangedRowFinder,
     ) -> None:
         """Create the SPU. `unlimited` is the query without modifiers but with the sort column, which `row_finder` watches."""
         super().__init__(row_finder, (), QueryForm.SELECT)
-        self.strategy = EvaluationStrategy.SLICED
+        self.evaluation_strategy = EvaluationStrategy.SLICED
         self._query = query
-        self._ordered_limit = ordered_limit
-        order = f"{'DESC' if ordered_limit.is_descending else 'ASC'}(?{ordered_limit.variable})"
+        self._order_and_limit = ordered_limit
+        order = f"{'DESC' if ordered_limit.is_descending else 'ASC'}(?{ordered_limit.sort_variable})"
         top_rows_text = (
-            f"{unlimited.query.sparql} ORDER BY {order} LIMIT {ordered_limit.limit + RESERVE_SIZE}"
+            f"{unlimited.query.sparql} ORDER BY {order} LIMIT {ordered_limit.limit + RUNNER_UP_VALUE_COUNT}"
         )
         self._top_rows_query = replace(unlimited.query, sparql=top_rows_text)
-        kind = kind_expression(ordered_limit.variable)
-        self._value_kinds_query = unlimited.with_projection(
+        kind = comparable_type_expression(ordered_limit.sort_variable)
+        self._sort_value_types_query = unlimited.with_projection(
             f"(MIN({kind}) AS ?least) (MAX({kind}) AS ?greatest)"
         )
         self._results: Bindings | None = None
         self._top_rows: TopValues[Row] | None = None
-        self._deferred_changes: Counter[Row] = Counter()
+        self._changes_while_loading: Counter[Row] = Counter()
 
-    def load(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> SlicedState:
+    def load_initial_state(
+        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
+    ) -> OrderedLimitState:
         """Evaluate the query and the reserve of rows that follow its results, unless the SPU already has them."""
         if self._results is not None:
-            return SlicedState(self._results, None)
+            return OrderedLimitState(self._results, None)
         results = dataset.evaluate(query)
-        top_rows: TopValues[Row] = TopValues(greatest=self._ordered_limit.is_descending)
+        top_rows: TopValues[Row] = TopValues(greatest=self._order_and_limit.is_descending)
         candidates = dataset.evaluate(self._top_rows_query)
         if candidates.rows:
-            ((least, greatest),) = dataset.evaluate(self._value_kinds_query).rows
+            ((least, greatest),) = dataset.evaluate(self._sort_value_types_query).rows
             if not isinstance(least, Literal) or least != greatest:
-                return SlicedState(results, None)
+                return OrderedLimitState(results, None)
             column_indexes = {name: index for index, name in enumerate(candidates.vars)}
             sort_index, project = (
-                column_indexes[self._ordered_limit.variable],
-                make_projector(instance.columns, column_indexes),
+                column_indexes[self._order_and_limit.sort_variable],
+                make_row_projector(instance.column_sources, column_indexes),
             )
-            has_all_rows = len(candidates.rows) < self._ordered_limit.limit + RESERVE_SIZE
+            has_all_rows = len(candidates.rows) < self._order_and_limit.limit + RUNNER_UP_VALUE_COUNT
             try:
                 cutoff = None if has_all_rows else candidates.rows[-1][sort_index]
                 top_rows = TopValues(
-                    greatest=self._ordered_limit.is_descending, kind=least.value, cutoff=cutoff
+                    greatest=self._order_and_limit.is_descending, kind=least.value, cutoff=cutoff
                 )
                 for row in candidates.rows:
-                    top_rows.update_count(row[sort_index], project(row), 1)
-            except NeedsEvaluation:
-                return SlicedState(results, None)
-        return SlicedState(results, top_rows)
+                    top_rows.update_item_count(row[sort_index], project(row), 1)
+            except StoreEvaluationRequired:
+                return OrderedLimitState(results, None)
+        return OrderedLimitState(results, top_rows)
 
-    def install(self, instance: TemplateInstance, state: SlicedState, dataset: DatasetView) -> Bindings:
+    def install_initial_state(
+        self, instance: QueryTemplateInstance, state: OrderedLimitState, dataset: DatasetView
+    ) -> Bindings:
         """Adopt the loaded rows, apply the changes since they were loaded, and return the current results."""
         if self._results is None:
             self._results, self._top_rows = state
-            deferred_changes, self._deferred_changes = self._deferred_changes, Counter()
+            deferred_changes, self._changes_while_loading = self._changes_while_loading, Counter()
             if deferred_changes:
                 self._results = self._apply_row_changes(instance, deferred_changes, dataset)
         return self._results
 
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[TemplateInstance, BindingsDelta]:
+    ) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Update the top rows with the changed rows, and return the change of the results."""
-        row_changes, removed = self.row_finder.after_write(delta, dataset)
+        row_changes, removed = self.changed_row_finder.after_write(delta, dataset)
         row_changes.subtract(removed)
         if self._results is None:
-            self._deferred_changes.update(row_changes)
+            self._changes_while_loading.update(row_changes)
             return {}
         if not any(row_changes.values()):  # also covers a row finder that does not know its columns yet
             return {}
         changes = {}
-        for instance in self._instances.match_row((), {}):  # there is at most one
+        for instance in self._template_instance_index.find_instances_for_row((), {}):  # there is at most one
             old_results, self._results = (
                 self._results,
                 self._apply_row_changes(instance, row_changes, dataset),
@@ -141,32 +151,32 @@ class SlicedSpu(TemplateSpu):
                 changes[instance] = change
         return changes
 
-    def describe(self, analysis: QueryAnalysis) -> str:
+    def describe_evaluation(self, analysis: QueryAnalysis) -> str:
         """Describe how the top rows are kept up to date."""
-        return f"the top rows are updated from the changed rows: {super().describe(analysis)}"
+        return f"the top rows are updated from the changed rows: {super().describe_evaluation(analysis)}"
 
     def _apply_row_changes(
-        self, instance: TemplateInstance, row_changes: Counter[Row], dataset: DatasetView
+        self, instance: QueryTemplateInstance, row_changes: Counter[Row], dataset: DatasetView
     ) -> Bindings:
         """Return the results after these changes of row counts, querying the store if the reserve does not suffice."""
         current_rows = frozenset(() if self._results is None else self._results.rows)
         if self._top_rows is not None:
-            column_indexes = self.row_finder.column_indexes
+            column_indexes = self.changed_row_finder.column_indexes
             sort_index, project = (
-                column_indexes[self._ordered_limit.variable],
-                make_projector(instance.columns, column_indexes),
+                column_indexes[self._order_and_limit.sort_variable],
+                make_row_projector(instance.column_sources, column_indexes),
             )
             try:
                 # Apply additions first, so that no value temporarily appears to be the last one.
                 for row, count in sorted(row_changes.items(), key=itemgetter(1), reverse=True):
                     if count:
-                        self._top_rows.update_count(row[sort_index], project(row), count)
+                        self._top_rows.update_item_count(row[sort_index], project(row), count)
                 return Bindings(
                     instance.column_names,
-                    tuple(self._top_rows.best_items(self._ordered_limit.limit, current_rows)),
+                    tuple(self._top_rows.best_items(self._order_and_limit.limit, current_rows)),
                 )
-            except NeedsEvaluation:
+            except StoreEvaluationRequired:
                 pass
         self._results = None
-        results, self._top_rows = self.load(self._query, instance, dataset)
+        results, self._top_rows = self.load_initial_state(self._query, instance, dataset)
         return results

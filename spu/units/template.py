@@ -24,45 +24,47 @@ from triplewire.broker.model import (
     QueryForm,
     Row,
     Term,
-    new_bag,
+    new_row_counter,
 )
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.instances import InstanceIndex, TemplateInstance
+from triplewire.spu.instances import QueryTemplateInstance, TemplateInstanceIndex
 
-from .unit import RowFinder, Spu
+from .unit import ChangedRowFinder, Spu
 
 # The sources of an instance's columns, and their names.
 Projection: TypeAlias = tuple[tuple[Variable | Term, ...], tuple[str, ...]]
 
-_TRUE_ROW, _FALSE_ROW = (Literal(True),), (Literal(False),)
+_ASK_TRUE_ROW, _ASK_FALSE_ROW = (Literal(True),), (Literal(False),)
 _ASK_COLUMNS = ("boolean",)
 # If a column is a constant, each instance has its own projection, and interning would only waste memory.
 _MAX_INTERNED_PROJECTIONS = 16
 
 
-class TemplateSpu(Spu):
+class QueryTemplateSpu(Spu):
     """SPU for the SELECT or ASK queries of one query template. It is also the base of the SPUs that store results."""
 
-    def __init__(self, row_finder: RowFinder, parameters: tuple[str, ...], form: QueryForm) -> None:
-        self.row_finder = row_finder
-        self.strategy = row_finder.strategy
-        self.can_load_in_background = form is not QueryForm.ASK
-        self._form = form
-        self._instances = InstanceIndex(parameters)
+    def __init__(self, row_finder: ChangedRowFinder, parameters: tuple[str, ...], form: QueryForm) -> None:
+        self.changed_row_finder = row_finder
+        self.evaluation_strategy = row_finder.evaluation_strategy
+        self.can_load_results_in_background = form is not QueryForm.ASK
+        self._query_form = form
+        self._template_instance_index = TemplateInstanceIndex(parameters)
         self._interned_projections: dict[Projection, Projection] = {}
-        self._last_projector: tuple[object, object, Callable[[Row], Row]] | None = None
+        self._cached_row_projector: tuple[object, object, Callable[[Row], Row]] | None = None
         # The query and the current result of each ASK instance.
-        self._ask_results: dict[TemplateInstance, tuple[Query, bool]] = {}
+        self._ask_results: dict[QueryTemplateInstance, tuple[Query, bool]] = {}
 
-    def instance_for(self, analysis: QueryAnalysis, *, shared: bool) -> TemplateInstance:
+    def template_instance_for(self, analysis: QueryAnalysis, *, shared: bool) -> QueryTemplateInstance:
         """Return the template instance for a query. If the SPU is not shared, the instance has no parameters."""
-        parameterized = analysis.parameterized
+        parameterized = analysis.parameterized_query
         if parameterized is None or not shared:
-            return TemplateInstance((), *self._intern_projection(analysis.projected, analysis.projected))
-        return TemplateInstance(
+            return QueryTemplateInstance(
+                (), *self._intern_projection(analysis.projected_variables, analysis.projected_variables)
+            )
+        return QueryTemplateInstance(
             parameterized.parameter_values,
-            *self._intern_projection(parameterized.columns, analysis.projected),
-            parameterized.conditions,
+            *self._intern_projection(parameterized.column_sources, analysis.projected_variables),
+            parameterized.numeric_conditions,
         )
 
     def _intern_projection(
@@ -74,62 +76,69 @@ class TemplateSpu(Spu):
             return self._interned_projections.setdefault(projection, projection)
         return self._interned_projections.get(projection, projection)
 
-    def add_instance(self, instance: TemplateInstance) -> None:
+    def add_template_instance(self, instance: QueryTemplateInstance) -> None:
         """Start distributing changed rows to an instance."""
-        self._instances.add(instance)
+        self._template_instance_index.add(instance)
 
-    def remove_instance(self, instance: TemplateInstance) -> None:
+    def remove_template_instance(self, instance: QueryTemplateInstance) -> None:
         """Stop distributing changed rows to an instance."""
-        self._instances.remove(instance)
+        self._template_instance_index.remove(instance)
         self._ask_results.pop(instance, None)
 
-    def initial_results(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Bindings:
+    def initial_results(
+        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
+    ) -> Bindings:
         """Evaluate an instance's query, and remember the result if it is an ASK."""
         results = super().initial_results(query, instance, dataset)
-        if self._form is QueryForm.ASK:
-            self._ask_results[instance] = query, results.rows == (_TRUE_ROW,)
+        if self._query_form is QueryForm.ASK:
+            self._ask_results[instance] = query, results.rows == (_ASK_TRUE_ROW,)
         return results
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Let the row finder read the dataset before the write."""
-        self.row_finder.before_write(delta, dataset)
+        self.changed_row_finder.before_write(delta, dataset)
 
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[TemplateInstance, BindingsDelta]:
+    ) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Find the template's changed rows, and return the change of each instance that they belong to."""
-        added, removed = self.row_finder.after_write(delta, dataset)
+        added, removed = self.changed_row_finder.after_write(delta, dataset)
         if not added and not removed:
             return {}
-        rows_by_instance = self._match_rows(added, removed)
-        if self._form is QueryForm.ASK:
+        rows_by_instance = self._assign_rows_to_instances(added, removed)
+        if self._query_form is QueryForm.ASK:
             changes = {
                 instance: self._update_ask_result(instance, dataset, has_added_rows=rows[0] < len(added))
                 for instance, rows in rows_by_instance.items()
             }
         else:
-            changes = self._build_deltas(rows_by_instance, [*added.items(), *removed.items()], len(added))
+            changes = self._build_result_deltas(
+                rows_by_instance, [*added.items(), *removed.items()], len(added)
+            )
         return {instance: change for instance, change in changes.items() if change}
 
-    def describe(self, analysis: QueryAnalysis) -> str:  # noqa: ARG002 - the row finder has the analysis
+    def describe_evaluation(self, analysis: QueryAnalysis) -> str:  # noqa: ARG002 - the row finder has the analysis
         """Describe how the changed rows are found."""
-        return self.row_finder.description
+        return self.changed_row_finder.strategy_description
 
-    def _match_rows(self, *bags: Counter[Row]) -> dict[TemplateInstance, list[int]]:
+    def _assign_rows_to_instances(self, *bags: Counter[Row]) -> dict[QueryTemplateInstance, list[int]]:
         """Return for each instance the indexes of its rows, counting through all bags."""
-        column_indexes, match_row = self.row_finder.column_indexes, self._instances.match_row
-        rows_by_instance: dict[TemplateInstance, list[int]] = defaultdict(list)
+        column_indexes, match_row = (
+            self.changed_row_finder.column_indexes,
+            self._template_instance_index.find_instances_for_row,
+        )
+        rows_by_instance: dict[QueryTemplateInstance, list[int]] = defaultdict(list)
         for index, row in enumerate(chain(*bags)):
             for instance in match_row(row, column_indexes):
                 rows_by_instance[instance].append(index)
         return rows_by_instance
 
-    def _build_deltas(
+    def _build_result_deltas(
         self,
-        rows_by_instance: dict[TemplateInstance, list[int]],
+        rows_by_instance: dict[QueryTemplateInstance, list[int]],
         rows: list[tuple[Row, int]],
         added_count: int,
-    ) -> dict[TemplateInstance, BindingsDelta]:
+    ) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Build the delta of each instance. The first `added_count` of `rows` were added, and the others removed.
 
         Instances with the same rows and projection share one delta object, so that it is encoded only once.
@@ -137,11 +146,11 @@ class TemplateSpu(Spu):
         shared_deltas: dict[tuple[int, ...], BindingsDelta] = {}
         deltas = {}
         for instance, row_indexes in rows_by_instance.items():
-            key = (id(instance.columns), *row_indexes)
+            key = (id(instance.column_sources), *row_indexes)
             change = shared_deltas.get(key)
             if change is None or change.vars is not instance.column_names:
-                project = self._get_projector(instance.columns)
-                added, removed = new_bag(), new_bag()
+                project = self._get_row_projector(instance.column_sources)
+                added, removed = new_row_counter(), new_row_counter()
                 for index in row_indexes:
                     row, count = rows[index]
                     bag, row = added if index < added_count else removed, project(row)
@@ -153,27 +162,31 @@ class TemplateSpu(Spu):
             deltas[instance] = change
         return deltas
 
-    def _get_projector(self, columns: tuple[Variable | Term, ...]) -> Callable[[Row], Row]:
+    def _get_row_projector(self, columns: tuple[Variable | Term, ...]) -> Callable[[Row], Row]:
         """Return a projector, reusing the last one unless the columns or the row finder's column indexes have changed."""
-        last, column_indexes = self._last_projector, self.row_finder.column_indexes
+        last, column_indexes = self._cached_row_projector, self.changed_row_finder.column_indexes
         if last is None or last[0] is not columns or last[1] is not column_indexes:
-            last = self._last_projector = columns, column_indexes, make_projector(columns, column_indexes)
+            last = self._cached_row_projector = (
+                columns,
+                column_indexes,
+                make_row_projector(columns, column_indexes),
+            )
         return last[2]
 
     def _update_ask_result(
-        self, instance: TemplateInstance, dataset: DatasetView, *, has_added_rows: bool
+        self, instance: QueryTemplateInstance, dataset: DatasetView, *, has_added_rows: bool
     ) -> BindingsDelta:
         query, old_result = self._ask_results[instance]
         # An added row proves the result true. After removals only, the query must show whether any row is left.
-        new_result = has_added_rows or (old_result and dataset.evaluate(query).rows == (_TRUE_ROW,))
+        new_result = has_added_rows or (old_result and dataset.evaluate(query).rows == (_ASK_TRUE_ROW,))
         if new_result == old_result:
             return BindingsDelta(_ASK_COLUMNS, Counter(), Counter())
         self._ask_results[instance] = query, new_result
-        old_row, new_row = (_FALSE_ROW, _TRUE_ROW) if new_result else (_TRUE_ROW, _FALSE_ROW)
+        old_row, new_row = (_ASK_FALSE_ROW, _ASK_TRUE_ROW) if new_result else (_ASK_TRUE_ROW, _ASK_FALSE_ROW)
         return BindingsDelta(_ASK_COLUMNS, Counter([new_row]), Counter([old_row]))
 
 
-def make_projector(
+def make_row_projector(
     columns: tuple[Variable | Term, ...], column_indexes: Mapping[str, int]
 ) -> Callable[[Row], Row]:
     """Return a function that projects a row to `columns`: variables, which may be unbound, or constants."""

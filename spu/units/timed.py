@@ -15,72 +15,74 @@ from pyoxigraph import Literal, QuerySolutions, Store
 
 from triplewire.broker.model import DatasetView, QuadDelta, Row, Term
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.translation import translate_query
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.spu.analysis.clock import NowComparison
 from triplewire.spu.deadlines import parse_exact_timestamp
 from triplewire.spu.numbers import COMPARISON_OPERATORS
 
-from .joined import JoinRowFinder
-from .keyed import KeyedRowFinder
+from .joined import ChangedRowJoinFinder
+from .keyed import KeyedChangedRowFinder
 from .unit import EvaluationStrategy
 
-_EMPTY_STORE = Store()
+_FILTER_EVALUATION_STORE = Store()
 
 
-class TimedRowFinder:
+class NowFilteredRowFinder:
     """Row finder that joins a basic graph pattern and filters the rows by comparisons with NOW()."""
 
-    strategy = EvaluationStrategy.JOINED
+    evaluation_strategy = EvaluationStrategy.JOINED
 
     def __init__(
         self,
-        join_finder: JoinRowFinder,
-        fallback_finder: KeyedRowFinder,
+        join_finder: ChangedRowJoinFinder,
+        fallback_finder: KeyedChangedRowFinder,
         conditions: tuple[NowComparison, ...],
     ) -> None:
         """Create the finder. `fallback_finder` evaluates the whole query if a delta is unknown."""
-        self._join_finder = join_finder
-        self._fallback_finder = fallback_finder
-        self._conditions = conditions
-        self._time_before_ns = 0
+        self._join_row_finder = join_finder
+        self._fallback_row_finder = fallback_finder
+        self._now_comparisons = conditions
+        self._time_before_write_ns = 0
         self.column_indexes: Mapping[str, int] = join_finder.column_indexes
-        self.description = join_finder.description
+        self.strategy_description = join_finder.strategy_description
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Remember the current time, and let the underlying finder read the dataset before the write."""
-        self._time_before_ns = dataset.now_ns
-        (self._fallback_finder if delta is None else self._join_finder).before_write(delta, dataset)
+        self._time_before_write_ns = dataset.now_ns
+        (self._fallback_row_finder if delta is None else self._join_row_finder).before_write(delta, dataset)
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:
         """Return the added and removed rows that satisfy the conditions, after a write or after time has passed."""
         if delta is None:
-            changes = self._fallback_finder.after_write(delta, dataset)
-            self.column_indexes = self._fallback_finder.column_indexes
+            changes = self._fallback_row_finder.after_write(delta, dataset)
+            self.column_indexes = self._fallback_row_finder.column_indexes
             return changes
-        self.column_indexes = self._join_finder.column_indexes
-        if dataset.now_ns == self._time_before_ns:
-            added, removed = self._join_finder.after_write(delta, dataset)
+        self.column_indexes = self._join_row_finder.column_indexes
+        if dataset.now_ns == self._time_before_write_ns:
+            added, removed = self._join_row_finder.after_write(delta, dataset)
             return self._filter_rows(added, dataset.now_ns), self._filter_rows(removed, dataset.now_ns)
         # Nothing was written. Time has passed, and the timestamps of these quads are due.
-        rows = self._join_finder.solutions_using(delta.inserted, dataset)
+        rows = self._join_row_finder.find_solutions_using_quads(delta.inserted, dataset)
         old_rows, new_rows = (
-            self._filter_rows(rows, time_ns) for time_ns in (self._time_before_ns, dataset.now_ns)
+            self._filter_rows(rows, time_ns) for time_ns in (self._time_before_write_ns, dataset.now_ns)
         )
         return new_rows - old_rows, old_rows - new_rows
 
     def _filter_rows(self, rows: Counter[Row], now_ns: int) -> Counter[Row]:
-        for condition in self._conditions:
+        for condition in self._now_comparisons:
             if not rows:
                 break
-            index = self._join_finder.column_indexes[condition.variable]
-            accepted_terms = _filter_terms({row[index] for row in rows}, condition, now_ns)
+            index = self._join_row_finder.column_indexes[condition.variable]
+            accepted_terms = _filter_terms_by_now_comparison({row[index] for row in rows}, condition, now_ns)
             rows = Counter({row: count for row, count in rows.items() if row[index] in accepted_terms})
         return rows
 
 
-def _filter_terms(terms: Collection[Term | None], condition: NowComparison, now_ns: int) -> set[Term | None]:
+def _filter_terms_by_now_comparison(
+    terms: Collection[Term | None], condition: NowComparison, now_ns: int
+) -> set[Term | None]:
     """Return the terms that satisfy a comparison with NOW() at the time `now_ns`."""
-    compare, threshold_ns = COMPARISON_OPERATORS[condition.operator], now_ns - condition.offset_ns
+    compare, threshold_ns = COMPARISON_OPERATORS[condition.operator], now_ns - condition.offset_before_now_ns
     accepted: set[Term | None] = set()
     inexact_terms: list[Term] = []
     for term in terms:
@@ -99,7 +101,11 @@ def _filter_terms_in_oxigraph(terms: list[Term], condition: NowComparison, now_n
     """Let Oxigraph select the terms that satisfy a comparison. It returns their indexes, as it may normalize a term."""
     name = condition.variable
     values = " ".join(f"({index} {term})" for index, term in enumerate(terms))
-    query = translate_query(f"SELECT ?_{name} {{ FILTER({condition.text}) }}", Prologue.shared())
-    solutions = _EMPTY_STORE.query(query.text(now_ns, f"VALUES (?_{name} ?{name}) {{ {values} }}"))
+    query = translate_query_for_oxigraph(
+        f"SELECT ?_{name} {{ FILTER({condition.sparql_text}) }}", Prologue.get_cached()
+    )
+    solutions = _FILTER_EVALUATION_STORE.query(
+        query.build_text(now_ns, f"VALUES (?_{name} ?{name}) {{ {values} }}")
+    )
     assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
     return {terms[int(index.value)] for (index,) in solutions}

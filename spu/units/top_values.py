@@ -1,10 +1,10 @@
 """The greatest or least values of a changing bag, for MIN, MAX and ORDER BY with LIMIT.
 
 All values better than a *cutoff* are stored, so that the successor is known when the best value is removed.
-If too few remain, `NeedsEvaluation` is raised and the caller queries the store.
+If too few remain, `StoreEvaluationRequired` is raised and the caller queries the store.
 
 Values are compared as Oxigraph does, but only within one kind: exact numbers, doubles, timestamps with a
-zone, timestamps without one, or strings. Anything else also raises `NeedsEvaluation`. Among items that tie, any may
+zone, timestamps without one, or strings. Anything else also raises `StoreEvaluationRequired`. Among items that tie, any may
 be the best, and those that subscribers already have are preferred.
 """
 
@@ -28,31 +28,31 @@ from triplewire.spu.numbers import parse_number
 ItemT = TypeVar("ItemT")
 
 XSD_INTEGER, XSD_DECIMAL = NamedNode(f"{XSD}integer"), NamedNode(f"{XSD}decimal")
-_EXACT_NUMBER_KIND = "number"
+_EXACT_NUMBER_TYPE_NAME = "number"
 _DATE_TIME_PATTERN = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]{1,6})?(Z|[+-][0-9]{2}:[0-9]{2})?"
 )
 # Oxigraph stores a decimal as a 128-bit multiple of 10^-18. Values anywhere near that limit are left to Oxigraph.
 DECIMAL_SCALE = 10**18
-MAX_SAFE_SCALED = 10**15 * DECIMAL_SCALE
-RESERVE_SIZE = 64  # values stored beyond the cutoff; at twice as many, the cutoff moves
+MAX_SAFE_SCALED_DECIMAL = 10**15 * DECIMAL_SCALE
+RUNNER_UP_VALUE_COUNT = 64  # values stored beyond the cutoff; at twice as many, the cutoff moves
 
 
-class NeedsEvaluation(Exception):
+class StoreEvaluationRequired(Exception):
     """A result cannot be derived from the stored state, so the caller must query the store."""
 
 
 class OrderKey(NamedTuple):
-    """The kind of a value, and the key by which it sorts among the values of that kind."""
+    """The type within which an RDF term can be compared, and the value by which it sorts in that type."""
 
-    kind: str
-    key: Any
+    comparable_type: str
+    sort_value: Any
 
 
-def kind_expression(name: str) -> str:
+def comparable_type_expression(name: str) -> str:
     """Return a SPARQL expression that computes the same kind for a variable's value as `to_order_key` does."""
     return (
-        f'IF(DATATYPE(?{name}) IN ({XSD_INTEGER}, {XSD_DECIMAL}), "{_EXACT_NUMBER_KIND}",'
+        f'IF(DATATYPE(?{name}) IN ({XSD_INTEGER}, {XSD_DECIMAL}), "{_EXACT_NUMBER_TYPE_NAME}",'
         f' CONCAT(STR(DATATYPE(?{name})), COALESCE(IF(TZ(?{name}) = "", " local", ""), "")))'
     )
 
@@ -60,7 +60,7 @@ def kind_expression(name: str) -> str:
 def to_order_key(term: Term | None) -> OrderKey:
     """Return the kind and sort key of a term, or raise NeedsEvaluation if only the store can order it."""
     if not isinstance(term, Literal) or term.language is not None:
-        raise NeedsEvaluation
+        raise StoreEvaluationRequired
     datatype = term.datatype.value
     if datatype == f"{XSD}string":
         return OrderKey(datatype, term.value)
@@ -68,20 +68,20 @@ def to_order_key(term: Term | None) -> OrderKey:
         return _date_time_order_key(term.value, datatype)
     if datatype in {f"{XSD}double", f"{XSD}float"}:
         value = parse_number(term)
-        if value is None or math.isnan(value.approximate):
-            raise NeedsEvaluation
-        return OrderKey(datatype, value.approximate)
-    return OrderKey(_EXACT_NUMBER_KIND, to_scaled_integer(term))
+        if value is None or math.isnan(value.float_value):
+            raise StoreEvaluationRequired
+        return OrderKey(datatype, value.float_value)
+    return OrderKey(_EXACT_NUMBER_TYPE_NAME, to_scaled_integer(term))
 
 
 def _date_time_order_key(text: str, datatype: str) -> OrderKey:
     match = _DATE_TIME_PATTERN.fullmatch(text)
     if match is None:
-        raise NeedsEvaluation
+        raise StoreEvaluationRequired
     try:
         return OrderKey(datatype if match[1] else f"{datatype} local", datetime.fromisoformat(text))
     except ValueError as error:  # 24:00, or a year outside Python's range
-        raise NeedsEvaluation from error
+        raise StoreEvaluationRequired from error
 
 
 def to_scaled_integer(term: Term | None) -> int:
@@ -90,73 +90,91 @@ def to_scaled_integer(term: Term | None) -> int:
         parsed = parse_number(term)
     except ValueError:
         parsed = None
-    if parsed is None or parsed.exact is None:
-        raise NeedsEvaluation
+    if parsed is None or parsed.exact_value is None:
+        raise StoreEvaluationRequired
     digits, _, fraction = term.value.partition(".")  # type: ignore[union-attr]  # a number is a literal
     value = int(f"{digits}{fraction:0<18}")
-    if abs(value) > MAX_SAFE_SCALED:
-        raise NeedsEvaluation
+    if abs(value) > MAX_SAFE_SCALED_DECIMAL:
+        raise StoreEvaluationRequired
     return value
 
 
 class TopValues(Generic[ItemT]):
     """The items with the greatest or the least values in a changing bag."""
 
-    __slots__ = ("_cutoff", "_entries", "_items_at_cutoff", "_kind", "_wants_greatest")
+    __slots__ = (
+        "_comparable_type",
+        "_cutoff_sort_value",
+        "_entries_better_than_cutoff",
+        "_items_at_cutoff",
+        "_wants_greatest",
+    )
 
     def __init__(self, *, greatest: bool, kind: str | None = None, cutoff: Term | None = None) -> None:
         """Create the state for a bag whose values are all of `kind` and no better than `cutoff`, or for an empty bag."""
         self._wants_greatest = greatest
-        self._kind = kind
-        self._cutoff = None if cutoff is None else to_order_key(cutoff).key
+        self._comparable_type = kind
+        self._cutoff_sort_value = None if cutoff is None else to_order_key(cutoff).sort_value
         # The entries beyond the cutoff as (key, item, count), sorted by key and then by age.
-        self._entries: list[tuple[Any, ItemT, int]] = []
+        self._entries_better_than_cutoff: list[tuple[Any, ItemT, int]] = []
         self._items_at_cutoff: dict[ItemT, int] = {}  # a subset of them, with lower bounds of their counts
 
-    def update_count(self, term: Term | None, item: ItemT, count: int) -> None:
+    def update_item_count(self, term: Term | None, item: ItemT, count: int) -> None:
         """Add `count` copies of an item with the value `term`, or remove them if it is negative. Raises NeedsEvaluation."""
         kind, key = to_order_key(term)
-        if self._kind is None and self._cutoff is None:
-            self._kind = kind
-        if kind != self._kind:
-            raise NeedsEvaluation
-        if self._cutoff is None or (key != self._cutoff and (key > self._cutoff) == self._wants_greatest):
-            self._update_beyond_cutoff(key, item, count)
-        elif key == self._cutoff:
-            self._update_at_cutoff(item, count)
+        if self._comparable_type is None and self._cutoff_sort_value is None:
+            self._comparable_type = kind
+        if kind != self._comparable_type:
+            raise StoreEvaluationRequired
+        if self._cutoff_sort_value is None or (
+            key != self._cutoff_sort_value and (key > self._cutoff_sort_value) == self._wants_greatest
+        ):
+            self._update_item_better_than_cutoff(key, item, count)
+        elif key == self._cutoff_sort_value:
+            self._update_item_equal_to_cutoff(item, count)
 
-    def _update_at_cutoff(self, item: ItemT, count: int) -> None:
+    def _update_item_equal_to_cutoff(self, item: ItemT, count: int) -> None:
         """Update the count of an item whose value equals the cutoff. Such counts are only lower bounds."""
         new_count = self._items_at_cutoff.pop(item, 0) + count
-        if new_count > 0 and len(self._items_at_cutoff) < RESERVE_SIZE:
+        if new_count > 0 and len(self._items_at_cutoff) < RUNNER_UP_VALUE_COUNT:
             self._items_at_cutoff[item] = new_count
 
-    def _update_beyond_cutoff(self, key: Any, item: ItemT, count: int) -> None:
-        index = bisect_left(self._entries, key, key=itemgetter(0))
-        while index < len(self._entries) and self._entries[index][0] == key:
-            if self._entries[index][1] == item:
-                count += self._entries.pop(index)[2]
+    def _update_item_better_than_cutoff(self, key: Any, item: ItemT, count: int) -> None:
+        index = bisect_left(self._entries_better_than_cutoff, key, key=itemgetter(0))
+        while (
+            index < len(self._entries_better_than_cutoff)
+            and self._entries_better_than_cutoff[index][0] == key
+        ):
+            if self._entries_better_than_cutoff[index][1] == item:
+                count += self._entries_better_than_cutoff.pop(index)[2]
                 break
             index += 1
         if count > 0:
-            self._entries.insert(index, (key, item, count))
-            if len(self._entries) > 2 * RESERVE_SIZE:
+            self._entries_better_than_cutoff.insert(index, (key, item, count))
+            if len(self._entries_better_than_cutoff) > 2 * RUNNER_UP_VALUE_COUNT:
                 self._tighten_cutoff()
 
     def _tighten_cutoff(self) -> None:
         """Move the cutoff so that the worse half of the entries is dropped."""
-        self._cutoff = self._entries[-RESERVE_SIZE if self._wants_greatest else RESERVE_SIZE][0]
-        self._items_at_cutoff = {item: count for key, item, count in self._entries if key == self._cutoff}
-        self._entries = [
+        self._cutoff_sort_value = self._entries_better_than_cutoff[
+            -RUNNER_UP_VALUE_COUNT if self._wants_greatest else RUNNER_UP_VALUE_COUNT
+        ][0]
+        self._items_at_cutoff = {
+            item: count
+            for key, item, count in self._entries_better_than_cutoff
+            if key == self._cutoff_sort_value
+        }
+        self._entries_better_than_cutoff = [
             entry
-            for entry in self._entries
-            if entry[0] != self._cutoff and (entry[0] > self._cutoff) == self._wants_greatest
+            for entry in self._entries_better_than_cutoff
+            if entry[0] != self._cutoff_sort_value
+            and (entry[0] > self._cutoff_sort_value) == self._wants_greatest
         ]
 
     def best_items(self, limit: int, preferred: Collection[ItemT] = ()) -> list[ItemT]:
         """Return up to `limit` best items, choosing `preferred` ones among ties. Raises NeedsEvaluation if too few are known."""
         items: list[ItemT] = []
-        groups = groupby(self._entries, itemgetter(0))
+        groups = groupby(self._entries_better_than_cutoff, itemgetter(0))
         ties = [[(item, count) for _, item, count in tied] for _, tied in groups]
         for tied in [
             *(reversed(ties) if self._wants_greatest else ties),
@@ -166,6 +184,6 @@ class TopValues(Generic[ItemT]):
                 break
             tied.sort(key=lambda entry: entry[0] not in preferred)
             items += [item for item, count in tied for _ in range(count)][: limit - len(items)]
-        if len(items) < limit and self._cutoff is not None:
-            raise NeedsEvaluation
+        if len(items) < limit and self._cutoff_sort_value is not None:
+            raise StoreEvaluationRequired
         return items

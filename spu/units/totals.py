@@ -1,7 +1,7 @@
 """Running totals of a group's values, from which aggregates are computed without reading the group again.
 
 Counts, and sums and averages of integers and decimals, are updated from the added and removed solutions with exactly
-Oxigraph's arithmetic. So are the minimum and maximum (`top_values.py`). Other cases raise `NeedsEvaluation`,
+Oxigraph's arithmetic. So are the minimum and maximum (`top_values.py`). Other cases raise `StoreEvaluationRequired`,
 and the store evaluates the group: sums of doubles, whose last digit depends on the order, and values of several
 kinds.
 """
@@ -19,17 +19,17 @@ from triplewire.spu.analysis.rewriting import AggregateColumn
 
 from .top_values import (
     DECIMAL_SCALE,
-    MAX_SAFE_SCALED,
+    MAX_SAFE_SCALED_DECIMAL,
     XSD_DECIMAL,
-    NeedsEvaluation,
+    StoreEvaluationRequired,
     TopValues,
-    kind_expression,
+    comparable_type_expression,
     to_scaled_integer,
 )
 
 ExtremeValues: TypeAlias = TopValues[Term]
 
-_SUM_FUNCTIONS, _EXTREME_FUNCTIONS = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
+_SUM_FUNCTIONS, _MIN_MAX_FUNCTIONS = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
 _MAX_INT128 = 2**127 - 1
 _TOTALS_COLUMN_PREFIX = "size_of_group"
 
@@ -40,83 +40,96 @@ class RunningTotals:
     An attribute is None if the query does not need it, or if it cannot be maintained exactly.
     """
 
-    __slots__ = ("bound_count", "decimal_count", "greatest", "least", "scaled_sum")
+    __slots__ = (
+        "bound_value_count",
+        "decimal_value_count",
+        "fixed_point_sum",
+        "greatest_values",
+        "least_values",
+    )
 
     def __init__(self, functions: frozenset[str]) -> None:
         """Create the totals of an empty group for these aggregate functions."""
-        self.bound_count = 0
-        self.decimal_count = 0
-        self.scaled_sum = 0 if functions & _SUM_FUNCTIONS else None
-        self.least: ExtremeValues | None = TopValues(greatest=False) if "MIN" in functions else None
-        self.greatest: ExtremeValues | None = TopValues(greatest=True) if "MAX" in functions else None
+        self.bound_value_count = 0
+        self.decimal_value_count = 0
+        self.fixed_point_sum = 0 if functions & _SUM_FUNCTIONS else None
+        self.least_values: ExtremeValues | None = TopValues(greatest=False) if "MIN" in functions else None
+        self.greatest_values: ExtremeValues | None = TopValues(greatest=True) if "MAX" in functions else None
 
     @classmethod
-    def from_columns(cls, functions: frozenset[str], column_values: Sequence[Term | None]) -> RunningTotals:
-        """Create totals from the values that the store returned for `totals_expressions`."""
+    def from_result_columns(
+        cls, functions: frozenset[str], column_values: Sequence[Term | None]
+    ) -> RunningTotals:
+        """Create totals from the values that the store returned for `running_totals_expressions`."""
         totals = cls(functions)
         values = iter(column_values)
-        totals.bound_count = _parse_count(next(values))
+        totals.bound_value_count = _parse_count(next(values))
         if functions & _SUM_FUNCTIONS:
-            totals.scaled_sum, totals.decimal_count = _parse_sum(next(values)), _parse_count(next(values))
-        if functions & _EXTREME_FUNCTIONS and totals.bound_count:
+            totals.fixed_point_sum, totals.decimal_value_count = (
+                _parse_sum(next(values)),
+                _parse_count(next(values)),
+            )
+        if functions & _MIN_MAX_FUNCTIONS and totals.bound_value_count:
             min_kind, max_kind, least, greatest = values
             kind = min_kind.value if isinstance(min_kind, Literal) and min_kind == max_kind else None
-            totals.least = _load_extreme(kind, least, greatest=False)
-            totals.greatest = _load_extreme(kind, greatest, greatest=True)
+            totals.least_values = _create_min_or_max_tracker(kind, least, greatest=False)
+            totals.greatest_values = _create_min_or_max_tracker(kind, greatest, greatest=True)
         return totals
 
-    def update_count(self, term: Term | None, count: int) -> None:
+    def add_or_remove_value(self, term: Term | None, count: int) -> None:
         """Add `count` solutions with the value `term`, or remove them if `count` is negative."""
         if term is None:
             return
-        self.bound_count += count
-        if self.scaled_sum is not None:
+        self.bound_value_count += count
+        if self.fixed_point_sum is not None:
             try:
-                self.scaled_sum += count * to_scaled_integer(term)
-            except NeedsEvaluation:
-                self.scaled_sum = None
+                self.fixed_point_sum += count * to_scaled_integer(term)
+            except StoreEvaluationRequired:
+                self.fixed_point_sum = None
             else:
-                self.decimal_count += count * (term.datatype == XSD_DECIMAL)  # type: ignore[union-attr]  # a number is a literal
-        self.least = _update_extreme(self.least, term, count)
-        self.greatest = _update_extreme(self.greatest, term, count)
+                self.decimal_value_count += count * (term.datatype == XSD_DECIMAL)  # type: ignore[union-attr]  # a number is a literal
+        self.least_values = _update_min_or_max_tracker(self.least_values, term, count)
+        self.greatest_values = _update_min_or_max_tracker(self.greatest_values, term, count)
 
     def compute_aggregate(self, function: str, group_size: int) -> Term | None:
         """Return an aggregate's value for a group of `group_size` solutions, or None if unbound. Raises NeedsEvaluation."""
         if function == "COUNT":
-            return Literal(self.bound_count)
-        if self.bound_count < group_size:
+            return Literal(self.bound_value_count)
+        if self.bound_value_count < group_size:
             return None  # aggregating an unbound value is an error
-        if function in _EXTREME_FUNCTIONS:
-            extreme = self.least if function == "MIN" else self.greatest
+        if function in _MIN_MAX_FUNCTIONS:
+            extreme = self.least_values if function == "MIN" else self.greatest_values
             if extreme is None:
-                raise NeedsEvaluation
+                raise StoreEvaluationRequired
             return next(iter(extreme.best_items(1)), None)
-        if self.scaled_sum is None or abs(self.scaled_sum) > MAX_SAFE_SCALED:
-            raise NeedsEvaluation
-        if not self.bound_count:
+        if self.fixed_point_sum is None or abs(self.fixed_point_sum) > MAX_SAFE_SCALED_DECIMAL:
+            raise StoreEvaluationRequired
+        if not self.bound_value_count:
             return Literal(0)
         if function == "AVG":
-            return _scaled_to_literal(divide_scaled(self.scaled_sum, self.bound_count))
+            return _scaled_decimal_to_literal(
+                divide_scaled_decimal(self.fixed_point_sum, self.bound_value_count)
+            )
         return (
-            _scaled_to_literal(self.scaled_sum)
-            if self.decimal_count
-            else Literal(self.scaled_sum // DECIMAL_SCALE)
+            _scaled_decimal_to_literal(self.fixed_point_sum)
+            if self.decimal_value_count
+            else Literal(self.fixed_point_sum // DECIMAL_SCALE)
         )
 
 
-def totals_expressions(functions: frozenset[str], name: str) -> list[str]:
-    """Return the SPARQL expressions whose values `RunningTotals.from_columns` needs for a variable."""
+def running_totals_expressions(functions: frozenset[str], name: str) -> list[str]:
+    """Return the SPARQL expressions whose values `RunningTotals.from_result_columns` needs for a variable."""
     expressions = [f"COUNT(?{name})"]
     if functions & _SUM_FUNCTIONS:
         expressions.append(f"SUM(COALESCE(?{name}, 0))")
         expressions.append(f"SUM(IF(COALESCE(DATATYPE(?{name}) = {XSD_DECIMAL}, false), 1, 0))")
-    if functions & _EXTREME_FUNCTIONS:
-        kind = kind_expression(name)
+    if functions & _MIN_MAX_FUNCTIONS:
+        kind = comparable_type_expression(name)
         expressions += [f"MIN({kind})", f"MAX({kind})", f"MIN(?{name})", f"MAX(?{name})"]
     return expressions
 
 
-def divide_scaled(total: int, count: int) -> int:
+def divide_scaled_decimal(total: int, count: int) -> int:
     """Divide a scaled decimal by an integer as Oxigraph does: with as many digits as fit into 128 bits, truncating."""
     dividend, divisor, shift = abs(total), count * DECIMAL_SCALE, -18
     while dividend and dividend * 10 <= _MAX_INT128:
@@ -129,7 +142,7 @@ def divide_scaled(total: int, count: int) -> int:
     return -quotient if total < 0 else quotient
 
 
-def _scaled_to_literal(value: int) -> Literal:
+def _scaled_decimal_to_literal(value: int) -> Literal:
     integer_part, fraction = divmod(abs(value), DECIMAL_SCALE)
     digits = f"{fraction:018}".rstrip("0")
     text = f"{integer_part}.{digits}" if digits else str(integer_part)
@@ -144,37 +157,39 @@ def _parse_count(term: Term | None) -> int:
 def _parse_sum(term: Term | None) -> int | None:
     try:
         return to_scaled_integer(term)
-    except NeedsEvaluation:
+    except StoreEvaluationRequired:
         return None
 
 
-def _load_extreme(kind: str | None, term: Term | None, *, greatest: bool) -> ExtremeValues | None:
+def _create_min_or_max_tracker(
+    kind: str | None, term: Term | None, *, greatest: bool
+) -> ExtremeValues | None:
     try:
         if kind is None or term is None:
             return None
         extreme: ExtremeValues = TopValues(greatest=greatest, kind=kind, cutoff=term)
-        extreme.update_count(term, term, 1)
-    except NeedsEvaluation:
+        extreme.update_item_count(term, term, 1)
+    except StoreEvaluationRequired:
         return None
     return extreme
 
 
-def _update_extreme(extreme: ExtremeValues | None, term: Term, count: int) -> ExtremeValues | None:
+def _update_min_or_max_tracker(extreme: ExtremeValues | None, term: Term, count: int) -> ExtremeValues | None:
     if extreme is not None:
         try:
-            extreme.update_count(term, term, count)
-        except NeedsEvaluation:
+            extreme.update_item_count(term, term, count)
+        except StoreEvaluationRequired:
             return None
     return extreme
 
 
 @dataclass(slots=True, eq=False)
-class StoredGroup:
+class StoredAggregateGroup:
     """The result rows of a group as subscribers have them, and its size and totals once those have been loaded."""
 
-    rows: tuple[Row, ...] = ()
-    size: int | None = None
-    totals: tuple[RunningTotals, ...] = ()
+    result_rows: tuple[Row, ...] = ()
+    solution_count: int | None = None
+    running_totals: tuple[RunningTotals, ...] = ()
 
 
 class AggregatePlan:
@@ -182,28 +197,28 @@ class AggregatePlan:
 
     def __init__(self, aggregates: tuple[AggregateColumn, ...]) -> None:
         self.aggregates = aggregates
-        self.variables = tuple(
+        self.aggregated_variables = tuple(
             dict.fromkeys(aggregate.argument for aggregate in aggregates if aggregate.argument != "*")
         )
         self._functions_by_variable = [
             frozenset(aggregate.function for aggregate in aggregates if aggregate.argument == name)
-            for name in self.variables
+            for name in self.aggregated_variables
         ]
-        self._variable_indexes = [
-            self.variables.index(aggregate.argument) if aggregate.argument != "*" else -1
+        self._variable_index_by_aggregate = [
+            self.aggregated_variables.index(aggregate.argument) if aggregate.argument != "*" else -1
             for aggregate in aggregates
         ]
 
     def build_projection(self, keys: Iterable[str]) -> str:
         """Return a SELECT clause with the keys, the query's aggregates, the group size and the totals."""
         aggregate_columns = [
-            f"({aggregate.function}({aggregate.argument if aggregate.argument == '*' else f'?{aggregate.argument}'}) AS ?{aggregate.column})"
+            f"({aggregate.function}({aggregate.argument if aggregate.argument == '*' else f'?{aggregate.argument}'}) AS ?{aggregate.column_name})"
             for aggregate in self.aggregates
         ]
         expressions = [
             text
-            for name, functions in zip(self.variables, self._functions_by_variable, strict=True)
-            for text in totals_expressions(functions, name)
+            for name, functions in zip(self.aggregated_variables, self._functions_by_variable, strict=True)
+            for text in running_totals_expressions(functions, name)
         ]
         totals_columns = [
             f"({text} AS ?{_TOTALS_COLUMN_PREFIX}_{index})"
@@ -211,29 +226,29 @@ class AggregatePlan:
         ]
         return " ".join([*(f"?{key}" for key in keys), *aggregate_columns, *totals_columns])
 
-    def load_group(self, rows: tuple[Row, ...], totals_values: Row) -> StoredGroup:
+    def build_group_from_results(self, rows: tuple[Row, ...], totals_values: Row) -> StoredAggregateGroup:
         """Create a group from its result rows and the values of the columns that follow the query's aggregates."""
         size, *remaining = totals_values
         totals = []
         for functions in self._functions_by_variable:
-            width = len(totals_expressions(functions, ""))
-            totals.append(RunningTotals.from_columns(functions, remaining[:width]))
+            width = len(running_totals_expressions(functions, ""))
+            totals.append(RunningTotals.from_result_columns(functions, remaining[:width]))
             remaining = remaining[width:]
-        return StoredGroup(rows, _parse_count(size), tuple(totals))
+        return StoredAggregateGroup(rows, _parse_count(size), tuple(totals))
 
-    def empty_group(self) -> StoredGroup:
+    def empty_group(self) -> StoredAggregateGroup:
         """Create a group without solutions."""
-        return StoredGroup((), 0, tuple(map(RunningTotals, self._functions_by_variable)))
+        return StoredAggregateGroup((), 0, tuple(map(RunningTotals, self._functions_by_variable)))
 
-    def compute_aggregates(self, group: StoredGroup) -> tuple[Term | None, ...]:
+    def compute_aggregates(self, group: StoredAggregateGroup) -> tuple[Term | None, ...]:
         """Return the values of the query's aggregate columns for a group. Raises NeedsEvaluation."""
-        if group.size is None:
-            raise NeedsEvaluation
+        if group.solution_count is None:
+            raise StoreEvaluationRequired
         return tuple(
             [
-                Literal(group.size)
+                Literal(group.solution_count)
                 if index < 0
-                else group.totals[index].compute_aggregate(aggregate.function, group.size)
-                for aggregate, index in zip(self.aggregates, self._variable_indexes, strict=True)
+                else group.running_totals[index].compute_aggregate(aggregate.function, group.solution_count)
+                for aggregate, index in zip(self.aggregates, self._variable_index_by_aggregate, strict=True)
             ]
         )

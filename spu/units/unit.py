@@ -7,7 +7,7 @@ returns the changes. Whatever its strategy, an SPU must return the same changes 
 An SPU can serve many queries that differ only in constants. Each is an *instance* of the SPU's query template, and changes
 are returned per instance. An SPU for a single query has a single instance.
 
-Most SPUs leave the search for changed rows to a `RowFinder`, and only derive their results from those rows.
+Most SPUs leave the search for changed rows to a `ChangedRowFinder`, and only derive their results from those rows.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import Any, Protocol
 
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.instances import ONLY_INSTANCE, TemplateInstance
+from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE, QueryTemplateInstance
 
 
 class EvaluationStrategy(Enum):
@@ -37,19 +37,19 @@ class EvaluationStrategy(Enum):
 
 
 class Spu(ABC):
-    """Base class of the objects that compute the changes of a query's results. All methods but `load` run on the core.
+    """Base class of the objects that compute the changes of a query's results. All methods but `load_initial_state` run on the core.
 
     Every method that takes a dataset raises BrokerError if the query cannot be evaluated.
 
     Attributes:
-        strategy: The way in which the SPU keeps results up to date.
-        can_load_in_background: Whether the SPU can compute an instance's changes while `load` is still running.
-        keeps_results: Whether `install` returns the current results, and not those of the dataset that `load` read.
+        evaluation_strategy: The way in which the SPU keeps results up to date.
+        can_load_results_in_background: Whether the SPU can compute an instance's changes while `load_initial_state` is still running.
+        stores_current_results: Whether `install_initial_state` returns the current results, and not those of the dataset that `load_initial_state` read.
     """
 
-    strategy = EvaluationStrategy.FULL
-    can_load_in_background = False
-    keeps_results = False
+    evaluation_strategy = EvaluationStrategy.FULL
+    can_load_results_in_background = False
+    stores_current_results = False
 
     # --- writes -------------------------------------------------------------------------------------------------
 
@@ -63,25 +63,33 @@ class Spu(ABC):
     @abstractmethod
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> Mapping[TemplateInstance, BindingsDelta]:
+    ) -> Mapping[QueryTemplateInstance, BindingsDelta]:
         """Return the change of each instance whose results the write has changed. After an error the SPU is unusable."""
 
     # --- initial results ----------------------------------------------------------------------------------------
 
-    def initial_results(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Bindings:
+    def initial_results(
+        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
+    ) -> Bindings:
         """Return the current results of an instance for a new subscriber, in the query's order."""
-        return self.install(instance, self.load(query, instance, dataset), dataset)
+        return self.install_initial_state(
+            instance, self.load_initial_state(query, instance, dataset), dataset
+        )
 
-    def load(self, query: Query, instance: TemplateInstance, dataset: DatasetView) -> Any:
-        """Read the state that the SPU needs for an instance, on any thread, and return it for `install`.
+    def load_initial_state(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Any:
+        """Read the data that is needed for one query's initial results, and return it for `install_initial_state`.
+
+        Any thread may call this method.
 
         If `dataset` is a snapshot, the instance must have been added when the snapshot was taken.
         """
         del instance
         return dataset.evaluate(query)
 
-    def install(self, instance: TemplateInstance, state: Any, dataset: DatasetView) -> Bindings:
-        """Adopt the state that `load` returned, and return the instance's results."""
+    def install_initial_state(
+        self, instance: QueryTemplateInstance, state: Any, dataset: DatasetView
+    ) -> Bindings:
+        """Store the data that `load_initial_state` has read for one query, and return that query's initial results."""
         del instance, dataset
         assert isinstance(state, Bindings)
         return state
@@ -93,23 +101,23 @@ class Spu(ABC):
 
     # --- template instances -------------------------------------------------------------------------------------
 
-    def instance_for(self, analysis: QueryAnalysis, *, shared: bool) -> TemplateInstance:
+    def template_instance_for(self, analysis: QueryAnalysis, *, shared: bool) -> QueryTemplateInstance:
         """Return the instance that represents an analyzed query. `shared` is true if the SPU serves a query template."""
         del analysis, shared
-        return ONLY_INSTANCE
+        return UNPARAMETERIZED_QUERY_INSTANCE
 
-    def add_instance(self, instance: TemplateInstance) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
+    def add_template_instance(self, instance: QueryTemplateInstance) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
         """Start computing changes for an instance, which has got its first subscription."""
 
-    def remove_instance(self, instance: TemplateInstance) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
+    def remove_template_instance(self, instance: QueryTemplateInstance) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
         """Stop computing changes for an instance, whose last subscription has ended."""
 
-    def describe(self, analysis: QueryAnalysis) -> str:
+    def describe_evaluation(self, analysis: QueryAnalysis) -> str:
         """Describe in one line how the SPU evaluates the analyzed query, for `/explain`."""
         return analysis.describe_full_evaluation()
 
 
-class RowFinder(Protocol):
+class ChangedRowFinder(Protocol):
     """Finder of the rows that a write adds to and removes from a query's results, without storing the results.
 
     `before_write` and `after_write` are called like those of an `Spu`, and raise the same errors.
@@ -120,11 +128,11 @@ class RowFinder(Protocol):
         """The index of each variable in a row. A change of the columns replaces the mapping with a new object."""
 
     @property
-    def strategy(self) -> EvaluationStrategy:
+    def evaluation_strategy(self) -> EvaluationStrategy:
         """The way in which the rows are found."""
 
     @property
-    def description(self) -> str:
+    def strategy_description(self) -> str:
         """A description of how the rows are found, for `/explain`."""
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:

@@ -43,7 +43,7 @@ class TimingListener(ChatListener):
         self.received_at = time.perf_counter()
         self.texts.append(message.text)
 
-    def on_receipt_seen(self, _):
+    def on_receipt_seen_by_sender(self, _):
         self.removed.set()
 
     def on_error(self, error):
@@ -58,7 +58,7 @@ async def by_chat(broker):
         for number in range(MESSAGES + WARM_UP):
             listener.removed.clear()
             started_at = time.perf_counter()
-            await alice.send_message(bob.user, f"message {number}")
+            await alice.send_message(bob.user_iri, f"message {number}")
             await asyncio.wait_for(listener.removed.wait(), 10)
             completion_times.append(time.perf_counter() - started_at)
             delivery_times.append(listener.received_at - started_at)
@@ -155,7 +155,7 @@ async def median_latency_among(persons, subscriptions):
         with Sparql(broker.http) as sparql:
             triples = " ".join(f"{user} a s:Person ; s:name '{user.value}' ." for user in users)
             data = f"PREFIX s: <http://schema.org/> INSERT DATA {{ GRAPH <http://example.org/chat> {{ {triples} }} }}"
-            assert sparql.try_update(data).is_success
+            assert sparql.try_update_on_event_loop(data).is_success
         async with AsyncExitStack() as sockets:
             for first in range(0, subscriptions, 5000):
                 socket = await sockets.enter_async_context(websockets.connect(broker.ws, compression=None))

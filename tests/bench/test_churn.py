@@ -17,7 +17,7 @@ import pytest
 
 from triplewire.broker.config import JournalConfig, LimitsConfig, SparqlConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.model import GraphEdit, GraphWrite, Update
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
 from triplewire.broker.store.embedded import EmbeddedStore
 
 REPLACEMENTS = int(os.environ.get("TRIPLEWIRE_REPLACEMENTS", "1000000"))
@@ -59,14 +59,14 @@ def test_replacement_cost_over_time(mode, tmp_path):
     )
     dataset = open_dataset(config, JournalConfig())
     store = EmbeddedStore(dataset, SparqlConfig(), LimitsConfig())
-    store.write_graph(GraphWrite(GraphEdit.MERGE, None, background_data()))
-    store.apply(Update(f"INSERT DATA {{ {sensor_data()} }}"))
+    store.write_graph(GraphStoreWrite(GraphStoreOperation.MERGE, None, background_data()))
+    store.apply_update(Update(f"INSERT DATA {{ {sensor_data()} }}"))
     stop = threading.Event()
 
     def run_maintenance() -> None:
         while not stop.wait(0.25):
             store.sync()
-            store.maintain()
+            store.run_maintenance()
 
     maintainer = threading.Thread(target=run_maintenance)
     maintainer.start()
@@ -75,7 +75,7 @@ def test_replacement_cost_over_time(mode, tmp_path):
     for number in range(REPLACEMENTS):
         started_at = time.perf_counter()
         with dataset.store_lock:
-            store.apply(Update(replacement(number)))
+            store.apply_update(Update(replacement(number)))
         durations.append(time.perf_counter() - started_at)
         if number % (REPLACEMENTS // 10) == REPLACEMENTS // 10 - 1:
             sizes.append(resident_mb())
@@ -89,7 +89,7 @@ def test_replacement_cost_over_time(mode, tmp_path):
     print(
         f"\n{mode}: {REPLACEMENTS} replacements in {sum(durations):.0f} s, median of the first 1,000 {first:.0f} us, of the "
         f"last {last:.0f} us, ratio {last / first:.2f}; p99 {ordered[-len(durations) // 100] * 1e6:.0f} us, longest "
-        f"{ordered[-1] * 1e3:.0f} ms; {dataset.maintenance_stats.compactions} renewals, {dataset.maintenance_stats.snapshots} snapshots; "
+        f"{ordered[-1] * 1e3:.0f} ms; {dataset.maintenance_stats.compaction_count} renewals, {dataset.maintenance_stats.snapshot_count} snapshots; "
         f"MB {' '.join(f'{size:.0f}' for size in sizes)}; "
         f"medians of each tenth, us: {' '.join(f'{median:.0f}' for median in medians)}"
     )

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, NamedTuple, Self
 from support.benchmarks import BenchmarkTable
 
 from triplewire.broker.wire.items import Item, encode_event
-from triplewire.gates.stream.fanout.deflate import CompressionGroups, compress_standalone
+from triplewire.gates.stream.fanout.deflate import SharedCompressorPool, compress_self_contained_blocks
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -60,7 +60,7 @@ POST = """@prefix dc: <http://purl.org/dc/elements/1.1/> .
 class FakeMembers(list[None]):
     """Stand-in for the members of a compression group."""
 
-    def take_uncommitted(self, others: Self) -> None:
+    def take_uncommitted_writes(self, others: Self) -> None:
         """Move the members of another group into this one."""
         self.extend(others)
         others.clear()
@@ -124,8 +124,8 @@ def compress_batches(plain: list[bytes], level: int) -> tuple[list[bytes], float
     """Return the compressed blocks, and the shortest compression time of several rounds."""
     durations = []
     for _ in range(ROUNDS):
-        groups: CompressionGroups[FakeMembers] = CompressionGroups(level, FakeMembers)
-        groups.members_for_new_consumer().append(None)
+        groups: SharedCompressorPool[FakeMembers] = SharedCompressorPool(level, FakeMembers)
+        groups.choose_set_for_new_consumer().append(None)
         started_at = time.thread_time()
         blocks = [groups.compress(batch)[0][1] for batch in plain]
         durations.append(time.thread_time() - started_at)
@@ -197,7 +197,9 @@ def test_higher_levels_longer_windows_and_shared_history_compress_better() -> No
     table.print()
     print(draw(results))
     share = {(each.level, each.window_s, each.rate): each.share for each in results}
-    unshared_share = sum(len(compress_standalone(item, 6)) for item in plain) / sum(map(len, plain))
+    unshared_share = sum(len(compress_self_contained_blocks(item, 6)) for item in plain) / sum(
+        map(len, plain)
+    )
     print(f"each item on its own, level 6: {unshared_share * 100:.1f} %")
     for rate in RATES:
         for window_s in WINDOWS_S:

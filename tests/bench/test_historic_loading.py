@@ -23,8 +23,8 @@ from support.hand_made_parts import write_parts
 from support.probing import probe_update_latency
 from support.running import RunningBroker, RunningOxigraph
 
-from triplewire.clients.historic.generator import generate_rows
-from triplewire.clients.historic.loading.loading import load_into_broker, load_offline
+from triplewire.clients.historic.generator import generate_sensor_csv_rows
+from triplewire.clients.historic.loading.loading import load_into_broker, load_into_data_directory
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
@@ -51,7 +51,7 @@ def map_row(row):
 
 @pytest.fixture(scope="module")
 def files(tmp_path_factory):
-    records = csv.reader(islice(generate_rows(ROWS), 1, None))
+    records = csv.reader(islice(generate_sensor_csv_rows(ROWS), 1, None))
     lines = sorted(line.encode() for row in records for line in map_row(row))
     return write_parts(tmp_path_factory.mktemp("parts"), lines, 8)
 
@@ -70,7 +70,7 @@ def test_load_rate_and_latency_of_concurrent_updates(files, tmp_path):
     ):
         table.add(name, ROWS / oxigraph_serve(files, location), *unmeasured)
     for engine in ("memory", "disk"):
-        seconds = load_offline(files, tmp_path / engine, engine=engine)
+        seconds = load_into_data_directory(files, tmp_path / engine, engine=engine)
         table.add(f"ours, offline, {engine}", ROWS / seconds, *unmeasured)
         shutil.rmtree(tmp_path / engine)
     unprobed_s, _ = load_online(files, tmp_path / "alone", probed=False)
@@ -130,9 +130,9 @@ def load_online(files, data, *, probed):
                     loaded = load_into_broker(files, client, broker.http)
             else:
                 loaded = load_into_broker(files, client, broker.http)
-        assert loaded.lines == files.total_lines
+        assert loaded.sent_line_count == files.total_lines
         assert count(f"{broker.http}/query") == files.total_lines + probed
-        return loaded.seconds, latencies
+        return loaded.duration_s, latencies
     finally:
         broker.kill()
         shutil.rmtree(data)
@@ -150,7 +150,7 @@ def count(url):
 
 
 def paths(files):
-    return [Path(files.directory) / part.name for part in files.parts]
+    return [Path(files.directory) / part.name for part in files.manifest_entries]
 
 
 def program():

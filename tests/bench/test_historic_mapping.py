@@ -39,15 +39,15 @@ SPARK = """
 import json, sys, time
 from resource import RUSAGE_SELF, getrusage
 from pathlib import Path
-from triplewire.clients.historic.mapping_run import RunSettings, run_mapping
-from triplewire.clients.historic.parts.parts import PartSettings
+from triplewire.clients.historic.mapping_run import MappingRunSettings, run_mapping
+from triplewire.clients.historic.parts.parts import PartFileSettings
 from triplewire.clients.historic.rml.mapping import read_rml
 from triplewire.clients.historic.spark.session import spark_session
 
 def main():
     mapping, out, warm = sys.argv[1:]
     spark = spark_session("local[2]", "bench")
-    settings = RunSettings(parts=PartSettings(compression="none"))
+    settings = MappingRunSettings(parts=PartFileSettings(compression="none"))
     run_mapping(spark, read_rml(Path(warm)), {}, out + "-warm", settings)
     started = time.perf_counter()
     report = run_mapping(spark, read_rml(Path(mapping)), {}, out, settings)

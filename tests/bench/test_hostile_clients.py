@@ -81,7 +81,7 @@ async def test_latency_with_stalled_readers(broker, table):
         await listener.subscribe(VALUES)
         await measure(publisher, 1)  # warm up
         before, rss = await measure(publisher), process.rss
-        sleepers = [await StalledSubscriber.open(broker.ws) for _ in range(STALLED_READERS)]
+        sleepers = [await StalledSubscriber.open_stream_for_node(broker.ws) for _ in range(STALLED_READERS)]
         during = await measure(publisher)
         add_row(table, f"{STALLED_READERS} stalled readers", before, during, process.rss - rss)
         await asyncio.gather(*(sleeper.close() for sleeper in sleepers))

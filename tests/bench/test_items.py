@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from triplewire.broker.wire.event_json import JsonLinesReader, encode_lines
+from triplewire.broker.wire.event_json import JsonLinesReader, encode_events_as_json_lines
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import Item, encode_event
 
@@ -59,7 +59,7 @@ def test_event_encoding_and_parsing_rates(size):
     seconds = time.perf_counter()
     wire = b"".join(map(encode_event, items))
     writing = time.perf_counter() - seconds
-    lines_seconds, lines = time_best_round(lambda: encode_lines(items))
+    lines_seconds, lines = time_best_round(lambda: encode_events_as_json_lines(items))
     reading, result = time_best_round(lambda: read(EventReader(), wire))
     assert result == items
     reading_lines, result = time_best_round(lambda: read(JsonLinesReader(), lines))

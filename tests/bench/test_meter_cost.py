@@ -58,7 +58,7 @@ def meters_disabled(subject):
         for name, module in sys.modules.items():
             if name.startswith("triplewire.broker.engine.") and getattr(module, "metrics", None) is metrics:
                 patch.setattr(module, "metrics", NO_OP_METERS)
-        for owner in (subject._writes, subject._writes.core_thread):
+        for owner in (subject._write_queue, subject._write_queue.core_thread):
             for name, value in vars(owner).items():
                 if isinstance(value, Histogram):
                     patch.setattr(owner, name, NoOpMeter())
@@ -143,10 +143,10 @@ def test_cpu_cost_of_meters():
 
 async def test_disabled_meters_count_nothing():
     subject, _ = await build_scheduler()
-    before = metrics.QUADS_INSERTED.value, metrics.ADDED_ROWS.value
+    before = metrics.QUADS_INSERTED.value, metrics.ADDED_ROWS_NOTIFIED.value
     with meters_disabled(subject):
         await subject.submit(one_value(1))
-    assert (metrics.QUADS_INSERTED.value, metrics.ADDED_ROWS.value) == before
+    assert (metrics.QUADS_INSERTED.value, metrics.ADDED_ROWS_NOTIFIED.value) == before
     await subject.submit(one_value(2))
-    assert (metrics.QUADS_INSERTED.value, metrics.ADDED_ROWS.value) == (before[0] + 1, before[1] + 1)
+    assert (metrics.QUADS_INSERTED.value, metrics.ADDED_ROWS_NOTIFIED.value) == (before[0] + 1, before[1] + 1)
     await subject.close()

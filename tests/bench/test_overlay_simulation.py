@@ -269,7 +269,7 @@ def simulate_eclipse(name, *, lying=False, moved=False, choice="detour", tries=4
     victim = next(node for node in world.nodes if node not in attackers)
     if moved:
         world.number |= dict.fromkeys(attackers, world.number[victim])
-    true = tracker.delays.estimate_ms
+    true = tracker.delays.estimate_delay_ms
 
     def between(a, b):
         """Return the delay if attackers claim to be in the victim's region."""
@@ -332,7 +332,7 @@ def test_connectivity_and_delay_under_loss_and_churn():
             each_ms = 1000 * spent_s / max(number, 1)
             table.add(number, measured.mean_ms, measured.p99_ms, tracker.crossing(), more, each_ms)
         leaving = rng.choice(world.nodes)
-        world.take_over(f"new-{number}", leaving)
+        world.move_group_to_background(f"new-{number}", leaving)
         started_at = time.process_time()
         more += tracker.leave(leaving) > 4
         tracker.join(f"new-{number}")

@@ -15,8 +15,8 @@ from support.signed_batches import CHAIN, KEY
 
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.gates.relay.chains.batch_cache import BatchCache
-from triplewire.gates.relay.chains.duplicates import DuplicateFilter
-from triplewire.gates.relay.chains.sequencer import ChainSequencer
+from triplewire.gates.relay.chains.duplicates import DuplicateEventFilter
+from triplewire.gates.relay.chains.sequencer import EventSequencer
 from triplewire.gates.relay.protocol.messages import coalesce_messages, decode_frame, encode_message
 from triplewire.gates.relay.protocol.signed_batches import sign_batch, unpack_events, verify_batch
 
@@ -57,17 +57,25 @@ class StepTimer:
 
 def relay_batches(parcels):
     """Pass batches through one node. Return the time of each step, the events, and the bytes sent."""
-    duplicates, kept, sequencer = DuplicateFilter(), BatchCache(64 * 2**20, 60.0), ChainSequencer(Random(1))
+    duplicates, kept, sequencer = (
+        DuplicateEventFilter(),
+        BatchCache(64 * 2**20, 60.0),
+        EventSequencer(Random(1)),
+    )
     clock, items, out, now = StepTimer(), [], 0, 0.0
-    frames_in = [bytes(memoryview(parcel.data)) for parcel in parcels]
+    frames_in = [bytes(memoryview(parcel.wire_bytes)) for parcel in parcels]
     clock.begin()
     decoded = [[decode_frame(frame)[0] for _ in range(LINKS - 1)] for frame in frames_in]
     clock.done("read")
     fresh = []
     for copies in decoded:
         for parcel in copies:
-            if not duplicates.is_duplicate(parcel.chain, parcel.first, parcel.last):
-                duplicates.mark_seen(parcel.chain, parcel.first, parcel.last, now)
+            if not duplicates.is_duplicate(
+                parcel.chain_id, parcel.first_event_number, parcel.last_event_number
+            ):
+                duplicates.mark_seen(
+                    parcel.chain_id, parcel.first_event_number, parcel.last_event_number, now
+                )
                 fresh.append(parcel)
     clock.done("duplicates")
     assert all(verify_batch(parcel, PUBLIC) for parcel in fresh)
@@ -82,7 +90,7 @@ def relay_batches(parcels):
     pieces = [piece for parcel in fresh for piece in sequencer.add_batch(parcel, now)]
     clock.done("order")
     for piece in pieces:
-        items += piece.select_events(unpack_events(piece.batch))
+        items += piece.select_undelivered_events(unpack_events(piece.batch))
     clock.done("unpack")
     return clock.spent, items, out
 
@@ -103,8 +111,8 @@ def test_cpu_cost_of_relaying_an_event(together):
     )
 
     assert items == sent
-    assert out == (LINKS - 1) * sum(len(parcel.data) for parcel in parcels)
-    overhead = sum(len(parcel.data) for parcel in parcels) / ITEMS - ITEM_BYTES
+    assert out == (LINKS - 1) * sum(len(parcel.wire_bytes) for parcel in parcels)
+    overhead = sum(len(parcel.wire_bytes) for parcel in parcels) / ITEMS - ITEM_BYTES
     table = BenchmarkTable(
         f"{together} items of {ITEM_BYTES} bytes a parcel, {overhead:.1f} bytes more each, {LINKS} links",
         "step",

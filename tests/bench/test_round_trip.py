@@ -64,7 +64,7 @@ def test_small_request_rates_compared_with_oxigraph(mode, tmp_path):
     try:
         for url in (ours.http, theirs.url):
             with Sparql(url) as sparql:
-                assert sparql.try_update(f"INSERT DATA {{ {SENSORS} }}").is_success
+                assert sparql.try_update_on_event_loop(f"INSERT DATA {{ {SENSORS} }}").is_success
         print()
         for name, (form, text) in REQUESTS.items():
             for connections in (1, 16):

@@ -38,9 +38,9 @@ def test_cost_of_query_analysis(name, pattern):
 async def test_cost_of_token_lookup(tmp_path):
     world = authorities.SecurityHarness(tmp_path)
     token = world.tokens.issue("a", frozenset({Scope.QUERY}), 60).token
-    await world.guarded.access(token)
+    await world.guarded.verify_token(token)
     encoded = token.encode()  # each request brings a new string, whose hash is not cached
-    report("lookup of a known token", lambda: world.guarded.cached_access(encoded.decode()), 10_000)
+    report("lookup of a known token", lambda: world.guarded.get_cached_token_access(encoded.decode()), 10_000)
 
 
 @pytest.mark.parametrize("size", [1, 20_000])
@@ -49,6 +49,10 @@ def test_cost_of_queueing_a_write_for_a_reader(size):
     delta = QuadDelta(frozenset([readers.quad("a", "1")]), frozenset())
     try:
         world.answer("ASK {}")
-        report(f"queueing a write for a reader of {size} quads", lambda: world.pool.record_write(delta), 1000)
+        report(
+            f"queueing a write for a reader of {size} quads",
+            lambda: world.pool.add_delta_to_backlogs(delta),
+            1000,
+        )
     finally:
         world.pool.close()

@@ -221,7 +221,7 @@ def measure(scenario, naive):
     """Subscribe to a scenario's queries, and time its updates."""
     core = memory_core(naive=naive)
     for text in scenario.prepared:
-        core.handle(Update(text))
+        core.execute_request(Update(text))
     gc.collect()
     before, started_at = resident_mb(), time.perf_counter()
     for number in range(scenario.count):

@@ -82,7 +82,7 @@ def measure_triplewire(query, bulk, count):
     """Return observations per second, the seconds of each update, CPU seconds per observation, and peak memory."""
     core = memory_core()
     for text in preload_updates():
-        core.handle(Update(text))
+        core.execute_request(Update(text))
     rows = subscribe_on_core(core, PREFIXES + QUERIES[query]).delta.added
     texts = [insertion(range(at, at + bulk)) for at in range(PRELOADED, PRELOADED + count, bulk)]
     durations, cpu_s = [], 0.0

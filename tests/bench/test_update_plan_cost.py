@@ -11,11 +11,11 @@ import pytest
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import Update
-from triplewire.broker.sparql.guard import check_update
+from triplewire.broker.sparql.guard import check_update_limits
 from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.update import plan
-from triplewire.broker.update.general_planner import GeneralPlanner
-from triplewire.broker.update.plain_data import PlainDataPlanner
+from triplewire.broker.update.general_planner import GeneralUpdatePlanner
+from triplewire.broker.update.plain_data import InsertOrDeleteDataPlanner
 
 UPDATES = 1500
 WARM_UP = 300
@@ -100,14 +100,14 @@ class UpdateApplier:
     def __init__(self, store=None):
         self.store = store or pyoxigraph.Store()
         self.sparql, self.limits = SparqlConfig(), LimitsConfig()
-        self.planner = GeneralPlanner(self.sparql.base_iri, self.sparql.prefixes, lambda _: [])
-        self.plain_planner = PlainDataPlanner(self.sparql, self.limits)
+        self.planner = GeneralUpdatePlanner(self.sparql.base_iri, self.sparql.prefixes, lambda _: [])
+        self.plain_planner = InsertOrDeleteDataPlanner(self.sparql, self.limits)
 
     def apply(self, text):
         """Apply an update and return its delta."""
-        delta = self.plain_planner.plan(self.store, Update(text))
+        delta = self.plain_planner.compute_delta(self.store, Update(text))
         if delta is None:
-            check_update(text, self.limits)
+            check_update_limits(text, self.limits)
             delta = self.planner.compute_delta(self.store, Update(restrict_remote_access(text, self.sparql)))
         if delta:
             write_delta(self.store, delta)

@@ -26,7 +26,7 @@ def test_coalesced_delta_equals_delta_from_first_to_last_results(answers):
         now = delta.apply(now)
         assert now == answer
 
-    composed = composition.delta()
+    composed = composition.net_delta()
     assert composed == BindingsDelta.between(VARS, answers[0], answers[-1])
     assert composed.apply(answers[0]) == answers[-1]
     assert len(composition) == len(composed.added) + len(composed.removed)
@@ -41,7 +41,7 @@ def test_delta_and_its_inverse_cancel_out(before, after):
         composition.add(BindingsDelta.between(VARS, after, before))
 
     assert len(composition) == 0
-    assert not composition.delta()
+    assert not composition.net_delta()
 
 
 def test_size_stays_bounded_when_one_value_changes_repeatedly():
@@ -51,7 +51,9 @@ def test_size_stays_bounded_when_one_value_changes_repeatedly():
         composition.add(BindingsDelta.between(("v",), before, after))
         assert len(composition) == 2
 
-    assert composition.delta() == BindingsDelta(("v",), Counter([(Literal(1000),)]), Counter([(Literal(0),)]))
+    assert composition.net_delta() == BindingsDelta(
+        ("v",), Counter([(Literal(1000),)]), Counter([(Literal(0),)])
+    )
 
 
 def test_added_deltas_are_not_mutated():
@@ -59,8 +61,8 @@ def test_added_deltas_are_not_mutated():
     delta = BindingsDelta(("v",), Counter([(Literal(1),)]), Counter())
     composition = CoalescedDelta(("v",))
     composition.add(delta)
-    composition.delta().added.clear()
+    composition.net_delta().added.clear()
     composition.add(delta)
 
     assert delta.added == Counter([(Literal(1),)])
-    assert composition.delta().added == Counter({(Literal(1),): 2})
+    assert composition.net_delta().added == Counter({(Literal(1),): 2})

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from triplewire.broker import errors
-from triplewire.broker.errors import BrokerError, EngineError, OverBudget, Overloaded, RequestError
+from triplewire.broker.errors import BrokerError, EngineError, Overloaded, RequestError, TimeBudgetExceeded
 
 LINE = re.compile(r"^( +)(\w+)(?: +(\d{3}))?(?:  (.*))?$")
 
@@ -66,8 +66,8 @@ CODES = {
     "NotAcceptable": ("not_acceptable", 406),
     "Conflict": ("conflict", 409),
     "Gone": ("gone", 410),
-    "KeyOutOfOrder": ("idempotency_key_out_of_order", 409),
-    "KeyReused": ("idempotency_key_reused", 422),
+    "IdempotencyKeyOutOfOrder": ("idempotency_key_out_of_order", 409),
+    "IdempotencyKeyReused": ("idempotency_key_reused", 422),
     "RequestTooLarge": ("too_large", 413),
     "UnsupportedMediaType": ("unsupported_media_type", 415),
     "UnknownSubscription": ("sid_not_found", 500),
@@ -75,13 +75,13 @@ CODES = {
     "TooManyRequests": ("too_many_requests", 429),
     "DeadlineExceeded": ("timeout", 504),
     "ShuttingDown": ("shutting_down", 503),
-    "NotTheWriter": ("not_the_writer", 503),
-    "OutcomeUnknown": ("outcome_unknown", 503),
+    "NotTheJournalWriter": ("not_the_writer", 503),
+    "UpdateOutcomeUnknown": ("outcome_unknown", 503),
     "EngineError": ("internal_error", 500),
     "StoreError": ("store_error", 500),
     "EndpointError": ("sparql11_endpoint", 502),
     "EndpointUnavailable": ("sparql11_endpoint", 502),
-    "EvaluationFailed": ("subscription_failed", 500),
+    "SubscriptionEvaluationFailed": ("subscription_failed", 500),
     "TermTooLong": ("too_large", 413),
 }
 
@@ -90,7 +90,7 @@ def test_error_codes_and_statuses_are_stable():
     actual = {
         name: (found.code, found.status)
         for name, found in CLASSES.items()
-        if issubclass(found, BrokerError) and found is not OverBudget  # never sent to clients
+        if issubclass(found, BrokerError) and found is not TimeBudgetExceeded  # never sent to clients
     }
     assert actual == CODES
 
@@ -116,7 +116,7 @@ def test_code_can_be_overridden_for_one_instance():
 def test_errors_expose_their_constructor_arguments():
     syntax = errors.SparqlSyntaxError("x", line=2, column=3)
     assert (syntax.line, syntax.column, errors.SparqlSyntaxError("x").line) == (2, 3, None)
-    assert errors.MethodNotAllowed("x", allow=("GET", "POST")).allow == ("GET", "POST")
+    assert errors.MethodNotAllowed("x", allow=("GET", "POST")).allowed_methods == ("GET", "POST")
     assert str(errors.ProfileError("queries.a", "is missing")) == "queries.a: is missing"
     assert str(errors.ProfileError("", "is empty")) == "is empty"
     refused = errors.BrokerRefused("timeout", 504, "late")

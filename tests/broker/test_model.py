@@ -99,4 +99,4 @@ def test_queries_are_immutable_and_equal_by_text_and_dataset():
     ("form", "graph"), [("SELECT", False), ("ASK", False), ("CONSTRUCT", True), ("DESCRIBE", True)]
 )
 def test_only_construct_and_describe_return_graphs(form, graph):
-    assert QueryForm(form).is_graph is graph
+    assert QueryForm(form).returns_triples is graph

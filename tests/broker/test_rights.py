@@ -10,19 +10,21 @@ from triplewire.broker.rights import (
     ALL_RIGHTS,
     DEFAULT_GRAPH,
     NO_RIGHTS,
-    OPEN_ACCESS,
+    UNRESTRICTED_ACCESS,
     Access,
     Rights,
     Scope,
-    graph_key,
-    visible_dataset,
+    graph_name_for_rights,
+    resolve_readable_dataset,
 )
 
 G, H = "urn:g", "urn:h"
 
 
 def test_write_right_implies_append_but_not_read():
-    may = Rights(read=frozenset(), append=frozenset({G}), write=frozenset({H}))
+    may = Rights(
+        readable_graphs=frozenset(), appendable_graphs=frozenset({G}), writable_graphs=frozenset({H})
+    )
     assert [may.may_append(name) for name in (G, H, DEFAULT_GRAPH)] == [True, True, False]
     assert [may.may_write(name) for name in (G, H)] == [False, True]
     assert not may.may_read(H)
@@ -38,7 +40,10 @@ def test_union_of_rights_permits_what_either_permits():
 
 
 def test_stream_rights_combine_and_do_not_affect_equality():
-    one, other = Rights(publish=frozenset({"a"}), follow=frozenset()), Rights(publish=frozenset({"b"}))
+    one, other = (
+        Rights(publishable_streams=frozenset({"a"}), consumable_streams=frozenset()),
+        Rights(publishable_streams=frozenset({"b"})),
+    )
     assert [(one | other).may_publish(name) for name in "abc"] == [True, True, False]
     assert (one.may_consume("a"), (one | other).may_consume("a")) == (False, True)
     assert ALL_RIGHTS.may_publish("a") and ALL_RIGHTS.may_consume("a")
@@ -47,9 +52,9 @@ def test_stream_rights_combine_and_do_not_affect_equality():
 
 
 def test_graph_key_distinguishes_default_named_and_blank_graphs():
-    assert graph_key(DefaultGraph()) == DEFAULT_GRAPH
-    assert graph_key(NamedNode(G)) == G
-    assert graph_key(BlankNode("b")) == "_:b"
+    assert graph_name_for_rights(DefaultGraph()) == DEFAULT_GRAPH
+    assert graph_name_for_rights(NamedNode(G)) == G
+    assert graph_name_for_rights(BlankNode("b")) == "_:b"
 
 
 @pytest.mark.parametrize(
@@ -66,15 +71,15 @@ def test_graph_key_distinguishes_default_named_and_blank_graphs():
     ],
 )
 def test_visible_dataset_contains_only_readable_graphs(given, own, union, expected):
-    assert visible_dataset(frozenset({DEFAULT_GRAPH, G}), given, own, union=union) == expected
+    assert resolve_readable_dataset(frozenset({DEFAULT_GRAPH, G}), given, own, union=union) == expected
 
 
 def test_visible_dataset_is_empty_without_read_rights():
-    assert visible_dataset(frozenset(), [(), ()], [(), ()], union=True) == ((), ())
+    assert resolve_readable_dataset(frozenset(), [(), ()], [(), ()], union=True) == ((), ())
 
 
 def test_missing_scope_is_forbidden():
-    OPEN_ACCESS.require_scope(Scope.ADMIN)
+    UNRESTRICTED_ACCESS.require_scope(Scope.ADMIN)
     access = Access("lamp", frozenset({Scope.QUERY}))
     access.require_scope(Scope.QUERY)
     with pytest.raises(Forbidden, match="update") as refused:

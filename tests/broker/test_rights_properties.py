@@ -34,14 +34,14 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import (
     BindingsDelta,
     Failure,
-    GraphEdit,
-    GraphWrite,
+    GraphStoreOperation,
+    GraphStoreWrite,
     Notification,
     Query,
     SubscribeRequest,
     Update,
 )
-from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Rights, graph_key
+from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Rights, graph_name_for_rights
 from triplewire.spu.analysis.analysis import analyze_query
 
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(300)))
@@ -55,8 +55,8 @@ reads = st.one_of(st.just(frozenset({DEFAULT_GRAPH})), some_graphs, some_graphs,
 writes = st.one_of(some_graphs, st.none())
 rights = st.builds(Rights, reads, writes, writes)
 graph_writes = st.builds(
-    GraphWrite,
-    st.sampled_from(GraphEdit),
+    GraphStoreWrite,
+    st.sampled_from(GraphStoreOperation),
     st.sampled_from([None, *EX_GRAPHS]),
     st.just(TRIPLES),
 )
@@ -146,12 +146,16 @@ class World:
     def handle(self, request):
         """Return the response and the notifications for `request`, without blank node labels."""
         try:
-            outcome = self.core.handle(request)
+            outcome = self.core.execute_request(request)
         except BrokerError as error:
             # Oxigraph names an arbitrary one of several invalid labels.
             return type(error), error.code, re.sub(r"_:\w+", "_:", error.description)
-        reply = None if outcome.reply is None else (outcome.reply.created, outcome.reply.delta)
-        return None, reply, tuple(self._normalize(message) for _, message in outcome.messages)
+        reply = (
+            None
+            if outcome.update_result is None
+            else (outcome.update_result.was_graph_created, outcome.update_result.delta)
+        )
+        return None, reply, tuple(self._normalize(message) for _, message in outcome.subscriber_messages)
 
     def _normalize(self, message):
         assert isinstance(message, Notification | Failure)
@@ -164,7 +168,7 @@ class World:
         """Return the triples of each graph."""
         found = {name: set() for name in NAMES}
         for quad in self.store.dataset.store:
-            found.setdefault(graph_key(quad.graph_name), set()).add(quad.triple)
+            found.setdefault(graph_name_for_rights(quad.graph_name), set()).add(quad.triple)
         return found
 
 
@@ -185,7 +189,7 @@ def _visible_to_client(outcome, may):
     _, reply, messages = outcome
     if reply is not None and reply[1] is not None:
         created, delta = reply
-        mine = delta.restricted_to(may.read)
+        mine = delta.restricted_to_graphs(may.readable_graphs)
         reply = (
             created,
             *(
@@ -223,10 +227,10 @@ def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(
             )
             continue
         if kind in {"ask", "hold"}:
-            query = Query(what, *graphs, readable_graphs=may.read)
+            query = Query(what, *graphs, readable_graphs=may.readable_graphs)
             request = SubscribeRequest(query, 1) if kind == "hold" else query
         elif kind == "graph":
-            request = GraphWrite(what.edit, what.graph, what.triples, may)
+            request = GraphStoreWrite(what.operation, what.graph, what.triples, may)
         else:
             request = Update(what, rights=may)
         first, second = (_answer(world, request, may) for world in (one, other))
@@ -266,8 +270,8 @@ def test_updates_never_change_graphs_without_the_right(may, data, changes):
         world.handle(Update(f"{PROLOGUE}INSERT DATA {{ {text} }}"))
     for change in changes:
         before, graphs = world.quads(), set(world.store.dataset.store.named_graphs())
-        if isinstance(change, GraphWrite):
-            world.handle(GraphWrite(change.edit, change.graph, change.triples, may))
+        if isinstance(change, GraphStoreWrite):
+            world.handle(GraphStoreWrite(change.operation, change.graph, change.triples, may))
         else:
             world.handle(Update(change, rights=may))
         after = world.quads()
@@ -276,8 +280,8 @@ def test_updates_never_change_graphs_without_the_right(may, data, changes):
             assert may.may_append(name) or now <= was
             assert may.may_write(name) or was <= now
         there = set(world.store.dataset.store.named_graphs())
-        assert all(may.may_append(graph_key(graph)) for graph in there - graphs)
-        assert all(may.may_write(graph_key(graph)) for graph in graphs - there)
+        assert all(may.may_append(graph_name_for_rights(graph)) for graph in there - graphs)
+        assert all(may.may_write(graph_name_for_rights(graph)) for graph in graphs - there)
 
 
 @RELAXED
@@ -285,13 +289,13 @@ def test_updates_never_change_graphs_without_the_right(may, data, changes):
 def test_query_results_equal_those_of_store_with_only_readable_graphs(readable, data, texts):
     everything, only = embedded(), embedded()
     for text in data:
-        everything.apply(Update(f"{PROLOGUE}INSERT DATA {{ {text} }}"))
+        everything.apply_update(Update(f"{PROLOGUE}INSERT DATA {{ {text} }}"))
     for name in EX_GRAPHS:
         if name in readable:
             for store in (everything, only):
-                store.apply(Update(f"CREATE SILENT GRAPH <{name}>"))
+                store.apply_update(Update(f"CREATE SILENT GRAPH <{name}>"))
     for quad in everything.dataset.store:
-        if graph_key(quad.graph_name) in readable:
+        if graph_name_for_rights(quad.graph_name) in readable:
             only.dataset.store.add(quad)
     for text in texts:
         if "FROM NAMED" in text and "{}" in text:
@@ -317,30 +321,30 @@ def test_update_has_same_delta_as_on_store_with_only_readable_graphs(readable, d
     assume("_:" not in text and "[" not in text)  # Blank nodes get new labels each time.
     everything, only = embedded(), embedded()
     for block in data:
-        everything.apply(Update(f"{PROLOGUE}INSERT DATA {{ {block} }}"))
+        everything.apply_update(Update(f"{PROLOGUE}INSERT DATA {{ {block} }}"))
     for quad in everything.dataset.store:
-        if graph_key(quad.graph_name) in readable:
+        if graph_name_for_rights(quad.graph_name) in readable:
             only.dataset.store.add(quad)
     named = {graph for graph in everything.dataset.store.named_graphs() if graph.value in readable}
     for graph in named:
         only.dataset.store.add_graph(graph)
     may = Rights(readable, readable, readable)
     try:
-        change = everything.apply(Update(text, rights=may))
+        change = everything.apply_update(Update(text, rights=may))
     except BrokerError:
         return
-    assert change == only.apply(Update(text))
+    assert change == only.apply_update(Update(text))
 
 
 def test_read_rights_select_the_rows_of_a_query():
     store = embedded()
-    store.apply(Update("INSERT DATA { <urn:a> <urn:p> 1 GRAPH <urn:g> { <urn:a> <urn:p> 2 } }"))
+    store.apply_update(Update("INSERT DATA { <urn:a> <urn:p> 1 GRAPH <urn:g> { <urn:a> <urn:p> 2 } }"))
     both = "SELECT ?o { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"
     assert len(store.evaluate(Query(both)).rows) == 2
     assert not store.evaluate(Query(both, readable_graphs=frozenset())).rows
     assert len(store.evaluate(Query(both, readable_graphs=frozenset({"urn:g"}))).rows) == 1
     assert len(store.evaluate(Query(both, readable_graphs=frozenset({DEFAULT_GRAPH, "urn:g"}))).rows) == 2
-    assert store.apply(Update("DELETE WHERE { ?s ?p ?o }", rights=ALL_RIGHTS)).deleted == {
+    assert store.apply_update(Update("DELETE WHERE { ?s ?p ?o }", rights=ALL_RIGHTS)).deleted == {
         Quad(
             NamedNode("urn:a"),
             NamedNode("urn:p"),

@@ -31,7 +31,7 @@ def names(rows):
 def test_silent_device_is_notified_once_at_its_deadline(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} . :b :seen {time_literal(60)} }}")
     held = clocked.subscribe(SILENT)
-    assert clocked.core.next_tick_ns == START + 300 * SECOND
+    assert clocked.core.next_clock_tick_at_ns == START + 300 * SECOND
     clocked.pass_to(START + 300 * SECOND)
     assert not held.told
     clocked.pass_to(START + 300 * SECOND + 1)
@@ -66,10 +66,10 @@ def test_unrelated_update_evaluates_nothing_and_keeps_the_deadline(clocked):
     clocked.subscribe(SILENT)
     asks, evaluate = [], clocked.store.evaluate
     clocked.store.evaluate = lambda *arguments: (asks.append(arguments), evaluate(*arguments))[1]
-    first = clocked.core.next_tick_ns
+    first = clocked.core.next_clock_tick_at_ns
     clocked.update("INSERT DATA { :a :other 5 }")
     assert not asks
-    assert clocked.core.next_tick_ns == first
+    assert clocked.core.next_clock_tick_at_ns == first
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_query_on_date_part_is_reevaluated_when_that_part_changes(clocked, expre
     """The clock starts at 8:00 on 15 January."""
     held = clocked.subscribe(f"SELECT ({expression} AS ?part) {{}}")
     for number, moment in enumerate(moments, 1):
-        assert clocked.core.next_tick_ns == START + moment * SECOND
+        assert clocked.core.next_clock_tick_at_ns == START + moment * SECOND
         clocked.pass_to(START + moment * SECOND)
         assert held.sequence == number
 
@@ -98,7 +98,7 @@ def test_unpredictable_query_is_reevaluated_periodically():
     clocked.pass_to(START + SECOND)
     assert clocked.subscribe("SELECT (NOW() AS ?now) {}").bag == held.bag
     for number in range(1, 4):
-        clocked.pass_to(clocked.core.next_tick_ns)
+        clocked.pass_to(clocked.core.next_clock_tick_at_ns)
         assert clocked.now == START + int(2.5 * number * SECOND)
         ((now,),) = held.bag
         assert now == Literal(
@@ -137,14 +137,14 @@ def test_ended_subscription_schedules_no_further_ticks(clocked):
     for spuid in clocked.held:
         clocked.subscriptions.end_if_exists(spuid)
     assert clocked.pass_to(START + 400 * SECOND) == 1
-    assert clocked.core.next_tick_ns is None
+    assert clocked.core.next_clock_tick_at_ns is None
 
 
 def test_store_without_exact_deltas_uses_periodic_evaluation():
     held = SubscriptionRegistry(LimitsConfig(), analyze=analyze_query, has_exact_deltas=False)
-    unit, _ = held.find_or_create_group(Query(PROLOGUE + SILENT))
-    assert not unit.clock.time_dependence.sources
-    assert not unit.clock.time_dependence.is_predictable
+    unit, _ = held.find_or_create_query_group(Query(PROLOGUE + SILENT))
+    assert not unit.query_clock.time_dependence.timestamp_sources
+    assert not unit.query_clock.time_dependence.has_predictable_change_times
 
 
 def test_invalid_date_does_not_end_subscription(clocked):
@@ -160,14 +160,14 @@ def test_timetable_stays_bounded_when_deadline_changes_often(clocked):
     due = "SELECT ?s { ?s :due ?t FILTER(?t <= NOW()) }"
     clocked.update(f"INSERT DATA {{ :far :due {time_literal(10**7)} }}")
     clocked.subscribe(due)
-    timetable = clocked.subscriptions.timetable
+    timetable = clocked.subscriptions.query_deadline_schedule
     for second in range(10, 3010, 10):
         clocked.update(f"INSERT DATA {{ :s{second} :due {time_literal(second)} }}")
         assert clocked.pass_to(START + second * SECOND) <= 2
-    assert len(timetable._scheduled_groups) == 1
-    assert len(timetable._heap) < 1010
+    assert len(timetable._scheduled_query_groups) == 1
+    assert len(timetable._deadline_heap) < 1010
     clocked.subscriptions.end_if_exists(*clocked.held)
-    assert not timetable._scheduled_groups
+    assert not timetable._scheduled_query_groups
 
 
 def test_failure_at_deadline_does_not_affect_other_subscriptions(clocked):
@@ -176,12 +176,14 @@ def test_failure_at_deadline_does_not_affect_other_subscriptions(clocked):
         clocked.subscribe(SILENT),
         clocked.subscribe("SELECT ?s { ?s :due ?t FILTER(?t < NOW()) }"),
     )
-    unit, _ = clocked.subscriptions.find_or_create_group(fails.query)
-    unit.clock.pop_due_quads = lambda *_: 1 // 0
+    unit, _ = clocked.subscriptions.find_or_create_query_group(fails.query)
+    unit.query_clock.pop_quads_with_due_timestamps = lambda *_: 1 // 0
     clocked.now = START + 301 * SECOND
     messages = []
-    while clocked.core.next_tick_ns is not None and clocked.core.next_tick_ns <= clocked.now:
-        messages += [message for _, message in clocked.core.handle(ClockTick()).messages]
+    while (
+        clocked.core.next_clock_tick_at_ns is not None and clocked.core.next_clock_tick_at_ns <= clocked.now
+    ):
+        messages += [message for _, message in clocked.core.execute_request(ClockTick()).subscriber_messages]
     assert {type(one).__name__ for one in messages} == {"Failure", "Notification"}
     (told,) = [one for one in messages if isinstance(one, Notification)]
     assert clocked.held[told.spuid] is goes_on
@@ -190,8 +192,8 @@ def test_failure_at_deadline_does_not_affect_other_subscriptions(clocked):
 def test_second_subscriber_to_same_query_reads_no_timestamps(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} }}")
     clocked.subscribe(SILENT)
-    unit, _ = clocked.subscriptions.find_or_create_group(Query(PROLOGUE + SILENT))
-    unit.clock.read_timestamps = lambda *_: 1 // 0
+    unit, _ = clocked.subscriptions.find_or_create_query_group(Query(PROLOGUE + SILENT))
+    unit.query_clock.read_dataset_timestamps = lambda *_: 1 // 0
     clocked.subscribe(SILENT)
     clocked.pass_to(START + 400 * SECOND)
     assert [names(one.delta.added) for held in clocked.held.values() for one in held.told] == [["a"], ["a"]]
@@ -229,6 +231,6 @@ def test_documented_time_queries_notify_at_expected_times(clocked):
 
 
 def test_tick_without_due_subscriptions_sends_nothing(clocked):
-    assert not clocked.core.handle(ClockTick()).messages
-    clocked.core.handle(SubscribeRequest(Query(PROLOGUE + SILENT), 1))
-    assert not clocked.core.handle(ClockTick()).messages
+    assert not clocked.core.execute_request(ClockTick()).subscriber_messages
+    clocked.core.execute_request(SubscribeRequest(Query(PROLOGUE + SILENT), 1))
+    assert not clocked.core.execute_request(ClockTick()).subscriber_messages

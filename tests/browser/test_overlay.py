@@ -16,7 +16,7 @@ from support.running_tracker import FakeNodes, RunningTracker
 from support.secured import SecuredBroker
 
 from triplewire.gates.relay.overlays.paths import find_shortest_routes
-from triplewire.gates.relay.tracker.routes import get_page_assets
+from triplewire.gates.relay.tracker.routes import get_web_page_assets
 
 pytestmark = pytest.mark.slow
 STABLE_OVERLAY_SETTINGS = (
@@ -75,7 +75,7 @@ def call(shared_page):
 
     def evaluate(module, expression, *arguments):
         return shared_page.evaluate(
-            f"async arguments => {{ const it = await import('{get_page_assets().base}/{module}.js'); return ({expression}) }}",
+            f"async arguments => {{ const it = await import('{get_web_page_assets().base_url_path}/{module}.js'); return ({expression}) }}",
             list(arguments),
         )
 
@@ -312,7 +312,7 @@ def test_smallest_regions_are_merged_above_the_limit(call):
             for number in range(2000)
         }
     }
-    layout_module = f"(await import('{get_page_assets().base}/overlay_layout.js'))"
+    layout_module = f"(await import('{get_web_page_assets().base_url_path}/overlay_layout.js'))"
     summary = call(
         "overlay_graph",
         f"""await (async graph => {{
@@ -347,7 +347,7 @@ def test_region_order_is_deterministic_and_stable(call, tracker, traffic_nodes):
     nodes = overlay["nodes"]
     reversed_overlay = overlay | {"nodes": dict(reversed(nodes.items()))}
     order = "(graph => it.orderRegions(graph.nodes, graph.links))((await import('./overlay_graph.js')).buildGraph(arguments[0]))"
-    order = order.replace("./", f"{get_page_assets().base}/")
+    order = order.replace("./", f"{get_web_page_assets().base_url_path}/")
     regions = call("overlay_layout", order, overlay)
     assert sorted(regions) == sorted(REGIONS)
     assert call("overlay_layout", order, reversed_overlay) == regions
@@ -380,7 +380,9 @@ def test_region_labels_fit_inside_the_diagram(call, regions, count):
             f"n{n}": {"region": f"WWWW-of-WWWWW-{n % regions:02}", "neighbours": {}} for n in range(count)
         }
     }
-    graph = f"(await import('{get_page_assets().base}/overlay_graph.js')).buildGraph(arguments[0])"
+    graph = (
+        f"(await import('{get_web_page_assets().base_url_path}/overlay_graph.js')).buildGraph(arguments[0])"
+    )
     outside = call(
         "overlay_diagram",
         f"""(graph => {{

@@ -8,21 +8,21 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ClientError, ProfileError
 from triplewire.clients import ClientCredentials, ClientSettings, Method
-from triplewire.clients.application import ProfileResolver
+from triplewire.clients.application import JsapRequestBuilder
 from triplewire.clients.auth.credentials import CredentialsFile, StoredCredentials
 from triplewire.jsap import Profile
 
 
 @pytest.fixture
 def application(profile):
-    return ProfileResolver(profile)
+    return JsapRequestBuilder(profile)
 
 
 def test_named_query_gets_url_and_method_from_profile(application, fake):
     request = application.build_query("VALUES", {"sensor": "ex:two"})
 
     assert request.url == f"{fake.http}/query"
-    assert request.method is Method.POST
+    assert request.http_method is Method.POST
     assert "<http://example.org/two>" in request.operation.sparql
 
 
@@ -30,7 +30,7 @@ def test_named_update_gets_url_and_method_from_profile(application, fake):
     request = application.build_update("MEASURE", {"value": 7})
 
     assert request.url == f"{fake.http}/update"
-    assert request.method is Method.URL_ENCODED_POST
+    assert request.http_method is Method.URL_ENCODED_POST
     assert "<http://example.org/one>" in request.operation.sparql
 
 
@@ -69,12 +69,12 @@ def test_update_without_braces_is_recognized_as_sparql(application):
 def test_loaded_profile_is_not_read_again(profile):
     loaded = Profile.load(profile)
 
-    assert ProfileResolver(loaded).profile is loaded
+    assert JsapRequestBuilder(loaded).profile is loaded
 
 
 def test_profile_disables_reconnect_unless_settings_are_given(profile):
     profile.write_text(profile.read_text().replace('"reconnect": true', '"reconnect": false'))
-    application = ProfileResolver(str(profile))
+    application = JsapRequestBuilder(str(profile))
 
     assert not application.resolve_settings(None).reconnect
     assert application.resolve_settings(ClientSettings()).reconnect
@@ -91,7 +91,7 @@ def secure(profile):
             "register": "https://b/register",
             "tokenRequest": "https://b/token",
         } | oauth
-        return ProfileResolver(Profile.of(document))
+        return JsapRequestBuilder(Profile.of(document))
 
     return make
 
@@ -111,7 +111,7 @@ def test_explicit_authorization_overrides_profile(secure):
 
 
 def test_identity_without_oauth_is_used_only_if_registered_at_broker(profile, fake, caplog):
-    application = ProfileResolver(profile)
+    application = JsapRequestBuilder(profile)
     assert application.resolve_authorization(None, "Ann", ClientSettings()) is None
     assert "identity 'Ann' is not used" in caplog.text
 
@@ -142,7 +142,7 @@ def test_keycloak_credentials_use_form_and_never_register(secure):
 
     with pytest.raises(ClientError, match="register it first"):
         credentials.token()
-    assert credentials._uses_form
+    assert credentials._uses_form_encoded_request
 
 
 def test_trustall_disables_verification_with_warning_unless_settings_are_given(secure, caplog):

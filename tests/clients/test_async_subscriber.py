@@ -203,7 +203,7 @@ async def test_lost_connection_fails_subscriptions_if_reconnect_is_disabled(fake
     settings = ClientSettings(reconnect=False)
     async with AsyncSubscriber(fake.ws, settings=settings) as subscriber:
         live = await subscriber.subscribe(SELECT, on_error=recorded.on_error)
-        task = subscriber._reader_task
+        task = subscriber._websocket_reader_task
         fake.drop()
 
         assert isinstance((await recorded.next())[1], ConnectionLost)
@@ -225,7 +225,7 @@ async def test_close_ends_reader_task_during_reconnect_delay(fake, recorded):
     await subscriber.close()
     await subscriber.close()
 
-    assert subscriber._reader_task.done()
+    assert subscriber._websocket_reader_task.done()
     with pytest.raises(ConnectionLost, match="closed"):
         await subscriber.subscribe(SELECT)
 
@@ -256,8 +256,8 @@ async def test_callback_can_close_subscriber(fake):
 
     await subscriber.subscribe(SELECT, on_first_results=close)
 
-    await asyncio.wait({subscriber._reader_task}, timeout=30)
-    assert subscriber._reader_task.done()
+    await asyncio.wait({subscriber._websocket_reader_task}, timeout=30)
+    assert subscriber._websocket_reader_task.done()
 
 
 async def test_close_fails_pending_subscribe(fake):

@@ -11,7 +11,7 @@ from pyoxigraph import Literal
 from triplewire.broker.model import BindingsDelta, Notification
 from triplewire.clients import changes
 from triplewire.clients.callbacks import InitialResultsReceived, ResultsChanged
-from triplewire.clients.changes import ChangeQueue
+from triplewire.clients.changes import SubscriptionChangeQueue
 
 VARS = ("room", "t")
 
@@ -28,12 +28,12 @@ def push_event(queue, kind, added, removed=()):
 
 async def test_changes_are_coalesced_beyond_threshold_except_initial_results(monkeypatch):
     monkeypatch.setattr(changes, "COALESCE_THRESHOLD_ROWS", 4)
-    queue = ChangeQueue(("room",))
+    queue = SubscriptionChangeQueue(("room",))
     push_event(queue, InitialResultsReceived, [row("a", 0)])
     for t in range(1, 100):
         push_event(queue, ResultsChanged, [row("a", t)], [row("a", t - 1)])
     seen = []
-    while queue._changes:
+    while queue._unread_changes:
         seen.append(await queue.next_change())
     assert [change.is_first for change in seen] == [True, False, False]
     assert [[(old.t, new.t) for old, new in change.modified] for change in seen[1:]] == [[(0, 1)], [(1, 99)]]
@@ -42,12 +42,12 @@ async def test_changes_are_coalesced_beyond_threshold_except_initial_results(mon
 
 async def test_coalesced_changes_that_cancel_out_are_dropped(monkeypatch):
     monkeypatch.setattr(changes, "COALESCE_THRESHOLD_ROWS", 0)
-    queue = ChangeQueue(())
+    queue = SubscriptionChangeQueue(())
     push_event(queue, InitialResultsReceived, [])
     push_event(queue, ResultsChanged, [row("a", 1)])
     push_event(queue, ResultsChanged, [], [row("a", 1)])
     assert (await queue.next_change()).added == []
-    assert not queue._changes
+    assert not queue._unread_changes
 
 
 rows = st.lists(st.builds(row, st.sampled_from("abc"), st.integers(0, 3)), max_size=6)
@@ -55,12 +55,12 @@ rows = st.lists(st.builds(row, st.sampled_from("abc"), st.integers(0, 3)), max_s
 
 @given(rows, st.lists(rows, max_size=6))
 async def test_initial_results_plus_changes_equal_current_rows(first, later):
-    queue, expected, accumulated = ChangeQueue(("room",)), Counter(first), Counter()
+    queue, expected, accumulated = SubscriptionChangeQueue(("room",)), Counter(first), Counter()
     push_event(queue, InitialResultsReceived, first)
     for next_results in map(Counter, later):
         push_event(queue, ResultsChanged, next_results - expected, expected - next_results)
         expected = next_results
-    while queue._changes:
+    while queue._unread_changes:
         change = await queue.next_change()
         accumulated.update([*change.added, *(new for _, new in change.modified)])
         accumulated.subtract([*change.removed, *(old for old, _ in change.modified)])

@@ -22,10 +22,10 @@ def initial_results(variables, *rows):
 @given(bags, st.lists(bags, max_size=5))
 def test_applied_deltas_give_the_expected_rows(start, answers):
     results = CurrentResults()
-    results.apply(BindingsDelta(("x", "y"), start, Counter()))
+    results.apply_delta(BindingsDelta(("x", "y"), start, Counter()))
     before = start
     for after in answers:
-        results.apply(BindingsDelta.between(("x", "y"), before, after))
+        results.apply_delta(BindingsDelta.between(("x", "y"), before, after))
         before = after
 
         assert results.rows == after
@@ -34,9 +34,9 @@ def test_applied_deltas_give_the_expected_rows(start, answers):
 @given(bags, bags)
 def test_replace_returns_difference_from_previous_rows(before, after):
     results = CurrentResults()
-    results.apply(BindingsDelta(("x", "y"), before, Counter()))
+    results.apply_delta(BindingsDelta(("x", "y"), before, Counter()))
 
-    difference = results.replace(BindingsDelta(("x", "y"), after, Counter()))
+    difference = results.replace_all_rows(BindingsDelta(("x", "y"), after, Counter()))
 
     assert difference == BindingsDelta.between(("x", "y"), before, after)
     assert results.rows == after
@@ -46,10 +46,10 @@ def test_replace_returns_difference_from_previous_rows(before, after):
 def test_replace_accepts_variables_in_another_order(before, after):
     """Another version of the broker may order them differently."""
     results = CurrentResults()
-    results.apply(BindingsDelta(("x", "y"), before, Counter()))
+    results.apply_delta(BindingsDelta(("x", "y"), before, Counter()))
     swapped = Counter({(y, x): count for (x, y), count in after.items()})
 
-    results.replace(BindingsDelta(("y", "x"), swapped, Counter()))
+    results.replace_all_rows(BindingsDelta(("y", "x"), swapped, Counter()))
 
     assert results.rows == (after if before else swapped)
     assert results.vars == (("x", "y") if before else ("y", "x"))
@@ -58,9 +58,9 @@ def test_replace_accepts_variables_in_another_order(before, after):
 def test_variables_missing_from_empty_results_are_learned_later():
     """Older brokers send an empty object for empty results."""
     results = CurrentResults()
-    results.apply(initial_results(()))
+    results.apply_delta(initial_results(()))
 
-    change = results.apply(BindingsDelta(("x",), Counter([(ONE,)]), Counter()))
+    change = results.apply_delta(BindingsDelta(("x",), Counter([(ONE,)]), Counter()))
 
     assert results.vars == change.vars == ("x",)
     assert results.rows == Counter([(ONE,)])
@@ -68,9 +68,9 @@ def test_variables_missing_from_empty_results_are_learned_later():
 
 def test_variables_survive_empty_results_without_head():
     results = CurrentResults()
-    results.apply(initial_results(("x",), (ONE,)))
+    results.apply_delta(initial_results(("x",), (ONE,)))
 
-    difference = results.replace(initial_results(()))
+    difference = results.replace_all_rows(initial_results(()))
 
     assert difference == BindingsDelta(("x",), Counter(), Counter([(ONE,)]))
     assert results.vars == ("x",)
@@ -78,9 +78,9 @@ def test_variables_survive_empty_results_without_head():
 
 def test_new_variable_is_unbound_in_existing_rows():
     results = CurrentResults()
-    results.apply(initial_results(("x",), (ONE,)))
+    results.apply_delta(initial_results(("x",), (ONE,)))
 
-    results.apply(BindingsDelta(("x", "y"), Counter([(TWO, ONE)]), Counter()))
+    results.apply_delta(BindingsDelta(("x", "y"), Counter([(TWO, ONE)]), Counter()))
 
     assert results.rows == Counter([(ONE, None), (TWO, ONE)])
 
@@ -88,9 +88,9 @@ def test_new_variable_is_unbound_in_existing_rows():
 def test_blank_nodes_are_compared_by_label():
     """A broker keeps the identity of its blank nodes, so another label is another node."""
     results = CurrentResults()
-    results.apply(initial_results(("x",), (BlankNode("a"),), (BlankNode("b"),)))
+    results.apply_delta(initial_results(("x",), (BlankNode("a"),), (BlankNode("b"),)))
 
-    difference = results.replace(initial_results(("x",), (BlankNode("a"),), (BlankNode("c"),)))
+    difference = results.replace_all_rows(initial_results(("x",), (BlankNode("a"),), (BlankNode("c"),)))
 
     assert difference.added == Counter([(BlankNode("c"),)])
     assert difference.removed == Counter([(BlankNode("b"),)])
@@ -99,18 +99,18 @@ def test_blank_nodes_are_compared_by_label():
 def test_later_deltas_do_not_mutate_earlier_notification():
     results = CurrentResults()
     notification = initial_results(("x",), (ONE,))
-    results.apply(initial_results(("x",)))
-    results.replace(notification)
+    results.apply_delta(initial_results(("x",)))
+    results.replace_all_rows(notification)
 
-    results.apply(BindingsDelta(("x",), Counter([(ONE,)]), Counter()))
+    results.apply_delta(BindingsDelta(("x",), Counter([(ONE,)]), Counter()))
 
     assert notification.added == Counter([(ONE,)])
 
 
 def test_removing_unknown_row_leaves_no_negative_count():
     results = CurrentResults()
-    results.apply(initial_results(("x",)))
+    results.apply_delta(initial_results(("x",)))
 
-    results.apply(BindingsDelta(("x",), Counter(), Counter([(ONE,)])))
+    results.apply_delta(BindingsDelta(("x",), Counter(), Counter([(ONE,)])))
 
     assert results.rows == Counter()

@@ -24,7 +24,7 @@ def test_new_subscription_is_waiting_and_empty(live):
 
 
 def test_answer_is_list_of_mappings_with_duplicates(live):
-    live.results.apply(BindingsDelta(("x", "y"), Counter([(Literal(1), None)] * 2), Counter()))
+    live.results.apply_delta(BindingsDelta(("x", "y"), Counter([(Literal(1), None)] * 2), Counter()))
 
     assert live.vars == ("x", "y")
     assert live.answer == [{"x": Literal(1)}, {"x": Literal(1)}]
@@ -37,7 +37,7 @@ def test_answer_can_be_read_while_another_thread_applies_deltas(live):
         number = 0
         while not stop.is_set():
             number += 1
-            live.results.apply(
+            live.results.apply_delta(
                 BindingsDelta(("x",), Counter([(Literal(number),)]), Counter([(Literal(number - 50),)]))
             )
 

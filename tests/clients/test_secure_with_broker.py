@@ -105,7 +105,7 @@ def credentials(broker, settings):
 
     def make(identity=TEST_IDENTITY):
         addresses = EndpointUrls.from_url(broker.https)
-        return ClientCredentials(identity, addresses.register, addresses.token, settings=settings)
+        return ClientCredentials(identity, addresses.oauth_register, addresses.oauth_token, settings=settings)
 
     return make
 

@@ -16,7 +16,7 @@ from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.model import Failure, Query
 from triplewire.clients import ClientSettings, Subscriber, connect
 from triplewire.clients.live_query import SubscriptionState
-from triplewire.clients.protocol.loop_thread import SHARED_LOOP
+from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
 
 SELECT = "SELECT ?n { <a:b> <a:c> ?n }"
 FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
@@ -339,7 +339,7 @@ def test_close_on_the_shared_loop_does_not_deadlock(fake):
     async def collect():
         subscriber.close()
 
-    SHARED_LOOP.submit(collect()).result(30)
+    SHARED_EVENT_LOOP_THREAD.submit(collect()).result(30)
 
     thread.join(30)
     assert not thread.is_alive()

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from triplewire.clients import Subscriber
-from triplewire.clients.testing import _triplewire, embedded_broker  # noqa: F401 - found as a plugin once installed
+from triplewire.clients.testing import _embedded_broker_fixture, embedded_broker  # noqa: F401 - found as a plugin once installed
 
 pytest_plugins = ["pytester"]
 PROFILE = {

@@ -9,8 +9,8 @@ from support.applications import monitoring_profile, run_service, until
 from support.monitoring import FORMATS, MAPPINGS, PRESENT, add_profile_mappings, rows
 from support.running import RunningBroker
 
-from triplewire.conf.monitoring.adapter import AdapterCounts, MqttAdapter
-from triplewire.conf.monitoring.topics_manager import TopicMapping, TopicsManager
+from triplewire.conf.monitoring.adapter import MqttAdapter, MqttMessageCounts
+from triplewire.conf.monitoring.topics_manager import TopicMappingManager, TopicToObservationMapping
 
 
 async def test_adapter_applies_mapping_only_between_its_addition_and_removal(
@@ -21,33 +21,37 @@ async def test_adapter_applies_mapping_only_between_its_addition_and_removal(
     async with (
         run_service(adapter.run()),
         mosquitto.publisher() as publish,
-        TopicsManager(profile) as manager,
+        TopicMappingManager(profile) as manager,
     ):
-        await asyncio.wait_for(adapter.link.connected.wait(), 30)
+        await asyncio.wait_for(adapter.mqtt_connection.connected_event.wait(), 30)
         await publish("new/topic", "1")
-        await until(lambda: adapter.counts.unknown == 1)
-        await manager.add(TopicMapping("new/topic", "monitor:New", "unit:Percent", "monitor:Hall", "New"))
-        await until(lambda: adapter._topic_index.get_observations("new/topic"))
+        await until(lambda: adapter.message_counts.unknown == 1)
+        await manager.add_mapping(
+            TopicToObservationMapping("new/topic", "monitor:New", "unit:Percent", "monitor:Hall", "New")
+        )
+        await until(lambda: adapter._topic_to_observation_index.get_observations("new/topic"))
         await publish("new/topic", "2")
-        await until(lambda: adapter.counts.updates == 1)
+        await until(lambda: adapter.message_counts.updates == 1)
         assert [row["value"].value for row in await rows(broker.http, PRESENT)] == ["2"]
-        await manager.remove("monitor:New")
-        await until(lambda: not adapter._topic_index.get_observations("new/topic"))
+        await manager.remove_observation("monitor:New")
+        await until(lambda: not adapter._topic_to_observation_index.get_observations("new/topic"))
         await publish("new/topic", "3")
-        await until(lambda: adapter.counts.unknown == 2)
+        await until(lambda: adapter.message_counts.unknown == 2)
     assert await rows(broker.http, "SELECT * { ?s ?p ?o }") == []
 
 
 async def test_observations_sharing_a_topic_both_get_the_value(profile_for, broker, mosquitto, quick):
     profile = profile_for()
     adapter = MqttAdapter(profile, quick)
-    async with TopicsManager(profile) as manager:
+    async with TopicMappingManager(profile) as manager:
         for name in ("One", "Other"):
-            await manager.add(TopicMapping("shared", f"monitor:{name}", "unit:Percent", "monitor:Hall", name))
+            await manager.add_mapping(
+                TopicToObservationMapping("shared", f"monitor:{name}", "unit:Percent", "monitor:Hall", name)
+            )
     async with run_service(adapter.run()), mosquitto.publisher() as publish:
-        await asyncio.wait_for(adapter.link.connected.wait(), 30)
+        await asyncio.wait_for(adapter.mqtt_connection.connected_event.wait(), 30)
         await publish("shared", "5")
-        await until(lambda: adapter.counts.updates == 2)
+        await until(lambda: adapter.message_counts.updates == 2)
     assert [row["value"].value for row in await rows(broker.http, PRESENT)] == ["5", "5"]
 
 
@@ -71,18 +75,18 @@ async def test_messages_sent_during_broker_outage_are_applied_in_order_afterward
         await add_profile_mappings(profile)
         adapter = MqttAdapter(profile, quick)
         async with run_service(adapter.run()), mosquitto.publisher() as publish:
-            await asyncio.wait_for(adapter.link.connected.wait(), 30)
+            await asyncio.wait_for(adapter.mqtt_connection.connected_event.wait(), 30)
             await publish("plain/0", "1")
-            await until(lambda: adapter.counts.updates == 1)
+            await until(lambda: adapter.message_counts.updates == 1)
             await asyncio.to_thread(broker.stop)
             for value in range(2, 202):
                 await publish("plain/0", str(value))
             await until(
-                lambda: adapter.link.inbox.qsize() >= 19
+                lambda: adapter.mqtt_connection.received_message_queue.qsize() >= 19
             )  # what Mosquitto sends before the first is done
-            assert adapter.counts.updates == 1
+            assert adapter.message_counts.updates == 1
             broker = await asyncio.to_thread(RunningBroker.start, *data, *ports, memory=False)
-            await until(lambda: adapter.counts.updates == 201, timeout_s=60)
+            await until(lambda: adapter.message_counts.updates == 201, timeout_s=60)
         assert [row["value"].value for row in await rows(broker.http, PRESENT)] == ["201"]
     finally:
         broker.stop()
@@ -95,9 +99,9 @@ async def test_rejected_update_is_counted_and_does_not_block_later_messages(
     await add_profile_mappings(profile)
     adapter = MqttAdapter(profile, quick)
     async with run_service(adapter.run()), mosquitto.publisher() as publish:
-        await asyncio.wait_for(adapter.link.connected.wait(), 30)
+        await asyncio.wait_for(adapter.mqtt_connection.connected_event.wait(), 30)
         await publish("plain/0", "1")
         await publish("plain/0", "2")
-        await until(lambda: adapter.counts.refused == 2)
-    assert adapter.counts == AdapterCounts(messages=2, refused=2)
+        await until(lambda: adapter.message_counts.refused == 2)
+    assert adapter.message_counts == MqttMessageCounts(messages=2, refused=2)
     assert caplog.text.count("rejected") == 1

@@ -9,7 +9,7 @@ from pyoxigraph import NamedNode
 from support.applications import chat_profile, poll_until_equal, until
 
 from triplewire.clients import AsyncConsumer, AsyncProducer, AsyncSparqlClient, ConnectionLost
-from triplewire.conf.chat.all_to_all import ChatTotals, CountingListener, run_all_to_all
+from triplewire.conf.chat.all_to_all import ChatMessageCounts, CountingListener, run_all_to_all_benchmark
 from triplewire.conf.chat.client import ChatClient
 from triplewire.conf.chat.messages import ChatListener, ChatMessage
 
@@ -31,16 +31,16 @@ class RecordingListener(ChatListener):
         self.texts.append(message.text)
         self.book.append((self.who, "received"))
 
-    def on_receipt_seen(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
+    def on_receipt_seen_by_sender(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
         self.book.append((self.who, "knows that the sender knows"))
 
-    def on_delivered(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
+    def on_message_delivered(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
         self.book.append((self.who, "delivered"))
 
-    def on_removed(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
+    def on_message_deleted(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
         self.book.append((self.who, "removed"))
 
-    def on_event(self) -> None:
+    def on_broker_notification(self) -> None:
         self.events += 1
 
     def on_error(self, error) -> None:
@@ -59,7 +59,7 @@ async def test_two_clients_produce_event_sequence_of_sepa_paper(fresh_broker):
     profile = chat_profile(fresh_broker)
     async with ChatClient(profile, "Anna", anna_hears) as anna, ChatClient(profile, "Bob", bob_hears) as bob:
         before = await stored(fresh_broker)
-        await anna.send_message(bob.user, "Ciao!")
+        await anna.send_message(bob.user_iri, "Ciao!")
         await until(lambda: len(book) == 4)
         assert book[:2] == [("Bob", "received"), ("Anna", "delivered")]
         # The last two are told by one update, on two connections.
@@ -76,8 +76,8 @@ async def test_two_clients_produce_event_sequence_of_sepa_paper(fresh_broker):
 async def test_store_contents_after_each_chat_step_match_sepa_paper(broker):
     profile = chat_profile(broker)
     async with ChatClient(profile, "Carl") as carl, ChatClient(profile, "Dora") as dora:
-        await dora._receiver.close()  # so that nobody answers
-        await carl.send_message(dora.user, "Hallo")
+        await dora._message_receiver.close()  # so that nobody answers
+        await carl.send_message(dora.user_iri, "Hallo")
         async with (
             AsyncSparqlClient(broker.http) as sparql,
             AsyncProducer(profile, "SET_RECEIVED") as received,
@@ -102,7 +102,7 @@ async def test_identical_concurrent_messages_are_all_delivered(broker):
         ChatClient(profile, "Anna", RecordingListener("Anna", book)) as anna,
         ChatClient(profile, "Bob", hears) as bob,
     ):
-        await asyncio.gather(*(anna.send_message(bob.user, "now") for _ in range(20)))
+        await asyncio.gather(*(anna.send_message(bob.user_iri, "now") for _ in range(20)))
         await until(lambda: len(book) == 80)
         assert hears.texts == ["now"] * 20
         await anna.leave()
@@ -117,8 +117,8 @@ async def test_each_message_in_one_notification_is_received_and_removed(broker):
         ChatClient(profile, "Bob", RecordingListener("Bob", book)) as bob,
     ):
         send = f"""PREFIX schema: <http://schema.org/>
-            INSERT {{ GRAPH <{CHAT_GRAPH}> {{ ?m a schema:Message ; schema:text ?t ; schema:sender {anna.user} ;
-                schema:toRecipient {bob.user} ; schema:dateSent ?now }} }}
+            INSERT {{ GRAPH <{CHAT_GRAPH}> {{ ?m a schema:Message ; schema:text ?t ; schema:sender {anna.user_iri} ;
+                schema:toRecipient {bob.user_iri} ; schema:dateSent ?now }} }}
             WHERE {{ VALUES ?t {{ "one" "two" "three" }} BIND(UUID() AS ?m) BIND(NOW() AS ?now) }}"""
         async with AsyncSparqlClient(broker.http) as sparql:
             await sparql.update(send)
@@ -131,13 +131,13 @@ async def test_each_message_in_one_notification_is_received_and_removed(broker):
 async def test_offline_user_receives_messages_after_rejoining(broker):
     profile, book = chat_profile(broker), []
     async with ChatClient(profile, "Bob") as bob:
-        address = bob.user
+        address = bob.user_iri
     async with ChatClient(profile, "Anna", RecordingListener("Anna", book)) as anna:
         await anna.send_message(address, "Are you there?")
         await anna.send_message(address, "Well, later")
         hears = RecordingListener("Bob", book)
         async with ChatClient(profile, "Bob", hears) as bob:
-            assert bob.user == address
+            assert bob.user_iri == address
             await until(lambda: len(book) == 8)
             assert sorted(hears.texts) == ["Are you there?", "Well, later"]
             await bob.leave()
@@ -155,7 +155,7 @@ async def test_message_text_arrives_unchanged(broker, text):
         ChatClient(profile, 'An"na } #', RecordingListener("Anna", book)) as anna,
         ChatClient(profile, "Bob", hears) as bob,
     ):
-        await anna.send_message(bob.user, text)
+        await anna.send_message(bob.user_iri, text)
         await until(lambda: len(book) == 4)
         assert hears.texts == [text]
         await anna.leave()
@@ -181,8 +181,8 @@ async def test_message_received_on_two_devices_yields_one_receipt(broker):
         ChatClient(profile, "Bob", second),
         AsyncConsumer(profile, "RECEIVED", on_notification=heard.append) as consumer,
     ):
-        await consumer.subscribe(sender=anna.user)
-        await anna.send_message(bob.user, "Ciao!")
+        await consumer.subscribe(sender=anna.user_iri)
+        await anna.send_message(bob.user_iri, "Ciao!")
         await until(lambda: len(book) == 6 and len(heard) == 2)
         assert book.count(("Anna", "delivered")) == 1
         await anna.leave()
@@ -198,9 +198,9 @@ async def test_joining_chat_fails_when_broker_is_unreachable(broker, quick):
 @pytest.mark.slow
 @pytest.mark.parametrize("messages", [2, pytest.param(10, marks=pytest.mark.soak)])
 async def test_all_messages_between_ten_clients_are_delivered(fresh_broker, messages):
-    totals = await run_all_to_all(chat_profile(fresh_broker), 10, messages)
+    totals = await run_all_to_all_benchmark(chat_profile(fresh_broker), 10, messages)
     count = 10 * 9 * messages
-    assert totals == ChatTotals(
+    assert totals == ChatMessageCounts(
         sent=count, received=count, delivered=count, removed=count, known=count, events=4 * count
     )
     assert await stored(fresh_broker) == 0
@@ -210,14 +210,14 @@ async def test_totals_are_incomplete_when_messages_are_never_removed(fresh_broke
     profile = chat_profile(
         fresh_broker, **{"updates.REMOVE.sparql": "DELETE DATA { <urn:a> <urn:b> ?message }"}
     )
-    comes_to = CountingListener.wait_until
+    comes_to = CountingListener.wait_until_totals_satisfy
 
     async def comes_to_after_delivery(tally, condition, patience_s):
         await until(lambda: tally.totals.received == tally.totals.delivered == 4)
         return await comes_to(tally, condition, patience_s)
 
-    monkeypatch.setattr(CountingListener, "wait_until", comes_to_after_delivery)
-    totals = await run_all_to_all(profile, 2, 2, idle_timeout_s=0.1, settings=quick)
+    monkeypatch.setattr(CountingListener, "wait_until_totals_satisfy", comes_to_after_delivery)
+    totals = await run_all_to_all_benchmark(profile, 2, 2, idle_timeout_s=0.1, settings=quick)
     assert (totals.sent, totals.received, totals.delivered) == (4, 4, 4)
     assert (totals.removed, totals.known) == (0, 0)
-    assert not totals.is_complete(4)
+    assert not totals.matches_expected_counts(4)

@@ -6,7 +6,7 @@ import pytest
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import BrokerMisbehaved
-from triplewire.conf.chat.messages import ChatMessage, MessageTracker
+from triplewire.conf.chat.messages import ChatMessage, MessagePresenceTracker
 
 ONE, OTHER = NamedNode("urn:uuid:1"), NamedNode("urn:uuid:2")
 
@@ -22,30 +22,30 @@ def row(message: NamedNode, name: str = "Anna") -> dict:
 
 
 def test_messages_differing_only_in_iri_are_distinct():
-    answer = MessageTracker()
-    assert [found["message"] for found in answer.add_rows([row(ONE), row(OTHER)])] == [ONE, OTHER]
-    assert answer.remove_rows([row(OTHER)]) == [OTHER]
+    answer = MessagePresenceTracker()
+    assert [found["message"] for found in answer.add_result_rows([row(ONE), row(OTHER)])] == [ONE, OTHER]
+    assert answer.remove_result_rows([row(OTHER)]) == [OTHER]
 
 
 def test_message_with_two_rows_appears_once():
-    answer = MessageTracker()
-    assert len(answer.add_rows([row(ONE), row(ONE, "Annabelle")])) == 1
-    assert answer.remove_rows([row(ONE)]) == []
-    assert answer.remove_rows([row(ONE, "Annabelle")]) == [ONE]
+    answer = MessagePresenceTracker()
+    assert len(answer.add_result_rows([row(ONE), row(ONE, "Annabelle")])) == 1
+    assert answer.remove_result_rows([row(ONE)]) == []
+    assert answer.remove_result_rows([row(ONE, "Annabelle")]) == [ONE]
 
 
 def test_replacing_a_row_does_not_report_message_again():
-    answer = MessageTracker()
-    answer.add_rows([row(ONE)])
-    assert answer.add_rows([row(ONE, "Annabelle")]) == []
-    assert answer.remove_rows([row(ONE)]) == []
+    answer = MessagePresenceTracker()
+    answer.add_result_rows([row(ONE)])
+    assert answer.add_result_rows([row(ONE, "Annabelle")]) == []
+    assert answer.remove_result_rows([row(ONE)]) == []
 
 
 def test_removed_message_can_reappear():
-    answer = MessageTracker()
-    answer.add_rows([row(ONE)])
-    answer.remove_rows([row(ONE)])
-    assert len(answer.add_rows([row(ONE)])) == 1
+    answer = MessagePresenceTracker()
+    answer.add_result_rows([row(ONE)])
+    answer.remove_result_rows([row(ONE)])
+    assert len(answer.add_result_rows([row(ONE)])) == 1
 
 
 def test_message_is_built_from_result_row():

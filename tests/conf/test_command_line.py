@@ -11,20 +11,20 @@ from support.applications import CHAT, MONITORING
 
 from triplewire.broker.errors import ConnectionLost
 from triplewire.conf.command_line import (
-    build_broker_overrides,
-    build_endpoint_member,
+    build_broker_address_overrides,
+    build_jsap_endpoint_settings,
     run_command,
-    run_until_stopped,
+    run_until_done_or_signal,
 )
 from triplewire.jsap import Profile
 
 
 def test_profile_is_not_overridden_without_options():
-    assert build_broker_overrides(None) == {}
+    assert build_broker_address_overrides(None) == {}
 
 
 def test_url_option_sets_query_update_and_subscribe_addresses():
-    profile = Profile.load(CHAT, overrides=build_broker_overrides("http://[::1]:8123/base/"))
+    profile = Profile.load(CHAT, overrides=build_broker_address_overrides("http://[::1]:8123/base/"))
     assert profile.query_url("USERS") == "http://[::1]:8123/base/query"
     assert profile.update_url("SEND") == "http://[::1]:8123/base/update"
     assert profile.subscribe_url("SENT") == "ws://[::1]:8123/base/subscribe"
@@ -33,7 +33,7 @@ def test_url_option_sets_query_update_and_subscribe_addresses():
 def test_ws_option_sets_separate_subscribe_address():
     profile = Profile.load(
         CHAT,
-        overrides=build_broker_overrides(
+        overrides=build_broker_address_overrides(
             "https://broker.example", "wss://broker.example:9443/secure/subscribe"
         ),
     )
@@ -42,13 +42,13 @@ def test_ws_option_sets_separate_subscribe_address():
 
 
 def test_url_option_does_not_move_history_endpoint():
-    profile = Profile.load(MONITORING, overrides=build_broker_overrides("https://broker.example"))
+    profile = Profile.load(MONITORING, overrides=build_broker_address_overrides("https://broker.example"))
     assert profile.update_url("STORE_OBSERVATION") == "http://localhost:7878/update"
 
 
 def test_history_endpoint_can_be_overridden_separately():
     members = {
-        "updates.STORE_OBSERVATION.sparql11protocol": build_endpoint_member(
+        "updates.STORE_OBSERVATION.sparql11protocol": build_jsap_endpoint_settings(
             "https://store.example/repo/update", "update"
         )
     }
@@ -60,9 +60,9 @@ def test_history_endpoint_can_be_overridden_separately():
 @pytest.mark.parametrize("url", ["broker", "ftp://broker", "http://"])
 def test_invalid_broker_address_is_rejected(url):
     with pytest.raises(ValueError, match="http://"):
-        build_broker_overrides(url)
+        build_broker_address_overrides(url)
     with pytest.raises(ValueError, match="http://"):
-        build_endpoint_member(url, "update")
+        build_jsap_endpoint_settings(url, "update")
 
 
 @pytest.mark.parametrize(
@@ -93,5 +93,5 @@ def test_signal_cancels_coroutine_and_exits_with_zero(number):
             tidied.append(True)
         return 1
 
-    assert run_until_stopped(work()) == 0
+    assert run_until_done_or_signal(work()) == 0
     assert tidied == [True]

@@ -11,11 +11,11 @@ from pyoxigraph import Literal, NamedNode
 from support.applications import MONITORING
 
 from triplewire.broker.errors import ProfileError
-from triplewire.conf.monitoring.formats import PayloadFormats, SensorReading, parse_number
+from triplewire.conf.monitoring.formats import PayloadFormats, SensorReading, parse_numeric_literal
 from triplewire.jsap import Profile
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
-SHIPPED = PayloadFormats.from_extended(Profile.load(MONITORING).extended)
+SHIPPED = PayloadFormats.from_jsap_extended_section(Profile.load(MONITORING).extended)
 
 
 def decimal(text: str) -> Literal:
@@ -27,7 +27,7 @@ def double(text: str) -> Literal:
 
 
 def formats(*items: dict) -> PayloadFormats:
-    return PayloadFormats.from_extended({"formats": list(items)})
+    return PayloadFormats.from_jsap_extended_section({"formats": list(items)})
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_arbitrary_payload_never_raises(topic, payload):
     | st.decimals(allow_nan=False, allow_infinity=False)
 )
 def test_parsed_number_preserves_its_value(value):
-    literal = parse_number(str(value))
+    literal = parse_numeric_literal(str(value))
     if literal is not None:
         assert float(literal.value) == float(value)
 
@@ -117,7 +117,7 @@ def test_parsed_number_preserves_its_value(value):
     ],
 )
 def test_number_is_typed_as_decimal_or_double_by_size(written, literal):
-    assert parse_number(written) == literal
+    assert parse_numeric_literal(written) == literal
 
 
 def test_first_format_that_finds_a_number_is_used():
@@ -169,4 +169,4 @@ def test_invalid_format_error_names_its_profile_path(item, path):
 @pytest.mark.parametrize("extended", [{}, {"formats": {}}, {"formats": ["x"]}])
 def test_formats_that_are_not_an_array_of_objects_are_rejected(extended):
     with pytest.raises(ProfileError, match="expected an array of objects"):
-        PayloadFormats.from_extended(extended)
+        PayloadFormats.from_jsap_extended_section(extended)

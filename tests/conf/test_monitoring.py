@@ -10,8 +10,8 @@ import pytest
 from support.applications import run_service, until
 from support.monitoring import PRESENT, STORED, TOPICS, add_profile_mappings, message, observation, rows
 
-from triplewire.conf.monitoring.adapter import AdapterCounts, MqttAdapter
-from triplewire.conf.monitoring.storing import StoringService
+from triplewire.conf.monitoring.adapter import MqttAdapter, MqttMessageCounts
+from triplewire.conf.monitoring.storing import ObservationHistoryWriter
 
 
 @pytest.mark.timeout(180)
@@ -21,19 +21,23 @@ async def test_every_mqtt_message_is_stored_despite_mosquitto_restart(
 ):
     profile = profile_for()
     await add_profile_mappings(profile)
-    adapter, storing = MqttAdapter(profile), StoringService(profile)
+    adapter, storing = MqttAdapter(profile), ObservationHistoryWriter(profile)
     async with run_service(storing.run()), run_service(adapter.run()):
-        await asyncio.wait_for(adapter.link.connected.wait(), 30)
-        await asyncio.wait_for(storing.subscribed.wait(), 30)
+        await asyncio.wait_for(adapter.mqtt_connection.connected_event.wait(), 30)
+        await asyncio.wait_for(storing.subscribed_event.wait(), 30)
         await publish_all(mosquitto, range(25))
         mosquitto.stop()
-        await until(lambda: not adapter.link.connected.is_set())
+        await until(lambda: not adapter.mqtt_connection.connected_event.is_set())
         mosquitto.start()
         await publish_all(mosquitto, range(25, 50))
-        await until(lambda: storing.stored_count == 1000, timeout_s=120)
-        await until(lambda: adapter.counts.messages == 1100)
-    assert adapter.counts == AdapterCounts(messages=1100, updates=1000, unparsable=50, unknown=50)
-    assert (adapter.link.lost_count, storing.stored_count, storing.rejected_count) == (0, 1000, 0)
+        await until(lambda: storing.stored_value_count == 1000, timeout_s=120)
+        await until(lambda: adapter.message_counts.messages == 1100)
+    assert adapter.message_counts == MqttMessageCounts(messages=1100, updates=1000, unparsable=50, unknown=50)
+    assert (
+        adapter.mqtt_connection.dropped_qos0_message_count,
+        storing.stored_value_count,
+        storing.rejected_value_count,
+    ) == (0, 1000, 0)
     assert caplog.text.count("logged once") == 2
     stored = await rows(oxigraph.url, STORED)
     assert len(stored) == 1000
@@ -63,13 +67,13 @@ async def publish_all(mosquitto, numbers: range) -> None:
 async def test_stored_numbers_and_times_compare_by_value(profile_for, oxigraph, mosquitto, quick):
     profile = profile_for(**{"extended.formats": [{"value": "(?<value>.+)"}]})
     await add_profile_mappings(profile)
-    adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)
+    adapter, storing = MqttAdapter(profile, quick), ObservationHistoryWriter(profile, quick)
     async with run_service(storing.run()), run_service(adapter.run()), mosquitto.publisher() as publish:
-        await asyncio.wait_for(adapter.link.connected.wait(), 30)
-        await asyncio.wait_for(storing.subscribed.wait(), 30)
+        await asyncio.wait_for(adapter.mqtt_connection.connected_event.wait(), 30)
+        await asyncio.wait_for(storing.subscribed_event.wait(), 30)
         for value in ("9", "10", "1.1e1"):
             await publish("plain/0", value)
-        await until(lambda: storing.stored_count == 3)
+        await until(lambda: storing.stored_value_count == 3)
     larger = STORED.replace(
         "} ORDER", "FILTER(?value > 9.5 && ?time > '2020-01-01T00:00:00Z'^^xsd:dateTime) } ORDER"
     )

@@ -17,7 +17,7 @@ from support.applications import run_service, until
 from support.certificates import add_ca_extensions
 from support.requirements import program
 
-from triplewire.clients.mqtt.link import MqttLink
+from triplewire.clients.mqtt.link import ReconnectingMqttSubscriber
 from triplewire.clients.mqtt.settings import MqttSettings, MqttTlsFiles
 
 DAY = dt.timedelta(days=1)
@@ -53,26 +53,28 @@ async def test_mqtt_messages_arrive_over_tls(mosquitto_with, certificate, quick)
     authority, key = certificate
     mosquitto = mosquitto_with(f"certfile {authority}", f"keyfile {key}")
     settings = MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=MqttTlsFiles(authority=authority))
-    link = MqttLink(settings, quick)
+    link = ReconnectingMqttSubscriber(settings, quick)
     async with run_service(link.run()):
-        await asyncio.wait_for(link.connected.wait(), 30)
-        async with mosquitto.publisher(settings.tls.create_context()) as publish:
+        await asyncio.wait_for(link.connected_event.wait(), 30)
+        async with mosquitto.publisher(settings.tls.create_ssl_context()) as publish:
             for number in range(300):
                 await publish("a", str(number))
         for number in range(300):
-            message = await asyncio.wait_for(link.inbox.get(), 30)
+            message = await asyncio.wait_for(link.received_message_queue.get(), 30)
             assert message.payload == str(number).encode()
-            link.mark_done(message)
+            link.mark_message_processed(message)
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")  # paho forgets the socket of a handshake that failed
 async def test_mqtt_broker_with_untrusted_certificate_is_rejected(mosquitto_with, certificate, quick, caplog):
     authority, key = certificate
     mosquitto = mosquitto_with(f"certfile {authority}", f"keyfile {key}")
-    link = MqttLink(MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=MqttTlsFiles()), quick)
+    link = ReconnectingMqttSubscriber(
+        MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=MqttTlsFiles()), quick
+    )
     async with run_service(link.run()):
         await until(lambda: "CERTIFICATE_VERIFY_FAILED" in caplog.text)
-    assert not link.connected.is_set()
+    assert not link.connected_event.is_set()
     gc.collect()
 
 
@@ -90,9 +92,9 @@ async def test_mqtt_password_file_is_reread_at_each_connection_attempt(
     mosquitto = mosquitto_with("allow_anonymous false", f"password_file {passwords}")
     secret = tmp_path / "secret"
     settings = MqttSettings(host="127.0.0.1", port=mosquitto.port, username="anna", password_file=str(secret))
-    link = MqttLink(settings, quick)
+    link = ReconnectingMqttSubscriber(settings, quick)
     secret.write_text("wrong\n", encoding="utf-8")
     async with run_service(link.run()):
         await until(lambda: "Not authorized" in caplog.text)
         secret.write_text("s3cret\n", encoding="utf-8")
-        await asyncio.wait_for(link.connected.wait(), 30)
+        await asyncio.wait_for(link.connected_event.wait(), 30)

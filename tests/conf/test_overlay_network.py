@@ -12,7 +12,7 @@ import httpx
 import pytest
 from support import preloaded
 
-from triplewire.conf.overlay.__main__ import ArrivalRecorder, ExampleNetwork, run_example
+from triplewire.conf.overlay.__main__ import EventArrivalRecorder, ExampleRelayNetwork, run_example
 
 pytestmark = pytest.mark.slow
 
@@ -42,7 +42,7 @@ def test_example_network_delivers_items_to_sixteen_relays():
 
 async def test_example_network_exits_after_given_number_of_items(capsys):
     for relays in (1, 3):
-        assert await run_example(ExampleNetwork(relays, 2, 0), items=2, pause_s=0.0) == 0
+        assert await run_example(ExampleRelayNetwork(relays, 2, 0), items=2, pause_s=0.0) == 0
         said = capsys.readouterr().out.splitlines()
         assert [line.split(" ")[0] for line in said] == ["tracker", "relays", "item", "item"]
 
@@ -53,12 +53,12 @@ async def test_undelivered_item_is_reported_and_sets_exit_code(capsys, monkeypat
         await asyncio.sleep(0)
         raise TimeoutError
 
-    monkeypatch.setattr(ArrivalRecorder, "wait_for_arrivals", never)
-    assert await run_example(ExampleNetwork(2, 2, 0), items=2, pause_s=0.0) == 1
+    monkeypatch.setattr(EventArrivalRecorder, "wait_until_event_reaches_relays", never)
+    assert await run_example(ExampleRelayNetwork(2, 2, 0), items=2, pause_s=0.0) == 1
     assert "of 2 relays only" in capsys.readouterr().out
 
 
 async def test_waiting_for_undelivered_item_times_out(monkeypatch):
     monkeypatch.setattr("triplewire.conf.overlay.__main__.DELIVERY_TIMEOUT_S", 0.01)
     with pytest.raises(TimeoutError):
-        await ArrivalRecorder().wait_for_arrivals("e1", 1)
+        await EventArrivalRecorder().wait_until_event_reaches_relays("e1", 1)

@@ -11,12 +11,12 @@ from support.applications import run_service, until
 from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.clients import BrokerRefused, ConnectionLost
 from triplewire.conf.monitoring.adapter import MqttAdapter
-from triplewire.conf.monitoring.services import run_unless_set, run_until_first_exit
-from triplewire.conf.monitoring.storing import StoringService
-from triplewire.conf.monitoring.values import ValuesDisplay
+from triplewire.conf.monitoring.services import run_until_done_or_event_set, run_until_first_exit
+from triplewire.conf.monitoring.storing import ObservationHistoryWriter
+from triplewire.conf.monitoring.values import ObservationValuesDisplay
 
 
-@pytest.mark.parametrize("agent", [MqttAdapter, StoringService])
+@pytest.mark.parametrize("agent", [MqttAdapter, ObservationHistoryWriter])
 async def test_agent_raises_the_error_that_ends_its_subscription(profile_for, quick, agent):
     profile = profile_for(
         **{"queries.TOPICS.sparql": "SELECT {", "queries.OBSERVATIONS_VALUES.sparql": "SELECT {"}
@@ -65,9 +65,9 @@ async def test_cancellation_waits_for_work_in_progress_until_timeout():
 
 async def test_awaitable_is_canceled_when_event_is_set_first():
     event, queue = asyncio.Event(), asyncio.Queue(1)
-    assert await run_unless_set(event, queue.put(1))
+    assert await run_until_done_or_event_set(event, queue.put(1))
     asyncio.get_running_loop().call_later(0.01, event.set)
-    assert not await run_unless_set(event, queue.put(2))
+    assert not await run_until_done_or_event_set(event, queue.put(2))
     assert queue.qsize() == 1
 
 
@@ -76,9 +76,9 @@ async def test_services_stop_cleanly_during_startup(profile_for, quick, delay_s)
     profile = profile_for()
     before = len(asyncio.all_tasks())
     async with (
-        run_service(StoringService(profile, quick).run()),
+        run_service(ObservationHistoryWriter(profile, quick).run()),
         run_service(MqttAdapter(profile, quick).run()),
-        run_service(ValuesDisplay(profile, io.StringIO(), quick).run()),
+        run_service(ObservationValuesDisplay(profile, io.StringIO(), quick).run()),
     ):
         await asyncio.sleep(delay_s)
     await until(lambda: len(asyncio.all_tasks()) <= before)

@@ -9,16 +9,16 @@ from support.applications import run_service, until
 from support.monitoring import add_profile_mappings
 
 from triplewire.clients import AsyncProducer
-from triplewire.conf.monitoring.values import SILENCE_QUERY_OVERRIDES, SilenceReporter
+from triplewire.conf.monitoring.values import STALE_OBSERVATION_QUERY_OVERRIDES, StaleObservationReporter
 
 
 async def test_silence_is_reported_when_value_ages_and_cleared_by_new_value(profile_for):
-    profile, out = profile_for(**SILENCE_QUERY_OVERRIDES), io.StringIO()
+    profile, out = profile_for(**STALE_OBSERVATION_QUERY_OVERRIDES), io.StringIO()
     await add_profile_mappings(profile)
     async with AsyncProducer(profile, "UPDATE_VALUE") as update:
         last = (datetime.now(UTC) - timedelta(minutes=5, seconds=-1)).isoformat()
         await update.update(observation="monitor:plain-0", value="20.5", time=last)
-        async with run_service(SilenceReporter(profile, out).follow()):
+        async with run_service(StaleObservationReporter(profile, out).stay_subscribed()):
             await until(lambda: "Hall\tSensor at plain/0\tsilent since " in out.getvalue())
             await update.update(observation="monitor:plain-0", value="21", time=datetime.now(UTC).isoformat())
             await until(lambda: "no longer" in out.getvalue())

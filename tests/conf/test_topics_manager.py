@@ -11,8 +11,8 @@ from support.monitoring import MAPPINGS, add_profile_mappings, rows
 
 from triplewire.broker.errors import ProfileError
 from triplewire.conf.monitoring.adapter import MqttAdapter
-from triplewire.conf.monitoring.storing import StoringService
-from triplewire.conf.monitoring.topics_manager import TopicMapping, TopicsManager
+from triplewire.conf.monitoring.storing import ObservationHistoryWriter
+from triplewire.conf.monitoring.topics_manager import TopicMappingManager, TopicToObservationMapping
 
 
 async def test_adding_same_mapping_again_keeps_value_and_sends_no_notification(
@@ -20,20 +20,20 @@ async def test_adding_same_mapping_again_keeps_value_and_sends_no_notification(
 ):
     profile = profile_for()
     await add_profile_mappings(profile)
-    adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)
+    adapter, storing = MqttAdapter(profile, quick), ObservationHistoryWriter(profile, quick)
     heard = []
     storing.on_notification = heard.append
     async with run_service(storing.run()), run_service(adapter.run()), mosquitto.publisher() as publish:
-        await asyncio.wait_for(adapter.link.connected.wait(), 30)
+        await asyncio.wait_for(adapter.mqtt_connection.connected_event.wait(), 30)
         await publish("plain/0", "21.5")
-        await until(lambda: storing.stored_count == 1)
+        await until(lambda: storing.stored_value_count == 1)
         before = await rows(broker.http, "SELECT * { ?s ?p ?o } ORDER BY ?s ?p ?o")
         await add_profile_mappings(profile)
         assert await rows(broker.http, "SELECT * { ?s ?p ?o } ORDER BY ?s ?p ?o") == before
         assert len(heard) == 1
-        async with TopicsManager(profile) as manager:
-            await manager.add(
-                TopicMapping(
+        async with TopicMappingManager(profile) as manager:
+            await manager.add_mapping(
+                TopicToObservationMapping(
                     **{"topic": "plain/0", **MAPPINGS["plain/0"], "label": "Renamed", "unit": "unit:Kelvin"}
                 )
             )
@@ -44,7 +44,9 @@ async def test_adding_same_mapping_again_keeps_value_and_sends_no_notification(
 
 
 async def test_mapping_with_invalid_iri_is_rejected_before_sending(profile_for, broker):
-    async with TopicsManager(profile_for()) as manager:
+    async with TopicMappingManager(profile_for()) as manager:
         with pytest.raises(ProfileError, match="ADD_OBSERVATION"):
-            await manager.add(TopicMapping("a", "no iri", "unit:Percent", "monitor:Hall", "x"))
+            await manager.add_mapping(
+                TopicToObservationMapping("a", "no iri", "unit:Percent", "monitor:Hall", "x")
+            )
     assert await rows(broker.http, "SELECT * { ?s ?p ?o }") == []

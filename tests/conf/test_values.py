@@ -9,7 +9,7 @@ from support.applications import MONITORING, run_service, until
 from support.monitoring import add_profile_mappings
 
 from triplewire.clients import AsyncProducer
-from triplewire.conf.monitoring.values import ValuesDisplay
+from triplewire.conf.monitoring.values import ObservationValuesDisplay
 from triplewire.jsap import Profile
 
 
@@ -37,7 +37,7 @@ async def test_values_are_printed_as_lines_when_output_is_not_a_terminal(profile
     async with AsyncProducer(profile, "UPDATE_VALUE") as update:
         observation = "monitor:plain-0"
         await update.update(observation=observation, value="20.5", time="2030-01-01T00:00:00.5Z")
-        async with run_service(ValuesDisplay(profile, out).run()):
+        async with run_service(ObservationValuesDisplay(profile, out).run()):
             await until(lambda: "\n" in out.getvalue())
             await update.update(observation=observation, value="21", time="2030-01-01T00:00:01Z")
             await until(lambda: out.getvalue().count("\n") == 2)
@@ -51,7 +51,7 @@ async def test_values_are_shown_as_live_table_on_a_terminal(profile_for):
     profile, out = profile_for(), FakeTerminal()
     await add_profile_mappings(profile)
     async with (
-        run_service(ValuesDisplay(profile, out).run()),
+        run_service(ObservationValuesDisplay(profile, out).run()),
         AsyncProducer(profile, "UPDATE_VALUE") as update,
     ):
         await update.update(observation="monitor:plain-0", value="20.5", time="2030-01-01T00:00:00Z")
@@ -60,10 +60,10 @@ async def test_values_are_shown_as_live_table_on_a_terminal(profile_for):
 
 
 def test_replaced_and_removed_values_leave_the_table():
-    values = ValuesDisplay(Profile.load(MONITORING), FakeTerminal())
+    values = ObservationValuesDisplay(Profile.load(MONITORING), FakeTerminal())
     values.on_first_results([row("A", "1"), row("B", "2")])
     values.on_added([row("A", "3", "2030-01-01T00:00:01Z")])
     values.on_removed([row("A", "1")])
-    assert [cells[2] for cells in values._rows.values()] == ["2", "3"]
+    assert [cells[2] for cells in values._table_cells_by_row_key.values()] == ["2", "3"]
     values.on_removed([row("B", "2")])
     assert values._build_table().row_count == 1

@@ -8,7 +8,7 @@ import httpx
 import pytest
 from support.running import RunningBroker
 
-from triplewire.broker.journal.segment import list_segment_starts, segment_path
+from triplewire.broker.journal.segment import list_segment_start_sequences, segment_path
 
 CLIENTS, INCREMENTS = 8, 20
 INCREMENT = """PREFIX : <http://example.org/>
@@ -66,7 +66,7 @@ def test_damaged_journal_prevents_start_until_repaired(tmp_path, mode):
     for number in range(60):
         update(broker, f"INSERT DATA {{ <urn:s> <urn:p> {number} }}").raise_for_status()
     broker.kill()
-    first = list_segment_starts(tmp_path / "data")[1]
+    first = list_segment_start_sequences(tmp_path / "data")[1]
     path = segment_path(tmp_path / "data", first)
     content = bytearray(path.read_bytes())
     content[len(content) // 2] ^= 32

@@ -15,7 +15,7 @@ from support.running import RunningBroker
 
 from triplewire.broker.journal.record import decode_record
 from triplewire.broker.journal.recovery import recover
-from triplewire.broker.journal.segment import SegmentReader, list_segment_starts, segment_path
+from triplewire.broker.journal.segment import SegmentReader, list_segment_start_sequences, segment_path
 
 pytestmark = pytest.mark.slow
 
@@ -89,17 +89,17 @@ def test_update_is_acknowledged_only_after_record_and_segment_name_are_synced(tm
         tmp_path / "one", 200, "journal.fsync=always", "journal.segment_bytes=50000"
     )
     data = tmp_path / "one" / "data"
-    assert len(list_segment_starts(data)) > 1
+    assert len(list_segment_start_sequences(data)) > 1
     durable_at = {}
-    for first in list_segment_starts(data):
+    for first in list_segment_start_sequences(data):
         path = segment_path(data, first)
         syncs = [(at, size) for at, synced, size, _ in power.syncs() if synced == str(path)]
         name_synced_at = min(at for at, _, _, names in power.syncs() if names and path.name in names)
         reader = SegmentReader(path)
-        for frame in reader.frames():
+        for frame in reader.iter_record_frames():
             end = reader.offset
             at = min((at for at, size in syncs if size >= end), default=float("inf"))
-            durable_at[parse_number(decode_record(frame).inserted.decode())] = max(at, name_synced_at)
+            durable_at[parse_number(decode_record(frame).inserted_nquads.decode())] = max(at, name_synced_at)
         reader.close()
     late = {number for number, at in acknowledged.items() if durable_at[number] > at}
     assert not late
@@ -114,7 +114,7 @@ def test_synced_updates_survive_power_loss_at_any_byte(tmp_path, fsync):
     power, acknowledged = write_and_kill(tmp_path / "one", count, *settings, *busy)
     data = tmp_path / "one" / "data"
     expected = set(acknowledged if fsync == "always" else range(count))
-    last = segment_path(data, list_segment_starts(data)[-1])
+    last = segment_path(data, list_segment_start_sequences(data)[-1])
     synced = max((size for _, path, size, _ in power.syncs() if path == str(last)), default=0)
     unsynced = last.stat().st_size - synced
     for surviving_bytes in sorted({0, 1, unsynced, *range(0, unsynced, max(1, unsynced // 40))}):

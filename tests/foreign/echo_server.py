@@ -17,7 +17,7 @@ import uvicorn
 from websockets.exceptions import ConnectionClosed
 
 from triplewire.broker.config import HttpConfig, WebSocketConfig
-from triplewire.gates.http.body_budget import SharedBodyBudget
+from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection
 from triplewire.gates.websocket.server import create_upgraded_connection, listen
 
@@ -52,7 +52,7 @@ async def main() -> None:
                 empty_app,
                 http=partial(
                     HttpConnection,
-                    ConnectionLimits(HttpConfig().header_timeout_s, 1000, SharedBodyBudget(2**63)),
+                    ConnectionLimits(HttpConfig().header_timeout_s, 1000, RequestBodyMemoryBudget(2**63)),
                 ),
                 ws=lambda **_: create_upgraded_connection(server, config, MAX_MESSAGE_BYTES),  # type: ignore[arg-type]
                 lifespan="off",

@@ -10,8 +10,8 @@ from support.remotes import remote_core
 from support.stores import EX, MemoryResultSink, ask, remote
 
 from triplewire.broker.errors import EndpointError
-from triplewire.broker.model import GraphEdit, GraphWrite, Query, SubscribeRequest, Update
-from triplewire.broker.wire.media import CSV
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query, SubscribeRequest, Update
+from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -44,27 +44,33 @@ def check_subscriptions_and_graph_writes(store: RunningStore, **settings: str) -
     """Check initial results, notifications and Graph Store writes against a store."""
     endpoint, core = remote_core(store.query, store.update, **settings)
     try:
-        endpoint.apply(Update("CLEAR SILENT DEFAULT"))
-        ((_, first),) = core.handle(SubscribeRequest(Query("SELECT ?o { <urn:a> <urn:p> ?o }"), 1)).messages
-        ((_, named),) = core.handle(
+        endpoint.apply_update(Update("CLEAR SILENT DEFAULT"))
+        ((_, first),) = core.execute_request(
+            SubscribeRequest(Query("SELECT ?o { <urn:a> <urn:p> ?o }"), 1)
+        ).subscriber_messages
+        ((_, named),) = core.execute_request(
             SubscribeRequest(Query("SELECT ?o { GRAPH <urn:g> { <urn:a> <urn:p> ?o } }"), 2)
-        ).messages
+        ).subscriber_messages
         assert not first.delta.added
         assert not named.delta.added
-        ((_, notification),) = core.handle(Update("INSERT DATA { <urn:a> <urn:p> 1 }")).messages
+        ((_, notification),) = core.execute_request(
+            Update("INSERT DATA { <urn:a> <urn:p> 1 }")
+        ).subscriber_messages
         assert [row[0].value for row in notification.delta.added] == ["1"]
         change = "DELETE { <urn:a> <urn:p> ?o } INSERT { <urn:a> <urn:p> 2 } WHERE { <urn:a> <urn:p> ?o }"
-        ((_, notification),) = core.handle(Update(change)).messages
+        ((_, notification),) = core.execute_request(Update(change)).subscriber_messages
         assert [row[0].value for row in notification.delta.removed] == ["1"]
         triples = "<urn:a> <urn:p> 3 ."
         assert endpoint.has_graph("urn:g") is False
-        outcome = core.handle(GraphWrite(GraphEdit.REPLACE, "urn:g", triples))
+        outcome = core.execute_request(GraphStoreWrite(GraphStoreOperation.REPLACE, "urn:g", triples))
         # The row comes twice if the default graph is the union of all graphs.
-        assert {row[0].value for _, notification in outcome.messages for row in notification.delta.added} == {
-            "3"
-        }
+        assert {
+            row[0].value
+            for _, notification in outcome.subscriber_messages
+            for row in notification.delta.added
+        } == {"3"}
         assert endpoint.has_graph("urn:g") is True
-        core.handle(GraphWrite(GraphEdit.DROP, "urn:g"))
+        core.execute_request(GraphStoreWrite(GraphStoreOperation.DROP, "urn:g"))
         assert endpoint.has_graph("urn:g") is False
         assert ask(endpoint, "ASK { <urn:a> <urn:p> 2 }") == ["true"]
         assert ask(endpoint, "ASK { <urn:a> <urn:p> 1 }") == ["false"]
@@ -94,12 +100,16 @@ def test_virtuoso_row_limit_is_reported_as_an_error(virtuoso_store: RunningStore
         endpoint_default_graph=DEFAULT,
         query_method="URL_ENCODED_POST",
     )
-    core.handle(SubscribeRequest(Query("SELECT ?o { <urn:many> <urn:p> ?o }"), 1))
+    core.execute_request(SubscribeRequest(Query("SELECT ?o { <urn:many> <urn:p> ?o }"), 1))
     few = " , ".join(map(str, range(50)))
-    ((_, notification),) = core.handle(Update(f"INSERT DATA {{ <urn:many> <urn:p> {few} }}")).messages
+    ((_, notification),) = core.execute_request(
+        Update(f"INSERT DATA {{ <urn:many> <urn:p> {few} }}")
+    ).subscriber_messages
     assert notification.delta.added.total() == 50
     more = " , ".join(map(str, range(50, 150)))
-    ((_, notification),) = core.handle(Update(f"INSERT DATA {{ <urn:many> <urn:p> {more} }}")).messages
+    ((_, notification),) = core.execute_request(
+        Update(f"INSERT DATA {{ <urn:many> <urn:p> {more} }}")
+    ).subscriber_messages
     assert "ResultSetMaxRows" in notification.description
     endpoint.close()
 
@@ -119,10 +129,10 @@ def test_stability_of_fuseki_blank_node_labels_is_detected(fuseki_store: Running
 def test_fuseki_timeout_after_status_200_is_an_error(fuseki_store: RunningStore) -> None:
     endpoint = remote(fuseki_store.query, fuseki_store.update)
     numbers = " , ".join(map(str, range(300)))
-    endpoint.apply(Update(f"INSERT DATA {{ <urn:many> <urn:p> {numbers} }}"))
+    endpoint.apply_update(Update(f"INSERT DATA {{ <urn:many> <urn:p> {numbers} }}"))
     query = Query("SELECT * { ?a <urn:p> ?b . ?c <urn:p> ?d . ?e <urn:p> ?f }")
     with pytest.raises(EndpointError):
-        endpoint.answer(query, lambda _: CSV, MemoryResultSink())
+        endpoint.try_answer_query(query, lambda _: CSV_RESULTS_FORMAT, MemoryResultSink())
     endpoint.close()
 
 

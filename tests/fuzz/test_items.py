@@ -14,26 +14,26 @@ from hypothesis import strategies as st
 from support.fuzzing import fuzz
 from support.item_strategies import items, nearly_items, random_chunks
 
-from triplewire.broker.wire.event_bodies import check_body
+from triplewire.broker.wire.event_bodies import validate_event_body
 from triplewire.broker.wire.event_json import (
     JsonLinesReader,
-    decode_json,
-    encode_array,
-    encode_lines,
-    encode_object,
+    decode_json_events,
+    encode_event_as_json,
+    encode_events_as_json_array,
+    encode_events_as_json_lines,
 )
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import (
-    STANDARD_HEADER_FIELDS,
-    EventLimits,
+    EVENT_FIELD_BY_HEADER_NAME,
+    EventSizeLimits,
     ItemError,
     encode_event,
-    encode_head,
+    encode_event_headers,
 )
 
-LIMITS = EventLimits(header_bytes=300, header_count=12, body_bytes=100)
+LIMITS = EventSizeLimits(max_header_bytes=300, max_header_count=12, max_body_bytes=100)
 # The most that a reader may buffer, including a bytearray's spare capacity.
-MAX_BUFFERED_BYTES = 2 * (LIMITS.header_bytes + LIMITS.body_bytes) + 100
+MAX_BUFFERED_BYTES = 2 * (LIMITS.max_header_bytes + LIMITS.max_body_bytes) + 100
 
 leaves = st.one_of(
     st.none(),
@@ -50,13 +50,13 @@ values = st.recursive(
     ),
 )
 names = st.one_of(
-    st.sampled_from([*STANDARD_HEADER_FIELDS, "Body", "body", "X-Foo", "X: a\r\nY"]), st.text(max_size=3)
+    st.sampled_from([*EVENT_FIELD_BY_HEADER_NAME, "Body", "body", "X-Foo", "X: a\r\nY"]), st.text(max_size=3)
 )
 objects = st.one_of(
     st.fixed_dictionaries(
         {"Event-Id": leaves, "Source-Id": leaves, "Syntax": leaves, "Body": values}
     ).flatmap(lambda fields: st.dictionaries(names, values, max_size=3).map(lambda more: fields | more)),
-    items().map(encode_object).map(json.loads),
+    items().map(encode_event_as_json).map(json.loads),
     st.dictionaries(names, values, max_size=5),
     values,
 )
@@ -98,14 +98,16 @@ def assert_round_trip(events):
     """Assert that the events survive encoding and decoding in every format."""
     for item in events:
         with suppress(ItemError):
-            check_body(item)
-        assert len(encode_head(item)) <= LIMITS.header_bytes + 30  # our own header order, spaces and lengths
-    reader = EventReader(EventLimits())
+            validate_event_body(item)
+        assert (
+            len(encode_event_headers(item)) <= LIMITS.max_header_bytes + 30
+        )  # our own header order, spaces and lengths
+    reader = EventReader(EventSizeLimits())
     assert reader.feed(b"".join(map(encode_event, events))) == events
     assert reader.finish() == []
-    decoded = decode_json(encode_array(events))
+    decoded = decode_json_events(encode_events_as_json_array(events))
     assert [item.event_id for item in decoded] == [item.event_id for item in events]
-    assert JsonLinesReader().feed(encode_lines(events)) == decoded
+    assert JsonLinesReader().feed(encode_events_as_json_lines(events)) == decoded
 
 
 def with_chunks(strategy):
@@ -136,7 +138,7 @@ def test_json_decoding_gives_events_or_item_error(strategy, fuzz_s):
 
     def check(data) -> None:
         try:
-            events = decode_json(data, LIMITS)
+            events = decode_json_events(data, LIMITS)
         except ItemError as error:
             str(error).encode()
             return

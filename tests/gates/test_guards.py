@@ -52,8 +52,10 @@ SENDERS = {
     "query": lambda sparql, text: sparql.query(f"ASK {{ {text} }}"),
     "select": lambda sparql, text: sparql.query(f"SELECT * WHERE {{ {text} }}"),
     "construct": lambda sparql, text: sparql.query(f"CONSTRUCT {{ <s> <p> 1 }} WHERE {{ {text} }}"),
-    "update": lambda sparql, text: sparql.try_update(f"INSERT {{ <s> <p> 1 }} WHERE {{ {text} }}"),
-    "second operation": lambda sparql, text: sparql.try_update(
+    "update": lambda sparql, text: sparql.try_update_on_event_loop(
+        f"INSERT {{ <s> <p> 1 }} WHERE {{ {text} }}"
+    ),
+    "second operation": lambda sparql, text: sparql.try_update_on_event_loop(
         f"INSERT DATA {{ <s> <p> 1 }}; DELETE {{ ?s ?p ?o }} WHERE {{ {text} }}"
     ),
     "events": lambda sparql, text: sparql.http.post(
@@ -116,7 +118,7 @@ def test_dangerous_subscription_is_rejected_and_keeps_the_socket(broker, name):
 )
 @pytest.mark.parametrize("name", DATA)
 def test_deeply_nested_data_and_templates_are_rejected(sparql, name, form):
-    response = sparql.try_update(form.format(DATA[name]))
+    response = sparql.try_update_on_event_loop(form.format(DATA[name]))
 
     assert response.status_code == 400
     assert not sparql.ask("ASK { ?s ?p ?o }")

@@ -9,8 +9,8 @@ import pytest
 from support.fake_authority import ScriptedAuthority, access
 from support.loop_control import advance_loop_clock, run_ready_tasks
 
-from triplewire.broker.rights import OPEN_ACCESS, Scope
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Scope
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.gates import journal_feed as gate
 from triplewire.gates.journal_feed import wait_until_unauthorized
 
@@ -41,7 +41,9 @@ async def test_wait_ends_when_the_token_expires(monkeypatch):
 
 
 async def test_wait_never_ends_without_security():
-    waiting = asyncio.create_task(wait_until_unauthorized(OpenAuthority(), OPEN_ACCESS, Scope.ADMIN))
+    waiting = asyncio.create_task(
+        wait_until_unauthorized(AllowAllAuthority(), UNRESTRICTED_ACCESS, Scope.ADMIN)
+    )
     await advance_loop_clock(10_000)
     assert not waiting.done()
     waiting.cancel()

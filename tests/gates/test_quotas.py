@@ -114,15 +114,15 @@ def test_default_quotas_do_not_limit_anonymous_clients(clock):
     assert count_allowed_requests(quotas, "", ADDRESS, limit=20_000) == 20_000
     for resource in ("queries", "subscriptions", "sockets"):
         for _ in range(10_000):
-            quotas.acquire(resource, "", ADDRESS)
-        quotas.release(resource, "", ADDRESS, 10_000)
+            quotas.acquire_resource(resource, "", ADDRESS)
+        quotas.release_resource(resource, "", ADDRESS, 10_000)
     assert count_allowed_requests(quotas, "a", ADDRESS, limit=20_000) == LimitsConfig().client_burst
 
 
 def test_excess_bytes_delay_the_next_request(clock):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
     quotas.count_request("a", ADDRESS)
-    quotas.count_bytes("a", ADDRESS, 6000)
+    quotas.count_received_bytes("a", ADDRESS, 6000)
     error = expect_rejection(quotas.count_request, "a", ADDRESS)
 
     assert "this client has sent more than 1000 bytes a second (limits.client_bytes_s)" in str(error)
@@ -136,38 +136,38 @@ def test_excess_bytes_delay_the_next_request(clock):
 def test_open_resources_are_limited_until_one_is_released(clock, resource, limit):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
     for _ in range(limit):
-        quotas.acquire(resource, "a", ADDRESS)
-    error = expect_rejection(quotas.acquire, resource, "a", ADDRESS)
+        quotas.acquire_resource(resource, "a", ADDRESS)
+    error = expect_rejection(quotas.acquire_resource, resource, "a", ADDRESS)
 
     assert error.description == (
         f"this client has {limit} {resource} open, and may have no more (limits.client_{resource})"
     )
-    quotas.acquire(resource, "b", ADDRESS)
-    quotas.release(resource, "a", ADDRESS)
-    quotas.acquire(resource, "a", ADDRESS)
-    quotas.release(resource, "a", ADDRESS, limit)
-    quotas.acquire(resource, "a", ADDRESS)
+    quotas.acquire_resource(resource, "b", ADDRESS)
+    quotas.release_resource(resource, "a", ADDRESS)
+    quotas.acquire_resource(resource, "a", ADDRESS)
+    quotas.release_resource(resource, "a", ADDRESS, limit)
+    quotas.acquire_resource(resource, "a", ADDRESS)
 
 
 def test_resource_rejected_for_the_address_is_not_counted_for_the_client(clock):
     quotas = Quotas(LOW_LIMITS, clock)
-    quotas.acquire("queries", "a", ADDRESS)
+    quotas.acquire_resource("queries", "a", ADDRESS)
     for _ in range(5):
-        expect_rejection(quotas.acquire, "queries", "a", ADDRESS)
+        expect_rejection(quotas.acquire_resource, "queries", "a", ADDRESS)
 
-    quotas.acquire("queries", "a", "192.0.2.2")
-    assert "client_queries" in str(expect_rejection(quotas.acquire, "queries", "a", "192.0.2.3"))
+    quotas.acquire_resource("queries", "a", "192.0.2.2")
+    assert "client_queries" in str(expect_rejection(quotas.acquire_resource, "queries", "a", "192.0.2.3"))
 
 
 def test_context_manager_releases_its_resource_on_any_exit(clock):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
-    with pytest.raises(KeyError), quotas.hold("sockets", "a", ADDRESS):
+    with pytest.raises(KeyError), quotas.hold_resource("sockets", "a", ADDRESS):
         raise KeyError
-    with quotas.hold("sockets", "a", ADDRESS):
-        with pytest.raises(TooManyRequests), quotas.hold("sockets", "a", ADDRESS):
+    with quotas.hold_resource("sockets", "a", ADDRESS):
+        with pytest.raises(TooManyRequests), quotas.hold_resource("sockets", "a", ADDRESS):
             pass
-        expect_rejection(quotas.acquire, "sockets", "a", ADDRESS)
-    quotas.acquire("sockets", "a", ADDRESS)
+        expect_rejection(quotas.acquire_resource, "sockets", "a", ADDRESS)
+    quotas.acquire_resource("sockets", "a", ADDRESS)
 
 
 def test_closing_a_connection_releases_the_resources_of_all_its_clients(clock):
@@ -187,10 +187,10 @@ def test_closing_a_connection_releases_the_resources_of_all_its_clients(clock):
         connection.close()
     usage.release_subscription("a")
 
-    assert quotas._clients is not None
-    assert quotas._addresses is not None
-    assert not quotas._clients._active_accounts
-    assert not quotas._addresses._active_accounts
+    assert quotas._client_accounts is not None
+    assert quotas._ip_address_accounts is not None
+    assert not quotas._client_accounts._accounts_with_open_resources
+    assert not quotas._ip_address_accounts._accounts_with_open_resources
 
 
 def test_messages_count_against_the_request_and_byte_rates(clock):
@@ -206,19 +206,21 @@ def test_messages_count_against_the_request_and_byte_rates(clock):
 
 def test_idle_accounts_are_evicted_but_accounts_with_open_resources_are_not(clock):
     quotas = Quotas(LOW_LIMITS, clock, max_idle_accounts=10)
-    quotas.acquire("queries", "holder", ADDRESS)
+    quotas.acquire_resource("queries", "holder", ADDRESS)
     assert count_allowed_requests(quotas, "spent", None) == 5
     for number in range(1000):
         quotas.count_request(f"c{number}", f"10.0.{number // 250}.{number % 250}")
 
-    assert quotas._clients is not None
-    assert quotas._addresses is not None
-    assert len(quotas._clients._idle_accounts) == len(quotas._addresses._idle_accounts) == 10
-    assert set(quotas._clients._active_accounts) == {"holder"}
-    assert "address_queries" in str(expect_rejection(quotas.acquire, "queries", "x", ADDRESS))
-    quotas.release("queries", "holder", ADDRESS)
-    assert not quotas._clients._active_accounts
-    assert len(quotas._clients._idle_accounts) == 10
+    assert quotas._client_accounts is not None
+    assert quotas._ip_address_accounts is not None
+    assert (
+        len(quotas._client_accounts._idle_accounts) == len(quotas._ip_address_accounts._idle_accounts) == 10
+    )
+    assert set(quotas._client_accounts._accounts_with_open_resources) == {"holder"}
+    assert "address_queries" in str(expect_rejection(quotas.acquire_resource, "queries", "x", ADDRESS))
+    quotas.release_resource("queries", "holder", ADDRESS)
+    assert not quotas._client_accounts._accounts_with_open_resources
+    assert len(quotas._client_accounts._idle_accounts) == 10
 
 
 def test_least_recently_used_account_is_evicted_first(clock):

@@ -8,17 +8,18 @@ from hypothesis import strategies as st
 from support.syntax_errors import key_phrase
 
 from triplewire.broker.namespaces import STANDARD_PREFIXES
-from triplewire.broker.sparql.lexer import splice
-from triplewire.jsap.check_entries import check_entry, to_source_offset
-from triplewire.jsap.entries import read_entry
+from triplewire.broker.sparql.lexer import replace_text_spans
+from triplewire.jsap.check_entries import check_query_or_update, map_offset_to_unedited_text
+from triplewire.jsap.entries import read_query_or_update
 
 NAMESPACES = {**STANDARD_PREFIXES, "ex": "http://example.org/#"}
 
 
 def _problems(sparql, bindings=None, *, is_update=False):
-    parsed_entry = read_entry("E", {"sparql": sparql, "forcedBindings": bindings or {}}, "E")
+    parsed_entry = read_query_or_update("E", {"sparql": sparql, "forcedBindings": bindings or {}}, "E")
     return [
-        key_phrase(str(problem)) for problem in check_entry(parsed_entry, NAMESPACES, is_update=is_update)
+        key_phrase(str(problem))
+        for problem in check_query_or_update(parsed_entry, NAMESPACES, is_update=is_update)
     ]
 
 
@@ -169,8 +170,12 @@ def test_offsets_in_edited_text_map_back_to_the_source(text, steps):
     unchanged_offsets = [
         index for index in range(len(text)) if not any(start <= index < end for start, end, _ in edits)
     ]
-    marked = splice(text, [(start, end, "#" * len(replacement)) for start, end, replacement in edits])
+    marked = replace_text_spans(
+        text, [(start, end, "#" * len(replacement)) for start, end, replacement in edits]
+    )
     source_offsets = [
-        to_source_offset(edits, offset) for offset, character in enumerate(marked) if character != "#"
+        map_offset_to_unedited_text(edits, offset)
+        for offset, character in enumerate(marked)
+        if character != "#"
     ]
     assert source_offsets == unchanged_offsets

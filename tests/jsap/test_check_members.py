@@ -6,13 +6,13 @@ import pytest
 
 from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.jsap.check import (
-    check_graphs,
+    check_graph_iris,
     check_host,
     check_http_protocol,
     check_namespaces,
     check_oauth,
-    check_se_protocol,
-    read_usable_namespaces,
+    check_subscribe_protocol,
+    read_namespaces_or_placeholders,
 )
 
 
@@ -39,7 +39,7 @@ def test_path_with_whitespace_or_without_slash_gets_a_warning():
         "sparql11protocol": {"query": {"path": "secure/query"}, "update": {"path": "/update "}},
         "sparql11seprotocol": {"availableProtocols": {"ws": {"path": " s"}}},
     }
-    problems = [*check_http_protocol(document, ""), *check_se_protocol(document, "")]
+    problems = [*check_http_protocol(document, ""), *check_subscribe_protocol(document, "")]
     assert _strings(problems) == [
         "warning: sparql11protocol.query.path: 'secure/query' does not begin with /; one is added",
         "warning: sparql11protocol.update.path: '/update ' has surrounding whitespace, which is ignored",
@@ -59,7 +59,7 @@ def test_unknown_protocol_method_format_or_scheme_is_an_error():
     }
     problems = [
         *check_http_protocol(document, "queries.Q"),
-        *check_se_protocol(document, "queries.Q"),
+        *check_subscribe_protocol(document, "queries.Q"),
     ]
     assert _strings(problems) == [
         "error: queries.Q.sparql11protocol.protocol: 'ftp' is not one of http, https, jena_api, jena-api",
@@ -76,7 +76,7 @@ def test_invalid_graph_or_namespace_iri_is_an_error():
         "graphs": {"default-graph-uri": ["urn:a", "a b"], "graphsX": []},
         "namespaces": {"a": "urn:a", "b": "b>"},
     }
-    assert _strings(check_graphs(document, "")) == [
+    assert _strings(check_graph_iris(document, "")) == [
         "warning: graphs.graphsX: unknown member",
         "error: graphs.default-graph-uri: 'a b' is not an IRI: it has ' '; write it percent-encoded",
     ]
@@ -87,9 +87,9 @@ def test_invalid_graph_or_namespace_iri_is_an_error():
 
 def test_invalid_namespace_is_replaced_by_a_placeholder():
     """The namespace is then reported once, and not at each use."""
-    usable = read_usable_namespaces({"namespaces": {"a": "urn:a:", "b": "b>", "c": 5}})
+    usable = read_namespaces_or_placeholders({"namespaces": {"a": "urn:a:", "b": "b>", "c": 5}})
     assert usable == {**STANDARD_PREFIXES, "a": "urn:a:", "b": "urn:undeclared:b:", "c": "urn:undeclared:c:"}
-    assert read_usable_namespaces({"namespaces": 5}) == STANDARD_PREFIXES
+    assert read_namespaces_or_placeholders({"namespaces": 5}) == STANDARD_PREFIXES
 
 
 def test_oauth_without_token_url_gets_a_warning():

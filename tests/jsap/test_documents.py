@@ -10,7 +10,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.documents import MalformedProfile, copy_as_json, parse_document, read_document
+from triplewire.jsap.documents import (
+    MalformedProfile,
+    copy_to_plain_dicts_and_lists,
+    parse_document,
+    read_document,
+)
 
 json_values = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | st.text(),
@@ -70,7 +75,7 @@ def test_yaml_anchors_and_merge_keys_are_resolved():
 @given(st.dictionaries(st.text(), json_values, max_size=4))
 def test_json_and_yaml_parse_to_the_same_document(document):
     assert parse_document(json.dumps(document)) == document
-    assert parse_document(yaml.safe_dump(document), is_yaml=True) == copy_as_json(document)
+    assert parse_document(yaml.safe_dump(document), is_yaml=True) == copy_to_plain_dicts_and_lists(document)
 
 
 @pytest.mark.parametrize(

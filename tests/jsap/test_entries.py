@@ -5,12 +5,18 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.entries import ProfileGraphs, read_entries, read_entry, read_namespaces, read_oauth
+from triplewire.jsap.entries import (
+    ProfileGraphs,
+    read_namespaces,
+    read_oauth,
+    read_queries_or_updates,
+    read_query_or_update,
+)
 from triplewire.jsap.terms import ForcedBinding
 
 
 def test_entry_is_read_with_all_its_members():
-    query = read_entry(
+    query = read_query_or_update(
         "Q",
         {
             "sparql": "ASK {?s ?p ?o}",
@@ -59,7 +65,7 @@ def test_entry_is_read_with_all_its_members():
 )
 def test_malformed_entry_error_has_the_member_path(value, path, reason):
     with pytest.raises(ProfileError, match=reason) as raised:
-        read_entries({"queries": {"Q": value}}, "queries")
+        read_queries_or_updates({"queries": {"Q": value}}, "queries")
     assert raised.value.path == path
 
 

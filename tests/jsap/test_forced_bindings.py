@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.forced_bindings import bind, suggest_names
+from triplewire.jsap.forced_bindings import bind, format_similar_or_all_names_hint
 from triplewire.jsap.terms import UNDEF, ForcedBinding
 
 URI = {"v": ForcedBinding("uri")}
@@ -211,7 +211,9 @@ def test_variables_with_a_common_prefix_are_not_confused(variables, between):
 
 
 def test_suggestion_lists_similar_names_or_else_all_names():
-    assert suggest_names("sende", ["sender", "x"]) == "; did you mean sender?"
-    assert suggest_names("q", ["b", "a"]) == "; there are a, b"
-    assert suggest_names("qqqq", [f"n{index:02}" for index in range(12)]).endswith("n09 and 2 more")
-    assert suggest_names("q", []) == "; there are none"
+    assert format_similar_or_all_names_hint("sende", ["sender", "x"]) == "; did you mean sender?"
+    assert format_similar_or_all_names_hint("q", ["b", "a"]) == "; there are a, b"
+    assert format_similar_or_all_names_hint("qqqq", [f"n{index:02}" for index in range(12)]).endswith(
+        "n09 and 2 more"
+    )
+    assert format_similar_or_all_names_hint("q", []) == "; there are none"

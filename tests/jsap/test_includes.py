@@ -7,7 +7,12 @@ import json
 import pytest
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.documents import deep_merge, load_document, merge_documents, resolve_includes
+from triplewire.jsap.documents import (
+    deep_merge,
+    load_document_with_includes,
+    merge_documents,
+    resolve_includes,
+)
 
 
 @pytest.fixture
@@ -39,7 +44,7 @@ def test_included_file_overrides_scalars_entries_and_namespaces(write):
             "sparql11protocol": {"query": {"path": "/2"}},
         },
     )
-    assert load_document(path) == {
+    assert load_document_with_includes(path) == {
         "host": "child",
         "namespaces": {"a": "urn:1", "b": "urn:2"},
         "queries": {"A": {"sparql": "2"}, "B": {"sparql": "1"}},
@@ -55,7 +60,7 @@ def test_graph_lists_of_included_files_are_united(write):
         },
         child={"graphs": {"default-graph-uri": ["urn:1", "urn:2"], "named-graph-uri": "urn:4"}},
     )
-    assert load_document(path)["graphs"] == {
+    assert load_document_with_includes(path)["graphs"] == {
         "default-graph-uri": ["urn:1", "urn:2"],
         "using-graph-uri": ["urn:3"],
         "named-graph-uri": ["urn:4"],
@@ -67,7 +72,12 @@ def test_extended_member_is_merged_recursively(write):
         parent={"include": "child.jsap", "extended": {"a": [1], "b": {"c": 1, "d": [1]}, "e": 1}},
         child={"extended": {"a": [2], "b": {"c": 2, "d": [2]}, "f": None}},
     )
-    assert load_document(path)["extended"] == {"a": [1, 2], "b": {"c": 2, "d": [1, 2]}, "e": 1, "f": None}
+    assert load_document_with_includes(path)["extended"] == {
+        "a": [1, 2],
+        "b": {"c": 2, "d": [1, 2]},
+        "e": 1,
+        "f": None,
+    }
     assert merge_documents({"extended": [1]}, {"extended": [2]}) == {"extended": [1, 2]}
 
 
@@ -78,7 +88,7 @@ def test_later_and_nested_includes_take_precedence(write):
         two={"host": "two"},
         three={"host": "three", "x": 3},
     )
-    assert load_document(path) == {"host": "two", "x": 3}
+    assert load_document_with_includes(path) == {"host": "two", "x": 3}
 
 
 def test_file_included_twice_is_not_a_cycle(write):
@@ -88,7 +98,7 @@ def test_file_included_twice_is_not_a_cycle(write):
         two={"include": "base.jsap"},
         base={"host": "base"},
     )
-    assert load_document(path) == {"host": "base"}
+    assert load_document_with_includes(path) == {"host": "base"}
 
 
 def test_include_accepts_relative_path_absolute_path_and_file_uri(tmp_path, write):
@@ -102,14 +112,14 @@ def test_include_accepts_relative_path_absolute_path_and_file_uri(tmp_path, writ
         str(folder / "child.ysap"),
     ):
         path = write(parent={"include": name}, base={"host": "base"})
-        assert load_document(path) == {"host": "base", "x": 1}, name
+        assert load_document_with_includes(path) == {"host": "base", "x": 1}, name
 
 
 def test_root_file_uri_falls_back_to_the_including_folder(write):
     """SEPA's own profiles use file:///queries.jsap for a file in the same folder."""
-    assert load_document(write(parent={"include": ["file:///child.jsap"]}, child={"host": "c"})) == {
-        "host": "c"
-    }
+    assert load_document_with_includes(
+        write(parent={"include": ["file:///child.jsap"]}, child={"host": "c"})
+    ) == {"host": "c"}
 
 
 @pytest.mark.parametrize(
@@ -125,27 +135,27 @@ def test_root_file_uri_falls_back_to_the_including_folder(write):
 def test_missing_include_error_has_its_array_index(write, name, reason):
     path = write(parent={"include": ["child.jsap", name]}, child={})
     with pytest.raises(ProfileError, match=reason) as raised:
-        load_document(path)
+        load_document_with_includes(path)
     assert raised.value.path == "include[1]"
 
 
 def test_include_cycle_error_lists_the_cycle(write):
     path = write(a={"include": "b.jsap"}, b={"include": "c.jsap"}, c={"include": "b.jsap"})
     with pytest.raises(ProfileError, match=r"itself: b\.jsap -> c\.jsap -> b\.jsap"):
-        load_document(path)
+        load_document_with_includes(path)
 
 
 def test_too_deep_include_chain_is_rejected(write):
     files = {f"f{index}": {"include": f"f{index + 1}.jsap"} for index in range(30)}
     with pytest.raises(ProfileError, match="files deep"):
-        load_document(write(**files, f30={}))
+        load_document_with_includes(write(**files, f30={}))
 
 
 def test_malformed_include_error_names_the_file(tmp_path, write):
     path = write(parent={"include": "child.jsap"})
     (tmp_path / "child.jsap").write_text("{")
     with pytest.raises(ProfileError, match=r"child\.jsap is not JSON"):
-        load_document(path)
+        load_document_with_includes(path)
 
 
 def test_document_without_base_folder_cannot_include_files():
@@ -158,7 +168,7 @@ def test_document_without_base_folder_cannot_include_files():
 def test_merging_an_object_with_an_array_is_an_error(write):
     path = write(parent={"include": "child.jsap", "queries": {}}, child={"queries": []})
     with pytest.raises(ProfileError, match="queries: an object in one file, an array in another"):
-        load_document(path)
+        load_document_with_includes(path)
 
 
 def test_deep_merge_does_not_modify_its_arguments():

@@ -6,13 +6,13 @@ import pytest
 
 from triplewire.broker.errors import ProfileError
 from triplewire.jsap.json_members import (
-    freeze_json,
+    copy_json_as_immutable,
+    copy_json_as_mutable,
     get_boolean,
     get_object,
     get_string,
     get_strings,
-    join_path,
-    thaw_json,
+    join_dotted_path,
 )
 
 
@@ -61,7 +61,7 @@ def test_boolean_member_may_be_a_string(value, expected):
 
 def test_frozen_json_is_an_immutable_copy():
     source = {"a": [{"b": 1}]}
-    copy = freeze_json(source)
+    copy = copy_json_as_immutable(source)
     source["a"][0]["b"] = 2
     assert copy["a"][0]["b"] == 1
     with pytest.raises(TypeError):
@@ -71,13 +71,13 @@ def test_frozen_json_is_an_immutable_copy():
 
 
 def test_thawed_json_is_an_independent_mutable_copy():
-    copy = freeze_json({"a": [{"b": 1}]})
-    mine = thaw_json(copy)
+    copy = copy_json_as_immutable({"a": [{"b": 1}]})
+    mine = copy_json_as_mutable(copy)
     mine["a"].append(2)
     assert mine == {"a": [{"b": 1}, 2]}
-    assert thaw_json(copy) == {"a": [{"b": 1}]}
+    assert copy_json_as_mutable(copy) == {"a": [{"b": 1}]}
 
 
 def test_member_paths_are_joined_with_dots():
-    assert join_path("", "host") == "host"
-    assert join_path("queries.SENT", "sparql") == "queries.SENT.sparql"
+    assert join_dotted_path("", "host") == "host"
+    assert join_dotted_path("queries.SENT", "sparql") == "queries.SENT.sparql"

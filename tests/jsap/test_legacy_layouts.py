@@ -7,7 +7,7 @@ import copy
 import pytest
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.documents import upgrade_layout
+from triplewire.jsap.documents import upgrade_legacy_profile_layout
 from triplewire.jsap.profile import Profile
 
 LEGACY_PROFILE = {
@@ -100,7 +100,9 @@ def test_legacy_security_member_becomes_oauth_settings(register):
     assert profile.subscribe_url("Q") == "wss://h:9443/secure/subscribe"
     assert profile.oauth.register == "https://h:8443/oauth/register"
     assert profile.oauth.token == "https://h:8443/oauth/token"
-    assert upgrade_layout(upgrade_layout(document)) == upgrade_layout(document)
+    assert upgrade_legacy_profile_layout(
+        upgrade_legacy_profile_layout(document)
+    ) == upgrade_legacy_profile_layout(document)
 
 
 def test_oauth_member_overrides_legacy_security_member():
@@ -109,7 +111,7 @@ def test_oauth_member_overrides_legacy_security_member():
         "oauth": {"tokenRequest": "https://h/token"},
         "sparql11seprotocol": {"security": {"tokenRequest": "/old", "register": "/r"}},
     }
-    oauth = upgrade_layout(document)["oauth"]
+    oauth = upgrade_legacy_profile_layout(document)["oauth"]
     assert oauth["tokenRequest"] == "https://h/token"
     assert oauth["register"] == "https://h:8443/r"
 
@@ -132,16 +134,18 @@ def test_graph_keys_accept_hyphens_or_underscores(graphs):
 
 
 def test_include_and_hash_include_are_merged_into_one_list():
-    assert upgrade_layout({"include": "a", "#include": ["b", "c"]}) == {"include": ["a", "b", "c"]}
+    assert upgrade_legacy_profile_layout({"include": "a", "#include": ["b", "c"]}) == {
+        "include": ["a", "b", "c"]
+    }
     with pytest.raises(ProfileError, match="include: expected a string or an array"):
-        upgrade_layout({"include": 1})
+        upgrade_legacy_profile_layout({"include": 1})
 
 
 def test_upgrade_does_not_modify_the_original_document():
     before = copy.deepcopy(LEGACY_PROFILE)
-    upgrade_layout(LEGACY_PROFILE)
+    upgrade_legacy_profile_layout(LEGACY_PROFILE)
     assert before == LEGACY_PROFILE
 
 
 def test_upgrade_preserves_unknown_members():
-    assert upgrade_layout({"x": [1], "updates_with": {}}) == {"x": [1], "updates_with": {}}
+    assert upgrade_legacy_profile_layout({"x": [1], "updates_with": {}}) == {"x": [1], "updates_with": {}}

@@ -7,7 +7,7 @@ from pyoxigraph import Store
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.prologue import end_of_declarations
-from triplewire.broker.sparql.texts import first_word
+from triplewire.broker.sparql.texts import first_keyword
 from triplewire.jsap import prologue
 
 NAMESPACES = {"a": "urn:a:", "b": "urn:b:", "": "urn:empty:"}
@@ -26,7 +26,7 @@ NAMESPACES = {"a": "urn:a:", "b": "urn:b:", "": "urn:empty:"}
     ],
 )
 def test_only_used_and_undeclared_prefixes_are_added(text, expected):
-    assert prologue.missing_declarations(text, NAMESPACES) == expected
+    assert prologue.build_missing_prefix_declarations(text, NAMESPACES) == expected
 
 
 @pytest.mark.parametrize(
@@ -39,7 +39,7 @@ def test_only_used_and_undeclared_prefixes_are_added(text, expected):
     ],
 )
 def test_added_declarations_are_valid_before_any_prologue(text):
-    added = prologue.missing_declarations(text, NAMESPACES)
+    added = prologue.build_missing_prefix_declarations(text, NAMESPACES)
     assert "\n" not in added
     Store().query(added + text)
 
@@ -47,14 +47,15 @@ def test_added_declarations_are_valid_before_any_prologue(text):
 def test_prefix_declared_in_the_text_overrides_the_profile():
     text = "PREFIX a: <urn:mine:> SELECT (a:x AS ?x) {}"
     assert [
-        row[0].value for row in Store().query(prologue.missing_declarations(text, NAMESPACES) + text)
+        row[0].value
+        for row in Store().query(prologue.build_missing_prefix_declarations(text, NAMESPACES) + text)
     ] == ["urn:mine:x"]
 
 
 def test_prefix_declared_after_the_first_operation_is_still_added():
     text = "INSERT DATA {a:x a:y a:z} ; PREFIX a: <urn:late:> INSERT DATA {a:x a:y a:z}"
-    assert prologue.missing_declarations(text, NAMESPACES) == "PREFIX a: <urn:a:> "
-    assert prologue.leading_prefixes(text) == frozenset()
+    assert prologue.build_missing_prefix_declarations(text, NAMESPACES) == "PREFIX a: <urn:a:> "
+    assert prologue.prefixes_declared_at_start(text) == frozenset()
     assert prologue.all_declared_prefixes(text) == {"a"}
 
 
@@ -71,16 +72,16 @@ def test_prefix_declared_after_the_first_operation_is_still_added():
 )
 def test_prologue_ends_after_the_last_declaration(text, end, word):
     assert end_of_declarations(text) == end
-    assert first_word(text) == word
+    assert first_keyword(text) == word
 
 
 def test_invalid_namespace_is_an_error_only_if_used():
     bad = {"a": "urn:a> SELECT"}
-    assert prologue.missing_declarations("ASK {}", bad) == ""
+    assert prologue.build_missing_prefix_declarations("ASK {}", bad) == ""
     with pytest.raises(ProfileError, match=r"namespaces\.a: .* is not an IRI"):
-        prologue.missing_declarations("ASK {a:b ?p ?o}", bad)
+        prologue.build_missing_prefix_declarations("ASK {a:b ?p ?o}", bad)
 
 
 def test_used_prefix_maps_to_its_first_token():
     token = prologue.used_prefixes("SELECT * {?s a:p b:q, a:r}")["b"]
-    assert (token.text, token.start) == ("b:q", 17)
+    assert (token.text, token.start_offset) == ("b:q", 17)

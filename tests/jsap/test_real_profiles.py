@@ -7,7 +7,11 @@ from support.requirements import JSAP_DATA
 from support.syntax_errors import key_phrase
 
 from triplewire.jsap import Profile, check
-from triplewire.jsap.check_entries import find_query_fault, find_update_fault, make_sample_values
+from triplewire.jsap.check_entries import (
+    find_query_syntax_error,
+    find_update_syntax_error,
+    make_sample_binding_values,
+)
 
 FILES = sorted(path.relative_to(JSAP_DATA).as_posix() for path in JSAP_DATA.rglob("*.jsap"))
 
@@ -116,13 +120,13 @@ def test_bound_entry_is_valid_sparql_unless_check_reports_it(name):
     profile = Profile.load(JSAP_DATA / name)
     reported = {problem.path for problem in check(JSAP_DATA / name) if problem.severity == "error"}
     for kind, bind, fault in (
-        ("updates", profile.update, find_update_fault),
-        ("queries", profile.query, find_query_fault),
+        ("updates", profile.update, find_update_syntax_error),
+        ("queries", profile.query, find_query_syntax_error),
     ):
         for entry in getattr(profile, kind).values():
             if any(path.startswith(f"{entry.path}.forcedBindings.") for path in reported):
                 continue  # it can't be bound
-            syntax_fault = fault(bind(entry.id, make_sample_values(entry, profile.namespaces)).sparql)
+            syntax_fault = fault(bind(entry.id, make_sample_binding_values(entry, profile.namespaces)).sparql)
             assert (syntax_fault is not None) == (f"{entry.path}.sparql" in reported), (
                 entry.id,
                 syntax_fault,

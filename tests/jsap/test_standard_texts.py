@@ -7,7 +7,7 @@ from support.requirements import W3C_DATA
 
 from triplewire.broker.errors import ProfileError
 from triplewire.jsap import ForcedBinding, bind
-from triplewire.jsap.check_entries import find_query_fault, find_update_fault
+from triplewire.jsap.check_entries import find_query_syntax_error, find_update_syntax_error
 from triplewire.jsap.variable_scan import VariableRole, scan_variables
 
 QUERIES, UPDATES = sorted(W3C_DATA.rglob("*.rq")), sorted(W3C_DATA.rglob("*.ru"))
@@ -22,7 +22,10 @@ def _read_valid_texts(paths, find_fault):
 
 
 def _is_assigned(text, name):
-    return any(use.name == name and use.role is VariableRole.ASSIGNED for use in scan_variables(text).uses)
+    return any(
+        use.name == name and use.role is VariableRole.AS_OR_VALUES_TARGET
+        for use in scan_variables(text).variable_uses
+    )
 
 
 def _try_bind(text, name, value):
@@ -37,20 +40,20 @@ def _try_bind(text, name, value):
 
 @pytest.mark.parametrize("value", ["urn:a", ["urn:a", "urn:b"]], ids=["one value", "several values"])
 def test_w3c_query_stays_valid_after_binding_any_variable(value):
-    texts = _read_valid_texts(QUERIES, find_query_fault)
+    texts = _read_valid_texts(QUERIES, find_query_syntax_error)
     assert len(texts) > 400
     for text in texts:
         for name in scan_variables(text).variable_names():
             bound = _try_bind(text, name, value)
             if bound is not None:
-                assert find_query_fault(bound) is None, bound
+                assert find_query_syntax_error(bound) is None, bound
 
 
 def test_w3c_update_stays_valid_after_binding_any_variable():
-    texts = _read_valid_texts(UPDATES, find_update_fault)
+    texts = _read_valid_texts(UPDATES, find_update_syntax_error)
     assert len(texts) > 100
     for text in texts:
         for name in scan_variables(text).variable_names():
             if not _is_assigned(text, name):
                 bound = bind(text, {name: ForcedBinding("uri")}, {name: "urn:a"}, {})
-                assert find_update_fault(bound) is None, bound
+                assert find_update_syntax_error(bound) is None, bound

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from triplewire.broker.namespaces import XSD
 from triplewire.jsap.check_entries import (
-    find_query_fault,
-    find_update_fault,
+    find_query_syntax_error,
+    find_update_syntax_error,
     is_valid_lexical_form,
     line_and_column,
 )
@@ -41,33 +41,33 @@ def listener():
 
 
 def test_valid_queries_and_updates_have_no_fault():
-    assert find_query_fault("SELECT * {<a> ?p ?o}") is None
-    assert find_query_fault("BASE <http://x/> PREFIX a: <b> ASK {a:b ?p ?o}") is None
-    assert find_update_fault("INSERT DATA {<a> <b> <c>} ; DROP ALL ;") is None
-    assert find_update_fault("BASE <http://x/> PREFIX a: <b> # so\nINSERT DATA {a:a <b> <c>}") is None
-    assert find_update_fault("") is None
+    assert find_query_syntax_error("SELECT * {<a> ?p ?o}") is None
+    assert find_query_syntax_error("BASE <http://x/> PREFIX a: <b> ASK {a:b ?p ?o}") is None
+    assert find_update_syntax_error("INSERT DATA {<a> <b> <c>} ; DROP ALL ;") is None
+    assert find_update_syntax_error("BASE <http://x/> PREFIX a: <b> # so\nINSERT DATA {a:a <b> <c>}") is None
+    assert find_update_syntax_error("") is None
 
 
 def test_syntax_check_does_not_execute_the_update():
-    assert find_update_fault("CREATE GRAPH <g> ; CREATE GRAPH <g>") is None
-    assert find_update_fault("DROP GRAPH <none>") is None
+    assert find_update_syntax_error("CREATE GRAPH <g> ; CREATE GRAPH <g>") is None
+    assert find_update_syntax_error("DROP GRAPH <none>") is None
 
 
 def test_syntax_check_of_load_and_service_opens_no_connection(listener):
     port, seen = listener
     url = f"<http://127.0.0.1:{port}/>"
-    assert find_update_fault(f"LOAD {url}") is None
-    assert find_update_fault(f"LOAD SILENT {url} INTO GRAPH <g>") is None
-    assert find_update_fault(f"INSERT {{?s ?p ?o}} WHERE {{SERVICE {url} {{?s ?p ?o}}}}") is None
+    assert find_update_syntax_error(f"LOAD {url}") is None
+    assert find_update_syntax_error(f"LOAD SILENT {url} INTO GRAPH <g>") is None
+    assert find_update_syntax_error(f"INSERT {{?s ?p ?o}} WHERE {{SERVICE {url} {{?s ?p ?o}}}}") is None
     for query in (
         "ASK {%s}",
         "SELECT * {%s} ORDER BY ?s",
         "SELECT (COUNT(*) AS ?n) {%s}",
         "DESCRIBE ?s {%s}",
     ):
-        assert find_query_fault(query % f"SERVICE {url} {{?s ?p ?o}}") is None
-        assert find_query_fault(query % f"SERVICE SILENT {url} {{?s ?p ?o}}") is None
-        assert find_query_fault(f"PREFIX ex: {url} " + query % "SERVICEex:a {?s ?p ?o}") is None
+        assert find_query_syntax_error(query % f"SERVICE {url} {{?s ?p ?o}}") is None
+        assert find_query_syntax_error(query % f"SERVICE SILENT {url} {{?s ?p ?o}}") is None
+        assert find_query_syntax_error(f"PREFIX ex: {url} " + query % "SERVICEex:a {?s ?p ?o}") is None
     assert seen == []
 
 
@@ -85,7 +85,7 @@ def test_syntax_check_of_load_and_service_opens_no_connection(listener):
     ],
 )
 def test_query_fault_has_reason_line_and_column(text, reason, line, column):
-    fault = find_query_fault(text)
+    fault = find_query_syntax_error(text)
     assert reason in fault.reason
     assert line_and_column(text, fault.offset) == (line, column)
 
@@ -102,7 +102,7 @@ def test_query_fault_has_reason_line_and_column(text, reason, line, column):
     ],
 )
 def test_update_fault_offset_refers_to_the_original_text(text, offset):
-    assert find_update_fault(text).offset == offset
+    assert find_update_syntax_error(text).offset == offset
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_update_fault_offset_refers_to_the_original_text(text, offset):
     ],
 )
 def test_forbidden_term_in_data_block_is_reported_at_its_offset(text, reason, offset):
-    fault = find_update_fault(text)
+    fault = find_update_syntax_error(text)
     assert reason in fault.reason
     assert fault.offset == offset
 
@@ -138,7 +138,7 @@ def test_lexical_form_is_checked_only_for_datatypes_that_oxigraph_casts(form, da
 
 @given(st.text())
 def test_syntax_check_never_raises_for_arbitrary_text(text):
-    for fault in (find_query_fault(text), find_update_fault(text)):
+    for fault in (find_query_syntax_error(text), find_update_syntax_error(text)):
         if fault is not None and fault.offset is not None:
             assert 0 <= fault.offset <= len(text)
             assert fault.reason
@@ -147,5 +147,5 @@ def test_syntax_check_never_raises_for_arbitrary_text(text):
 def test_too_deeply_nested_text_is_reported_with_the_limit_name():
     deep = "{" * 3000 + "?s ?p ?o" + "}" * 3000
 
-    assert "(limits." in find_query_fault(f"SELECT * {deep}").reason
-    assert "(limits." in find_update_fault(f"INSERT {{}} WHERE {deep}").reason
+    assert "(limits." in find_query_syntax_error(f"SELECT * {deep}").reason
+    assert "(limits." in find_update_syntax_error(f"INSERT {{}} WHERE {deep}").reason

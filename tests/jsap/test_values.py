@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from triplewire.broker.namespaces import XSD
 from triplewire.jsap.lexical import to_lexical_form
-from triplewire.jsap.values import Iri, Text, convert_foreign_value, to_python_value
+from triplewire.jsap.values import Iri, Text, convert_rdflib_or_numpy_value, to_python_value
 
 
 def literal(text, datatype):
@@ -86,8 +86,8 @@ def test_iri_and_text_equal_strings_and_survive_copying():
 
 
 def test_numpy_times_convert_exactly_or_are_rejected():
-    assert convert_foreign_value(np.datetime64("2026-12-24")) == date(2026, 12, 24)
-    assert convert_foreign_value(np.timedelta64(5, "m")) == timedelta(minutes=5)
+    assert convert_rdflib_or_numpy_value(np.datetime64("2026-12-24")) == date(2026, 12, 24)
+    assert convert_rdflib_or_numpy_value(np.timedelta64(5, "m")) == timedelta(minutes=5)
     for value in (np.datetime64("NaT"), np.timedelta64(1, "ps")):
         with pytest.raises(ValueError, match=r"NaT|nanosecond"):
-            convert_foreign_value(value)
+            convert_rdflib_or_numpy_value(value)

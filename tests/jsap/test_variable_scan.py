@@ -10,34 +10,34 @@ from triplewire.jsap.variable_scan import VariableRole, scan_variables
 
 
 def _roles_of(text, name="v"):
-    return [use.role for use in scan_variables(text).uses if use.name == name]
+    return [use.role for use in scan_variables(text).variable_uses if use.name == name]
 
 
 @pytest.mark.parametrize(
     ("text", "places"),
     [
-        ("SELECT ?v { ?v ?p ?o }", [VariableRole.PROJECTED, VariableRole.TERM]),
-        ("SELECT DISTINCT $v FROM ?v { }", [VariableRole.PROJECTED, VariableRole.TERM]),
+        ("SELECT ?v { ?v ?p ?o }", [VariableRole.PROJECTED, VariableRole.ORDINARY_TERM]),
+        ("SELECT DISTINCT $v FROM ?v { }", [VariableRole.PROJECTED, VariableRole.ORDINARY_TERM]),
         ("select reduced ?v where { }", [VariableRole.PROJECTED]),
-        ("SELECT (COUNT(?v) AS ?n) ?v { }", [VariableRole.TERM, VariableRole.PROJECTED]),
-        ("SELECT (1 AS ?v) { BIND(2 AS ?v) }", [VariableRole.ASSIGNED, VariableRole.ASSIGNED]),
-        ("SELECT * { } GROUP BY ?v (STR(?v)) HAVING (?v > 1)", [VariableRole.CONDITION, VariableRole.TERM, VariableRole.TERM]),
+        ("SELECT (COUNT(?v) AS ?n) ?v { }", [VariableRole.ORDINARY_TERM, VariableRole.PROJECTED]),
+        ("SELECT (1 AS ?v) { BIND(2 AS ?v) }", [VariableRole.AS_OR_VALUES_TARGET, VariableRole.AS_OR_VALUES_TARGET]),
+        ("SELECT * { } GROUP BY ?v (STR(?v)) HAVING (?v > 1)", [VariableRole.GROUP_OR_ORDER_KEY, VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM]),
         ("SELECT * { } GROUP BY (1 AS ?v) ORDER BY ?v DESC(?v) ?v LIMIT 1", [
-            VariableRole.ASSIGNED, VariableRole.CONDITION, VariableRole.TERM, VariableRole.CONDITION]),
-        ("SELECT * { } ORDER BY EXISTS { ?v ?p ?o } ?v", [VariableRole.TERM, VariableRole.CONDITION]),
-        ("SELECT * { FILTER(!BOUND(?v) && bound ( ?v )) }", [VariableRole.BOUND, VariableRole.BOUND]),
-        ("SELECT * { FILTER(STR(?v) = 'BOUND(?v)') } # ?v", [VariableRole.TERM]),
-        ("SELECT * { VALUES ?v { ?v UNDEF } ?v ?p ?o }", [VariableRole.ASSIGNED, VariableRole.DATA, VariableRole.TERM]),
-        ("SELECT * { VALUES (?x ?v) { (?v 1) } } VALUES ?v { }", [VariableRole.ASSIGNED, VariableRole.DATA, VariableRole.ASSIGNED]),
+            VariableRole.AS_OR_VALUES_TARGET, VariableRole.GROUP_OR_ORDER_KEY, VariableRole.ORDINARY_TERM, VariableRole.GROUP_OR_ORDER_KEY]),
+        ("SELECT * { } ORDER BY EXISTS { ?v ?p ?o } ?v", [VariableRole.ORDINARY_TERM, VariableRole.GROUP_OR_ORDER_KEY]),
+        ("SELECT * { FILTER(!BOUND(?v) && bound ( ?v )) }", [VariableRole.BOUND_ARGUMENT, VariableRole.BOUND_ARGUMENT]),
+        ("SELECT * { FILTER(STR(?v) = 'BOUND(?v)') } # ?v", [VariableRole.ORDINARY_TERM]),
+        ("SELECT * { VALUES ?v { ?v UNDEF } ?v ?p ?o }", [VariableRole.AS_OR_VALUES_TARGET, VariableRole.IN_VALUES_DATA, VariableRole.ORDINARY_TERM]),
+        ("SELECT * { VALUES (?x ?v) { (?v 1) } } VALUES ?v { }", [VariableRole.AS_OR_VALUES_TARGET, VariableRole.IN_VALUES_DATA, VariableRole.AS_OR_VALUES_TARGET]),
         ("SELECT * { { SELECT ?v { ?v ?p ?o } GROUP BY ?v } ?v ?p ?o }", [
-            VariableRole.PROJECTED, VariableRole.TERM, VariableRole.CONDITION, VariableRole.TERM]),
-        ("INSERT { ?v ?p ?o } WHERE { GRAPH ?v { ?vv ?p 'v' } }", [VariableRole.TERM, VariableRole.TERM]),
-        ("DESCRIBE ?v", [VariableRole.TERM]),
-        ("SELECT * { } ORDER BY ?v LIMIT ?v offset ?v", [VariableRole.CONDITION, VariableRole.COUNT, VariableRole.COUNT]),
+            VariableRole.PROJECTED, VariableRole.ORDINARY_TERM, VariableRole.GROUP_OR_ORDER_KEY, VariableRole.ORDINARY_TERM]),
+        ("INSERT { ?v ?p ?o } WHERE { GRAPH ?v { ?vv ?p 'v' } }", [VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM]),
+        ("DESCRIBE ?v", [VariableRole.ORDINARY_TERM]),
+        ("SELECT * { } ORDER BY ?v LIMIT ?v offset ?v", [VariableRole.GROUP_OR_ORDER_KEY, VariableRole.LIMIT_OR_OFFSET, VariableRole.LIMIT_OR_OFFSET]),
         ("ASK { FILTER(?v IN (?v, STR(?v), ?v + 1, IF(1, ?v, 2), ?v) && 1 not in (?v)) }", [
-            VariableRole.TERM, VariableRole.IN_LIST, VariableRole.TERM, VariableRole.TERM, VariableRole.TERM, VariableRole.IN_LIST, VariableRole.NOT_IN_LIST]),
-        ("CONSTRUCT { ?v ?p ?o } WHERE { ?v ?p ?o }", [VariableRole.TERM, VariableRole.TERM]),
-        ("DROP GRAPH ?v ; WITH ?v DELETE { } USING ?v WHERE { }", [VariableRole.TERM] * 3),
+            VariableRole.ORDINARY_TERM, VariableRole.IN_LIST, VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM, VariableRole.IN_LIST, VariableRole.NOT_IN_LIST]),
+        ("CONSTRUCT { ?v ?p ?o } WHERE { ?v ?p ?o }", [VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM]),
+        ("DROP GRAPH ?v ; WITH ?v DELETE { } USING ?v WHERE { }", [VariableRole.ORDINARY_TERM] * 3),
     ],
 )  # fmt: skip
 def test_each_variable_use_gets_its_syntactic_role(text, places):
@@ -47,15 +47,19 @@ def test_each_variable_use_gets_its_syntactic_role(text, places):
 def test_each_subselect_has_its_own_scope():
     text = "SELECT ?a { { SELECT ?b (COUNT(*) AS ?n) { ?b ?p ?o } GROUP BY ?b } { SELECT * { ?c ?p ?o } } }"
     outer, grouped, all_ = scan_variables(text).scopes
-    assert (outer.query_form, outer.depth, outer.projected, outer.projects_expressions) == (
+    assert (outer.query_form, outer.brace_depth, outer.projected_variables, outer.projects_expressions) == (
         "SELECT",
         0,
         ["a"],
         False,
     )
-    assert (grouped.depth, grouped.projected, grouped.projects_expressions) == (2, ["b"], True)
-    assert (all_.projects_all, all_.projected) == (True, [])
-    assert {use.name: use.scope_index for use in scan_variables(text).uses} == {
+    assert (grouped.brace_depth, grouped.projected_variables, grouped.projects_expressions) == (
+        2,
+        ["b"],
+        True,
+    )
+    assert (all_.projects_all, all_.projected_variables) == (True, [])
+    assert {use.name: use.scope_index for use in scan_variables(text).variable_uses} == {
         "a": 0,
         "b": 1,
         "n": 1,
@@ -82,15 +86,18 @@ def test_scope_records_the_braces_of_its_where_group(text, group):
     reading = scan_variables(text)
     scope = reading.scopes[0]
     if group is None:
-        assert scope.opening_brace is None
+        assert scope.where_opening_token_index is None
     else:
-        opening, closing = reading.tokens[scope.opening_brace], reading.tokens[scope.closing_brace]
-        assert text[opening.end : closing.start].strip() == group
+        opening, closing = (
+            reading.tokens[scope.where_opening_token_index],
+            reading.tokens[scope.where_closing_token_index],
+        )
+        assert text[opening.end_offset : closing.start_offset].strip() == group
 
 
 def test_construct_template_is_recorded_except_in_the_short_form():
-    assert scan_variables("CONSTRUCT { ?s ?p ?o } { ?s ?p ?o }").scopes[0].template_brace == 1
-    assert scan_variables("CONSTRUCT WHERE { ?s ?p ?o }").scopes[0].template_brace is None
+    assert scan_variables("CONSTRUCT { ?s ?p ?o } { ?s ?p ?o }").scopes[0].construct_template_token_index == 1
+    assert scan_variables("CONSTRUCT WHERE { ?s ?p ?o }").scopes[0].construct_template_token_index is None
 
 
 @given(
@@ -103,6 +110,6 @@ def test_construct_template_is_recorded_except_in_the_short_form():
 )
 def test_scan_finds_all_variables_in_arbitrary_text(text):
     reading = scan_variables(text)
-    assert [reading.tokens[use.token_index].text[1:] for use in reading.uses] == [
+    assert [reading.tokens[use.token_index].text[1:] for use in reading.variable_uses] == [
         token.text[1:] for token in reading.tokens if token.kind == "variable"
     ]

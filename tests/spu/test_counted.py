@@ -15,7 +15,7 @@ from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import Query
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.choice import choose_spu
-from triplewire.spu.units.grouped import GroupedSpu
+from triplewire.spu.units.grouped import AggregateQuerySpu
 
 SPARQL = SparqlConfig()
 ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
@@ -61,8 +61,8 @@ def test_count_notifications_add_up_as_groups_appear_and_disappear(data, texts, 
 @pytest.mark.parametrize("shape", SHAPES)
 def test_plain_count_queries_use_the_counting_strategy(shape):
     choice = choose_spu(ANALYSE(Query(PROLOGUE + shape.format(who="<urn:a>"))), ANALYSE, 1000)
-    assert isinstance(choice.spu, GroupedSpu)
-    assert choice.spu.has_only_counts
+    assert isinstance(choice.spu, AggregateQuerySpu)
+    assert choice.spu.has_only_count_aggregates
 
 
 @pytest.mark.parametrize(
@@ -77,4 +77,8 @@ def test_plain_count_queries_use_the_counting_strategy(shape):
 )
 def test_count_with_distinct_having_limit_or_expressions_is_not_counted(text):
     choice = choose_spu(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
-    assert choice is None or not isinstance(choice.spu, GroupedSpu) or not choice.spu.has_only_counts
+    assert (
+        choice is None
+        or not isinstance(choice.spu, AggregateQuerySpu)
+        or not choice.spu.has_only_count_aggregates
+    )

@@ -9,7 +9,12 @@ import pytest
 from pyoxigraph import Literal, NamedNode, Store
 
 from triplewire.broker.sparql.now import format_now_literal
-from triplewire.spu.deadlines import NS_PER_SECOND, DeadlineQueue, comparison_deadlines, parse_exact_timestamp
+from triplewire.spu.deadlines import (
+    NS_PER_SECOND,
+    TimestampDeadlineQueue,
+    now_comparison_deadlines,
+    parse_exact_timestamp,
+)
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 START = 1_800_000_000 * NS_PER_SECOND  # 2027-01-15T08:00:00Z
@@ -34,7 +39,11 @@ def timestamp(text, kind="dateTime"):
 @pytest.mark.parametrize("operator", ["<", "<=", ">", ">=", "=", "!="])
 def test_oxigraph_comparison_never_flips_between_two_deadlines(text, operator):
     deadlines = sorted(
-        {START - 10 * NS_PER_SECOND, *comparison_deadlines(timestamp(text), [0]), START + 10 * NS_PER_SECOND}
+        {
+            START - 10 * NS_PER_SECOND,
+            *now_comparison_deadlines(timestamp(text), [0]),
+            START + 10 * NS_PER_SECOND,
+        }
     )
 
     def compared(deadline):
@@ -57,7 +66,7 @@ def test_oxigraph_comparison_never_flips_between_two_deadlines(text, operator):
     ],
 )
 def test_term_that_is_not_a_timestamp_has_no_deadline(term):
-    assert not list(comparison_deadlines(term, [0]))
+    assert not list(now_comparison_deadlines(term, [0]))
     assert parse_exact_timestamp(term) is None
 
 
@@ -100,17 +109,17 @@ def test_typical_sensor_timestamps_are_parsed_exactly():
 
 
 def test_queue_pops_deadlines_in_order_despite_random_removals():
-    rng, deadlines, model, now = Random(1), DeadlineQueue([0]), {}, START
+    rng, deadlines, model, now = Random(1), TimestampDeadlineQueue([0]), {}, START
     for _ in range(3000):
         term = timestamp(format_now_literal(START + rng.randrange(600) * NS_PER_SECOND // 4)[1:31])
         if rng.random() < 0.6:
             deadlines.add(term, now)
-            model[term] = [deadline for deadline in comparison_deadlines(term, [0]) if deadline > now]
+            model[term] = [deadline for deadline in now_comparison_deadlines(term, [0]) if deadline > now]
         else:
             deadlines.remove(term, now)
             model.pop(term, None)
         model = {term: left for term, left in model.items() if left}
-        assert deadlines.earliest_ns == min((left[0] for left in model.values()), default=None)
+        assert deadlines.earliest_deadline_ns == min((left[0] for left in model.values()), default=None)
         if rng.random() < 0.05:
             now += rng.randrange(4 * NS_PER_SECOND)
             due = {term for term, left in model.items() if left[0] <= now}
@@ -121,10 +130,10 @@ def test_queue_pops_deadlines_in_order_despite_random_removals():
 
 
 def test_constantly_replaced_timestamp_does_not_grow_the_queue():
-    deadlines = DeadlineQueue([10**6 * NS_PER_SECOND])
+    deadlines = TimestampDeadlineQueue([10**6 * NS_PER_SECOND])
     for second in range(20_000):
         if second:
             deadlines.remove(timestamp(format_now_literal(START + (second - 1) * NS_PER_SECOND)[1:31]), START)
         deadlines.add(timestamp(format_now_literal(START + second * NS_PER_SECOND)[1:31]), START)
-    assert len(deadlines._buckets) == 1
-    assert len(deadlines._bucket_heap) < 2000
+    assert len(deadlines._deadlines_by_second) == 1
+    assert len(deadlines._deadline_seconds_heap) < 2000

@@ -15,15 +15,22 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.model import GraphEdit, GraphWrite, Notification, Query, SubscribeRequest, Update
+from triplewire.broker.model import (
+    GraphStoreOperation,
+    GraphStoreWrite,
+    Notification,
+    Query,
+    SubscribeRequest,
+    Update,
+)
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.analysis.analysis import analyze_query
-from triplewire.spu.units.construct_template import StableConstruct
+from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 
 LIMITS, SPARQL = LimitsConfig(), SparqlConfig()
 WRITES = st.builds(
-    GraphWrite,
-    st.sampled_from(GraphEdit),
+    GraphStoreWrite,
+    st.sampled_from(GraphStoreOperation),
     st.sampled_from([None, *(f"http://example.org/{graph[1:]}" for graph in GRAPHS)]),
     st.sampled_from(
         ["", "<http://example.org/a> <http://example.org/p> _:x .", '_:x <http://example.org/p> "1" .']
@@ -43,17 +50,21 @@ class ClientView:
     def __init__(self, core: Core, query: Query, subscriber: int) -> None:
         self.query = query
         self.subscriber = subscriber
-        ((_, first),) = core.handle(SubscribeRequest(query, subscriber)).messages
+        ((_, first),) = core.execute_request(SubscribeRequest(query, subscriber)).subscriber_messages
         assert isinstance(first, Notification)
         assert not first.delta.removed
-        self.spuid, self.sequence, self.bag = first.spuid, first.sequence, Counter(first.delta.added)
+        self.spuid, self.last_sequence_number, self.bag = (
+            first.spuid,
+            first.sequence,
+            Counter(first.delta.added),
+        )
 
     def apply_notification(self, notification: Notification) -> None:
-        assert notification.sequence == self.sequence + 1, "sequences have no gaps"
+        assert notification.sequence == self.last_sequence_number + 1, "sequences have no gaps"
         assert notification.delta, "a notification is never empty"
         assert not notification.delta.added & notification.delta.removed, "no row is both added and removed"
         assert not notification.delta.removed - self.bag, "only existing rows are removed"
-        self.sequence = notification.sequence
+        self.last_sequence_number = notification.sequence
         self.bag = notification.delta.apply(self.bag)
 
 
@@ -61,7 +72,7 @@ ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefi
 
 
 def evaluate_afresh(store: EmbeddedStore, query: Query) -> Counter:
-    construct = StableConstruct.from_query(query)
+    construct = StableBlankNodeConstruct.from_query(query)
     return (store.evaluate(query) if construct is None else construct.evaluate(store)).bag()
 
 
@@ -69,7 +80,7 @@ def start_core(data: list[str]) -> tuple[EmbeddedStore, Core]:
     store = embedded(limits=LIMITS)
     core = Core(store, SubscriptionRegistry(LIMITS, analyze=ANALYSE))
     for block in data:
-        core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
+        core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     return store, core
 
 
@@ -87,12 +98,14 @@ def test_initial_results_plus_notifications_equal_a_new_evaluation(data, texts, 
         views[view.spuid] = view
     for change in changes:
         try:
-            outcome = core.handle(change)
+            outcome = core.execute_request(change)
         except BrokerError:
             pass  # nothing may have changed, which the comparison below verifies
         else:
-            assert len({message.spuid for _, message in outcome.messages}) == len(outcome.messages)
-            for subscriber, notification in outcome.messages:
+            assert len({message.spuid for _, message in outcome.subscriber_messages}) == len(
+                outcome.subscriber_messages
+            )
+            for subscriber, notification in outcome.subscriber_messages:
                 assert isinstance(notification, Notification)
                 assert views[notification.spuid].subscriber == subscriber
                 views[notification.spuid].apply_notification(notification)
@@ -111,7 +124,7 @@ def test_late_and_early_subscribers_have_the_same_results(data, text, changes):
         return
     for number, change in enumerate(changes):
         try:
-            messages = core.handle(change).messages
+            messages = core.execute_request(change).subscriber_messages
         except BrokerError:
             messages = ()
         for _, notification in messages:

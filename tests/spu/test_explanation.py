@@ -10,7 +10,7 @@ from support.stores import PROLOGUE
 
 from triplewire.broker.model import Query
 from triplewire.jsap import Profile
-from triplewire.jsap.check_entries import make_sample_values
+from triplewire.jsap.check_entries import make_sample_binding_values
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.explanation import describe_evaluation
 from triplewire.spu.units.choice import choose_spu
@@ -79,7 +79,7 @@ def explain_profiles(folder):
     for name in PROFILES:
         profile = Profile.load(folder / f"{name}.jsap")
         for query_id, entry in profile.queries.items():
-            query = profile.query(query_id, make_sample_values(entry, profile.namespaces))
+            query = profile.query(query_id, make_sample_binding_values(entry, profile.namespaces))
             yield f"{name} {query_id.rpartition('/')[2]}: {describe_evaluation(analyze_query(query), analyze_query)}"
 
 
@@ -104,4 +104,4 @@ def test_each_kind_of_query_has_its_strategy_label(text, word):
     analysis = analyze_query(Query(PROLOGUE + text))
     choice = choose_spu(analysis, analyze_query, 1000)
     unit = choice.spu if choice is not None else NaiveSpu(analysis.query)
-    assert unit.strategy.value == word
+    assert unit.evaluation_strategy.value == word

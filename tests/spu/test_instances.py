@@ -12,7 +12,7 @@ from support.examples import examples
 
 from triplewire.broker.namespaces import XSD
 from triplewire.spu.analysis.analysis import NumericCondition
-from triplewire.spu.instances import InstanceIndex, TemplateInstance
+from triplewire.spu.instances import QueryTemplateInstance, TemplateInstanceIndex
 from triplewire.spu.numbers import COMPARISON_OPERATORS, compare_number
 
 COLUMN_INDEXES = {"v": 0, "room": 1, "w": 2, "kind": 3}
@@ -54,7 +54,7 @@ conditions = st.builds(
     NumericCondition, st.sampled_from([V, V, V, W]), st.sampled_from(list(COMPARISON_OPERATORS)), numbers
 )
 cases = st.builds(
-    TemplateInstance,
+    QueryTemplateInstance,
     st.sampled_from([(room,) for room in ROOMS]),
     st.just((V,)),
     st.sampled_from([("v",), ("value",)]),
@@ -67,14 +67,14 @@ rows = st.tuples(values, st.sampled_from([*ROOMS, ROOMS[0], None]), values, st.n
 def row_belongs_to(row, instance):
     """Check by the definition, without an index, whether a row belongs to an instance."""
     return row[COLUMN_INDEXES["room"]] == instance.parameter_values[0] and all(
-        compare_number(row[COLUMN_INDEXES[item.variable.value]], item.operator, item.number)
-        for item in instance.conditions
+        compare_number(row[COLUMN_INDEXES[item.variable.value]], item.operator, item.threshold)
+        for item in instance.numeric_conditions
     )
 
 
 def matching_instances(index, row, places=None):
     """Return the instances that the index finds for a row, and check that it finds each only once."""
-    counted = Counter(index.match_row(row, COLUMN_INDEXES if places is None else places))
+    counted = Counter(index.find_instances_for_row(row, COLUMN_INDEXES if places is None else places))
     assert set(counted.values()) <= {1}
     return set(counted)
 
@@ -86,7 +86,7 @@ def matching_instances(index, row, places=None):
     st.lists(rows, min_size=1, max_size=12),
 )
 def test_index_finds_exactly_the_matching_instances_after_additions_and_removals(instances, data, test_rows):
-    index, expected = InstanceIndex(["room"]), set()
+    index, expected = TemplateInstanceIndex(["room"]), set()
     for instance in [*instances, *data.draw(st.lists(st.sampled_from(instances), max_size=20))]:
         if instance in expected:
             index.remove(instance)
@@ -101,7 +101,7 @@ def test_index_finds_exactly_the_matching_instances_after_additions_and_removals
     for instance in data.draw(st.permutations(sorted(expected, key=str))):
         index.remove(instance)
     assert not any(matching_instances(index, row) for row in test_rows)
-    assert not index._by_parameter_values
+    assert not index._instances_by_parameter_values
 
 
 @settings(max_examples=examples(300), deadline=None, suppress_health_check=list(HealthCheck))
@@ -111,23 +111,25 @@ def test_index_finds_exactly_the_matching_instances_after_additions_and_removals
     values,
 )
 def test_many_thresholds_on_one_column_match_exactly(operator, thresholds, value):
-    index = InstanceIndex(["room"])
+    index = TemplateInstanceIndex(["room"])
     instances = [
-        TemplateInstance((ROOMS[0],), (V,), ("v",), (NumericCondition(V, operator, item),))
+        QueryTemplateInstance((ROOMS[0],), (V,), ("v",), (NumericCondition(V, operator, item),))
         for item in thresholds
     ]
     for instance in instances:
         index.add(instance)
     row = (value, ROOMS[0], None, None)
     assert matching_instances(index, row) == {
-        instance for instance in instances if compare_number(value, operator, instance.conditions[0].number)
+        instance
+        for instance in instances
+        if compare_number(value, operator, instance.numeric_conditions[0].threshold)
     }
     for instance in instances[::2]:
         index.remove(instance)
     rest = {
         instance
         for instance in instances[1::2]
-        if compare_number(value, operator, instance.conditions[0].number)
+        if compare_number(value, operator, instance.numeric_conditions[0].threshold)
     }
     assert matching_instances(index, row) == rest
 
@@ -139,10 +141,10 @@ def test_many_thresholds_on_one_column_match_exactly(operator, thresholds, value
 def test_threshold_matches_agree_with_oxigraph(operator, value):
     texts = ["-3", "-2.5", "0", "0.1", "1e-1", "2", "3", "3.0", "3e0", "3.1", "31e-1", "9007199254740992.0"]
     texts += ["9007199254740993", "9007199254740993e0", "1e20"]
-    index, written, empty = InstanceIndex([]), {}, Store()
+    index, written, empty = TemplateInstanceIndex([]), {}, Store()
     for text in texts:
         number = next(iter(empty.query(f"SELECT ({text} AS ?n) {{}}")))["n"]
-        instance = TemplateInstance((), (V,), (text,), (NumericCondition(V, operator, number),))
+        instance = QueryTemplateInstance((), (V,), (text,), (NumericCondition(V, operator, number),))
         index.add(instance)
         written[instance] = text
     (row,) = empty.query(f"SELECT ({value} AS ?n) {{}}")
@@ -152,9 +154,10 @@ def test_threshold_matches_agree_with_oxigraph(operator, value):
 
 @pytest.mark.parametrize("operator", COMPARISON_OPERATORS)
 def test_index_is_exact_for_every_pair_of_close_numbers(operator):
-    index = InstanceIndex([])
+    index = TemplateInstanceIndex([])
     instances = [
-        TemplateInstance((), (V,), ("v",), (NumericCondition(V, operator, item),)) for item in CLOSE_NUMBERS
+        QueryTemplateInstance((), (V,), ("v",), (NumericCondition(V, operator, item),))
+        for item in CLOSE_NUMBERS
     ]
     for instance in instances:
         index.add(instance)
@@ -162,15 +165,17 @@ def test_index_is_exact_for_every_pair_of_close_numbers(operator):
         expected = {
             instance
             for instance in instances
-            if compare_number(value, operator, instance.conditions[0].number)
+            if compare_number(value, operator, instance.numeric_conditions[0].threshold)
         }
         assert matching_instances(index, (value, None, None, None)) == expected, value
 
 
 def test_threshold_too_long_to_sort_is_still_matched():
-    index = InstanceIndex([])
+    index = TemplateInstanceIndex([])
     first, second = (
-        TemplateInstance((), (V,), (name,), (NumericCondition(V, ">", typed(OVERLONG_DECIMAL, "decimal")),))
+        QueryTemplateInstance(
+            (), (V,), (name,), (NumericCondition(V, ">", typed(OVERLONG_DECIMAL, "decimal")),)
+        )
         for name in ("v", "value")
     )
     row = (typed("1e300", "double"), None, None, None)
@@ -184,10 +189,10 @@ def test_threshold_too_long_to_sort_is_still_matched():
 
 
 def test_instances_without_parameters_differ_by_their_conditions():
-    index = InstanceIndex([])
+    index = TemplateInstanceIndex([])
     plain, high = (
-        TemplateInstance((), (V,), ("v",)),
-        TemplateInstance((), (V,), ("v",), (NumericCondition(V, ">", typed("30", "integer")),)),
+        QueryTemplateInstance((), (V,), ("v",)),
+        QueryTemplateInstance((), (V,), ("v",), (NumericCondition(V, ">", typed("30", "integer")),)),
     )
     index.add(plain)
     index.add(high)
@@ -198,8 +203,8 @@ def test_instances_without_parameters_differ_by_their_conditions():
 
 
 def test_parameter_values_are_read_by_column_name():
-    index = InstanceIndex(["room", "kind"])
-    instance = TemplateInstance((ROOMS[0], Literal("k")), (V,), ("v",))
+    index = TemplateInstanceIndex(["room", "kind"])
+    instance = QueryTemplateInstance((ROOMS[0], Literal("k")), (V,), ("v",))
     index.add(instance)
     assert matching_instances(index, (None, ROOMS[0], None, Literal("k"))) == {instance}
     assert not matching_instances(index, (None, Literal("k"), None, ROOMS[0]))
@@ -226,10 +231,12 @@ def test_only_thresholds_within_rounding_distance_are_compared_individually(
         return compare_number(*test_rows)
 
     monkeypatch.setattr("triplewire.spu.instances.compare_number", counted)
-    index = InstanceIndex([])
+    index = TemplateInstanceIndex([])
     for number in range(2000):
         index.add(
-            TemplateInstance((), (V,), ("v",), (NumericCondition(V, ">", typed(str(number), "integer")),))
+            QueryTemplateInstance(
+                (), (V,), ("v",), (NumericCondition(V, ">", typed(str(number), "integer")),)
+            )
         )
     assert len(matching_instances(index, (typed(value, kind), None, None, None))) == expected
     assert len(compared) <= 1

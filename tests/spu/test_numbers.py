@@ -80,5 +80,5 @@ def test_comparison_with_a_non_number_is_false(term):
 
 def test_infinity_is_a_number_and_nan_is_not():
     """NaN would break the order of the sorted thresholds."""
-    assert parse_number(Literal("INF", datatype=NamedNode(XSD + "double"))).approximate == math.inf
+    assert parse_number(Literal("INF", datatype=NamedNode(XSD + "double"))).float_value == math.inf
     assert parse_number(Literal("NaN", datatype=NamedNode(XSD + "double"))) is None

@@ -10,13 +10,13 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
 from support.examples import examples
 
 from triplewire.broker.model import QuadPattern
-from triplewire.spu.pattern_index import GraphKind, PatternIndex, PatternMask
+from triplewire.spu.pattern_index import GraphKind, QuadPatternIndex, WildcardQuadPattern
 
 nodes = st.sampled_from([NamedNode(f"urn:{name}") for name in "abc"])
 objects = nodes | st.sampled_from([Literal("1"), Literal("x", language="en")])
 graphs = st.sampled_from([NamedNode("urn:g"), NamedNode("urn:h")])
 masks = st.builds(
-    PatternMask,
+    WildcardQuadPattern,
     st.none() | nodes,
     st.none() | nodes,
     st.none() | objects,
@@ -63,7 +63,7 @@ def expand_pattern(pattern):
 @settings(max_examples=examples(500))
 @given(queries, st.lists(quads, max_size=5), st.data())
 def test_index_agrees_with_a_linear_search_after_removals(patterns, changed, data):
-    index: PatternIndex[int] = PatternIndex()
+    index: QuadPatternIndex[int] = QuadPatternIndex()
     for key, key_masks in enumerate(patterns):
         index.add(key, key_masks)
     removed_keys = data.draw(st.sets(st.sampled_from(range(len(patterns))))) if patterns else set()
@@ -74,36 +74,44 @@ def test_index_agrees_with_a_linear_search_after_removals(patterns, changed, dat
         for key, key_masks in enumerate(patterns)
         if key not in removed_keys and any(matches(mask, quad) for mask in key_masks for quad in changed)
     }
-    assert set(index.find_keys(changed)) == expected
+    assert set(index.find_keys_matching_quads(changed)) == expected
     for key in set(range(len(patterns))) - removed_keys:
         index.remove(key, patterns[key])
-    assert len(index._keys_by_mask) == 0
-    assert not index.find_keys(changed)
+    assert len(index._keys_by_pattern) == 0
+    assert not index.find_keys_matching_quads(changed)
 
 
 def test_match_quads_yields_the_keys_of_each_matching_mask():
-    index: PatternIndex[str] = PatternIndex()
+    index: QuadPatternIndex[str] = QuadPatternIndex()
     a, p = NamedNode("urn:a"), NamedNode("urn:p")
-    item, two = PatternMask(a, None, None, GraphKind.ANY), PatternMask(None, p, None, GraphKind.DEFAULT)
+    item, two = (
+        WildcardQuadPattern(a, None, None, GraphKind.ANY),
+        WildcardQuadPattern(None, p, None, GraphKind.DEFAULT),
+    )
     index.add("x", [item, two])
     index.add("y", [two])
-    assert sorted(map(sorted, index.match_quads([Quad(a, p, Literal("1"))]))) == [["x"], ["x", "y"]]
-    assert not list(index.match_quads([Quad(p, a, Literal("1")), Quad(p, p, a, NamedNode("urn:g"))]))
+    assert sorted(map(sorted, index.iter_key_sets_for_quads([Quad(a, p, Literal("1"))]))) == [
+        ["x"],
+        ["x", "y"],
+    ]
+    assert not list(
+        index.iter_key_sets_for_quads([Quad(p, a, Literal("1")), Quad(p, p, a, NamedNode("urn:g"))])
+    )
 
 
 def test_removing_an_unknown_key_does_nothing():
-    index: PatternIndex[str] = PatternIndex()
-    mask = PatternMask(None, None, None, GraphKind.ANY)
+    index: QuadPatternIndex[str] = QuadPatternIndex()
+    mask = WildcardQuadPattern(None, None, None, GraphKind.ANY)
     index.remove("x", [mask])
     index.add("x", [mask, mask])
     index.remove("x", [mask, mask])
-    assert len(index._keys_by_mask) == 0
+    assert len(index._keys_by_pattern) == 0
 
 
 @settings(max_examples=examples(500))
 @given(queries, st.lists(patterns_of_quads, min_size=1, max_size=4), st.data())
 def test_partial_pattern_finds_exactly_the_masks_that_its_quads_could_match(patterns, known, data):
-    index: PatternIndex[int] = PatternIndex()
+    index: QuadPatternIndex[int] = QuadPatternIndex()
     for key, key_masks in enumerate(patterns):
         if key % 2:
             index.find_keys_for_patterns(known)  # builds partial indexes, which later additions must update
@@ -119,7 +127,7 @@ def test_partial_pattern_finds_exactly_the_masks_that_its_quads_could_match(patt
     }
     assert set(index.find_keys_for_patterns(known)) == expected
     for pattern in known:
-        assert set(index.find_keys(expand_pattern(pattern))) <= expected
+        assert set(index.find_keys_matching_quads(expand_pattern(pattern))) <= expected
     for key in left:
         index.remove(key, patterns[key])
     assert not index.find_keys_for_patterns([QuadPattern(None, None, None, None)])
@@ -131,12 +139,12 @@ def could_match(pattern, mask):
 
 
 def test_existing_partial_index_tracks_added_and_removed_masks():
-    index: PatternIndex[str] = PatternIndex()
+    index: QuadPatternIndex[str] = QuadPatternIndex()
     p, a, b = NamedNode("urn:p"), NamedNode("urn:a"), NamedNode("urn:b")
     pattern = [QuadPattern(None, p, None, DefaultGraph())]
-    index.add("a", [PatternMask(a, p, None, GraphKind.DEFAULT)])
+    index.add("a", [WildcardQuadPattern(a, p, None, GraphKind.DEFAULT)])
     assert list(index.find_keys_for_patterns(pattern)) == ["a"]
-    later = [PatternMask(b, p, None, GraphKind.DEFAULT)]
+    later = [WildcardQuadPattern(b, p, None, GraphKind.DEFAULT)]
     index.add("b", later)
     assert list(index.find_keys_for_patterns(pattern)) == ["a", "b"]
     index.remove("b", later)
@@ -144,8 +152,8 @@ def test_existing_partial_index_tracks_added_and_removed_masks():
 
 
 def test_blank_node_matches_only_wildcards():
-    index: PatternIndex[str] = PatternIndex()
+    index: QuadPatternIndex[str] = QuadPatternIndex()
     p = NamedNode("urn:p")
-    index.add("constant", [PatternMask(NamedNode("urn:a"), p, None, GraphKind.ANY)])
-    index.add("variable", [PatternMask(None, p, None, GraphKind.ANY)])
+    index.add("constant", [WildcardQuadPattern(NamedNode("urn:a"), p, None, GraphKind.ANY)])
+    index.add("variable", [WildcardQuadPattern(None, p, None, GraphKind.ANY)])
     assert list(index.find_keys_for_patterns([QuadPattern(BlankNode(), p, None, None)])) == ["variable"]

@@ -12,7 +12,7 @@ from support.timed_queries import random_timed_query, random_timed_update
 
 def pick_later_time(rng: Random, clocked: ManualClockCore) -> int:
     """Return a later time: the core's next deadline, the instant before it, or a random time."""
-    deadline = clocked.core.next_tick_ns
+    deadline = clocked.core.next_clock_tick_at_ns
     match rng.randrange(5):
         case 0 | 1 if deadline is not None and deadline < clocked.now + 3600 * SECOND:
             return max(deadline, clocked.now)

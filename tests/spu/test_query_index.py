@@ -8,9 +8,9 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 from support.examples import examples
 from support.sparql_strategies import PROLOGUE, queries
 
-from triplewire.broker.model import PossibleChanges, QuadDelta, QuadPattern, Query
+from triplewire.broker.model import PossibleDatasetChanges, QuadDelta, QuadPattern, Query
 from triplewire.spu.analysis.analysis import analyze_query
-from triplewire.spu.query_index import QueryIndex
+from triplewire.spu.query_index import AffectedQueryIndex
 
 EX = "http://example.org/"
 NODES = [NamedNode(f"{EX}{name}") for name in "abcpqrghs"] + [
@@ -33,7 +33,7 @@ deltas = st.builds(
 @given(st.lists(queries, min_size=1, max_size=8), deltas, st.data())
 def test_index_finds_every_affected_query_and_no_removed_one(texts, delta, data):
     analyses = [analyze_query(Query(PROLOGUE + text)) for text in texts]
-    index: QueryIndex[int] = QueryIndex()
+    index: AffectedQueryIndex[int] = AffectedQueryIndex()
     for key, analysis in enumerate(analyses):
         index.add(key, analysis)
     removed_keys = data.draw(st.sets(st.sampled_from(range(len(texts)))))
@@ -44,17 +44,17 @@ def test_index_finds_every_affected_query_and_no_removed_one(texts, delta, data)
         for key, analysis in enumerate(analyses)
         if key not in removed_keys and analysis.is_affected_by(delta)
     }
-    found_keys = set(index.find_affected(delta))
+    found_keys = set(index.find_affected_queries(delta))
     assert expected <= found_keys <= set(range(len(texts))) - removed_keys
     for key in set(range(len(texts))) - removed_keys:
         index.remove(key, analyses[key])
-    assert not index.find_affected(delta)
+    assert not index.find_affected_queries(delta)
 
 
 @settings(max_examples=examples(200), deadline=None)
 @given(st.lists(queries, min_size=1, max_size=8), deltas, st.data())
 def test_candidates_find_at_least_the_queries_of_the_exact_delta(texts, delta, data):
-    index: QueryIndex[int] = QueryIndex()
+    index: AffectedQueryIndex[int] = AffectedQueryIndex()
     for key, text in enumerate(texts):
         index.add(key, analyze_query(Query(PROLOGUE + text)))
     masks = st.tuples(*[st.booleans()] * 4)
@@ -65,12 +65,12 @@ def test_candidates_find_at_least_the_queries_of_the_exact_delta(texts, delta, d
         patterns.add(
             QuadPattern(*(term if is_known else None for term, is_known in zip(terms, known, strict=True)))
         )
-    candidates = PossibleChanges(frozenset(patterns), delta.created_graphs | delta.dropped_graphs)
-    assert set(index.find_affected(delta)) <= set(index.find_affected(candidates))
+    candidates = PossibleDatasetChanges(frozenset(patterns), delta.created_graphs | delta.dropped_graphs)
+    assert set(index.find_affected_queries(delta)) <= set(index.find_affected_queries(candidates))
 
 
 def test_partly_known_quads_select_queries_by_their_known_terms():
-    index: QueryIndex[str] = QueryIndex()
+    index: AffectedQueryIndex[str] = AffectedQueryIndex()
     for name in ("value", "room"):
         for sensor in range(3):
             index.add(
@@ -78,32 +78,32 @@ def test_partly_known_quads_select_queries_by_their_known_terms():
             )
     index.add("graphs", analyze_query(Query("SELECT ?g { GRAPH ?g {} }")))
     value = NamedNode("urn:value")
-    any_sensor = PossibleChanges(frozenset({QuadPattern(None, value, None, DefaultGraph())}))
-    assert list(index.find_affected(any_sensor)) == ["value 0", "value 1", "value 2"]
-    one = PossibleChanges(frozenset({QuadPattern(NamedNode("urn:1"), None, None, DefaultGraph())}))
-    assert list(index.find_affected(one)) == ["value 1", "room 1"]
-    assert list(index.find_affected(PossibleChanges(frozenset(), frozenset({NamedNode("urn:g")})))) == [
-        "graphs"
-    ]
+    any_sensor = PossibleDatasetChanges(frozenset({QuadPattern(None, value, None, DefaultGraph())}))
+    assert list(index.find_affected_queries(any_sensor)) == ["value 0", "value 1", "value 2"]
+    one = PossibleDatasetChanges(frozenset({QuadPattern(NamedNode("urn:1"), None, None, DefaultGraph())}))
+    assert list(index.find_affected_queries(one)) == ["value 1", "room 1"]
+    assert list(
+        index.find_affected_queries(PossibleDatasetChanges(frozenset(), frozenset({NamedNode("urn:g")})))
+    ) == ["graphs"]
 
 
 def test_delta_affects_only_queries_with_matching_constants():
-    index: QueryIndex[int] = QueryIndex()
+    index: AffectedQueryIndex[int] = AffectedQueryIndex()
     for key in range(100):
         index.add(key, analyze_query(Query(f"SELECT * {{ <urn:{key}> <urn:p> ?o . ?o <urn:q> ?x }}")))
     quad = Quad(NamedNode("urn:7"), NamedNode("urn:p"), Literal("1"))
-    assert list(index.find_affected(QuadDelta(frozenset({quad}), frozenset()))) == [7]
+    assert list(index.find_affected_queries(QuadDelta(frozenset({quad}), frozenset()))) == [7]
     other = Quad(NamedNode("urn:7"), NamedNode("urn:r"), Literal("1"))
-    assert not index.find_affected(QuadDelta(frozenset({other}), frozenset()))
+    assert not index.find_affected_queries(QuadDelta(frozenset({other}), frozenset()))
     shared = Quad(NamedNode("urn:x"), NamedNode("urn:q"), Literal("1"))
-    assert len(index.find_affected(QuadDelta(frozenset(), frozenset({shared})))) == 100
+    assert len(index.find_affected_queries(QuadDelta(frozenset(), frozenset({shared})))) == 100
 
 
 def test_volatile_query_is_affected_by_every_write():
-    index: QueryIndex[str] = QueryIndex()
+    index: AffectedQueryIndex[str] = AffectedQueryIndex()
     index.add("any", analyze_query(Query("SELECT (RAND() AS ?t) { <urn:a> <urn:b> ?o }")))
     index.add("graphs", analyze_query(Query("SELECT ?g { GRAPH ?g {} }")))
     quad = Quad(NamedNode("urn:x"), NamedNode("urn:y"), Literal("1"))
-    assert list(index.find_affected(QuadDelta(frozenset({quad}), frozenset()))) == ["any"]
+    assert list(index.find_affected_queries(QuadDelta(frozenset({quad}), frozenset()))) == ["any"]
     created = QuadDelta(frozenset(), frozenset(), frozenset({NamedNode("urn:g")}))
-    assert set(index.find_affected(created)) == {"any", "graphs"}
+    assert set(index.find_affected_queries(created)) == {"any", "graphs"}

@@ -19,15 +19,15 @@ from support.stores import PROLOGUE
 from triplewire.broker.model import BindingsDelta, Query, Update
 from triplewire.spu.analysis import algebra, rewriting
 from triplewire.spu.analysis import shape_analysis as templates
-from triplewire.spu.analysis.analysis import KeyedQuery, QueryAnalysis
+from triplewire.spu.analysis.analysis import KeyRestrictedQuery, QueryAnalysis
 from triplewire.spu.analysis.occurrence import GraphSet
 from triplewire.spu.analysis.reasons import FullEvaluationReason
-from triplewire.spu.query_index import QueryIndex
+from triplewire.spu.query_index import AffectedQueryIndex
 from triplewire.spu.units import joined, template
-from triplewire.spu.units.grouped import GroupedSpu
-from triplewire.spu.units.joined import JoinRowFinder
-from triplewire.spu.units.keyed import KeyedRowFinder
-from triplewire.spu.units.template import TemplateSpu
+from triplewire.spu.units.grouped import AggregateQuerySpu
+from triplewire.spu.units.joined import ChangedRowJoinFinder
+from triplewire.spu.units.keyed import KeyedChangedRowFinder
+from triplewire.spu.units.template import QueryTemplateSpu
 
 
 @dataclass(frozen=True)
@@ -44,9 +44,9 @@ class Trap:
 
 @pytest.fixture(autouse=True)
 def _no_analysis_is_kept():
-    templates.analyze_shape.cache_clear()
+    templates.analyze_query_shape.cache_clear()
     yield
-    templates.analyze_shape.cache_clear()
+    templates.analyze_query_shape.cache_clear()
 
 
 # --- mistakes ---------------------------------------------------------------------------------------------------
@@ -54,12 +54,12 @@ def _no_analysis_is_kept():
 
 def treat_bags_as_sets(monkeypatch):
     """Report each changed row at most once."""
-    after = JoinRowFinder.after_write
+    after = ChangedRowJoinFinder.after_write
 
     def wrong(self, delta, dataset):
         return tuple(Counter(dict.fromkeys(rows, 1)) for rows in after(self, delta, dataset))
 
-    monkeypatch.setattr(JoinRowFinder, "after_write", wrong)
+    monkeypatch.setattr(ChangedRowJoinFinder, "after_write", wrong)
 
 
 def _map_found_terms(monkeypatch, finder_class, convert):
@@ -77,12 +77,14 @@ def _map_found_terms(monkeypatch, finder_class, convert):
 
 
 def treat_unbound_as_empty_string(monkeypatch):
-    _map_found_terms(monkeypatch, KeyedRowFinder, lambda term: Literal("") if term is None else term)
+    _map_found_terms(monkeypatch, KeyedChangedRowFinder, lambda term: Literal("") if term is None else term)
 
 
 def treat_blank_nodes_as_equal(monkeypatch):
     _map_found_terms(
-        monkeypatch, JoinRowFinder, lambda term: BlankNode("b") if isinstance(term, BlankNode) else term
+        monkeypatch,
+        ChangedRowJoinFinder,
+        lambda term: BlankNode("b") if isinstance(term, BlankNode) else term,
     )
 
 
@@ -90,49 +92,49 @@ def allow_unsafe_keys(monkeypatch):
     """Substitute any certain variable, even if a part of the query in which it may be unbound then sees it bound."""
     monkeypatch.setattr(
         QueryAnalysis,
-        "optimize_for_keys",
-        lambda _, query, __: KeyedQuery(query, None),
+        "reorder_joins_from_variables",
+        lambda _, query, __: KeyRestrictedQuery(query, None),
     )
     monkeypatch.setattr(
         templates,
-        "_find_key_candidates",
-        lambda _, result, __: {name for name in result.certain_variables if not name.startswith("_:")},
+        "_find_substitutable_variables",
+        lambda _, result, __: {name for name in result.always_bound_variables if not name.startswith("_:")},
     )
 
 
 def allow_keys_for_any_minus(monkeypatch):
     """Assume that both sides of a MINUS always share a variable."""
     allow_unsafe_keys(monkeypatch)
-    element = algebra.PatternCollector._visit_element
+    element = algebra.TriplePatternCollector._visit_group_element
 
     def wrong(self, element_, result, context, given):
         element(self, element_, result, context, given)
         result.full_evaluation_reasons.pop(FullEvaluationReason.DISJOINT_MINUS, None)
 
-    monkeypatch.setattr(algebra.PatternCollector, "_visit_element", wrong)
+    monkeypatch.setattr(algebra.TriplePatternCollector, "_visit_group_element", wrong)
 
 
 def allow_uncertain_keys(monkeypatch):
     """Use variables as keys even if some solutions do not bind them."""
-    monkeypatch.setattr(algebra.GroupAnalysis, "restrict_keys", lambda *_: None)
+    monkeypatch.setattr(algebra.GroupPatternAnalysis, "restrict_key_variables", lambda *_: None)
     monkeypatch.setattr(
-        templates, "_find_key_candidates", lambda _, result, __: set(result.visible_variables)
+        templates, "_find_substitutable_variables", lambda _, result, __: set(result.in_scope_variables)
     )
 
 
 def omit_key_columns(monkeypatch):
     """Do not add the keys to the columns of the evaluated query."""
-    monkeypatch.setattr(QueryAnalysis, "select_with_keys", lambda self, _: self.query)
+    monkeypatch.setattr(QueryAnalysis, "select_with_key_columns", lambda self, _: self.query)
 
 
 def leak_key_columns(monkeypatch):
     """Send the added key columns to subscribers."""
-    monkeypatch.setattr(template, "make_projector", lambda *_: lambda row: row)
+    monkeypatch.setattr(template, "make_row_projector", lambda *_: lambda row: row)
 
 
 def drop_blank_node_keys(monkeypatch):
     """Ignore key values with blank nodes, which VALUES cannot express."""
-    keys_of = KeyedRowFinder._find_key_values
+    keys_of = KeyedChangedRowFinder._find_affected_key_bindings
 
     def wrong(self, delta, dataset):
         result = keys_of(self, delta, dataset)
@@ -140,7 +142,7 @@ def drop_blank_node_keys(monkeypatch):
             keys for keys in result if not any(isinstance(term, BlankNode) for term in keys.values())
         ]
 
-    monkeypatch.setattr(KeyedRowFinder, "_find_key_values", wrong)
+    monkeypatch.setattr(KeyedChangedRowFinder, "_find_affected_key_bindings", wrong)
 
 
 def sort_star_columns(monkeypatch):
@@ -166,14 +168,14 @@ def count_rows_per_key(monkeypatch):
 
     def wrong(self, dataset):
         bag = Counter()
-        for keys in self._key_values:
-            query, as_values = self._query_for_keys(tuple(keys))
+        for keys in self._affected_key_bindings:
+            query, as_values = self._get_query_for_key_variables(tuple(keys))
             answer = dataset.evaluate(query, [keys], as_values)
             self.column_indexes = {name: index for index, name in enumerate(answer.vars)}
             bag.update(answer.rows)
         return bag
 
-    monkeypatch.setattr(KeyedRowFinder, "_evaluate_rows", wrong)
+    monkeypatch.setattr(KeyedChangedRowFinder, "_evaluate_affected_rows", wrong)
 
 
 def assume_removed_row_was_last(monkeypatch):
@@ -187,7 +189,7 @@ def assume_removed_row_was_last(monkeypatch):
             ("boolean",), Counter([after]) - Counter([before]), Counter([before]) - Counter([after])
         )
 
-    monkeypatch.setattr(TemplateSpu, "_update_ask_result", wrong)
+    monkeypatch.setattr(QueryTemplateSpu, "_update_ask_result", wrong)
 
 
 def ignore_distinct(monkeypatch):
@@ -197,33 +199,33 @@ def ignore_distinct(monkeypatch):
 
 def ignore_vanished_groups(monkeypatch):
     """Update only the groups that the store still returns."""
-    now = GroupedSpu._reload_groups
+    now = AggregateQuerySpu._reevaluate_groups
 
     def wrong(self, instance, keys, dataset):
-        return {key: group for key, group in now(self, instance, keys, dataset).items() if group.rows}
+        return {key: group for key, group in now(self, instance, keys, dataset).items() if group.result_rows}
 
-    monkeypatch.setattr(GroupedSpu, "_reload_groups", wrong)
+    monkeypatch.setattr(AggregateQuerySpu, "_reevaluate_groups", wrong)
 
 
 def keep_empty_groups(monkeypatch):
     """Keep a group without solutions, with a count of 0."""
-    tell = GroupedSpu._compute_group_row
+    tell = AggregateQuerySpu._compute_group_row
 
     def wrong(self, instance, key, group, measures):
-        size = group.size
-        group.size = size or 1
+        size = group.solution_count
+        group.solution_count = size or 1
         tell(self, instance, key, group, measures)
-        group.size = size
+        group.solution_count = size
 
-    monkeypatch.setattr(GroupedSpu, "_compute_group_row", wrong)
+    monkeypatch.setattr(AggregateQuerySpu, "_compute_group_row", wrong)
 
 
 def ignore_empty_graphs(monkeypatch):
     """Ignore graphs that are created or dropped without quads."""
-    touched = QueryIndex.find_affected
+    touched = AffectedQueryIndex.find_affected_queries
     monkeypatch.setattr(
-        QueryIndex,
-        "find_affected",
+        AffectedQueryIndex,
+        "find_affected_queries",
         lambda self, delta: touched(
             self, replace(delta, created_graphs=frozenset(), dropped_graphs=frozenset())
         ),
@@ -232,13 +234,16 @@ def ignore_empty_graphs(monkeypatch):
 
 def join_within_one_graph(monkeypatch):
     """Join only within the changed quad's graph, even if the default graph is a union."""
-    monkeypatch.setattr(GraphSet, "is_single_graph", property(lambda self: self.variable is None))
+    monkeypatch.setattr(GraphSet, "is_single_graph", property(lambda self: self.graph_variable is None))
 
 
 # --- traps ------------------------------------------------------------------------------------------------------
 
-TEMPLATE = TemplateSpu.__name__.removesuffix("Spu")
-JOINED, KEYED = f"{TEMPLATE} of {JoinRowFinder.__name__}", f"{TEMPLATE} of {KeyedRowFinder.__name__}"
+TEMPLATE = QueryTemplateSpu.__name__.removesuffix("Spu")
+JOINED, KEYED = (
+    f"{TEMPLATE} of {ChangedRowJoinFinder.__name__}",
+    f"{TEMPLATE} of {KeyedChangedRowFinder.__name__}",
+)
 GROUPED = "Grouped"
 TRAPS = [
     Trap(

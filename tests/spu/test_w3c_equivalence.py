@@ -33,9 +33,9 @@ from support.random_updates import UpdateGenerator, block, find_wanted_patterns
 from w3c.manifests import DatasetFiles, W3cCase, cases, path_of
 
 from triplewire.broker.model import Query, Update
-from triplewire.broker.sparql.lexer import splice, tokens
-from triplewire.spu.units.joined import JoinRowFinder
-from triplewire.spu.units.template import TemplateSpu
+from triplewire.broker.sparql.lexer import replace_text_spans, tokens
+from triplewire.spu.units.joined import ChangedRowJoinFinder
+from triplewire.spu.units.template import QueryTemplateSpu
 
 CASES = [case for case in cases("QueryEvaluationTest", "CSVResultFormatTest") if "/service/" not in case.name]
 SHARD_COUNT = 4
@@ -82,7 +82,7 @@ def test_subscriptions_agree_with_naive_spu_on_w3c_data(share):
     assert tally.pairs.total() >= PAIRS / SHARD_COUNT
     assert tally.changed.total() > tally.pairs.total() / 20
     assert {kind.unit.partition(" ")[0].strip(",") for kind, changed in tally.changed.items() if changed} >= {
-        TemplateSpu.__name__.removesuffix("Spu"),
+        QueryTemplateSpu.__name__.removesuffix("Spu"),
         "Naive",
     }
 
@@ -113,7 +113,7 @@ def _run_dataset(
     wanted, subscribed = [], []
     for query in queries:
         analysis = judged.analyse(query)
-        if analysis.volatility_reasons:
+        if analysis.nondeterminism_reasons:
             continue  # its results differ at each evaluation
         if rng.random() < 0.8 and not judged.take(query):
             continue  # the replaced constant made the query invalid
@@ -138,19 +138,23 @@ def _query_variants(case: W3cCase, rng: Random, quads: Sequence[Quad]) -> Iterat
     items = list(tokens(text))
     # Replace only constants after the prologue. Some replacements still make the query invalid.
     start = next(
-        (token.start for token in items if token.is_word("SELECT", "ASK", "CONSTRUCT", "DESCRIBE")), len(text)
+        (token.start_offset for token in items if token.is_keyword("SELECT", "ASK", "CONSTRUCT", "DESCRIBE")),
+        len(text),
     )
     candidates = [
-        token for token in items if token.start > start and token.kind in {"iri", "pname", "number"}
+        token for token in items if token.start_offset > start and token.kind in {"iri", "pname", "number"}
     ]
     for _ in range(2 if candidates else 0):
         changed = sorted(
-            rng.sample(candidates, rng.choice([1, 1, min(2, len(candidates))])), key=lambda t: t.start
+            rng.sample(candidates, rng.choice([1, 1, min(2, len(candidates))])), key=lambda t: t.start_offset
         )
         yield Query(
-            splice(
+            replace_text_spans(
                 text,
-                [(token.start, token.end, _random_constant(token.kind, rng, quads)) for token in changed],
+                [
+                    (token.start_offset, token.end_offset, _random_constant(token.kind, rng, quads))
+                    for token in changed
+                ],
             )
         )
 
@@ -180,13 +184,13 @@ def _build_insert(quads: Sequence[Quad]) -> Update:
 
 
 def test_wrong_spu_is_detected_and_shrunk_to_a_few_steps(monkeypatch):
-    after = JoinRowFinder.after_write
+    after = ChangedRowJoinFinder.after_write
 
     def forgetful(self, delta, dataset):
         added, _ = after(self, delta, dataset)
         return added, Counter()
 
-    monkeypatch.setattr(JoinRowFinder, "after_write", forgetful)
+    monkeypatch.setattr(ChangedRowJoinFinder, "after_write", forgetful)
     steps = _find_first_failure()
     assert len(steps) <= 4
     assert "told nothing" in format_reproduction(steps)

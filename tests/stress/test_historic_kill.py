@@ -24,7 +24,7 @@ from support.histories import (
 from support.plain_mapping import plain_mapping
 from support.running import RunningBroker
 
-from triplewire.clients.historic.generator import generate_rows
+from triplewire.clients.historic.generator import generate_sensor_csv_rows
 from triplewire.clients.historic.mappings import read_mapping
 
 ROWS = int(os.environ.get("TRIPLEWIRE_ROWS", "5000"))
@@ -48,10 +48,10 @@ def run_broker(data, port=0):
 def inputs(tmp_path_factory):
     """Write rows and a mapping; return their folder and the triples that plain Python makes of them."""
     folder = tmp_path_factory.mktemp("inputs")
-    (folder / "rows.csv").write_text("".join(generate_rows(ROWS)))
+    (folder / "rows.csv").write_text("".join(generate_sensor_csv_rows(ROWS)))
     (folder / "mapping.ttl").write_text(MAPPING)
     lines, rejected = plain_mapping(
-        list(csv.DictReader(generate_rows(ROWS))), read_mapping(folder / "mapping.ttl")
+        list(csv.DictReader(generate_sensor_csv_rows(ROWS))), read_mapping(folder / "mapping.ttl")
     )
     assert (len(lines), rejected) == (2 * ROWS, [])
     return folder, sorted(line.encode() for line in lines)

@@ -50,7 +50,7 @@ class RecordingClient:
 
     def abort_connection(self) -> None:
         """Abort the connection without a close frame."""
-        socket = self.subscriber._runner.socket
+        socket = self.subscriber._session_runner.socket
         assert socket is not None
         socket._connection.transport.abort()
 

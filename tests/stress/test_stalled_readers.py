@@ -43,7 +43,7 @@ class StalledSubscriber:
         self._reading: asyncio.Task[None] | None = None
 
     @classmethod
-    async def open(cls, url: str) -> Self:
+    async def open_stream_for_node(cls, url: str) -> Self:
         """Subscribe, read the initial results, and stop reading."""
         sock = connect_socket(url, receive_buffer=16384)
         sock.setblocking(False)
@@ -55,7 +55,7 @@ class StalledSubscriber:
         self.notifications.append(await self._read_notification())
         return self
 
-    def wake(self) -> None:
+    def wake_streams_of_nodes(self) -> None:
         """Resume reading."""
         self._reading = asyncio.create_task(self._read())
 
@@ -102,7 +102,7 @@ async def test_stalled_readers_block_no_other_client_and_catch_up(
         others = await open_listeners(broker.ws, 3)
         for other in others:
             await other.subscribe(VALUES)
-        stalled_clients = [await StalledSubscriber.open(broker.ws) for _ in range(READERS)]
+        stalled_clients = [await StalledSubscriber.open_stream_for_node(broker.ws) for _ in range(READERS)]
         before = broker_process.rss
         for number in range(UPDATES):
             await publisher.update(replace(number))
@@ -112,7 +112,7 @@ async def test_stalled_readers_block_no_other_client_and_catch_up(
 
         rows = await publisher.rows(VALUES)
         for stalled in stalled_clients:
-            stalled.wake()
+            stalled.wake_streams_of_nodes()
         await until(
             lambda: all(has_value(stalled.notifications[-1], UPDATES - 1) for stalled in stalled_clients), 180
         )

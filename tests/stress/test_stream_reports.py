@@ -32,7 +32,7 @@ from stress.peers import (
 from websockets.asyncio.client import connect
 
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.items import CONSUMER_LIMITS, Item, encode_event
+from triplewire.broker.wire.items import CONSUMED_EVENT_SIZE_LIMITS, Item, encode_event
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -122,7 +122,7 @@ class RecordingConsumer:
         await asyncio.gather(self._task, self._writer.wait_closed(), return_exceptions=True)
 
     async def _read(self) -> None:
-        items = EventReader(CONSUMER_LIMITS)
+        items = EventReader(CONSUMED_EVENT_SIZE_LIMITS)
         while size := int(await self._reader.readline() or b"0", 16):
             data = (await self._reader.readexactly(size + 2))[:-2]
             for each in items.feed(self._inflating.decompress(data) if self._inflating else data):

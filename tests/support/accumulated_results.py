@@ -23,19 +23,19 @@ def assert_changes_match_results(analyse, data, texts, updates, alike=lambda bag
     """
     store = embedded()
     core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=analyse))
-    core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
+    core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     bags, told = {}, {}
     for text in texts:
-        ((_, first),) = core.handle(SubscribeRequest(Query(text), 1)).messages
+        ((_, first),) = core.execute_request(SubscribeRequest(Query(text), 1)).subscriber_messages
         bags[first.spuid], told[first.spuid] = Counter(first.delta.added), text
     for text in updates:
-        for _, message in core.handle(Update(PROLOGUE + text)).messages:
+        for _, message in core.execute_request(Update(PROLOGUE + text)).subscriber_messages:
             assert message.delta
             assert not message.delta.added & message.delta.removed
             assert not message.delta.removed - bags[message.spuid]
             bags[message.spuid] = message.delta.apply(bags[message.spuid])
         for spuid, bag in bags.items():
             assert alike(bag) == alike(store.evaluate(Query(told[spuid])).bag()), told[spuid]
-            ((_, late),) = core.handle(SubscribeRequest(Query(told[spuid]), 2)).messages
+            ((_, late),) = core.execute_request(SubscribeRequest(Query(told[spuid]), 2)).subscriber_messages
             assert Counter(late.delta.added) == bag, told[spuid]
-            core.handle(UnsubscribeRequest(late.spuid, 2))
+            core.execute_request(UnsubscribeRequest(late.spuid, 2))

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import aiomqtt
 
-from triplewire.conf.command_line import build_broker_overrides, build_endpoint_member
+from triplewire.conf.command_line import build_broker_address_overrides, build_jsap_endpoint_settings
 from triplewire.jsap import Profile
 
 from .running import free_port
@@ -110,7 +110,7 @@ class Mosquitto:
 
 def chat_profile(broker, **more) -> Profile:
     """Load the chat profile with the address of a test broker."""
-    return Profile.load(CHAT, overrides={**build_broker_overrides(broker.http, broker.ws), **more})
+    return Profile.load(CHAT, overrides={**build_broker_address_overrides(broker.http, broker.ws), **more})
 
 
 def monitoring_profile(
@@ -118,9 +118,9 @@ def monitoring_profile(
 ) -> Profile:
     """Load the monitoring profile with the addresses of the test's brokers."""
     members = {
-        **build_broker_overrides(broker.http, broker.ws),
+        **build_broker_address_overrides(broker.http, broker.ws),
         "extended.mqtt": {"host": "127.0.0.1", "port": mqtt_port},
-        "updates.STORE_OBSERVATION.sparql11protocol": build_endpoint_member(store_url, "update"),
+        "updates.STORE_OBSERVATION.sparql11protocol": build_jsap_endpoint_settings(store_url, "update"),
     }
     return Profile.load(MONITORING, overrides={**members, **more})
 

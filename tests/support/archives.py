@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import time
 
-from triplewire.broker.journal.inspection import dump
+from triplewire.broker.journal.inspection import iter_journal_records
 from triplewire.clients.historic.journal.change_rows import iter_change_rows
 
 from .following import journal, update
@@ -38,8 +38,14 @@ def send_sample_updates(broker, count, first=0):
 def read_journal_rows(directory, after=0):
     """Read the rows of a journal with the broker's own journal reader."""
     return sorted(
-        (row.sequence, row.time_ms, row.client, row.added, *((term or "") for term in row.quad))
-        for record in dump(directory, after)
+        (
+            row.sequence_number,
+            row.time_ms,
+            row.client_id,
+            row.is_addition,
+            *((term or "") for term in row.quad),
+        )
+        for record in iter_journal_records(directory, after)
         for row in iter_change_rows(record)
     )
 
@@ -48,10 +54,10 @@ def read_archive_rows(frame):
     """Read the rows of an archive in the same form as `read_journal_rows`."""
     return sorted(
         (
-            row.sequence,
+            row.sequence_number,
             row.ms,
-            row.client,
-            row.added,
+            row.client_id,
+            row.is_addition,
             row.graph or "",
             row.subject,
             row.predicate,

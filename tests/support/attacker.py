@@ -13,26 +13,26 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidHandshake
 
 from support.overlay import STREAM, until
-from triplewire.gates.relay.node.links import NODE_HEADER, SUBPROTOCOL
+from triplewire.gates.relay.node.links import NODE_ID_HEADER, WEBSOCKET_SUBPROTOCOL
 from triplewire.gates.relay.protocol.messages import (
     CertificateMessage,
-    JoinMessage,
+    JoinStreamMessage,
     LinkMessage,
     decode_frame,
     encode_message,
 )
 from triplewire.gates.relay.protocol.signed_batches import (
     SignedBatch,
-    create_key_proof,
+    create_key_possession_proof,
     derive_chain_id,
     sign_batch,
 )
 from triplewire.gates.relay.protocol.statuses import (
-    Neighbor,
+    NeighborContact,
     NodeStatus,
-    StatusLimits,
-    StreamStatus,
+    NodeStreamStatus,
     TrackerInstructions,
+    TrackerMessageLimits,
 )
 from triplewire.gates.relay.protocol.tickets import encode_base64url
 
@@ -48,11 +48,11 @@ _HEARTBEAT_S = 0.25
 
 def connect_link(url: str, name: str, ticket: str | None) -> connect:
     """Open a link to `url` as the node `name`. Await the result, or use it with `async with`."""
-    headers = {NODE_HEADER: name} | ({"Authorization": f"Bearer {ticket}"} if ticket is not None else {})
+    headers = {NODE_ID_HEADER: name} | ({"Authorization": f"Bearer {ticket}"} if ticket is not None else {})
     return connect(
         url,
         additional_headers=headers,
-        subprotocols=[SUBPROTOCOL],
+        subprotocols=[WEBSOCKET_SUBPROTOCOL],
         compression=None,
         max_size=None,
         ping_interval=None,
@@ -76,7 +76,7 @@ class AttackerLink:
                 self.heard += decode_frame(frame)
 
     @property
-    def is_open(self) -> bool:
+    def has_events_to_request(self) -> bool:
         """Whether the peer has not closed the link."""
         return not self._task.done()
 
@@ -88,7 +88,7 @@ class AttackerLink:
     @property
     def tokens(self) -> list[str]:
         """The tokens of the certificates that have arrived."""
-        return [message.token for message in self.heard if isinstance(message, CertificateMessage)]
+        return [message.certificate_jwt for message in self.heard if isinstance(message, CertificateMessage)]
 
     async def say(self, *messages: LinkMessage) -> None:
         """Send messages in one frame, unless the link has closed."""
@@ -101,12 +101,12 @@ class AttackerLink:
 
     async def ended(self, within_s: float = 30.0) -> int | None:
         """Wait until the peer has closed the link, and return the close code."""
-        await until(lambda: not self.is_open, within_s, f"{self.peer} keeps the link")
+        await until(lambda: not self.has_events_to_request, within_s, f"{self.peer} keeps the link")
         return self.socket.close_code
 
     async def close(self) -> None:
         """Close the link."""
-        if self.is_open:
+        if self.has_events_to_request:
             await self.socket.close()
         await asyncio.gather(self._task, return_exceptions=True)
 
@@ -129,7 +129,7 @@ class Attacker:
         self.token = ""
         self.wires: dict[str, AttackerLink] = {}
         self._opened: list[AttackerLink] = []
-        self.names: dict[str, Neighbor] = {}
+        self.names: dict[str, NeighborContact] = {}
         self.told: StreamInstructions | None = None
         self.publishes = False
         self.dials: Callable[[str], bool] = lambda _: True
@@ -167,8 +167,8 @@ class Attacker:
         wire = self.wires.get(peer)
         return (
             wire is not None
-            and wire.is_open
-            and any(isinstance(neighbor, JoinMessage) for neighbor in wire.heard)
+            and wire.has_events_to_request
+            and any(isinstance(neighbor, JoinStreamMessage) for neighbor in wire.heard)
         )
 
     async def certified(self) -> str:
@@ -192,20 +192,20 @@ class Attacker:
     async def share(self, peer: str) -> AttackerLink:
         """Open another link, and send JOIN over it with the newest ticket."""
         wire = await self.dial(peer)
-        await wire.say(JoinMessage(STREAM, self.names[peer].ticket))
+        await wire.say(JoinStreamMessage(STREAM, self.names[peer].ticket))
         return wire
 
     def status(self, **says: Any) -> NodeStatus:
         """Build the attacker's next status for the tracker."""
         self._number += 1
         epoch, counter = self._taken
-        linked = {peer: self._rtt_ms for peer, wire in self.wires.items() if wire.is_open}
+        linked = {peer: self._rtt_ms for peer, wire in self.wires.items() if wire.has_events_to_request}
         # Report links to other attackers too, since they do not contradict that.
         linked |= {peer: self._rtt_ms for peer in self.names if peer.startswith("a")}
         said = {"neighbours": linked, "publishes": self.publishes, "consumers": 1} | self._says | says
         proven = {
             "key": encode_base64url(self.public),
-            "proof": encode_base64url(create_key_proof(STREAM, self.name, self.key)),
+            "proof": encode_base64url(create_key_possession_proof(STREAM, self.name, self.key)),
         }
         return NodeStatus(
             node=self.name,
@@ -215,7 +215,7 @@ class Attacker:
             links_at="ws://127.0.0.1:9/links",
             streams_at="",
             capacity=1,
-            streams={STREAM: StreamStatus(epoch, counter, **((proven if self.publishes else {}) | said))},
+            streams={STREAM: NodeStreamStatus(epoch, counter, **((proven if self.publishes else {}) | said))},
         )
 
     async def put(self, body: bytes | None = None) -> httpx.Response:
@@ -231,7 +231,7 @@ class Attacker:
         while True:
             response = await self.put()
             if response.is_success:
-                instructions = TrackerInstructions.parse(response.content, StatusLimits())
+                instructions = TrackerInstructions.parse(response.content, TrackerMessageLimits())
                 if (told := instructions.streams.get(STREAM)) is not None:
                     self.told, self.token = told, told.certificate
                     self._taken = (instructions.epoch, told.counter)
@@ -242,6 +242,6 @@ class Attacker:
     async def _link_with_neighbors(self, instructions: StreamInstructions) -> None:
         for neighbor in instructions.neighbours:
             wire = self.wires.get(neighbor.node)
-            if (wire is None or not wire.is_open) and self.dials(neighbor.node):
+            if (wire is None or not wire.has_events_to_request) and self.dials(neighbor.node):
                 with suppress(OSError, InvalidHandshake, TimeoutError):
                     self.wires[neighbor.node] = await self.share(neighbor.node)

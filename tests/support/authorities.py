@@ -74,10 +74,10 @@ class SecurityHarness:
 
     def signed(self, payload=None, key=None, **header):
         """Sign `payload` (bytes or claims) with the current key, overriding the members given in `header`."""
-        key = key or self.keys.current
+        key = key or self.keys.current_signing_key
         header = {"alg": key.algorithm, "kid": key.kid, "typ": "at+jwt"} | header
         payload = payload if isinstance(payload, bytes) else json.dumps(payload or self.claims()).encode()
-        return PyJWS().encode(payload, key.private, headers=header)
+        return PyJWS().encode(payload, key.private_key, headers=header)
 
 
 def encode_jwt_segment(content) -> str:

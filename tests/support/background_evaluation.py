@@ -8,22 +8,22 @@ from functools import partial
 from random import Random
 
 from triplewire.broker.config import Config, LimitsConfig, SparqlConfig
-from triplewire.broker.engine.background import BackgroundEvaluation
+from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
-from triplewire.broker.engine.timetable import Timetable
-from triplewire.broker.errors import BrokerError, OverBudget, RequestError
+from triplewire.broker.engine.timetable import QueryDeadlineSchedule
+from triplewire.broker.errors import BrokerError, RequestError, TimeBudgetExceeded
 from triplewire.broker.model import (
     Failure,
     Notification,
-    ResumePoint,
+    OffloadedTaskDone,
     SubscribeRequest,
-    TaskDone,
+    SubscriptionResumePoint,
     UnsubscribeRequest,
     Update,
 )
 from triplewire.broker.server.app import open_store
-from triplewire.broker.store.rows import evaluate_with_values
+from triplewire.broker.store.rows import evaluate_with_variable_values
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.naive import NaiveSpu
 
@@ -37,12 +37,12 @@ class ReceivedResults:
         self.query = query
         self.spuid = None
         self.rows = Counter()
-        self.sequence = -1
+        self.last_sequence_number = -1
 
     def hear(self, message):
-        assert message.sequence == self.sequence + 1
+        assert message.sequence == self.last_sequence_number + 1
         assert message.delta.removed <= self.rows
-        self.sequence, self.spuid = message.sequence, message.spuid
+        self.last_sequence_number, self.spuid = message.sequence, message.spuid
         self.rows = message.delta.apply(self.rows)
 
 
@@ -53,7 +53,7 @@ class InProcessSnapshot:
         quads, graphs = set(store), set(store.named_graphs())
         if undo is not None:
             quads = quads - undo.inserted | undo.deleted
-            graphs = graphs - undo.created_graphs - undo.implied_graphs | undo.dropped_graphs
+            graphs = graphs - undo.created_graphs - undo.implicitly_created_graphs | undo.dropped_graphs
         inner = embedded()
         inner.dataset.store.extend(quads)
         for graph in graphs:
@@ -70,47 +70,49 @@ class RandomlyDeferringCore:
         self.impatience = 0.3  # fraction of evaluations that time out
         self.store = open_store(Config())
         if not forks:
-            self.store.copy = lambda _, undo=None: InProcessSnapshot(
+            self.store.take_snapshot = lambda _, undo=None: InProcessSnapshot(
                 self.store.dataset.store, undo, self.store.now_ns
             )
-            self.store.evaluator._budget.allows = lambda *_: True
+            self.store.query_evaluator._time_budget.is_query_known_fast = lambda *_: True
         known = partial(analyze_query, base_iri="http://localhost/", prefixes=SparqlConfig().prefixes)
-        self.subscriptions = SubscriptionRegistry(LimitsConfig(), analyze=known, timetable=Timetable(clock))
-        self.beside = BackgroundEvaluation(self.store, self.subscriptions, 60, max_concurrent=2)
+        self.subscriptions = SubscriptionRegistry(
+            LimitsConfig(), analyze=known, timetable=QueryDeadlineSchedule(clock)
+        )
+        self.beside = BackgroundQueryCoordinator(self.store, self.subscriptions, 60, max_concurrent=2)
         self.core = Core(self.store, self.subscriptions, self.beside)
         self.tasks = []
         self.asked = {}
         self.told = {}
-        evaluate = self.store.evaluator.evaluate
-        here = partial(evaluate_with_values, run_query=self.store._evaluate_on_this_thread)
+        evaluate = self.store.query_evaluator.evaluate
+        here = partial(evaluate_with_variable_values, run_query=self.store._evaluate_on_this_thread)
 
         def sometimes(question, given, as_values):
             if self.rng.random() < self.impatience:
-                raise OverBudget("the dice say so")
+                raise TimeBudgetExceeded("the dice say so")
             return evaluate(question, given, as_values) if forks else here(question, given, as_values)
 
-        self.store.evaluator.evaluate = sometimes
+        self.store.query_evaluator.evaluate = sometimes
 
     def take(self, request):
         try:
             at_once = isinstance(request, Update) and self.rng.random() < 0.5
-            outcome = (at_once and self.core.try_update_inline(request)) or self.core.handle(request)
+            outcome = (at_once and self.core.try_update_inline(request)) or self.core.execute_request(request)
         except RequestError:  # some generated texts are invalid SPARQL
             self.asked.pop(id(request), None)
             return
-        for _, message in outcome.messages:
+        for _, message in outcome.subscriber_messages:
             if isinstance(request, SubscribeRequest):
                 self.answer(request, message)
             elif isinstance(message, Notification):
                 self.told[message.spuid].hear(message)
             else:
                 assert not isinstance(message, Failure), message
-        if outcome.background is not None:
-            for asked, answer in outcome.background.subscribe_replies:
+        if outcome.background_query_output is not None:
+            for asked, answer in outcome.background_query_output.subscribe_replies:
                 self.answer(asked, answer)
-            for _, message in outcome.background.messages:
+            for _, message in outcome.background_query_output.subscriber_messages:
                 self.told[message.spuid].hear(message)
-            self.tasks += outcome.background.tasks
+            self.tasks += outcome.background_query_output.tasks_to_start
 
     def answer(self, request, answer):
         told = self.asked.pop(id(request))[1]
@@ -119,11 +121,11 @@ class RandomlyDeferringCore:
         assert not isinstance(answer, BrokerError), answer
         told.hear(answer)
         self.told[told.spuid] = told
-        if request.resume is not None:
-            self.told.pop(request.resume.spuid, None)
+        if request.resume_point is not None:
+            self.told.pop(request.resume_point.spuid, None)
 
     def subscribe(self, query, resume=None):
-        request = SubscribeRequest(query, 1, resume=resume)
+        request = SubscribeRequest(query, 1, resume_point=resume)
         self.asked[id(request)] = request, ReceivedResults(query)
         self.take(request)
 
@@ -137,14 +139,14 @@ class RandomlyDeferringCore:
         """Simulate a client that reconnects after its missed notifications were discarded."""
         if self.told:
             spuid = self.rng.choice(sorted(self.told))
-            self.subscribe(self.told[spuid].query, ResumePoint(spuid, None))
+            self.subscribe(self.told[spuid].query, SubscriptionResumePoint(spuid, None))
 
     def work(self):
         """Complete some of the background evaluations, in random order."""
         while self.tasks and self.rng.random() < 0.5:
             task = self.tasks.pop(self.rng.randrange(len(self.tasks)))
             task.run()
-            self.take(TaskDone(task))
+            self.take(OffloadedTaskDone(task))
 
     def close(self):
         for task in self.tasks:
@@ -157,7 +159,7 @@ class RandomlyDeferringCore:
             self.work()
         assert not self.asked
         for told in self.told.values():
-            copy = self.store.copy(lambda: None)
+            copy = self.store.take_snapshot(lambda: None)
             now = NaiveSpu(told.query).current_results(copy)
             copy.close()
             assert told.rows == now.bag(), told.query.sparql

@@ -37,7 +37,7 @@ def memory_core(*, naive=False):
 
 def subscribe_on_core(core, text, subscriber=1):
     """Subscribe to a query, and return the first notification."""
-    ((_, told),) = core.handle(SubscribeRequest(Query(text), subscriber)).messages
+    ((_, told),) = core.execute_request(SubscribeRequest(Query(text), subscriber)).subscriber_messages
     return told
 
 
@@ -49,7 +49,7 @@ class TimedUpdate:
 
     def __init__(self, core, text):
         began, busy = time.perf_counter(), time.thread_time()
-        self.messages = core.handle(Update(text)).messages
+        self.messages = core.execute_request(Update(text)).subscriber_messages
         self.core_s = time.perf_counter() - began
         self.texts = [encode_broker_message(message) for _, message in self.messages]
         self.told_s = time.perf_counter() - began

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from triplewire.clients.cli import cli
-from triplewire.clients.commands.help import load_commands
+from triplewire.clients.commands.help import import_group_commands
 
 _FENCE = re.compile(r"^```(?:(\w+)|\{([^}]*)\})\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
@@ -69,8 +69,8 @@ def check_shell_block(text: str) -> None:
     for line in find_triplewire_commands(text):
         words = line[1:]
         command: click.Command = cli
-        while isinstance(command, click.Group) and words and words[0] in dict(load_commands(command)):
-            command = dict(load_commands(command))[words.pop(0)]
+        while isinstance(command, click.Group) and words and words[0] in dict(import_group_commands(command)):
+            command = dict(import_group_commands(command))[words.pop(0)]
         there = {
             name for parameter in command.params for name in (*parameter.opts, *parameter.secondary_opts)
         }

@@ -44,14 +44,14 @@ class FakeCarrier:
     def set_consumer_count(self, stream, followers):
         self.told.append((stream, followers))
 
-    async def prepare_publishing(self, _):
+    async def wait_until_allowed_to_publish(self, _):
         if self.refuses is not None:
             raise self.refuses
 
-    def is_available(self, _):
+    def is_stream_available(self, _):
         return self.there
 
-    async def publish(self, stream, items):
+    async def publish_events(self, stream, items):
         failure = self.fails.pop(0) if self.fails else None
         if failure is None:
             self.carried += items

@@ -8,11 +8,11 @@ from functools import partial
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
-from triplewire.broker.engine.timetable import Timetable
+from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.model import ClockTick, Notification, Query, SubscribeRequest, Update
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.spu.analysis.analysis import analyze_query
-from triplewire.spu.units.construct_template import StableConstruct
+from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 
 from .stores import embedded
 
@@ -49,37 +49,39 @@ class ManualClockCore:
         self.now = START
         self.store = embedded()
         self.subscriptions = SubscriptionRegistry(
-            LimitsConfig(), analyze=ANALYSE, timetable=Timetable(lambda: self.now, every_s)
+            LimitsConfig(), analyze=ANALYSE, timetable=QueryDeadlineSchedule(lambda: self.now, every_s)
         )
         self.core = Core(self.store, self.subscriptions)
         self.held: dict[str, AccumulatedSubscription] = {}
 
     def subscribe(self, text: str) -> AccumulatedSubscription:
         query = Query(PROLOGUE + text)
-        ((_, first),) = self.core.handle(SubscribeRequest(query, 1)).messages
+        ((_, first),) = self.core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
         found = self.held[first.spuid] = AccumulatedSubscription(query, first)
         return found
 
     def update(self, text: str) -> None:
-        self._hear(self.core.handle(Update(PROLOGUE + text)))
+        self._hear(self.core.execute_request(Update(PROLOGUE + text)))
 
     def pass_to(self, now: int, *, set_back: bool = False) -> int:
         """Advance the clock to `now`, waking the core whenever it asks, and return the number of wakeups."""
         self.now, ticks = now, 0
-        while set_back or (self.core.next_tick_ns is not None and self.core.next_tick_ns <= now):
-            self._hear(self.core.handle(ClockTick(set_back)))
+        while set_back or (
+            self.core.next_clock_tick_at_ns is not None and self.core.next_clock_tick_at_ns <= now
+        ):
+            self._hear(self.core.execute_request(ClockTick(set_back)))
             set_back, ticks = False, ticks + 1
             assert ticks < 1000, "it is never done"
         return ticks
 
     def _hear(self, outcome) -> None:
-        for _, message in outcome.messages:
+        for _, message in outcome.subscriber_messages:
             self.held[message.spuid].hear(message)
 
     def fresh(self, query: Query) -> Counter:
         """Evaluate a query at the current time."""
         self.store.now_ns = self.now
-        construct = StableConstruct.from_query(query)
+        construct = StableBlankNodeConstruct.from_query(query)
         return (self.store.evaluate(query) if construct is None else construct.evaluate(self.store)).bag()
 
 

@@ -46,9 +46,9 @@ def insert(*values):
 
 def subscribe(core, query=ALL, subscriber=1, alias=None):
     """Subscribe to a query on a core, and return the first notification."""
-    outcome = core.handle(SubscribeRequest(query, subscriber, alias))
-    assert outcome.reply is None
-    ((told, message),) = outcome.messages
+    outcome = core.execute_request(SubscribeRequest(query, subscriber, alias))
+    assert outcome.update_result is None
+    ((told, message),) = outcome.subscriber_messages
     assert told == subscriber
     return message
 

@@ -154,7 +154,7 @@ def record(journal, deltas, store=None, *, client="tester", now=1000.0):
         journal.append(delta, client, now + number)
         if store is not None:
             write_delta(store, delta)
-        journal.commit_last()
+        journal.commit_last_record()
 
 
 @contextlib.contextmanager

@@ -21,7 +21,7 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import (
     BindingsDelta,
-    GraphWrite,
+    GraphStoreWrite,
     Notification,
     Query,
     SubscribeRequest,
@@ -29,7 +29,7 @@ from triplewire.broker.model import (
     Update,
 )
 from triplewire.spu.analysis.analysis import analyze_query
-from triplewire.spu.explanation import describe_spu
+from triplewire.spu.explanation import describe_evaluation_strategy
 from triplewire.spu.units.naive import NaiveSpu
 
 from .stores import embedded
@@ -48,7 +48,7 @@ class UnsubscribeStep(NamedTuple):
     query: Query
 
 
-Step = Query | Update | GraphWrite | UnsubscribeStep
+Step = Query | Update | GraphStoreWrite | UnsubscribeStep
 
 
 class UnitKind(NamedTuple):
@@ -86,8 +86,8 @@ class _AffectedUnitRecorder(SubscriptionRegistry):
 
     met: frozenset[int] = frozenset()
 
-    def find_affected_groups(self, delta):
-        found = super().find_affected_groups(delta)
+    def find_affected_query_groups(self, delta):
+        found = super().find_affected_query_groups(delta)
         self.met = frozenset(map(id, found))
         return found
 
@@ -141,7 +141,7 @@ class CheckedCore:
         held = self._held.get(query)
         judge = NaiveSpu(query) if held is None else held.judge
         try:
-            ((_, told),) = self._core.handle(SubscribeRequest(query, 1)).messages
+            ((_, told),) = self._core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
         except BrokerError as error:
             with suppress(BrokerError):
                 NaiveSpu(query).current_results(self.store)
@@ -150,7 +150,7 @@ class CheckedCore:
         assert isinstance(told, Notification)
         self._check_first(query, told.delta)
         if held is None:
-            unit, _ = self._subscriptions.find_or_create_group(query)
+            unit, _ = self._subscriptions.find_or_create_query_group(query)
             kind = _classify_unit(self.analyse(query), unit)
             held = self._held[query] = _CheckedQuery(judge, id(unit), kind, {})
             judge.current_results(self.store)
@@ -170,16 +170,16 @@ class CheckedCore:
         if held is None:
             return False
         spuid, _ = held.sequences.popitem()
-        self._core.handle(UnsubscribeRequest(spuid, 1))
+        self._core.execute_request(UnsubscribeRequest(spuid, 1))
         if not held.sequences:
             del self._held[query]
         return True
 
-    def _write(self, change: Update | GraphWrite) -> bool:
+    def _write(self, change: Update | GraphStoreWrite) -> bool:
         self._subscriptions.met = frozenset()
         accepted = True
         try:
-            messages = self._core.handle(change).messages
+            messages = self._core.execute_request(change).subscriber_messages
         except BrokerError:
             accepted, messages = False, ()
         told = {message.spuid: message for _, message in messages}
@@ -211,7 +211,7 @@ class CheckedCore:
         del self._held[query]
         for spuid, message in messages.items():
             if message is None or isinstance(message, Notification):
-                self._core.handle(UnsubscribeRequest(spuid, 1))
+                self._core.execute_request(UnsubscribeRequest(spuid, 1))
 
 
 def _check_message(message, expected: BindingsDelta, sequence: int, query: Query, kind: UnitKind) -> int:
@@ -234,14 +234,16 @@ def _check_message(message, expected: BindingsDelta, sequence: int, query: Query
 
 def _classify_unit(analysis, held) -> UnitKind:
     unit = held.spu
-    way = getattr(unit, "row_finder", None)
+    way = getattr(unit, "changed_row_finder", None)
     name = type(unit).__name__.removesuffix("Spu")
     if way is not None:
         name += f" of {type(way).__name__}"
-    if held.key != analysis.query:
+    if held.sharing_key != analysis.query:
         name += ", shared"
     form = "-" if analysis.form is None else analysis.form.value
-    return UnitKind(form, name, _generalize_explanation(describe_spu(held.analysis, unit)))
+    return UnitKind(
+        form, name, _generalize_explanation(describe_evaluation_strategy(held.query_analysis, unit))
+    )
 
 
 def _generalize_explanation(words: str) -> str:

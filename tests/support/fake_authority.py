@@ -12,10 +12,10 @@ class ScriptedAuthority:
         self.known_by_now = {}
         self.listeners = []
 
-    def revalidate(self, access):
-        return self.known_by_now.get(access.jti, access)
+    def revalidate_access(self, access):
+        return self.known_by_now.get(access.token_id, access)
 
-    def listen(self, changed):
+    def add_permission_change_listener(self, changed):
         self.listeners.append(changed)
         return lambda: self.listeners.remove(changed)
 
@@ -26,4 +26,4 @@ class ScriptedAuthority:
 
 
 def access(expires, client="me", jti="1", **others):
-    return Access(client, expires_at=expires, issuer="here", jti=jti, **others)
+    return Access(client, expires_at=expires, issuer="here", token_id=jti, **others)

@@ -12,16 +12,16 @@ class FakeLink:
     rtt_ms = 7.0
 
     def __init__(self, peer):
-        self.peer = peer
+        self.peer_id = peer
         self.said = []
         self.bytes = 0
 
-    def send(self, message):
+    def send_control_message(self, message):
         """Decode and record a message."""
         self.said += decode_frame(message)
         self.bytes += len(message)
 
-    send_batch = send
+    send_batch = send_control_message
 
     def of(self, kind):
         """Return the recorded messages of one class."""

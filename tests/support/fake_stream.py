@@ -13,7 +13,7 @@ from http.server import BaseHTTPRequestHandler
 from typing import Self
 from urllib.parse import parse_qs, urlsplit
 
-from triplewire.broker.wire.event_json import decode_json
+from triplewire.broker.wire.event_json import decode_json_events
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import Item, ItemError, encode_event
 
@@ -183,7 +183,7 @@ class FakeStream:
             body = gzip.decompress(body)
         try:
             if handler.headers["Content-Type"] == "application/json":
-                items = decode_json(body)
+                items = decode_json_events(body)
             else:
                 reader = EventReader()
                 items = reader.feed(body) if body else []

@@ -21,22 +21,22 @@ from support.query_strategies import operations, queries
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ProtocolError, QueryTooComplex, RequestError
 from triplewire.broker.model import Query
-from triplewire.broker.sparql.guard import check_query, check_update
+from triplewire.broker.sparql.guard import check_query_limits, check_update_limits
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.shapes import split_shape
+from triplewire.broker.sparql.shapes import split_into_shape_and_constants
 from triplewire.broker.sparql.texts import query_form, read_dataset_clauses
-from triplewire.broker.update.operations import OperationParser
+from triplewire.broker.update.operations import UpdateOperationParser
 from triplewire.broker.update.possible_changes import ChangePredictor
 from triplewire.broker.wire.depth import parse_untrusted_json
 from triplewire.broker.wire.subscribe import (
-    MessageError,
+    InvalidClientMessageError,
     decode_broker_message,
     decode_client_message,
     encode_client_message,
 )
 from triplewire.spu.analysis.analysis import analyze_query
-from triplewire.spu.analysis.remote import analyze_remote
+from triplewire.spu.analysis.remote import analyze_query_for_remote_store
 
 from .examples import examples
 
@@ -252,24 +252,24 @@ def check_tokens(text: str) -> None:
     """Check that the tokens cover the text in order, with only whitespace and comments between them."""
     end = 0
     for token in tokens(text):
-        assert text[token.start : token.end] == token.text != ""
-        assert token.start >= end
-        between = text[end : token.start]
+        assert text[token.start_offset : token.end_offset] == token.text != ""
+        assert token.start_offset >= end
+        between = text[end : token.start_offset]
         assert "#" in between or not between.strip(" \t\r\n"), between
-        end = token.end
+        end = token.end_offset
     assert "#" in text[end:] or not text[end:].strip(" \t\r\n")
 
 
 def check_shape(text: str) -> None:
     """Check that filling a text's shape with its constants reproduces the text."""
-    found = split_shape(text)
+    found = split_into_shape_and_constants(text)
     if found is not None:
-        assert found[0].fill(found[1]) == text
+        assert found[0].fill_in_constants(found[1]) == text
 
 
 def check_guard(text: str) -> None:
     """Check that the guard either accepts a text or raises a request error."""
-    for check in (check_query, check_update):
+    for check in (check_query_limits, check_update_limits):
         try:
             check(text, LIMITS)
         except RequestError:
@@ -279,7 +279,7 @@ def check_guard(text: str) -> None:
 def is_query(text: str) -> bool:
     """Return whether Oxigraph parses the text as a query. Texts that the guard rejects are not tried."""
     try:
-        check_query(text, LIMITS)
+        check_query_limits(text, LIMITS)
         EMPTY.query(text, base_iri=BASE, prefixes=PREFIXES)
     except (RequestError, SyntaxError, ValueError, OSError, RuntimeError):
         return False
@@ -291,19 +291,26 @@ def check_analysis(text: str) -> None:
     query = Query(text)
     query_form(text)
     with suppress(RequestError):
-        read_dataset_clauses(text, Prologue.shared(BASE, PREFIXES))
-    for analysis in (analyze_query(query, BASE, PREFIXES), analyze_remote(query, BASE, PREFIXES)):
-        assert analysis.describe_keys()
+        read_dataset_clauses(text, Prologue.get_cached(BASE, PREFIXES))
+    for analysis in (
+        analyze_query(query, BASE, PREFIXES),
+        analyze_query_for_remote_store(query, BASE, PREFIXES),
+    ):
+        assert analysis.describe_incremental_evaluation()
 
 
 def check_operations(text: str) -> None:
     """Check that parsing an update and estimating its changes never fail unexpectedly."""
     for reader in (
-        OperationParser(PREFIXES, BASE),
+        UpdateOperationParser(PREFIXES, BASE),
         ChangePredictor(PREFIXES, BASE, is_default_graph_separate=True),
     ):
         try:
-            _ = reader.parse(text) if isinstance(reader, OperationParser) else reader.predict_update(text)
+            _ = (
+                reader.parse(text)
+                if isinstance(reader, UpdateOperationParser)
+                else reader.predict_update(text)
+            )
         except (RequestError, SyntaxError):  # the store translates Oxigraph's refusal of a term
             continue
 
@@ -312,7 +319,7 @@ def check_message(text: str) -> None:
     """Check that a client message either survives a round trip or raises an error with a code."""
     try:
         said = decode_client_message(text)
-    except MessageError:
+    except InvalidClientMessageError:
         return
     again = decode_client_message(encode_client_message(said))
     # Serializing adds the scheme to a token, so an invalid token may not survive the round trip.

@@ -7,7 +7,7 @@ import json
 
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, serialize
 
-from triplewire.clients.historic.part_files import PartFiles
+from triplewire.clients.historic.part_files import NQuadsPartFiles
 
 
 def observations(count, graph=None):
@@ -41,4 +41,4 @@ def write_parts(directory, lines, parts=3, *, gzipped=False):
         (directory / name).write_bytes(gzip.compress(data) if gzipped else data)
         told.append({"name": name, "lines": len(own), "bytes": len(data)})
     (directory / "manifest.json").write_text(json.dumps({"parts": told}))
-    return PartFiles(str(directory))
+    return NQuadsPartFiles(str(directory))

@@ -5,10 +5,10 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from triplewire.broker.wire.items import (
-    COMMAND_SYNTAX,
-    COMMANDS,
-    STANDARD_HEADER_FIELDS,
-    TEST_SYNTAX,
+    COMMAND_EVENT_SYNTAX,
+    EVENT_FIELD_BY_HEADER_NAME,
+    STREAM_COMMAND_NAMES,
+    ZTREAMY_TEST_EVENT_SYNTAX,
     Item,
     encode_event,
 )
@@ -21,7 +21,7 @@ values = st.one_of(
 ).map(lambda value: value.strip(" \t"))
 ids = values.filter(bool)
 aggregator_ids = st.lists(ids.map(lambda value: value.replace(",", "")).filter(bool), max_size=3).map(tuple)
-_reserved = {name.lower() for name in (*STANDARD_HEADER_FIELDS, "Body")}
+_reserved = {name.lower() for name in (*EVENT_FIELD_BY_HEADER_NAME, "Body")}
 names = st.one_of(
     st.sampled_from(["X-Foo", "X-Float-Timestamp", "x", "@id", "Aggregator-Id", "é"]),
     st.from_regex(r"[A-Za-z][A-Za-z0-9-]{0,8}", fullmatch=True),
@@ -35,7 +35,7 @@ syntaxes = st.sampled_from(
         "text/plain; charset=utf-8",
         'a/b;x="y\\"; z" ; v=1',
         "application/vnd.x+json",
-        TEST_SYNTAX,
+        ZTREAMY_TEST_EVENT_SYNTAX,
     ]
 )
 bodies = st.one_of(
@@ -60,8 +60,8 @@ def items(draw, *, syntax=syntaxes, body=bodies) -> Item:
         "headers": tuple(draw(st.dictionaries(names, values, max_size=3)).items()),
     }
     if draw(st.integers(0, 5)) == 0:
-        name = draw(st.sampled_from(sorted(COMMANDS)))
-        return Item(draw(ids), draw(values), COMMAND_SYNTAX, name.encode(), **common)
+        name = draw(st.sampled_from(sorted(STREAM_COMMAND_NAMES)))
+        return Item(draw(ids), draw(values), COMMAND_EVENT_SYNTAX, name.encode(), **common)
     return Item(draw(ids), draw(ids), draw(syntax), draw(body), **common)
 
 
@@ -76,7 +76,7 @@ def random_chunks(draw, data: bytes) -> list[bytes]:
 
 
 _parts = [
-    *[f"{name}:".encode() for name in (*STANDARD_HEADER_FIELDS, "Body", "X-Foo")],
+    *[f"{name}:".encode() for name in (*EVENT_FIELD_BY_HEADER_NAME, "Body", "X-Foo")],
     *(
         b"event-id: a",
         b" a",

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Self
 
 from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.gates.stream.port.server import StreamServer
 from triplewire.gates.stream.stream import open_stream
 
@@ -49,7 +49,9 @@ class LoneStream:
 async def _serve(port: int) -> None:
     loop = asyncio.get_running_loop()
     events = open_stream("events", StreamConfig(history_items=10_000), loop)
-    server = StreamServer({"events": events}, OpenAuthority(), LimitsConfig(), StreamGateConfig(port=port))
+    server = StreamServer(
+        {"events": events}, AllowAllAuthority(), LimitsConfig(), StreamGateConfig(port=port)
+    )
     print(*await server.start(), flush=True)
     await asyncio.Event().wait()
 

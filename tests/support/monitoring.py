@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING
 
 from triplewire.clients import AsyncSparqlClient
-from triplewire.conf.monitoring.topics_manager import TopicsManager
+from triplewire.conf.monitoring.topics_manager import TopicMappingManager
 
 if TYPE_CHECKING:
     from triplewire.jsap import Profile
@@ -66,8 +66,8 @@ def message(topic: str, number: int) -> tuple[str, str]:
 
 async def add_profile_mappings(profile: Profile) -> None:
     """Add all topic mappings of a profile to the broker."""
-    async with TopicsManager(profile) as manager:
-        await manager.add_all()
+    async with TopicMappingManager(profile) as manager:
+        await manager.add_all_profile_mappings()
 
 
 async def rows(url: str, query: str) -> list:

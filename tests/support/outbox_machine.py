@@ -12,7 +12,7 @@ from pyoxigraph import Literal
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import BindingsDelta, Notification, Unsubscribed
-from triplewire.broker.wire.results import decode_delta
+from triplewire.broker.wire.results import decode_added_and_removed_rows
 from triplewire.gates.subscribers.send_queue import BoundedSendQueue
 
 VARS = ("x", "y")
@@ -31,7 +31,7 @@ class SubscriptionModel:
         self.rows = Counter()
 
     def hear(self, told):
-        delta = decode_delta(told)
+        delta = decode_added_and_removed_rows(told)
         assert told["alias"] == self.alias
         assert not delta.added & delta.removed
         if self.sequence is None:
@@ -72,7 +72,7 @@ class OutboxMachine(RuleBasedStateMachine):
         self.room = 0
         self.away = None
         self.clients = dict(getattr(self, "clients", {}))
-        self.running = self.loop.create_task(self.outbox.run(self.send, self))
+        self.running = self.loop.create_task(self.outbox.run_send_loop(self.send, self))
 
     async def send(self, batch):
         while self.room <= 0:  # noqa: ASYNC110 - the test steps the loop

@@ -42,5 +42,5 @@ async def drain_outbox(
         if together is not None:
             together.append(len(batch))
 
-    await outbox.run(send)
+    await outbox.run_send_loop(send)
     return sent

@@ -56,7 +56,7 @@ class RecordingSink:
             self.times[item.event_id] = now
         self.publishers.add(publisher)
 
-    async def report_gap(self, chain, publisher, first, last):
+    async def report_lost_events(self, chain, publisher, first, last):
         self.publishers.add(publisher)
         self.gaps.append((chain, first, last))
 
@@ -91,19 +91,19 @@ class ImpairedLink(RelayLink):
     @property
     def rtt_ms(self):
         measured_ms = super().rtt_ms
-        return measured_ms and measured_ms + 2000 * self._network.hold_s(self.peer)
+        return measured_ms and measured_ms + 2000 * self._network.hold_s(self.peer_id)
 
     @property
-    def _is_drained(self):
-        return super()._is_drained and not self._delayed_messages
+    def _is_send_queue_empty(self):
+        return super()._is_send_queue_empty and not self._delayed_messages
 
     def send_batch(self, message):
-        if not self._network.loses(self.peer):
+        if not self._network.loses(self.peer_id):
             super().send_batch(message)
 
     def _enqueue(self, message, **options):
         enqueue = partial(super()._enqueue, message, **options)
-        delay_s = self._network.hold_s(self.peer)
+        delay_s = self._network.hold_s(self.peer_id)
         if delay_s <= 0 and not self._delayed_messages:
             enqueue()
             return
@@ -209,7 +209,7 @@ class LocalOverlay:
 
 def neighbors_of(node: RelayNode) -> dict:
     """Return the links over which the node shares the stream, by peer."""
-    return node._memberships[STREAM].forwarder.neighbors
+    return node._memberships_by_stream[STREAM].event_forwarder.neighbor_links
 
 
 async def crash_node(node: RelayNode) -> None:
@@ -217,22 +217,22 @@ async def crash_node(node: RelayNode) -> None:
     node._is_closed = True
     tasks = [
         *node._tasks,
-        *node._origin_requester._request_tasks.values(),
-        *node._links._dial_tasks.values(),
-        *node._trackers._tasks,
+        *node._publisher_resend_requester._request_tasks.values(),
+        *node._link_manager._dial_tasks.values(),
+        *node._tracker_sessions._tasks,
     ]
-    for client in node._trackers._clients.values():
+    for client in node._tracker_sessions._clients_by_url.values():
         tasks += client._tasks
         client._tasks = []
-    node._links._is_closed = True
-    for link in node._links:
+    node._link_manager._is_closed = True
+    for link in node._link_manager:
         link.abort()
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
-    if node._links._server is not None:
-        node._links._server.close()
-        await node._links._server.wait_closed()
-    await node._trackers._http.aclose()
-    for member in node._memberships.values():
-        await member.forwarder.close()
+    if node._link_manager._server is not None:
+        node._link_manager._server.close()
+        await node._link_manager._server.wait_closed()
+    await node._tracker_sessions._http_client.aclose()
+    for member in node._memberships_by_stream.values():
+        await member.event_forwarder.close()

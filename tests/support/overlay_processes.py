@@ -28,7 +28,7 @@ from triplewire.broker.config import Config, StreamConfig, StreamGateConfig
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.server import relay as relaying
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.items import CONSUMER_LIMITS, Item, encode_event
+from triplewire.broker.wire.items import CONSUMED_EVENT_SIZE_LIMITS, Item, encode_event
 from triplewire.gates.relay.node.node import RelayNode
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class RawConsumer(asyncio.Protocol):
         self.transport: asyncio.Transport | None = None
         self._path = path
         self._head: bytes | None = b""
-        self._reader = EventReader(CONSUMER_LIMITS)
+        self._reader = EventReader(CONSUMED_EVENT_SIZE_LIMITS)
 
     @property
     def follows(self) -> bool:
@@ -154,7 +154,7 @@ class OverlayHost:
     async def ready(self, *names: str) -> None:
         """Wait until the named nodes may publish."""
         for name in names:
-            await self.nodes[name].prepare_publishing(STREAM)
+            await self.nodes[name].wait_until_allowed_to_publish(STREAM)
 
     def _next_event(self, name: str, size: int = EVENT_BYTES) -> Item:
         number = self._numbers[name] = self._numbers.get(name, 0) + 1
@@ -164,7 +164,7 @@ class OverlayHost:
         """Publish one event at a node, and return its ID and the time of publishing."""
         created = self._next_event(name, size)
         at = time.perf_counter()
-        await self.nodes[name].publish(STREAM, [created])
+        await self.nodes[name].publish_events(STREAM, [created])
         return created.event_id, at
 
     async def flow(self, name: str, per_s: float, seconds: float) -> dict[str, float]:
@@ -175,7 +175,7 @@ class OverlayHost:
             while len(published) < elapsed_s * per_s:
                 created = self._next_event(name)
                 published[created.event_id] = time.perf_counter()
-                task = asyncio.create_task(node.publish(STREAM, [created]))
+                task = asyncio.create_task(node.publish_events(STREAM, [created]))
                 publishing.add(task)
                 task.add_done_callback(publishing.discard)
             await asyncio.sleep(_STEP_S)
@@ -241,7 +241,7 @@ class OverlayHost:
     async def sent_bytes(self, name: str) -> int:
         """Return the bytes that a node's links have sent, including pings and framing, as counted by the kernel."""
         total = 0
-        for link in self.nodes[name]._links:
+        for link in self.nodes[name]._link_manager:
             sock = link._connection.transport.get_extra_info("socket")
             tcp_info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 256)
             total += _BYTES_SENT_FORMAT.unpack_from(tcp_info, _BYTES_SENT_OFFSET)[0]

@@ -7,14 +7,14 @@ from collections import Counter
 from dataclasses import dataclass
 from heapq import heappop, heappush
 
-from triplewire.gates.relay.overlays.delays import DelayEstimator
+from triplewire.gates.relay.overlays.delays import NodeDelayEstimator
 from triplewire.gates.relay.overlays.paths import (
     compute_delay_statistics,
     count_hops,
     find_shortest_routes,
     quantile,
 )
-from triplewire.gates.relay.overlays.topology import Topology
+from triplewire.gates.relay.overlays.topology import OverlayTopology
 
 from .aws_delays import REGIONS, one_way_ms
 
@@ -42,7 +42,7 @@ class AwsRegionModel:
         """Return the one-way delay from `a` to `b`, which differs from the reverse."""
         return one_way_ms(self.number[a], self.number[b])
 
-    def take_over(self, node, gone):
+    def move_group_to_background(self, node, gone):
         """Replace the node `gone` with a new node in the same region."""
         self.number[node] = self.number.pop(gone)
         self.nodes[self.nodes.index(gone)] = node
@@ -121,11 +121,11 @@ class TopologySimulator:
 
     def __init__(self, world, *, knows="labels", **options):
         self.world = world
-        self.delays = DelayEstimator()
+        self.delays = NodeDelayEstimator()
         self.knows = knows
         self._reported = {}
-        between = self.delays.estimate_ms if knows != "delays" else self.true_ms
-        self.topology = Topology(between, **options)
+        between = self.delays.estimate_delay_ms if knows != "delays" else self.true_ms
+        self.topology = OverlayTopology(between, **options)
 
     def true_ms(self, a, b):
         """Return half of the true round trip, which is the most that pings can reveal."""
@@ -134,10 +134,10 @@ class TopologySimulator:
     def join(self, node):
         """Add a node, and return the number of nodes whose neighbors changed."""
         self.delays.set_region(node, self.world.region(node))
-        return self._handle_changes(self.topology.join(node))
+        return self._handle_changes(self.topology.add_node(node))
 
     def leave(self, node):
-        changed = self.topology.leave(node)
+        changed = self.topology.remove_node(node)
         self.delays.remove_node(node)
         self._reported.pop(node, None)
         return self._handle_changes(changed)
@@ -145,7 +145,9 @@ class TopologySimulator:
     def improve(self, times):
         """Run `times` rounds of link exchanges, and return how many succeeded."""
         return sum(
-            self._handle_changes(self.topology.improve(HOP_MS).changed_nodes) > 0 for _ in range(times)
+            self._handle_changes(self.topology.swap_links_to_reduce_delay(HOP_MS).nodes_with_new_neighbors)
+            > 0
+            for _ in range(times)
         )
 
     def _handle_changes(self, changed):
@@ -189,7 +191,7 @@ class TopologySimulator:
     def estimate(self):
         """Return the delay statistics that the tracker would estimate."""
         return compute_delay_statistics(
-            list(self.topology), self.neighbours(), self.delays.estimate_ms, HOP_MS
+            list(self.topology), self.neighbours(), self.delays.estimate_delay_ms, HOP_MS
         )
 
     def neighbours(self):

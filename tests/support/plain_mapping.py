@@ -23,13 +23,13 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.lexical import skolem_iri_prefix
 from triplewire.clients.historic.plan import (
     ConstantTerm,
+    LookupTableExpression,
     NumberFormat,
     PercentEncoding,
-    Reference,
-    RejectionReason,
+    RowRejectionReason,
+    SourceFieldReference,
     StringTemplate,
     TermType,
-    ValueLookup,
 )
 
 from .plain_moments import moment
@@ -45,7 +45,7 @@ _TAG = re.compile(r"[A-Za-z]{2,3}(-[A-Za-z0-9]{1,8})*|[xXiI](-[A-Za-z0-9]{1,8})+
 
 def plain_mapping(
     rows: Sequence[Row], mapping: plan.MappingPlan
-) -> tuple[set[str], list[tuple[int, RejectionReason]]]:
+) -> tuple[set[str], list[tuple[int, RowRejectionReason]]]:
     """Apply a single-source mapping, and return the N-Quads lines (without line endings) and the rejected rows."""
     (source,) = mapping.sources
     lines, broken = map_sources({source.name: rows}, mapping)
@@ -54,19 +54,19 @@ def plain_mapping(
 
 def map_sources(
     rows: Mapping[str, Sequence[Row]], mapping: plan.MappingPlan
-) -> tuple[set[str], list[tuple[str, int, RejectionReason]]]:
+) -> tuple[set[str], list[tuple[str, int, RowRejectionReason]]]:
     """Apply a mapping to several sources. A rejected row is listed once for each reason."""
     lines: set[str] = set()
-    broken: list[tuple[str, int, RejectionReason]] = []
+    broken: list[tuple[str, int, RowRejectionReason]] = []
     for source in mapping.sources:
-        rules = [rule for rule in mapping.rules if rule.source == source.name]
+        rules = [rule for rule in mapping.rules if rule.source_name == source.name]
         for position, row in enumerate(rows[source.name]):
-            reasons: set[RejectionReason] = set()
+            reasons: set[RowRejectionReason] = set()
             joined: set[str] = set()
             # Rules with the same `given` succeed or fail together; a join needs the whole row.
-            for given in {rule.preconditions for rule in rules}:
+            for given in {rule.skip_if_null_fields for rule in rules}:
                 evaluation = _RowMapper(row, rows, mapping, set())
-                made = [(rule, evaluation.lines(rule)) for rule in rules if rule.preconditions == given]
+                made = [(rule, evaluation.lines(rule)) for rule in rules if rule.skip_if_null_fields == given]
                 reasons |= evaluation.reasons
                 if not evaluation.reasons:
                     lines |= {line for rule, found in made if rule.join is None for line in found}
@@ -82,11 +82,11 @@ class _RowMapper:
     row: Row
     rows: Mapping[str, Sequence[Row]]
     mapping: plan.MappingPlan
-    reasons: set[RejectionReason]
+    reasons: set[RowRejectionReason]
 
-    def lines(self, rule: plan.QuadRule) -> list[str]:
+    def lines(self, rule: plan.QuadMappingRule) -> list[str]:
         """Return the quads that a rule generates from this row."""
-        if any(not self.values(given) for given in rule.preconditions):
+        if any(not self.values(given) for given in rule.skip_if_null_fields):
             return []
         before, self.reasons = (
             self.reasons,
@@ -95,17 +95,17 @@ class _RowMapper:
         parts = [self.terms(rule.subject), self.terms(rule.predicate), self.objects(rule)]
         if rule.graph is not None:
             parts.append(self.terms(rule.graph))
-        if rule.required and not all(parts) and not self.reasons:
-            self.reasons.add(RejectionReason.MISSING_VALUE)
+        if rule.rejects_row_on_null_term and not all(parts) and not self.reasons:
+            self.reasons.add(RowRejectionReason.MISSING_VALUE)
         self.reasons |= before
         return [f"{' '.join(quad)} ." for quad in itertools.product(*parts)]
 
-    def objects(self, rule: plan.QuadRule) -> list[str]:
+    def objects(self, rule: plan.QuadMappingRule) -> list[str]:
         if rule.join is None:
             return self.terms(rule.object)
         found: list[str] = []
-        sides = [(self.texts(child), parent) for child, parent in rule.join.key_pairs]
-        for row in self.rows[rule.join.parent]:
+        sides = [(self.texts(child), parent) for child, parent in rule.join.child_parent_key_pairs]
+        for row in self.rows[rule.join.parent_source_name]:
             other = _RowMapper(row, self.rows, self.mapping, set())
             if all(set(texts) & set(other.texts(parent)) for texts, parent in sides):
                 made = other.terms(rule.object)
@@ -124,20 +124,20 @@ class _RowMapper:
 
     def written(self, term: plan.TermMap, text: str, datatype: str | None) -> Iterator[str]:
         if term.type is TermType.IRI:
-            yield f"<{self.iri(text, term.base)}>"
+            yield f"<{self.iri(text, term.base_iri)}>"
         elif term.type is TermType.BLANK:
             yield f"<{skolem_iri_prefix(self.mapping.base_iri)}{encode_template_value(text, PercentEncoding.IRI)}>"
         elif term.language is not None:
             for tag in self.texts(term.language):
                 if not _TAG.fullmatch(tag):
-                    raise RowRejected(RejectionReason.BAD_LANGUAGE_TAG)
+                    raise RowRejected(RowRejectionReason.BAD_LANGUAGE_TAG)
                 yield f'"{escape_literal(text)}"@{tag}'
         else:
             datatypes = [datatype]
             if term.datatype is not None:
                 expression = ConstantTerm(term.datatype) if isinstance(term.datatype, str) else term.datatype
                 datatypes = [
-                    self.iri(found, term.base) for found in self.texts(expression, PercentEncoding.IRI)
+                    self.iri(found, term.base_iri) for found in self.texts(expression, PercentEncoding.IRI)
                 ]
             for iri in datatypes:
                 yield f'"{escape_literal(text)}"' + ("" if iri in (None, f"{XSD}string") else f"^^<{iri}>")
@@ -147,29 +147,29 @@ class _RowMapper:
         try:
             return NamedNode(full).value
         except ValueError:
-            raise RowRejected(RejectionReason.BAD_IRI) from None
+            raise RowRejected(RowRejectionReason.BAD_IRI) from None
 
     def typed(self, term: plan.TermMap) -> list[tuple[str, str | None]]:
         """Evaluate a term map's expression into texts, each with the datatype from the source or the conversion."""
-        if not isinstance(term.expression, Reference):
-            encoding = term.encoding if term.type is TermType.IRI else PercentEncoding.NONE
+        if not isinstance(term.expression, SourceFieldReference):
+            encoding = term.percent_encoding if term.type is TermType.IRI else PercentEncoding.NONE
             return [(text, None) for text in self.texts(term.expression, encoding)]
         datatype = term.datatype if isinstance(term.datatype, str) else None
         return self.read(term.expression, term.value_format or term.expression.value_format, datatype)
 
     def texts(
-        self, expression: plan.Expression, encoding: PercentEncoding = PercentEncoding.NONE
+        self, expression: plan.MappingExpression, encoding: PercentEncoding = PercentEncoding.NONE
     ) -> list[str]:
         """Evaluate an expression into one text for each combination of its values."""
         if isinstance(expression, ConstantTerm):
             return [expression.value]
-        if isinstance(expression, Reference):
+        if isinstance(expression, SourceFieldReference):
             return [text for text, _ in self.read(expression, expression.value_format, None)]
-        if isinstance(expression, ValueLookup):
+        if isinstance(expression, LookupTableExpression):
             table = dict(expression.table)
             names = self.texts(expression.key)
             if any(name not in table for name in names):
-                self.reasons.add(RejectionReason.UNKNOWN_NAME)
+                self.reasons.add(RowRejectionReason.UNKNOWN_NAME)
             return [table[name] for name in names if name in table]
         parts = [
             [part]
@@ -180,7 +180,7 @@ class _RowMapper:
         return ["".join(chosen) for chosen in itertools.product(*parts)]
 
     def read(
-        self, reference: Reference, reading: plan.ValueFormat | None, datatype: str | None
+        self, reference: SourceFieldReference, reading: plan.ValueFormat | None, datatype: str | None
     ) -> list[tuple[str, str | None]]:
         found: list[tuple[str, str | None]] = []
         for value in self.values(reference):
@@ -195,23 +195,25 @@ class _RowMapper:
                 self.reasons.add(broken.args[0])
         return found
 
-    def values(self, reference: Reference) -> list[Any]:
+    def values(self, reference: SourceFieldReference) -> list[Any]:
         """Return the non-null values that a reference selects."""
-        if reference.joined_parts:
-            parts = [[part] if isinstance(part, str) else self.texts(part) for part in reference.joined_parts]
+        if reference.concatenated_parts:
+            parts = [
+                [part] if isinstance(part, str) else self.texts(part) for part in reference.concatenated_parts
+            ]
             return ["".join(chosen) for chosen in itertools.product(*parts)]
-        if not reference.path:
+        if not reference.json_path_steps:
             if reference.name not in self.row:
                 raise SourceError(f"there is no column {reference.name!r}")
             value = self.row[reference.name]
-            return [] if value is None or _is_missing(value, reference.missing_markers) else [value]
+            return [] if value is None or _is_missing(value, reference.missing_value_markers) else [value]
         values: list[Any] = [self.row]
-        for step in reference.path:
+        for step in reference.json_path_steps:
             values = [found for value in values for found in _apply_path_step(value, step)]
         return [
             value
             for value in values
-            if value is not None and not _is_missing(value, reference.missing_markers)
+            if value is not None and not _is_missing(value, reference.missing_value_markers)
         ]
 
 

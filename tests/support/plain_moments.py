@@ -8,8 +8,8 @@ from decimal import Decimal
 from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
-from triplewire.clients.historic.execution.time_patterns import relax_pattern
-from triplewire.clients.historic.plan import RejectionReason
+from triplewire.clients.historic.execution.time_patterns import make_leading_zeros_optional
+from triplewire.clients.historic.plan import RowRejectionReason
 
 from .plain_terms import SPACE, RowRejected
 
@@ -40,28 +40,28 @@ def moment(value: object, reading: TimeFormat) -> str:
     """Parse a timestamp into a canonical xsd:dateTime in UTC."""
     if isinstance(value, bool) or not isinstance(value, str | int | float):
         raise RowRejected(
-            RejectionReason.IMPOSSIBLE_TIME if isinstance(value, bool) else RejectionReason.NOT_A_VALUE
+            RowRejectionReason.IMPOSSIBLE_TIME if isinstance(value, bool) else RowRejectionReason.NOT_A_VALUE
         )
     text = value.strip(SPACE) if isinstance(value, str) else _plain(value)
     for format_ in reading.formats or ("",):
         found = _parse_timestamp(text, format_, reading.zone)
         if found is not None:
             return _written(found)
-    raise RowRejected(RejectionReason.IMPOSSIBLE_TIME)
+    raise RowRejected(RowRejectionReason.IMPOSSIBLE_TIME)
 
 
 def _plain(value: float) -> str:
     try:
         return f"{Decimal(repr(value)):f}"
     except (ValueError, ArithmeticError):
-        raise RowRejected(RejectionReason.IMPOSSIBLE_TIME) from None
+        raise RowRejected(RowRejectionReason.IMPOSSIBLE_TIME) from None
 
 
 def _parse_timestamp(text: str, format_: str, zone: str) -> datetime | None:
     try:
         if format_ in _UNITS:
             return _parse_epoch(text, format_)
-        patterns = _ISO if not format_ else [_compile_date_pattern(relax_pattern(format_))]
+        patterns = _ISO if not format_ else [_compile_date_pattern(make_leading_zeros_optional(format_))]
         found = next((match for pattern in patterns if (match := pattern.fullmatch(text))), None)
         return None if found is None else _build_datetime(found.groupdict(), zone)
     except (ValueError, OverflowError):

@@ -7,7 +7,7 @@ import re
 from decimal import ROUND_HALF_UP, Decimal
 from urllib.parse import quote
 
-from triplewire.clients.historic.plan import NumberFormat, PercentEncoding, RejectionReason
+from triplewire.clients.historic.plan import NumberFormat, PercentEncoding, RowRejectionReason
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 SPACE = " \t\r\n"
@@ -74,20 +74,20 @@ def natural(value: object) -> tuple[str, str | None]:
         return double(value), f"{XSD}double"
     if isinstance(value, str):
         return value, None
-    raise RowRejected(RejectionReason.NOT_A_VALUE)
+    raise RowRejected(RowRejectionReason.NOT_A_VALUE)
 
 
 def number(value: object, reading: NumberFormat, datatype: str | None) -> tuple[str, str]:
     """Parse a value as a number, and return its canonical form and datatype."""
     if isinstance(value, bool):
-        raise RowRejected(RejectionReason.BAD_NUMBER)
-    if isinstance(value, int | float) and not reading.factor:
+        raise RowRejected(RowRejectionReason.BAD_NUMBER)
+    if isinstance(value, int | float) and not reading.scale_factor:
         return _convert_native_number(value, datatype)
     if not isinstance(value, str | int | float):
-        raise RowRejected(RejectionReason.NOT_A_VALUE)
+        raise RowRejected(RowRejectionReason.NOT_A_VALUE)
     text = _normalize_separators(value.strip(SPACE), reading) if isinstance(value, str) else repr(value)
-    if reading.factor and re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
-        text = f"{Decimal(text) * Decimal(reading.factor):f}"
+    if reading.scale_factor and re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
+        text = f"{Decimal(text) * Decimal(reading.scale_factor):f}"
     kind = datatype or f"{XSD}{_infer_number_type(text)}"
     if kind in (f"{XSD}double", f"{XSD}float"):
         return _double_text(text), kind
@@ -102,16 +102,16 @@ def _convert_native_number(value: float, datatype: str | None) -> tuple[str, str
         try:
             return double(float(value)), kind
         except OverflowError:
-            raise RowRejected(RejectionReason.BAD_NUMBER) from None
+            raise RowRejected(RowRejectionReason.BAD_NUMBER) from None
     if not math.isfinite(value):
-        raise RowRejected(RejectionReason.BAD_NUMBER)
+        raise RowRejected(RowRejectionReason.BAD_NUMBER)
     exact = Decimal(value) if isinstance(value, int) else Decimal(repr(value))
     if kind == f"{XSD}decimal":
         places = Decimal(1).scaleb(-18)
         rounded = exact if exact == exact.to_integral_value() else _round_to_places(exact, places)
         return _canonical(f"{rounded:f}"), kind
     if exact != exact.to_integral_value():
-        raise RowRejected(RejectionReason.BAD_NUMBER)
+        raise RowRejected(RowRejectionReason.BAD_NUMBER)
     return _canonical(f"{exact:f}"), kind
 
 
@@ -122,11 +122,11 @@ def _round_to_places(exact: Decimal, places: Decimal) -> Decimal:
 def _normalize_separators(text: str, reading: NumberFormat) -> str:
     """Rewrite a number with a decimal point and without digit group separators."""
     sign, rest = (text[0], text[1:]) if text[:1] in ("+", "-") else ("", text)
-    whole, point, fraction = rest.partition(reading.decimal)
-    if reading.decimal != "." and "." in rest and reading.grouping != ".":
-        raise RowRejected(RejectionReason.BAD_NUMBER)
-    if reading.grouping and reading.grouping in rest:
-        groups = whole.split(reading.grouping)
+    whole, point, fraction = rest.partition(reading.decimal_separator)
+    if reading.decimal_separator != "." and "." in rest and reading.thousands_separator != ".":
+        raise RowRejected(RowRejectionReason.BAD_NUMBER)
+    if reading.thousands_separator and reading.thousands_separator in rest:
+        groups = whole.split(reading.thousands_separator)
         is_grouped = re.fullmatch("[0-9]{1,3}", groups[0]) and all(
             re.fullmatch("[0-9]{3}", group) for group in groups[1:]
         )
@@ -138,7 +138,7 @@ def _normalize_separators(text: str, reading: NumberFormat) -> str:
                 re.fullmatch("[0-9]{3}", group) for group in groups[1:]
             )
         if not is_grouped:
-            raise RowRejected(RejectionReason.BAD_NUMBER)
+            raise RowRejected(RowRejectionReason.BAD_NUMBER)
         whole = "".join(groups) + (exponent[2] if exponent is not None else "")
     return f"{sign}{whole}{'.' if point else ''}{fraction}"
 
@@ -153,16 +153,16 @@ def _double_text(text: str) -> str:
     if text in ("INF", "+INF", "-INF", "NaN"):
         return text.removeprefix("+")
     if not re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
-        raise RowRejected(RejectionReason.BAD_NUMBER)
+        raise RowRejected(RowRejectionReason.BAD_NUMBER)
     value = float(text)
     if math.isinf(value):
-        raise RowRejected(RejectionReason.BAD_NUMBER)
+        raise RowRejected(RowRejectionReason.BAD_NUMBER)
     return double(value)
 
 
 def _decimal_text(text: str, pattern: str) -> str:
     if not re.fullmatch(pattern, text):
-        raise RowRejected(RejectionReason.BAD_NUMBER)
+        raise RowRejected(RowRejectionReason.BAD_NUMBER)
     return _canonical(text)
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from triplewire.broker.model import GraphEdit, GraphWrite, Query, Update
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query, Update
 
 from .sparql_strategies import one_of_weighted
 
@@ -131,8 +131,8 @@ def operations(number=values):
 
 
 _WRITES = st.builds(
-    GraphWrite,
-    st.sampled_from(GraphEdit),
+    GraphStoreWrite,
+    st.sampled_from(GraphStoreOperation),
     st.sampled_from((None, f"{EX}g", f"{EX}h")),
     st.sampled_from(
         ("", f"<{EX}a> <{EX}in> <{EX}hall> .", f'_:x <{EX}value> "1" .\n<{EX}b> <{EX}next> _:x .')

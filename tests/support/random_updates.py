@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple, Variable
 
-from triplewire.broker.model import GraphEdit, GraphWrite, Update
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -47,9 +47,9 @@ class WantedPattern(NamedTuple):
 def find_wanted_patterns(analysis: QueryAnalysis, named: Sequence[NamedNode]) -> list[WantedPattern]:
     """List the patterns that an analyzed query matches, given the existing named graphs `named`."""
     found = []
-    for one in analysis.occurrences:
-        graphs = list(named if one.graphs.named is None else sorted(one.graphs.named, key=str))
-        if one.graphs.includes_default or not graphs:
+    for one in analysis.triple_patterns:
+        graphs = list(named if one.graphs.named_graphs is None else sorted(one.graphs.named_graphs, key=str))
+        if one.graphs.includes_default_graph or not graphs:
             graphs.append(DefaultGraph())
         terms = [
             None if isinstance(place, Variable | Triple) else place
@@ -88,7 +88,7 @@ class UpdateGenerator:
         }
         self._graphs = [*sorted(graphs, key=str), DefaultGraph(), OTHER_GRAPH]
 
-    def any(self, present: Sequence[Quad]) -> Update | GraphWrite:
+    def any(self, present: Sequence[Quad]) -> Update | GraphStoreWrite:
         """Generate an update or Graph Store write for a dataset that contains the quads `present`."""
         if self._rng.random() < 0.06:
             return self._graph_write()
@@ -194,13 +194,20 @@ class UpdateGenerator:
             ]
         )
 
-    def _graph_write(self) -> GraphWrite:
+    def _graph_write(self) -> GraphStoreWrite:
         graph = self._graph()
         name = None if isinstance(graph, DefaultGraph) else graph.value
         quads = [self._generate_matching_quad() for _ in range(self._rng.randint(0, 3))]
         triples = "\n".join(f"{quad.subject} {quad.predicate} {quad.object} ." for quad in quads)
-        edit = self._rng.choice([GraphEdit.MERGE, GraphEdit.MERGE, GraphEdit.REPLACE, GraphEdit.DROP])
-        return GraphWrite(edit, name, "" if edit is GraphEdit.DROP else triples)
+        edit = self._rng.choice(
+            [
+                GraphStoreOperation.MERGE,
+                GraphStoreOperation.MERGE,
+                GraphStoreOperation.REPLACE,
+                GraphStoreOperation.DROP,
+            ]
+        )
+        return GraphStoreWrite(edit, name, "" if edit is GraphStoreOperation.DROP else triples)
 
     # --- terms --------------------------------------------------------------------------------------------------
 

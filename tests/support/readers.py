@@ -14,11 +14,11 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import DeadlineExceeded
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.readers.launchers import DiskLauncher, ForkLauncher
-from triplewire.broker.readers.pool import ReaderPool
+from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
+from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import ValidatedQuery
 from triplewire.broker.runtime.threads import FairLock
-from triplewire.broker.wire.media import CSV, JSON, N_TRIPLES
+from triplewire.broker.wire.media import CSV_RESULTS_FORMAT, JSON_RESULTS_FORMAT, N_TRIPLES
 
 EX = "http://example.org/"
 PREFIXES = {"": EX}
@@ -84,11 +84,11 @@ class World:
         self.store = pyoxigraph.Store(str(path)) if path else pyoxigraph.Store()
         self.store.extend(quads)
         self.source = (
-            DiskLauncher(path, self.quiet, lambda: self.store)
+            DiskStoreReaderProcessLauncher(path, self.quiet, lambda: self.store)
             if path
-            else ForkLauncher(self.quiet, lambda: self.store)
+            else ForkedReaderProcessLauncher(self.quiet, lambda: self.store)
         )
-        self.pool = ReaderPool(self.source, count, memory_bytes, idle_s, pending_quads)
+        self.pool = ReaderProcessPool(self.source, count, memory_bytes, idle_s, pending_quads)
 
     def write(self, inserted=(), deleted=(), created=(), dropped=()):
         """Apply a change to the store as the core thread does."""
@@ -99,14 +99,14 @@ class World:
     def write_delta(self, delta):
         with self.quiet:
             write_delta(self.store, delta)
-            self.pool.record_write(delta)
+            self.pool.add_delta_to_backlogs(delta)
 
     def answer(self, text, format_=None, check=wanted, **options):
         """Run a query in a reader process, and return the serialized results."""
         sink = File()
         self.pool.run_query(
             question(text, **options),
-            lambda form: format_ or (N_TRIPLES if form.is_graph else JSON),
+            lambda form: format_ or (N_TRIPLES if form.returns_triples else JSON_RESULTS_FORMAT),
             sink,
             check,
         )
@@ -114,11 +114,11 @@ class World:
 
     def values(self, text):
         """Run a query, and return its rows as sorted CSV lines."""
-        return sorted(self.answer(text, CSV).decode().split("\r\n")[1:-1])
+        return sorted(self.answer(text, CSV_RESULTS_FORMAT).decode().split("\r\n")[1:-1])
 
     def processes(self):
         """Return the IDs of the live reader processes."""
-        return {process.pid for process in self.pool._live_processes.copy()}
+        return {process.pid for process in self.pool._running_processes.copy()}
 
 
 DATA = [
@@ -171,7 +171,9 @@ class Answering:
 
     def _run(self):
         try:
-            self._world.pool.run_query(question("SELECT ?s ?o { ?s :p ?o }"), lambda _: CSV, self, wanted)
+            self._world.pool.run_query(
+                question("SELECT ?s ?o { ?s :p ?o }"), lambda _: CSV_RESULTS_FORMAT, self, wanted
+            )
         except Exception as error:  # noqa: BLE001 - checked by the test
             self.error = error
         self._done.set()

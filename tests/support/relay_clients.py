@@ -56,7 +56,7 @@ class RecordingConsumer:
     @property
     def relay(self) -> str:
         """URL of the relay that the consumer reads from, or last read from."""
-        return self._consumer._session._servers.relay_url or ""
+        return self._consumer._session._servers.current_relay_url or ""
 
     @property
     def ids(self) -> list[str]:

@@ -7,7 +7,7 @@ from functools import partial
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
-from triplewire.spu.analysis.remote import analyze_remote
+from triplewire.spu.analysis.remote import analyze_query_for_remote_store
 
 from .stores import remote
 
@@ -17,11 +17,16 @@ def remote_core(query, update, **settings):
     store = remote(query, update, **settings)
     sparql = SparqlConfig()
     apart = settings.get("endpoint_graphs_apart", False)
-    known = partial(analyze_remote, base_iri=sparql.base_iri, prefixes=sparql.prefixes, separate_graphs=apart)
+    known = partial(
+        analyze_query_for_remote_store,
+        base_iri=sparql.base_iri,
+        prefixes=sparql.prefixes,
+        separate_graphs=apart,
+    )
     subscriptions = SubscriptionRegistry(
         LimitsConfig(subscriptions_per_socket=10**6), analyze=known, has_exact_deltas=False
     )
-    store.set_affected_query_finder(subscriptions.find_affected_groups)
+    store.set_affected_query_finder(subscriptions.find_affected_query_groups)
     return store, Core(store, subscriptions)
 
 
@@ -37,9 +42,12 @@ def matches_pattern(pattern, quad):
 def covers_delta(candidates, delta):
     """Return whether the estimated candidates include every quad of a delta."""
     if not all(
-        any(matches_pattern(one, quad) for one in candidates.patterns)
+        any(matches_pattern(one, quad) for one in candidates.quad_patterns)
         for quad in delta.inserted | delta.deleted
     ):
         return False
-    named = {one.graph for one in candidates.patterns if one[:3] == (None, None, None)}
-    return None in named or delta.created_graphs | delta.dropped_graphs <= candidates.graphs | named
+    named = {one.graph for one in candidates.quad_patterns if one[:3] == (None, None, None)}
+    return (
+        None in named
+        or delta.created_graphs | delta.dropped_graphs <= candidates.created_or_dropped_graphs | named
+    )

@@ -42,7 +42,7 @@ class PublishingFlow:
 
     async def __aenter__(self) -> Self:
         await asyncio.gather(
-            *(self._overlay.nodes[name].prepare_publishing(self._stream) for name in self.sent)
+            *(self._overlay.nodes[name].wait_until_allowed_to_publish(self._stream) for name in self.sent)
         )
         self._tasks = [asyncio.create_task(self._publish(name)) for name in self.sent]
         return self
@@ -55,7 +55,7 @@ class PublishingFlow:
         while not self._stop_requested.is_set():
             events = items(1, name)
             sent += [item.event_id for item in events]
-            await node.publish(self._stream, events)
+            await node.publish_events(self._stream, events)
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._stop_requested.wait(), 1 / self._per_s)
 

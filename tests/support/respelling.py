@@ -53,7 +53,7 @@ def _atoms(text):
             token.kind == "number"
             and previous
             and previous.text in {"+", "-"}
-            and previous.end == token.start
+            and previous.end_offset == token.start_offset
         ):
             atoms[-1] = ("number", previous.text + token.text)
         else:

@@ -8,7 +8,7 @@ from typing import Self
 
 import httpx
 
-from triplewire.gates.relay.protocol.statuses import StatusLimits, TrackerInstructions
+from triplewire.gates.relay.protocol.statuses import TrackerInstructions, TrackerMessageLimits
 
 from .aws_delays import REGIONS, one_way_ms
 from .running_program import RunningProgram, start_program
@@ -71,9 +71,9 @@ class FakeNodes:
         """Send a node's status to the tracker, and apply the instructions in the response."""
         headers = {"Content-Type": "application/json"}
         node = self.nodes[name]
-        answer = self.http.put(f"/nodes/{name}", content=node.build_status().encode(), headers=headers)
+        answer = self.http.put(f"/nodes/{name}", content=node.build_status_report().encode(), headers=headers)
         assert answer.status_code == 200, answer.text
-        node.take(TrackerInstructions.parse(answer.content, StatusLimits()))
+        node.take(TrackerInstructions.parse(answer.content, TrackerMessageLimits()))
 
     def settle(self) -> None:
         """Exchange statuses until all nodes have confirmed their instructions, for at most five rounds."""

@@ -10,7 +10,7 @@ from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.model import Query, SubscribeRequest
-from triplewire.broker.wire.media import formats_for_query, negotiate
+from triplewire.broker.wire.media import formats_for_query, negotiate_response_format
 from triplewire.broker.wire.results import parse_results
 
 from .cores import ALL
@@ -22,7 +22,7 @@ MANY = Query(f"SELECT * {{ {' '.join(f'VALUES ?{name} {{ {DIGITS} }}' for name i
 
 def choose_first_format(form):
     """Choose the first result format for a query form."""
-    return negotiate(None, formats_for_query(form))
+    return negotiate_response_format(None, formats_for_query(form))
 
 
 class Inbox:
@@ -51,18 +51,18 @@ class SchedulerHarness:
         self.store = store or embedded(limits=limits)
         self.gate = threading.Event()
         self.gate.set()
-        apply, loop_thread = self.store.apply, threading.current_thread()
+        apply, loop_thread = self.store.apply_update, threading.current_thread()
 
         def held_up(*arguments):
             if threading.current_thread() is not loop_thread:  # blocking the loop thread would deadlock
                 self.gate.wait(30)
             return apply(*arguments)
 
-        self.store.apply = held_up
+        self.store.apply_update = held_up
         self.order = []
         core = Core(self.store, SubscriptionRegistry(limits))
-        handle = core.handle
-        core.handle = lambda request: (self.order.append(request), handle(request))[1]
+        handle = core.execute_request
+        core.execute_request = lambda request: (self.order.append(request), handle(request))[1]
         self.scheduler = Scheduler(core, self.store, SchedulerConfig(**config), limits)
 
     def submit(self, request):
@@ -79,7 +79,7 @@ class SchedulerHarness:
     async def whole(self, text):
         """Run a small query and return all its rows."""
         return parse_results(
-            (await self.scheduler.query(Query(PROLOGUE + text), choose_first_format)).complete_body
+            (await self.scheduler.query(Query(PROLOGUE + text), choose_first_format)).body_if_complete
         ).rows
 
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import httpx
 
-from triplewire.gates.relay.protocol.statuses import StreamStatus
+from triplewire.gates.relay.protocol.statuses import NodeStreamStatus
 
 from .running_tracker import RunningTracker
 from .secured import SecuredBroker
@@ -99,7 +99,7 @@ class SecuredOverlay:
     def put(self, node: str, client: str, *streams: str, is_publisher: bool = False) -> httpx.Response:
         """Send the status of a node that has joined `streams`, with the token of `client`."""
         stream_statuses = (
-            publisher_statuses(node, *streams) if is_publisher else dict.fromkeys(streams, StreamStatus())
+            publisher_statuses(node, *streams) if is_publisher else dict.fromkeys(streams, NodeStreamStatus())
         )
         headers = self.broker.headers(client) | {"Content-Type": "application/json"}
         body = make_node_status(node, streams=stream_statuses).encode()

@@ -110,8 +110,8 @@ class FailoverSubscription:
     def __init__(self, brokers, query):
         self.rows = Counter()
         settings = ClientSettings(timeout_s=30, ping_interval_s=1, ping_timeout_s=30, backoff_longest_s=1)
-        self.subscriber = Subscriber(",".join(broker.http for broker in brokers), settings=settings)
-        self.subscriber.subscribe(
+        self.subscriber_id = Subscriber(",".join(broker.http for broker in brokers), settings=settings)
+        self.subscriber_id.subscribe(
             PREFIX + query, on_first_results=self.add, on_added=self.add, on_removed=self.remove
         )
 
@@ -122,7 +122,7 @@ class FailoverSubscription:
         self.rows.subtract(map(values, rows))
 
     def close(self):
-        self.subscriber.close()
+        self.subscriber_id.close()
 
 
 def values(row):

@@ -6,7 +6,12 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.wire.items import Item
-from triplewire.gates.relay.protocol.signed_batches import BATCH_LIMITS, SignedBatch, read_batch, sign_batch
+from triplewire.gates.relay.protocol.signed_batches import (
+    DEFAULT_BATCH_LIMITS,
+    SignedBatch,
+    read_batch,
+    sign_batch,
+)
 
 CHAIN = bytes(range(8))
 KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
@@ -34,7 +39,7 @@ def make_chain_id(number: int) -> bytes:
     return number.to_bytes(8, "big")
 
 
-def read_whole_batch(data, limits=BATCH_LIMITS):
+def read_whole_batch(data, limits=DEFAULT_BATCH_LIMITS):
     """Read a batch that fills all of `data`, without checking its events or signature.
 
     Raises:

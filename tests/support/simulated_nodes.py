@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from triplewire.broker.config.overlay import TrackerConfig
-from triplewire.broker.rights import OPEN_ACCESS
-from triplewire.gates.relay.protocol.signed_batches import create_key_proof
+from triplewire.broker.rights import UNRESTRICTED_ACCESS
+from triplewire.gates.relay.protocol.signed_batches import create_key_possession_proof
 from triplewire.gates.relay.protocol.statuses import (
     NodeStatus,
-    StatusLimits,
-    StreamStatus,
+    NodeStreamStatus,
     TrackerInstructions,
+    TrackerMessageLimits,
 )
-from triplewire.gates.relay.protocol.tickets import TrackerKey, encode_base64url
+from triplewire.gates.relay.protocol.tickets import TrackerSigningKey, encode_base64url
 from triplewire.gates.relay.tracker.state import TrackerState
 
 if TYPE_CHECKING:
@@ -27,13 +27,13 @@ KEY = encode_base64url(_PRIVATE.public_key().public_bytes_raw())
 WALL_CLOCK_START = 1_800_000_000.0
 
 
-def publisher_statuses(node: str, *streams: str, **fields: Any) -> dict[str, StreamStatus]:
+def publisher_statuses(node: str, *streams: str, **fields: Any) -> dict[str, NodeStreamStatus]:
     """Return the stream statuses of a node that publishes in `streams`, all with the same key."""
     return {
-        stream: StreamStatus(
+        stream: NodeStreamStatus(
             publishes=True,
             key=KEY,
-            proof=encode_base64url(create_key_proof(stream, node, _PRIVATE)),
+            proof=encode_base64url(create_key_possession_proof(stream, node, _PRIVATE)),
             **fields,
         )
         for stream in streams
@@ -42,7 +42,7 @@ def publisher_statuses(node: str, *streams: str, **fields: Any) -> dict[str, Str
 
 def make_node_status(node: str, instance: str = "i", region: str = "", **fields: Any) -> NodeStatus:
     """Return a valid node status, with defaults for all fields that are not given."""
-    streams = fields.pop("streams", {"S": StreamStatus()})
+    streams = fields.pop("streams", {"S": NodeStreamStatus()})
     return NodeStatus(
         node=node,
         instance=instance,
@@ -66,10 +66,10 @@ class SimulatedNode:
     taken: dict[str, tuple[str, int]] = field(default_factory=dict)
     rtt_ms: Callable[[str, str], float] = lambda _, __: 1.0
     reaches: Callable[[str, str], bool] = lambda _, __: True
-    apply_instructions: int = 0
+    apply_stream_instructions: int = 0
     more: dict[str, Any] = field(default_factory=dict)
 
-    def build_status(self) -> NodeStatus:
+    def build_status_report(self) -> NodeStatus:
         """Build the node's current status."""
         streams = {}
         for stream, peers in self.links.items():
@@ -78,18 +78,20 @@ class SimulatedNode:
                 peer: self.rtt_ms(self.name, peer) if self.reaches(self.name, peer) else None
                 for peer in sorted(peers)
             }
-            streams[stream] = StreamStatus(epoch, counter, rtt_by_peer, **self.more)
+            streams[stream] = NodeStreamStatus(epoch, counter, rtt_by_peer, **self.more)
         return make_node_status(self.name, self.instance, self.region, streams=streams)
 
     def take(self, instructions: TrackerInstructions) -> None:
         """Apply instructions, after a round trip through their JSON encoding."""
-        parsed = TrackerInstructions.parse(instructions.encode(), StatusLimits())
+        parsed = TrackerInstructions.parse(instructions.encode(), TrackerMessageLimits())
         for stream, stream_instructions in parsed.streams.items():
             epoch, counter = self.taken.get(stream, ("", 0))
             if stream_instructions.refused:
                 self.links.pop(stream, None)
             elif epoch != parsed.epoch or stream_instructions.counter >= counter:
-                self.apply_instructions += epoch != parsed.epoch or stream_instructions.counter > counter
+                self.apply_stream_instructions += (
+                    epoch != parsed.epoch or stream_instructions.counter > counter
+                )
                 self.links[stream] = {neighbour.node for neighbour in stream_instructions.neighbours}
                 self.taken[stream] = (parsed.epoch, stream_instructions.counter)
 
@@ -108,7 +110,7 @@ class TrackerSimulation:
         self.config = replace(TrackerConfig(collect_s=0.0, improve_s=0.0), **settings)
         self.now = 1000.0
         self.nodes: dict[str, SimulatedNode] = {}
-        self.key = TrackerKey.load_or_create(None, lambda: WALL_CLOCK_START + self.now)
+        self.key = TrackerSigningKey.load_or_create(None, lambda: WALL_CLOCK_START + self.now)
         self.judge = judge
         self.degree = degree
         self.tracking = self.started(seed)
@@ -136,7 +138,7 @@ class TrackerSimulation:
     def speak(self, name: str) -> None:
         """Send a node's status, and apply the reply."""
         node = self.nodes[name]
-        node.take(self.tracking.handle_status(node.build_status(), OPEN_ACCESS, self.now))
+        node.take(self.tracking.handle_node_status(node.build_status_report(), UNRESTRICTED_ACCESS, self.now))
 
     def die(self, name: str) -> None:
         """Remove a node without telling the tracker."""
@@ -145,10 +147,12 @@ class TrackerSimulation:
     def step(self, seconds: float = 0.05) -> list[str]:
         """Advance the clock, push the instructions that are due, and return the notified nodes."""
         self.now += seconds
-        self.tracking.tick(self.now)
-        notified = [name for name in self.tracking.pop_due_nodes(self.now) if name in self.nodes]
+        self.tracking.run_periodic_work(self.now)
+        notified = [
+            name for name in self.tracking.pop_nodes_due_for_instructions(self.now) if name in self.nodes
+        ]
         for name in notified:
-            instructions = self.tracking.get_instructions(name)
+            instructions = self.tracking.get_instructions_for_node(name)
             if instructions is not None:
                 self.nodes[name].take(instructions)
         return notified
@@ -167,7 +171,7 @@ class TrackerSimulation:
         """Advance the clock until no notifications are pending."""
         for _ in range(100):
             self.step()
-            if not self.tracking.has_pending_notifications:
+            if not self.tracking.has_unsent_instructions:
                 return
         raise AssertionError("the tracker never runs out of notifications")
 

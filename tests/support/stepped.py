@@ -101,7 +101,7 @@ class BatchRecorder:
     def _hear(self, batch):
         self.batches.append(batch)
         for entry in batch.entries:
-            self.times[entry.number] = self._loop.time()
+            self.times[entry.event_number] = self._loop.time()
 
     def _close(self):
         self.closed += 1
@@ -121,18 +121,19 @@ def stream_of(loop, *, history=None, source_id="stream-1", silence_s=0.0, **sett
     if history is None:
         history = StreamHistory("events", config, loop.wall)
     stream = Stream(config, history, loop, source_id=source_id, heartbeat_after_s=silence_s)
-    stream.timer = loop.time
+    stream.perf_counter_clock = loop.time
     return stream
 
 
 def join(feed, last_seen, limit):
     """Return the backlog for a new consumer of batches, and the entry number after which it continues."""
     position = max(
-        feed.last_sent_number, (last_seen is not None and feed.history.find_last_seen_number(last_seen)) or 0
+        feed.last_sent_event_number,
+        (last_seen is not None and feed.history.find_last_seen_event_number(last_seen)) or 0,
     )
-    return feed.history.replay(last_seen, limit, up_to=feed.last_sent_number), position
+    return feed.history.select_events_to_replay(last_seen, limit, up_to=feed.last_sent_event_number), position
 
 
 def join_now(feed, last_seen, limit):
     """Return the backlog, including the open window, and the position for a consumer that uses `add_event_listener`."""
-    return feed.history.replay(last_seen, limit), feed.history.last_number
+    return feed.history.select_events_to_replay(last_seen, limit), feed.history.last_event_number

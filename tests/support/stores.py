@@ -8,7 +8,7 @@ from triplewire.broker.config import JournalConfig, LimitsConfig, SchedulerConfi
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.model import Query, Update
 from triplewire.broker.remote_store.store import EndpointStore
-from triplewire.broker.server.app import open_readers
+from triplewire.broker.server.app import open_query_process_pool
 from triplewire.broker.store.embedded import EmbeddedStore
 
 EX = "http://example.org/"
@@ -20,7 +20,7 @@ def embedded(*, data="", engine="memory", limits=None, journal=None, isolation="
     """Create an embedded store with the given settings."""
     limits = limits or LimitsConfig()
     dataset = open_dataset(StoreConfig(data=data, engine=engine), journal or JournalConfig())
-    readers = open_readers(dataset, SchedulerConfig(reader_isolation=isolation), limits)
+    readers = open_query_process_pool(dataset, SchedulerConfig(reader_isolation=isolation), limits)
     return EmbeddedStore(dataset, SparqlConfig(**sparql), limits, readers)
 
 
@@ -32,7 +32,7 @@ def remote(query, update, **settings):
 
 def fill(store):
     """Replace a store's contents with the three sample graphs."""
-    store.apply(Update(f"{PROLOGUE} DROP ALL ; INSERT DATA {{ {DATA} }}"))
+    store.apply_update(Update(f"{PROLOGUE} DROP ALL ; INSERT DATA {{ {DATA} }}"))
     return store
 
 
@@ -45,7 +45,7 @@ def ask(store, text, **graphs):
 class MemoryResultSink(BytesIO):
     """In-memory sink for query results that never cancels the query."""
 
-    def check(self):
+    def raise_if_canceled(self):
         """Allow the query to continue."""
 
     form = None
@@ -58,5 +58,5 @@ class MemoryResultSink(BytesIO):
 def serialize_query_results(store, text, format_):
     """Run a query, and return its results in the given format."""
     sink = MemoryResultSink()
-    store.write_results(Query(PROLOGUE + text), lambda _: format_, sink)
+    store.write_query_results(Query(PROLOGUE + text), lambda _: format_, sink)
     return sink

@@ -11,12 +11,12 @@ from typing import Any, Self
 from websockets.asyncio.client import connect as connect_async
 from websockets.sync.client import connect
 
-from triplewire.clients.protocol.loop_thread import LoopThread
+from triplewire.clients.protocol.loop_thread import EventLoopThread
 
 FENCE = "sepa://subscription/there-is-none"
 
 
-_LOOP = LoopThread()
+_LOOP = EventLoopThread()
 
 
 class TlsWebSocket:

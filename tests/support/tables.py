@@ -13,13 +13,13 @@ from triplewire.clients.historic.plan import (
     ConstantTerm,
     MappingPlan,
     MappingSource,
-    QuadRule,
-    Reference,
+    QuadMappingRule,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TermType,
 )
-from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.sources.sources import open_source_table
 
 
 class SourceRow(NamedTuple):
@@ -34,8 +34,8 @@ class SourceRow(NamedTuple):
 
 def read_source_rows(spark, path, format_, **more):
     """Read all rows of a source except headers, ordered by file and line."""
-    table = open_table(spark, MappingSource("s", str(path), format_, **more))
-    frame = add_line_numbers(table.frame, table).withColumn(
+    table = open_source_table(spark, MappingSource("s", str(path), format_, **more))
+    frame = add_line_numbers(table.dataframe, table).withColumn(
         "cells", F.to_json("row", {"ignoreNullFields": "false"})
     )
     rows = [
@@ -51,18 +51,24 @@ def read_source_rows(spark, path, format_, **more):
     return sorted(rows, key=lambda row: (row.file, row.line))
 
 
-BY_NUMBER = ("http://e/", Reference("n"))
+BY_NUMBER = ("http://e/", SourceFieldReference("n"))
 
 
 def literals(*names, subject=BY_NUMBER, source="s"):
     """Build one rule per column or path that emits the value as a naturally typed literal of `urn:NAME`."""
     made = TermMap(StringTemplate(subject), TermType.IRI)
     return tuple(
-        QuadRule(
+        QuadMappingRule(
             source,
             made,
-            TermMap(ConstantTerm(f"urn:{name.name if isinstance(name, Reference) else name}"), TermType.IRI),
-            TermMap(name if isinstance(name, Reference) else Reference(name), TermType.LITERAL),
+            TermMap(
+                ConstantTerm(f"urn:{name.name if isinstance(name, SourceFieldReference) else name}"),
+                TermType.IRI,
+            ),
+            TermMap(
+                name if isinstance(name, SourceFieldReference) else SourceFieldReference(name),
+                TermType.LITERAL,
+            ),
         )
         for name in names
     )

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from triplewire.broker.journal.inspection import SegmentReport, SnapshotReport
+from triplewire.broker.journal.inspection import SegmentVerificationReport, SnapshotVerificationReport
 from triplewire.broker.journal.point_in_time import PointInTime
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.clients.commands.help import format_examples
@@ -32,32 +32,36 @@ def verify(directory: Path) -> int:
     """Check all snapshots and segments for damage, and list them. The exit code is 1 if one is damaged."""
     from triplewire.broker.journal import inspection  # noqa: PLC0415 - so that other commands load no engine
 
-    report = inspection.verify(directory)
-    for snapshot in report.snapshots:
+    report = inspection.verify_data_directory(directory)
+    for snapshot in report.snapshot_reports:
         print(_format_snapshot_report(snapshot))
-    for segment in report.segments:
+    for segment in report.segment_reports:
         print(_format_segment_report(segment))
     if not report.problems:
-        print(f"whole: {len(report.snapshots)} snapshots, {len(report.segments)} segments")
+        print(f"whole: {len(report.snapshot_reports)} snapshots, {len(report.segment_reports)} segments")
     return 1 if report.problems else 0
 
 
-def _format_snapshot_report(report: SnapshotReport) -> str:
+def _format_snapshot_report(report: SnapshotVerificationReport) -> str:
     if report.problem:
-        return f"snapshot {report.sequence}: {report.problem}"
-    return f"snapshot {report.sequence}: {report.quads} quads, {report.size} bytes"
+        return f"snapshot {report.sequence_number}: {report.problem}"
+    return f"snapshot {report.sequence_number}: {report.quad_count} quads, {report.size_bytes} bytes"
 
 
-def _format_segment_report(report: SegmentReport) -> str:
-    torn = f", and {report.torn_bytes} of an incomplete record" if report.torn_bytes else ""
+def _format_segment_report(report: SegmentVerificationReport) -> str:
+    torn = (
+        f", and {report.incomplete_tail_bytes} of an incomplete record"
+        if report.incomplete_tail_bytes
+        else ""
+    )
     if report.problem:
         return f"segment {report.path.name}: {report.problem}"
     records = (
-        f"records {report.first_sequence} to {report.last_sequence}"
-        if report.last_sequence >= report.first_sequence
+        f"records {report.first_sequence_number} to {report.last_sequence_number}"
+        if report.last_sequence_number >= report.first_sequence_number
         else "no record"
     )
-    return f"segment {report.path.name}: {records}, {report.size} bytes{torn}"
+    return f"segment {report.path.name}: {records}, {report.size_bytes} bytes{torn}"
 
 
 @journal.command(
@@ -72,8 +76,10 @@ def dump(directory: Path, after: int, up_to: int | None, format_: str) -> None:
     """Print the changes in order: deleted quads with - and inserted quads with +, or one JSON object per record."""
     from triplewire.broker.journal import inspection  # noqa: PLC0415
 
-    for record in inspection.dump(directory, after, up_to):
-        sys.stdout.write(_format_as_text(record) if format_ == "text" else _format_as_json(record))
+    for record in inspection.iter_journal_records(directory, after, up_to):
+        sys.stdout.write(
+            _format_record_as_text(record) if format_ == "text" else _format_record_as_json(record)
+        )
 
 
 def _format_record_time(record: JournalRecord) -> str:
@@ -81,24 +87,24 @@ def _format_record_time(record: JournalRecord) -> str:
     return timestamp.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def _format_as_text(record: JournalRecord) -> str:
+def _format_record_as_text(record: JournalRecord) -> str:
     author = f" by {record.client}" if record.client else ""
-    parts = [f"# {record.sequence} {_format_record_time(record)}{author}\n"]
+    parts = [f"# {record.sequence_number} {_format_record_time(record)}{author}\n"]
     parts += [f"- GRAPH {graph}\n" for graph in record.dropped_graphs]
-    parts += [f"- {line}\n" for line in record.deleted.decode().splitlines()]
-    parts += [f"+ {line}\n" for line in record.inserted.decode().splitlines()]
-    parts += [f"+ GRAPH {graph.value}\n" for graph in record.delta().created_graphs]
+    parts += [f"- {line}\n" for line in record.deleted_nquads.decode().splitlines()]
+    parts += [f"+ {line}\n" for line in record.inserted_nquads.decode().splitlines()]
+    parts += [f"+ GRAPH {graph.value}\n" for graph in record.to_quad_delta().created_graphs]
     return "".join(parts)
 
 
-def _format_as_json(record: JournalRecord) -> str:
+def _format_record_as_json(record: JournalRecord) -> str:
     document = {
-        "sequence": record.sequence,
+        "sequence": record.sequence_number,
         "time": _format_record_time(record),
         "client": record.client,
-        "added": record.inserted.decode().splitlines(),
-        "removed": record.deleted.decode().splitlines(),
-        "createdGraphs": sorted(graph.value for graph in record.delta().created_graphs),
+        "added": record.inserted_nquads.decode().splitlines(),
+        "removed": record.deleted_nquads.decode().splitlines(),
+        "createdGraphs": sorted(graph.value for graph in record.to_quad_delta().created_graphs),
         "droppedGraphs": list(record.dropped_graphs),
     }
     return json.dumps(document, ensure_ascii=False) + "\n"
@@ -120,10 +126,10 @@ def restore(directory: Path, out: Path, at: str | None) -> None:
     from triplewire.broker.journal import backup  # noqa: PLC0415
 
     result = backup.restore(directory, out, None if at is None else _parse_time_or_sequence(at))
-    print(f"{out}: {result.quads} quads, as after record {result.sequence}", file=sys.stderr)
-    if result.clock_warning:
+    print(f"{out}: {result.quad_count} quads, as after record {result.last_sequence_number}", file=sys.stderr)
+    if result.clock_anomaly_warning:
         print(
-            f"that may not be what you mean: {result.clock_warning}.  `triplewire journal dump` shows the times of all records;"
+            f"that may not be what you mean: {result.clock_anomaly_warning}.  `triplewire journal dump` shows the times of all records;"
             " --at takes a record's number, too",
             file=sys.stderr,
         )
@@ -152,4 +158,4 @@ def backup(directory: Path, out: Path) -> None:
     from triplewire.broker.journal.backup import back_up  # noqa: PLC0415
 
     result = back_up(directory, out)
-    print(f"{out}: up to record {result.sequence}, {result.size} bytes", file=sys.stderr)
+    print(f"{out}: up to record {result.last_sequence_number}, {result.size_bytes} bytes", file=sys.stderr)

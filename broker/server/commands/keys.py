@@ -21,11 +21,11 @@ from triplewire.clients.commands.help import format_examples
 
 _CA_VALIDITY_DAYS = 3650
 # Apple's clients reject certificates that are valid for longer.
-_SERVER_VALIDITY_DAYS = 825
-_BACKDATING = timedelta(hours=1)  # For clients whose clock is slow.
+_SERVER_CERTIFICATE_VALIDITY_DAYS = 825
+_CERTIFICATE_BACKDATING = timedelta(hours=1)  # For clients whose clock is slow.
 _LOCAL_HOST_NAMES = ("localhost", "127.0.0.1", "::1")
 _MAX_COMMON_NAME_CHARS = 64  # RFC 5280, A.1
-_FILE_NAMES = ("ca.pem", "ca.key", "server.pem", "server.key")
+_GENERATED_PEM_FILE_NAMES = ("ca.pem", "ca.key", "server.pem", "server.key")
 
 
 @click.group()
@@ -47,36 +47,36 @@ def keys() -> None:
 )
 def init(directory: Path, hosts: tuple[str, ...]) -> None:
     """Create a certificate authority and a certificate for this host. No file is overwritten."""
-    existing = [name for name in _FILE_NAMES if os.path.lexists(directory / name)]
+    existing = [name for name in _GENERATED_PEM_FILE_NAMES if os.path.lexists(directory / name)]
     if existing:
         raise click.ClickException(f"{directory} has {', '.join(existing)} already; nothing was changed")
-    names = list(dict.fromkeys([*_LOCAL_HOST_NAMES, *_usable_host_names(), *hosts]))
-    contents = _generate_files(names)
+    names = list(dict.fromkeys([*_LOCAL_HOST_NAMES, *_get_host_names_for_certificate(), *hosts]))
+    contents = _generate_pem_file_contents(names)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for name, content in contents.items():
         _create_file(directory / name, content, private=name.endswith(".key"))
-    print(_format_instructions(directory.resolve(), names))
+    print(_format_tls_setup_instructions(directory.resolve(), names))
 
 
-def _usable_host_names() -> list[str]:
+def _get_host_names_for_certificate() -> list[str]:
     """Return this host's name in a list, or an empty list if a certificate cannot contain that name."""
     name = socket.gethostname()
     try:
-        _to_alternative_name(name)
+        _to_subject_alternative_name(name)
     except click.BadParameter:
         return []
     return [name]
 
 
 @dataclass(frozen=True, slots=True)
-class _CertifiedKey:
+class _KeyWithCertificate:
     """A private key and its certificate."""
 
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey
 
 
-def _generate_files(names: list[str]) -> dict[str, bytes]:
+def _generate_pem_file_contents(names: list[str]) -> dict[str, bytes]:
     """Generate a certificate authority and a server certificate, and return the content of each file by name."""
     authority = _create_certificate_authority()
     server = _create_server_certificate(authority, names)
@@ -85,7 +85,7 @@ def _generate_files(names: list[str]) -> dict[str, bytes]:
     return {"ca.pem": ca, "ca.key": ca_key, "server.pem": certificate + ca, "server.key": key}
 
 
-def _create_certificate_authority() -> _CertifiedKey:
+def _create_certificate_authority() -> _KeyWithCertificate:
     key = ec.generate_private_key(ec.SECP256R1())
     # A random number in the name keeps clients from confusing this authority with an earlier one.
     name = _to_x509_name(f"Triplewire {x509.random_serial_number():x}")
@@ -108,26 +108,27 @@ def _create_certificate_authority() -> _CertifiedKey:
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
-    return _CertifiedKey(certificate, key)
+    return _KeyWithCertificate(certificate, key)
 
 
-def _create_server_certificate(authority: _CertifiedKey, names: list[str]) -> _CertifiedKey:
+def _create_server_certificate(authority: _KeyWithCertificate, names: list[str]) -> _KeyWithCertificate:
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
     certificate = (
         _certificate_builder(
-            _to_x509_name(names[0]), authority.certificate.subject, key, _SERVER_VALIDITY_DAYS
+            _to_x509_name(names[0]), authority.certificate.subject, key, _SERVER_CERTIFICATE_VALIDITY_DAYS
         )
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(
-            x509.SubjectAlternativeName([_to_alternative_name(name) for name in names]), critical=False
+            x509.SubjectAlternativeName([_to_subject_alternative_name(name) for name in names]),
+            critical=False,
         )
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         .add_extension(issuer, critical=False)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(authority.key, hashes.SHA256())
     )
-    return _CertifiedKey(certificate, key)
+    return _KeyWithCertificate(certificate, key)
 
 
 def _certificate_builder(
@@ -140,8 +141,8 @@ def _certificate_builder(
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _BACKDATING)
-        .not_valid_after(now - _BACKDATING + timedelta(days=days))
+        .not_valid_before(now - _CERTIFICATE_BACKDATING)
+        .not_valid_after(now - _CERTIFICATE_BACKDATING + timedelta(days=days))
     )
 
 
@@ -149,7 +150,7 @@ def _to_x509_name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text[:_MAX_COMMON_NAME_CHARS])])
 
 
-def _to_alternative_name(name: str) -> x509.GeneralName:
+def _to_subject_alternative_name(name: str) -> x509.GeneralName:
     """Convert a host name or IP address to a subject alternative name. Non-ASCII names are encoded with IDNA.
 
     Raises:
@@ -174,7 +175,7 @@ def _validate_dns_name(name: str) -> str:
     return name
 
 
-def _encode_pem(pair: _CertifiedKey) -> tuple[bytes, bytes]:
+def _encode_pem(pair: _KeyWithCertificate) -> tuple[bytes, bytes]:
     certificate = pair.certificate.public_bytes(Encoding.PEM)
     return certificate, pair.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
@@ -187,10 +188,10 @@ def _create_file(path: Path, content: bytes, *, private: bool) -> None:
         file.write(content)
 
 
-def _format_instructions(directory: Path, names: list[str]) -> str:
+def _format_tls_setup_instructions(directory: Path, names: list[str]) -> str:
     ca = directory / "ca.pem"
     return f"""\
-# A certificate for {", ".join(names)}; it is valid for {_SERVER_VALIDITY_DAYS} days.
+# A certificate for {", ".join(names)}; it is valid for {_SERVER_CERTIFICATE_VALIDITY_DAYS} days.
 # Add to broker.toml:
 [tls]
 certificate = {json.dumps(str(directory / "server.pem"))}

@@ -10,21 +10,21 @@ from typing import Any, TypeVar
 
 import click
 
-from triplewire.clients.commands.common import apply_options
+from triplewire.clients.commands.common import apply_click_options
 from triplewire.clients.commands.help import format_examples
 from triplewire.clients.commands.streams.common import (
     StreamAccessOptions,
-    stream_options,
+    stream_access_options,
     validate_stream_url,
 )
 
-from .serve import build_overrides, config_option, explain_ports_in_use, set_option
+from .serve import build_config_overrides, config_option, config_override_option, explain_ports_in_use
 
 C = TypeVar("C", bound="Callable[..., object]")
 
 
 @dataclass(frozen=True, slots=True)
-class OverlayOptions:
+class RelayCommandOptions:
     """The command-line options that configure a relay's part in an overlay."""
 
     trackers: tuple[str, ...] = ()
@@ -41,9 +41,9 @@ class OverlayOptions:
     settings: tuple[str, ...] = ()
 
     def __bool__(self) -> bool:
-        return self != OverlayOptions()
+        return self != RelayCommandOptions()
 
-    def to_overrides(self, access: StreamAccessOptions) -> list[str]:
+    def to_config_overrides(self, access: StreamAccessOptions) -> list[str]:
         """Convert the options to `section.key=value` settings. `access` has the relay's credentials for the trackers.
 
         Raises:
@@ -62,10 +62,10 @@ class OverlayOptions:
             "relay.streams_at": self.streams_at,
             "relay.links_at": self.links_at,
             "security.enabled": "true" if self.secure else None,
-            **_identity_settings(access),
+            **_build_relay_login_settings(access),
             **{f"streams.{stream}.overlay": "true" for stream in self.streams},
         }
-        return build_overrides(values, self.settings)
+        return build_config_overrides(values, self.settings)
 
 
 def overlay_options(command: C) -> C:
@@ -73,10 +73,10 @@ def overlay_options(command: C) -> C:
 
     @functools.wraps(command)
     def with_overlay(*args: Any, **given: Any) -> object:
-        overlay = OverlayOptions(**{name: given.pop(name) for name in OverlayOptions.__slots__})
+        overlay = RelayCommandOptions(**{name: given.pop(name) for name in RelayCommandOptions.__slots__})
         return command(*args, overlay=overlay, **given)
 
-    options: C = apply_options(_OVERLAY_OPTIONS, with_overlay)
+    options: C = apply_click_options(_OVERLAY_OPTIONS, with_overlay)
     return options
 
 
@@ -108,12 +108,12 @@ _OVERLAY_OPTIONS = (
     ),
     click.option("--secure", is_flag=True, help="Require a token of consumers and publishers."),
     config_option,
-    set_option,
+    config_override_option,
 )
 
 
 @click.command(epilog=format_examples("triplewire relay --tracker http://localhost:8003 --stream news"))
-@stream_options
+@stream_access_options
 @click.option(
     "--state",
     type=click.Path(dir_okay=False, writable=True),
@@ -128,7 +128,7 @@ def relay(
     *,
     access: StreamAccessOptions,
     state: str | None,
-    overlay: OverlayOptions,
+    overlay: RelayCommandOptions,
 ) -> None:
     """Run a relay, until Ctrl-C or SIGTERM: a server that shares streams with other relays and brokers.
 
@@ -149,12 +149,12 @@ def relay(
         run_mirror(from_url, to_url, access, state)
 
 
-def _run_relay(overlay: OverlayOptions, access: StreamAccessOptions) -> None:
+def _run_relay(overlay: RelayCommandOptions, access: StreamAccessOptions) -> None:
     """Load the settings and run the relay until it is stopped."""
     from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
     from triplewire.broker.server.relay import run  # noqa: PLC0415 - the help loads no server
 
-    settings = config.load(path=overlay.config_path, overrides=overlay.to_overrides(access))
+    settings = config.load(path=overlay.config_path, overrides=overlay.to_config_overrides(access))
     ports = {
         "--stream-port": (settings.stream.host, settings.stream.port),
         "--link-port": (settings.relay.host, settings.relay.port),
@@ -163,14 +163,14 @@ def _run_relay(overlay: OverlayOptions, access: StreamAccessOptions) -> None:
         run(settings)
 
 
-def _identity_settings(access: StreamAccessOptions) -> dict[str, str | None]:
-    options = access.access
+def _build_relay_login_settings(access: StreamAccessOptions) -> dict[str, str | None]:
+    options = access.credential_and_tls_options
     if options.token is not None or options.insecure:
         raise click.UsageError(
             "--token and --insecure are for FROM_URL and TO_URL; trackers know an --identity"
         )
     return {
-        "relay.identity": options.identity,
-        "relay.login": access.broker_url if options.identity else None,
+        "relay.identity": options.client_id,
+        "relay.login": access.broker_url if options.client_id else None,
         "relay.ca": options.ca_file,
     }

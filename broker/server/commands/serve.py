@@ -18,7 +18,7 @@ config_option = click.option(
     type=click.Path(path_type=Path),
     help="A settings file (TOML): see `triplewire config`.",
 )
-set_option = click.option(
+config_override_option = click.option(
     "--set",
     "settings",
     metavar="SECTION.KEY=VALUE",
@@ -60,7 +60,7 @@ set_option = click.option(
 @click.option(
     "--repair", is_flag=True, help="Set the damaged part of the journal aside, and start without it."
 )
-@set_option
+@config_override_option
 def serve(  # noqa: PLR0913 - one for each option
     config_path: Path | None,
     data: str | None,
@@ -103,7 +103,7 @@ def serve(  # noqa: PLR0913 - one for each option
 
     loaded = config.load(
         path=config_path,
-        overrides=build_overrides(option_values, settings),
+        overrides=build_config_overrides(option_values, settings),
         engine_jpar=engine_jpar,
         endpoint_jpar=endpoint_jpar,
     )
@@ -126,7 +126,7 @@ def serve(  # noqa: PLR0913 - one for each option
 @click.option("--port", type=int, metavar="PORT", help="Port; 0 takes any free one.  [8003]")
 @click.option("--data", metavar="DIR", help="Keep the signing key in this directory.")
 @click.option("--secure", is_flag=True, help="Require a token of relays and consumers.")
-@set_option
+@config_override_option
 def tracker(  # noqa: PLR0913 - one for each option
     config_path: Path | None,
     host: str | None,
@@ -150,12 +150,12 @@ def tracker(  # noqa: PLR0913 - one for each option
     from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
     from triplewire.broker.server.tracker import run  # noqa: PLC0415 - the help loads no server
 
-    loaded = config.load(path=config_path, overrides=build_overrides(option_values, settings))
+    loaded = config.load(path=config_path, overrides=build_config_overrides(option_values, settings))
     with explain_ports_in_use({"--port": (loaded.tracker.host, loaded.tracker.port)}):
         run(loaded)
 
 
-def build_overrides(option_values: Mapping[str, object], settings: tuple[str, ...]) -> list[str]:
+def build_config_overrides(option_values: Mapping[str, object], settings: tuple[str, ...]) -> list[str]:
     """Return `section.key=value` strings for the options that were given, followed by those of --set, which win."""
     return [*(f"{path}={value}" for path, value in option_values.items() if value is not None), *settings]
 

@@ -15,7 +15,7 @@ from typing import Any
 import click
 
 from triplewire.broker.config.connectors import SASL_MECHANISMS
-from triplewire.clients.commands.common import AccessOptions, access_options, url_option
+from triplewire.clients.commands.common import CredentialAndTlsOptions, credential_and_tls_options, url_option
 from triplewire.clients.commands.help import format_examples
 from triplewire.clients.historic.part_files import is_local_path
 
@@ -23,10 +23,10 @@ from .archive_rows import OUTPUT_FORMATS, write_rows
 from .options import (
     DurationParam,
     LoadDestination,
-    PacingOptions,
+    LoadPacingOptions,
     SparkOptions,
     TimeParam,
-    pace_options,
+    load_pacing_options,
     spark_options,
 )
 
@@ -44,7 +44,7 @@ _archive_option = click.option(
     epilog=format_examples("triplewire history archive --data data --out archive --once"),
 )
 @url_option
-@access_options
+@credential_and_tls_options
 @click.option(
     "--data",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
@@ -93,7 +93,7 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
     every: timedelta,
     compact: bool,
     batch_bytes: int,
-    access: AccessOptions,
+    access: CredentialAndTlsOptions,
     spark: SparkOptions,
 ) -> None:
     """Archive a broker's journal as Parquet files, each change exactly once, until interrupted.
@@ -105,24 +105,26 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
     session = spark.start_session()
     from triplewire.clients.historic.archive import archiving  # noqa: PLC0415 - it needs Spark
     from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.journal.options import JournalOptions  # noqa: PLC0415 - slow to import
+    from triplewire.clients.historic.journal.options import JournalSourceOptions  # noqa: PLC0415 - slow to import
 
     if data is not None:
-        options = JournalOptions(data=str(data.resolve()))
+        options = JournalSourceOptions(data=str(data.resolve()))
     elif kafka is not None:
         topic = kafka if "://" in kafka else f"kafka://{kafka}"
-        options = JournalOptions(url=topic, secret=secret or "", sasl=sasl or "", ca=access.ca_file or "")
+        options = JournalSourceOptions(
+            url=topic, secret=secret or "", sasl=sasl or "", ca=access.ca_file or ""
+        )
     else:
-        options = JournalOptions(
+        options = JournalSourceOptions(
             url=url,
             token=access.token or "",
-            identity=(access.identity or "") if access.token is None else "",
+            identity=(access.client_id or "") if access.token is None else "",
             ca=access.ca_file or "",
             insecure=access.insecure,
         )
     settings = archiving.ArchiveSettings(None if once else every.total_seconds(), compact, batch_bytes)
     with _stop_event_on_signal() as stopped:
-        archiving.Archiver(Archive(session, _resolve_if_local(out)), options, settings).run(stopped)
+        archiving.JournalArchiver(Archive(session, _resolve_if_local(out)), options, settings).run(stopped)
 
 
 @contextmanager
@@ -189,10 +191,14 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
         raise click.UsageError("--from is not before --to")
     session = spark.start_session()
     from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.archive.slices import ArchiveSlice, query_archive  # noqa: PLC0415 - it needs Spark
+    from triplewire.clients.historic.archive.slices import ArchiveQueryFilter, query_archive  # noqa: PLC0415 - it needs Spark
 
     try:
-        results = query_archive(Archive(session, _resolve_if_local(path)), ArchiveSlice(**selection), every)  # type: ignore[arg-type]  # click checked
+        results = query_archive(
+            Archive(session, _resolve_if_local(path)),
+            ArchiveQueryFilter(**selection),
+            every,  # type: ignore[arg-type]  # click checked
+        )
     except ValueError as error:
         raise click.UsageError(str(error)) from error
     write_rows(results.rows, results.columns, format_, sys.stdout)
@@ -203,8 +209,8 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
     epilog=format_examples("triplewire history rollup --archive archive --from 2026-05-01 --every day"),
 )
 @url_option
-@access_options
-@pace_options
+@credential_and_tls_options
+@load_pacing_options
 @_archive_option
 @click.option("--sensor", metavar="IRI", help="Select one sensor.")
 @click.option("--property", metavar="IRI", help="Select one property.")
@@ -240,8 +246,8 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
 @spark_options
 def rollup(  # noqa: PLR0913, PLR0917 - one for each option
     url: str,
-    access: AccessOptions,
-    pace: PacingOptions,
+    access: CredentialAndTlsOptions,
+    pace: LoadPacingOptions,
     path: str,
     every: str,
     statistics: tuple[str, ...],
@@ -261,15 +267,15 @@ def rollup(  # noqa: PLR0913, PLR0917 - one for each option
     from triplewire.clients.historic.archive.archive import Archive, translate_spark_errors  # noqa: PLC0415 - it needs Spark
 
     source_archive = Archive(session, _resolve_if_local(path))
-    settings = rollups.RollupSettings(every, "", base, statistics or rollups.STATISTICS)  # type: ignore[arg-type]  # click has checked both
+    settings = rollups.RollupSettings(every, "", base, statistics or rollups.ALL_STATISTIC_NAMES)  # type: ignore[arg-type]  # click has checked both
     try:
         with translate_spark_errors():
             if graph is not None:
                 slices.format_iri_term(graph)
             result = rollups.compute_rollups(
-                source_archive, slices.ArchiveSlice(**selection), settings, grace
+                source_archive, slices.ArchiveQueryFilter(**selection), settings, grace
             )
-            manifest = result.write(
+            manifest = result.write_part_files(
                 _resolve_if_local(out) if out is not None else source_archive.files.path_of("rollups")
             )
     except ValueError as error:
@@ -280,7 +286,9 @@ def rollup(  # noqa: PLR0913, PLR0917 - one for each option
         destination = LoadDestination(url, None, None, graph, access)
         # Delete outdated results before loading, so that a rollup briefly has no result rather than two.
         with destination.create_client() as client, translate_spark_errors():
-            rollups.delete_outdated_results(client, result.iter_results(), graph)
+            rollups.delete_outdated_rollup_values(client, result.iter_observation_values(), graph)
         # Ignore the saved progress, because the broker may have lost earlier data. Sending it again is harmless.
-        destination.load(source_archive.files.path_of("rollups"), replace(pace, restart=True), spark)
+        destination.load_part_files(
+            source_archive.files.path_of("rollups"), replace(pace, restart_from_beginning=True), spark
+        )
     result.close()

@@ -17,7 +17,7 @@ from triplewire.broker.namespaces import XSD
 from triplewire.clients.prefixes import escape_control_characters
 
 OUTPUT_FORMATS = ("table", "csv", "json")
-_WIDTH_SAMPLE_ROWS = 500  # Number of rows that determine the column widths.
+_COLUMN_WIDTH_SAMPLE_ROWS = 500  # Number of rows that determine the column widths.
 _NUMERIC_DATATYPES = {NamedNode(f"{XSD}{name}") for name in ("integer", "decimal", "double", "float")}
 
 
@@ -38,10 +38,10 @@ def _format_cell(value: Any, *, use_json_numbers: bool) -> Any:
     if isinstance(value, datetime):
         text = value.astimezone(UTC).isoformat(timespec="microseconds")[:-6]
         return f"{text.rstrip('0').rstrip('.')}Z" if "." in text else f"{text}Z"
-    return _unwrap_term(value, use_json_numbers=use_json_numbers) if isinstance(value, str) else value
+    return _term_to_plain_value(value, use_json_numbers=use_json_numbers) if isinstance(value, str) else value
 
 
-def _unwrap_term(text: str, *, use_json_numbers: bool) -> Any:
+def _term_to_plain_value(text: str, *, use_json_numbers: bool) -> Any:
     """Return the IRI or the lexical form of an N-Triples term, without brackets, quotes or datatype."""
     if text.startswith("<") and not text.startswith("<<"):
         return text[1:-1]
@@ -71,7 +71,7 @@ def _to_json_number(literal: Literal) -> Any:
 
 def _write_table(rows: Iterator[list[Any]], columns: Sequence[str], out: IO[str]) -> None:
     texts = (["" if cell is None else escape_control_characters(str(cell)) for cell in row] for row in rows)
-    first_rows = list(islice(texts, _WIDTH_SAMPLE_ROWS))
+    first_rows = list(islice(texts, _COLUMN_WIDTH_SAMPLE_ROWS))
     widths = [max(map(len, column)) for column in zip(columns, *first_rows, strict=True)]
     for row in chain([columns], first_rows, texts):
         cells = [text.ljust(width) for text, width in zip(row, widths, strict=True)]

@@ -9,19 +9,19 @@ from pathlib import Path
 import click
 
 from triplewire.clients.commands.help import format_examples
-from triplewire.clients.historic.generator import generate_rows
+from triplewire.clients.historic.generator import generate_sensor_csv_rows
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.short_mapping.drafting import draft_mapping as drafted
+from triplewire.clients.historic.short_mapping.drafting import draft_mapping_from_csv as drafted
 
 from .archive import archive, query, rollup
-from .load import load, print_preview
+from .load import load, print_mapping_preview
 from .options import (
+    FractionParam,
     LoadDestination,
-    PacingOptions,
-    ShareParam,
+    LoadPacingOptions,
     SparkOptions,
-    destination_options,
-    pace_options,
+    load_destination_options,
+    load_pacing_options,
     spark_options,
 )
 from .progress import progress_bar
@@ -47,16 +47,16 @@ history.add_command(rollup)
     short_help="Load the partitions of `history load --out`",
     epilog=format_examples("triplewire history parts parts --data data"),
 )
-@destination_options
-@pace_options
+@load_destination_options
+@load_pacing_options
 @spark_options
 @click.argument("directory")
-def parts(directory: str, destination: LoadDestination, pace: PacingOptions, spark: SparkOptions) -> None:
+def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions, spark: SparkOptions) -> None:
     """Load the partitions in DIRECTORY, which `history load --out` wrote, here or on a cluster.
 
     After an interruption, the same command resumes where it stopped.
     """
-    destination.load(directory, pace, spark)
+    destination.load_part_files(directory, pace, spark)
 
 
 @history.command(
@@ -86,7 +86,7 @@ def draft(file: Path, out: Path | None, spark: SparkOptions) -> None:
     except FileExistsError as error:
         raise click.ClickException(f"{out} already exists: name a new file") from error
     mapping = read_mapping(out)
-    print_preview(mapping, {mapping.sources[0].name: str(file.absolute())}, spark)
+    print_mapping_preview(mapping, {mapping.sources[0].name: str(file.absolute())}, spark)
 
 
 @history.command(
@@ -100,7 +100,7 @@ def draft(file: Path, out: Path | None, spark: SparkOptions) -> None:
     "--seed", type=int, default=1, show_default=True, metavar="N", help="The same seed gives the same rows."
 )
 @click.option(
-    "--broken", type=ShareParam(), default="0%", show_default=True, help="Share of rows with an error."
+    "--broken", type=FractionParam(), default="0%", show_default=True, help="Share of rows with an error."
 )
 @click.argument("out", type=click.Path(dir_okay=False, writable=True, allow_dash=True, path_type=Path))
 def generate(count: int, seed: int, broken: float, out: Path) -> None:
@@ -109,7 +109,7 @@ def generate(count: int, seed: int, broken: float, out: Path) -> None:
         nullcontext(sys.stdout) if str(out) == "-" else out.open("w", encoding="utf-8", newline="") as file,
         progress_bar("writing", count, "rows") as report_progress,
     ):
-        for number, row in enumerate(generate_rows(count, seed, broken)):
+        for number, row in enumerate(generate_sensor_csv_rows(count, seed, broken)):
             file.write(row)
             if number % _ROWS_PER_PROGRESS_UPDATE == 0:
                 report_progress(number)

@@ -14,32 +14,32 @@ from click.core import ParameterSource
 
 from triplewire.clients.commands.help import format_examples
 from triplewire.clients.historic.errors import HistoryError, MappingError
-from triplewire.clients.historic.loading.loading import open_parts
+from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import (
-    InputsFile,
+    InputFingerprintFile,
     ensure_state_folder,
-    fingerprint_inputs,
+    fingerprint_mapping_inputs,
     short_hash,
     total_source_bytes,
 )
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.part_files import PartsError, is_local_path
-from triplewire.clients.historic.parts.report import MappingReport, RejectionLimit, TooManyRejected
+from triplewire.clients.historic.part_files import PartFilesError, is_local_path
+from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.prefixes import escape_control_characters
 
 from .options import (
     LoadDestination,
-    PacingOptions,
+    LoadPacingOptions,
     SparkOptions,
-    destination_options,
-    pace_options,
+    load_destination_options,
+    load_pacing_options,
     spark_options,
 )
 from .progress import show_spinner
 
 # Below this input size, starting Spark takes longer than the mapping.
-_SHORT_RUN_MAX_BYTES = 4 << 20
+_SMALL_SPARK_JOB_MAX_BYTES = 4 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,24 +48,24 @@ class _MappingJob:
 
     mapping_file: Path
     mapping: MappingPlan
-    paths: Named[str, str]
-    out: str
+    source_path_overrides: Named[str, str]
+    output_folder: str
     temporary_folder: Path | None
-    quarantine: str | None
-    report: Path | None
-    max_rejected: RejectionLimit
+    rejected_rows_folder: str | None
+    report_file: Path | None
+    rejected_row_limit: RejectedRowLimit
 
     @property
     def source_paths(self) -> list[str]:
-        return [self.paths.get(source.name, source.path) for source in self.mapping.sources]
+        return [self.source_path_overrides.get(source.name, source.path) for source in self.mapping.sources]
 
 
 @click.command(
     short_help="Map sensor files to RDF, and load them",
     epilog=format_examples("triplewire history load readings.csv --mapping weather.toml"),
 )
-@destination_options
-@pace_options
+@load_destination_options
+@load_pacing_options
 @spark_options
 @click.option(
     "--mapping",
@@ -107,7 +107,7 @@ class _MappingJob:
 @click.argument("sources", nargs=-1, metavar="[SOURCE | NAME=SOURCE]...")
 def load(  # noqa: PLR0913, PLR0917 - one for each option
     destination: LoadDestination,
-    pace: PacingOptions,
+    pace: LoadPacingOptions,
     spark: SparkOptions,
     mapping_file: Path,
     base: str,
@@ -130,7 +130,7 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
     mapping = _read_mapping_or_exit(mapping_file, base)
     paths = _parse_source_arguments(mapping, sources, spark)
     if dry_run:
-        print_preview(mapping, paths, spark)
+        print_mapping_preview(mapping, paths, spark)
         return
     if spark.is_local:
         out, quarantine = (path and _absolute_if_local(path) for path in (out, quarantine))
@@ -149,15 +149,15 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
         report,
         _parse_rejection_limit(max_rejected),
     )
-    _map_unless_cached(job, pace, spark)
+    _run_mapping_unless_cached(job, pace, spark)
     if should_load:
-        destination.load(job.out, pace, spark)
+        destination.load_part_files(job.output_folder, pace, spark)
     if temporary_folder is not None:
-        shutil.rmtree(job.out, ignore_errors=True)
-        InputsFile(job.out, os.environ).remove()
+        shutil.rmtree(job.output_folder, ignore_errors=True)
+        InputFingerprintFile(job.output_folder, os.environ).remove()
 
 
-def print_preview(mapping: MappingPlan, paths: Named[str, str], spark: SparkOptions) -> None:
+def print_mapping_preview(mapping: MappingPlan, paths: Named[str, str], spark: SparkOptions) -> None:
     """Print the first quads to standard output, and the rows that would be rejected to standard error."""
     session = spark.start_session(is_short=True)
     from triplewire.clients.historic.mapping_run import preview_mapping  # noqa: PLC0415 - it needs Spark
@@ -168,53 +168,57 @@ def print_preview(mapping: MappingPlan, paths: Named[str, str], spark: SparkOpti
     print(*map(escape_control_characters, first_rows.format_problems()), sep="\n", file=sys.stderr)
 
 
-def _map_unless_cached(job: _MappingJob, pace: PacingOptions, spark: SparkOptions) -> None:
+def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark: SparkOptions) -> None:
     """Run the mapping, unless parts from the same inputs already exist."""
-    inputs = InputsFile(job.out, os.environ)
-    inputs_fingerprint = fingerprint_inputs(
-        job.mapping_file, job.source_paths, job.mapping.base_iri, str(job.max_rejected)
+    inputs = InputFingerprintFile(job.output_folder, os.environ)
+    inputs_fingerprint = fingerprint_mapping_inputs(
+        job.mapping_file, job.source_paths, job.mapping.base_iri, str(job.rejected_row_limit)
     )
-    if not pace.restart and inputs.matches(inputs_fingerprint, _read_manifest_hash(job.out, spark)):
-        print(f"mapped before: resuming with the parts in {job.out}", file=sys.stderr)
+    if not pace.restart_from_beginning and inputs.matches_fingerprint(
+        inputs_fingerprint, _read_manifest_hash(job.output_folder, spark)
+    ):
+        print(f"mapped before: resuming with the parts in {job.output_folder}", file=sys.stderr)
         return
-    _run_mapping_job(job, spark, restart=pace.restart)
-    inputs.save(inputs_fingerprint, _read_manifest_hash(job.out, spark))
+    _run_mapping_job(job, spark, restart=pace.restart_from_beginning)
+    inputs.save(inputs_fingerprint, _read_manifest_hash(job.output_folder, spark))
 
 
 def _read_manifest_hash(out: str, spark: SparkOptions) -> str:
     """Return the hash of the manifest in `out`, or an empty string if there are no parts."""
     try:
-        return open_parts(out, spark.start_session).manifest_hash
-    except PartsError:
+        return open_part_files(out, spark.start_session).manifest_hash
+    except PartFilesError:
         return ""
 
 
 def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) -> None:
-    session = spark.start_session(is_short=total_source_bytes(job.source_paths) < _SHORT_RUN_MAX_BYTES)
+    session = spark.start_session(is_short=total_source_bytes(job.source_paths) < _SMALL_SPARK_JOB_MAX_BYTES)
     # Imported here, so that other commands and early errors do not need Spark.
-    from triplewire.clients.historic.mapping_run import RunSettings, run_mapping  # noqa: PLC0415
-    from triplewire.clients.historic.parts.parts import PartSettings  # noqa: PLC0415
+    from triplewire.clients.historic.mapping_run import MappingRunSettings, run_mapping  # noqa: PLC0415
+    from triplewire.clients.historic.parts.parts import PartFileSettings  # noqa: PLC0415
 
     master = session.sparkContext.master or ""
     # An explicit file: URL is accepted, because the user may have a folder that all machines share.
-    if not master.startswith("local") and "://" not in job.out:
+    if not master.startswith("local") and "://" not in job.output_folder:
         raise click.UsageError(
             f"executors of {master} may be elsewhere: give --out a path that all of them reach, such as hdfs://..."
         )
     if job.temporary_folder is not None:
         # Remove the leftovers of an interrupted run or an unfinished load.
         shutil.rmtree(job.temporary_folder, ignore_errors=True)
-    settings = RunSettings(
-        job.quarantine, job.max_rejected, PartSettings(overwrite=restart or job.temporary_folder is not None)
+    settings = MappingRunSettings(
+        job.rejected_rows_folder,
+        job.rejected_row_limit,
+        PartFileSettings(overwrite=restart or job.temporary_folder is not None),
     )
     try:
         with show_spinner("mapping"):
-            report = run_mapping(session, job.mapping, job.paths, job.out, settings)
-    except TooManyRejected as error:
-        _write_report(error.report, job.report)
+            report = run_mapping(session, job.mapping, job.source_path_overrides, job.output_folder, settings)
+    except TooManyRejectedRows as error:
+        _write_report(error.report, job.report_file)
         raise
-    _write_report(report, job.report)
-    if is_local_path(job.out):
+    _write_report(report, job.report_file)
+    if is_local_path(job.output_folder):
         click.get_current_context().close()  # Stops Spark, whose memory the load may need.
 
 
@@ -283,13 +287,18 @@ def _choose_temporary_folder(
     mapping_file: Path, paths: Named[str, str], destination: LoadDestination
 ) -> Path:
     """Return the folder that holds the parts until they are loaded. The same command gets the same folder."""
-    identity = (str(mapping_file.resolve()), *sorted(paths.items()), destination.name, destination.graph)
+    identity = (
+        str(mapping_file.resolve()),
+        *sorted(paths.items()),
+        destination.display_name,
+        destination.graph,
+    )
     return ensure_state_folder(os.environ) / f"load-{short_hash(repr(identity))}"
 
 
-def _parse_rejection_limit(text: str) -> RejectionLimit:
+def _parse_rejection_limit(text: str) -> RejectedRowLimit:
     try:
-        return RejectionLimit.parse(text)
+        return RejectedRowLimit.parse(text)
     except HistoryError as error:
         raise click.BadParameter(str(error), param_hint="--max-rejected") from error
 

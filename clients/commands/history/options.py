@@ -16,10 +16,14 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import click
 from pyoxigraph import NamedNode
 
-from triplewire.clients.commands.common import AccessOptions, access_options, url_option
-from triplewire.clients.historic.loading.loading import load_into_broker, load_offline, open_parts
-from triplewire.clients.historic.loading.online import ChunkSettings, OnlineSettings
-from triplewire.clients.historic.part_files import PartFiles
+from triplewire.clients.commands.common import CredentialAndTlsOptions, credential_and_tls_options, url_option
+from triplewire.clients.historic.loading.loading import (
+    load_into_broker,
+    load_into_data_directory,
+    open_part_files,
+)
+from triplewire.clients.historic.loading.online import OnlineLoadSettings, UploadChunkSettings
+from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -33,10 +37,10 @@ _DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)", re.ASCII)
 _DURATION_UNITS = {"ms": "milliseconds", "s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 CommandT = TypeVar("CommandT", bound="Callable[..., object]")
 
-_LOAD_URGENCY = 6  # A low priority, so that other clients' updates go first.
-_DEFAULT_CHUNKS = ChunkSettings()
+_BULK_LOAD_HTTP_URGENCY = 6  # A low priority, so that other clients' updates go first.
+_DEFAULT_CHUNK_SETTINGS = UploadChunkSettings()
 # spark-submit sets this variable, and also chooses the master.
-_SPARK_SUBMIT_VARIABLE = "PYSPARK_GATEWAY_PORT"
+_SPARK_SUBMIT_ENV_VARIABLE = "PYSPARK_GATEWAY_PORT"
 
 
 class DurationParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
@@ -76,7 +80,7 @@ class TimeParam(click.ParamType):  # type: ignore[type-arg]  # generic from clic
             self.fail(f"{text!r} is not a time such as 2026-05-04T10:00:00Z or 2026-05-04", param, ctx)
 
 
-class ShareParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
+class FractionParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
     """Click type for a share, written as `1%` or `0.01`."""
 
     name = "share"
@@ -130,12 +134,12 @@ class SparkOptions:
 
 
 @dataclass(frozen=True, slots=True)
-class PacingOptions:
+class LoadPacingOptions:
     """Options that control how a load shares a running broker with other clients."""
 
-    chunks: ChunkSettings
-    give_up_s: float
-    restart: bool
+    chunk_settings: UploadChunkSettings
+    retry_timeout_s: float
+    restart_from_beginning: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,57 +150,66 @@ class LoadDestination:
     data: Path | None
     engine: str | None
     graph: str | None
-    access: AccessOptions = field(repr=False)
+    access: CredentialAndTlsOptions = field(repr=False)
 
     @property
-    def name(self) -> str:
+    def display_name(self) -> str:
         """The broker's URL or the data directory."""
         return self.url if self.data is None else str(self.data)
 
-    def load(self, directory: str, pace: PacingOptions, spark: SparkOptions) -> None:
+    def load_part_files(self, directory: str, pace: LoadPacingOptions, spark: SparkOptions) -> None:
         """Load the parts in a directory, with a progress bar and a final summary on standard error.
 
         Raises:
             ClientError, BrokerError, JournalDamaged, OSError: The load failed. The message says what to do.
         """
-        files = open_parts(directory, spark.start_session)
+        files = open_part_files(directory, spark.start_session)
         if self.data is None:
-            self._load_online(files, pace)
+            self._load_into_running_broker(files, pace)
         else:
-            self._load_offline(files, self.data)
+            self._load_into_data_directory(files, self.data)
 
     def create_client(self) -> SparqlClient:
         """Create a client for the running broker, whose updates have a low priority."""
-        settings = self.access.apply_to(ClientSettings(urgency=_LOAD_URGENCY))
+        settings = self.access.apply_tls_options(ClientSettings(urgency=_BULK_LOAD_HTTP_URGENCY))
         return SparqlClient(
             self.url,
             settings=settings,
-            authorization=self.access.authorization_for(EndpointUrls.from_url(self.url)),
+            authorization=self.access.create_token_source(EndpointUrls.from_url(self.url)),
         )
 
-    def _load_online(self, files: PartFiles, pace: PacingOptions) -> None:
-        settings = OnlineSettings(chunks=pace.chunks, give_up_s=pace.give_up_s, graph=self.graph)
+    def _load_into_running_broker(self, files: NQuadsPartFiles, pace: LoadPacingOptions) -> None:
+        settings = OnlineLoadSettings(
+            chunk_settings=pace.chunk_settings, retry_timeout_s=pace.retry_timeout_s, target_graph=self.graph
+        )
         with (
             self.create_client() as client,
             progress_bar("loading", files.total_lines, "quads") as on_progress,
         ):
             summary = load_into_broker(
-                files, client, self.url, settings, restart=pace.restart, on_progress=on_progress
+                files,
+                client,
+                self.url,
+                settings,
+                restart=pace.restart_from_beginning,
+                on_progress=on_progress,
             )
-        if summary.was_restarted:
+        if summary.restarted_after_data_loss:
             _print_status("the broker had lost acknowledged data, so everything was sent again")
         resumed_note = (
-            f"; {summary.previously_loaded_lines:,} were loaded before"
-            if summary.previously_loaded_lines
+            f"; {summary.previously_loaded_line_count:,} were loaded before"
+            if summary.previously_loaded_line_count
             else ""
         )
         _print_status(
-            f"{summary.lines:,} quads loaded in {_format_duration_and_rate(summary.lines, summary.seconds)}{resumed_note}"
+            f"{summary.sent_line_count:,} quads loaded in {_format_duration_and_rate(summary.sent_line_count, summary.duration_s)}{resumed_note}"
         )
 
-    def _load_offline(self, files: PartFiles, data: Path) -> None:
+    def _load_into_data_directory(self, files: NQuadsPartFiles, data: Path) -> None:
         with progress_bar("loading", files.total_bytes, "bytes") as on_progress:
-            seconds = load_offline(files, data, engine=self.engine, graph=self.graph, on_progress=on_progress)
+            seconds = load_into_data_directory(
+                files, data, engine=self.engine, graph=self.graph, on_progress=on_progress
+            )
         _print_status(
             f"{files.total_lines:,} quads loaded into {data} in {_format_duration_and_rate(files.total_lines, seconds)}"
         )
@@ -230,16 +243,18 @@ def _option_group(
 
 def _build_pacing_options(
     chunk_ms: float, chunk_least: int, chunk_most: int, give_up: float, anew: bool
-) -> PacingOptions:
+) -> LoadPacingOptions:
     if chunk_least > chunk_most:
         raise click.UsageError("--chunk-min is larger than --chunk-max")
-    chunks = ChunkSettings(target_s=chunk_ms / 1000, min_lines=chunk_least, max_lines=chunk_most)
-    return PacingOptions(chunks, give_up, anew)
+    chunks = UploadChunkSettings(
+        target_duration_s=chunk_ms / 1000, min_lines=chunk_least, max_lines=chunk_most
+    )
+    return LoadPacingOptions(chunks, give_up, anew)
 
 
 def _build_spark_options(master: str | None, spark_conf: tuple[str, ...]) -> SparkOptions:
     if master is None:
-        master = "" if _SPARK_SUBMIT_VARIABLE in os.environ else "local[*]"
+        master = "" if _SPARK_SUBMIT_ENV_VARIABLE in os.environ else "local[*]"
     return SparkOptions(master, tuple(map(_parse_spark_setting, spark_conf)))
 
 
@@ -259,11 +274,11 @@ def _validate_iri(_: click.Context, __: click.Parameter, value: str | None) -> s
     return value
 
 
-destination_options = _option_group(
+load_destination_options = _option_group(
     "destination",
     LoadDestination,
     url_option,
-    access_options,
+    credential_and_tls_options,
     click.option(
         "--data",
         type=click.Path(file_okay=False, path_type=Path),
@@ -281,14 +296,14 @@ destination_options = _option_group(
         help="Put triples that name no graph into this one, not the default graph.",
     ),
 )
-pace_options = _option_group(
+load_pacing_options = _option_group(
     "pace",
     _build_pacing_options,
     click.option(
         "--chunk-ms",
         metavar="MS",
         type=click.FloatRange(min=1),
-        default=_DEFAULT_CHUNKS.target_s * 1000,
+        default=_DEFAULT_CHUNK_SETTINGS.target_duration_s * 1000,
         show_default=True,
         help="Longest time that one chunk may take the broker, while other updates wait.",
     ),
@@ -298,7 +313,7 @@ pace_options = _option_group(
         "chunk_least",
         metavar="N",
         type=click.IntRange(min=1),
-        default=_DEFAULT_CHUNKS.min_lines,
+        default=_DEFAULT_CHUNK_SETTINGS.min_lines,
         show_default=True,
         help="Smallest chunk, in quads.",
     ),
@@ -308,14 +323,14 @@ pace_options = _option_group(
         "chunk_most",
         metavar="N",
         type=click.IntRange(min=1),
-        default=_DEFAULT_CHUNKS.max_lines,
+        default=_DEFAULT_CHUNK_SETTINGS.max_lines,
         show_default=True,
         help="Largest chunk, in quads.",
     ),
     click.option(
         "--give-up",
         type=click.FloatRange(min=0),
-        default=OnlineSettings().give_up_s,
+        default=OnlineLoadSettings().retry_timeout_s,
         show_default=True,
         metavar="SECONDS",
         help="How long to wait for a broker that is unreachable.",

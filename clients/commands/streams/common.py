@@ -11,12 +11,12 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from triplewire.broker.wire.gap_markers import ANY_CHAIN
+from triplewire.broker.wire.gap_markers import ANY_PUBLISHER_CHAIN_ID
 from triplewire.clients.commands.common import (
-    AccessOptions,
-    access_options,
+    CredentialAndTlsOptions,
     broker_url_option,
-    validation_callback,
+    credential_and_tls_options,
+    make_click_validation_callback,
 )
 from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.protocol.addresses import EndpointUrls
@@ -28,8 +28,8 @@ from triplewire.clients.streams.urls import publish_url
 C = TypeVar("C", bound="Callable[..., object]")
 _MAX_UNIX_TIME: Final = 253_402_300_799  # the end of the year 9999
 
-validate_stream_url = validation_callback(publish_url)
-state_option = click.option(
+validate_stream_url = make_click_validation_callback(publish_url)
+checkpoint_file_option = click.option(
     "--state",
     type=click.Path(dir_okay=False, writable=True),
     help="Continue after the event whose ID is in this file, and keep it up to date.",
@@ -40,34 +40,37 @@ state_option = click.option(
 class StreamAccessOptions:
     """The credentials and TLS options of a stream command, and the URL of the broker that issues its tokens."""
 
-    access: AccessOptions = field(repr=False)
+    credential_and_tls_options: CredentialAndTlsOptions = field(repr=False)
     broker_url: str
 
     @property
     def settings(self) -> StreamSettings:
         """The stream client's settings, with the TLS options applied."""
-        return StreamSettings(ca_file=self.access.ca_file, verify=not self.access.insecure)
+        return StreamSettings(
+            ca_file=self.credential_and_tls_options.ca_file,
+            verify=not self.credential_and_tls_options.insecure,
+        )
 
     @property
     def authorization(self) -> Authorization | None:
         """The source of tokens, or None if no token or identity was given."""
-        return self.access.authorization_for(EndpointUrls.from_url(self.broker_url))
+        return self.credential_and_tls_options.create_token_source(EndpointUrls.from_url(self.broker_url))
 
 
-def stream_options(command: C) -> C:
-    """Add the options of `access_options` and `--url`, passed to the command as `access`.
+def stream_access_options(command: C) -> C:
+    """Add the options of `credential_and_tls_options` and `--url`, passed to the command as `access`.
 
     `--url` is needed because a stream's URL does not reveal the HTTP port that issues tokens.
     """
 
     @functools.wraps(command)
-    def with_access(*args: Any, access: AccessOptions, broker_url: str, **given: Any) -> object:
+    def with_access(*args: Any, access: CredentialAndTlsOptions, broker_url: str, **given: Any) -> object:
         return command(*args, access=StreamAccessOptions(access, broker_url), **given)
 
     broker_option: Any = broker_url_option(
         "With --identity: the broker that issues the tokens.", "broker_url"
     )
-    options: C = access_options(broker_option(with_access))
+    options: C = credential_and_tls_options(broker_option(with_access))
     return options
 
 
@@ -75,11 +78,11 @@ def _format_time(seconds: int) -> str:
     return datetime.fromtimestamp(min(seconds, _MAX_UNIX_TIME), UTC).isoformat()
 
 
-def report_gap(gap: Gap) -> None:
+def warn_about_missed_events(gap: Gap) -> None:
     """Print a warning that events were missed, or may have been."""
     if gap.missing is not None:
         chain, publisher, first, last = gap.missing
-        if chain == ANY_CHAIN:
+        if chain == ANY_PUBLISHER_CHAIN_ID:
             between = f"{_format_time(first)} and {_format_time(last)}"
             print(f"triplewire: events may be missing that were published between {between}", file=sys.stderr)
             return

@@ -8,7 +8,7 @@ from urllib.parse import urlencode, urlsplit, urlunsplit
 
 import click
 
-from triplewire.broker.wire.event_json import encode_lines
+from triplewire.broker.wire.event_json import encode_events_as_json_lines
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.commands.common import is_terminal, report_disconnect, run_until_signal
 from triplewire.clients.commands.help import format_examples
@@ -17,7 +17,13 @@ from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.filters import build_filters
 from triplewire.clients.streams.urls import consume_url
 
-from .common import StreamAccessOptions, report_gap, state_option, stream_options, validate_stream_url
+from .common import (
+    StreamAccessOptions,
+    checkpoint_file_option,
+    stream_access_options,
+    validate_stream_url,
+    warn_about_missed_events,
+)
 
 
 def _parse_filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[tuple[str, str]]:
@@ -32,9 +38,9 @@ def _parse_filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]
 @click.command(
     epilog=format_examples("triplewire consume http://localhost:8001/events --filter event-type=alarm")
 )
-@stream_options
+@stream_access_options
 @click.option("--last-seen", metavar="ID", help="Start after the event with this ID.")
-@state_option
+@checkpoint_file_option
 @click.option(
     "--filter",
     "filters",
@@ -85,7 +91,7 @@ def consume(  # noqa: PLR0913 - one for each option
         last_seen=last_seen,
         state=state,
         filters=build_filters(filters),
-        on_gap=report_gap,
+        on_gap=warn_about_missed_events,
         on_disconnect=report_disconnect,
     )
     run_until_signal(_print_events(consumer, form, count))
@@ -114,7 +120,7 @@ def _encode_event(event: Item, form: str) -> bytes:
         case "items":
             return encode_event(event)
         case "ldjson":
-            return encode_lines([event])
+            return encode_events_as_json_lines([event])
         case _:
             return event.body + b"\n"
 

@@ -10,21 +10,27 @@ import click
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.commands.common import report_disconnect, run_until_signal
 from triplewire.clients.commands.help import format_examples
-from triplewire.clients.protocol.flows import BUSY_STATUSES
-from triplewire.clients.settings import create_backoff
+from triplewire.clients.protocol.flows import SERVER_BUSY_HTTP_STATUSES
+from triplewire.clients.settings import create_reconnect_backoff
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.publisher import AsyncStreamPublisher
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.clients.streams.urls import consume_url
 
-from .common import StreamAccessOptions, report_gap, state_option, stream_options, validate_stream_url
+from .common import (
+    StreamAccessOptions,
+    checkpoint_file_option,
+    stream_access_options,
+    validate_stream_url,
+    warn_about_missed_events,
+)
 
 
 @click.command(
     epilog=format_examples("triplewire mirror http://plant.example:8001/events http://localhost:8001/events")
 )
-@stream_options
-@state_option
+@stream_access_options
+@checkpoint_file_option
 @click.argument("from_url", callback=validate_stream_url)
 @click.argument("to_url", callback=validate_stream_url)
 def mirror(from_url: str, to_url: str, *, access: StreamAccessOptions, state: str | None) -> None:
@@ -46,7 +52,7 @@ def run_mirror(from_url: str, to_url: str, access: StreamAccessOptions, state: s
         state=state,
         compressed=False,
         commands=True,
-        on_gap=report_gap,
+        on_gap=warn_about_missed_events,
         on_disconnect=report_disconnect,
     )
     publisher = AsyncStreamPublisher(to_url, settings=settings, authorization=access.authorization)
@@ -73,7 +79,7 @@ async def copy_events(
         BrokerRefused: One of the servers rejected a request with a 4xx status.
         ClientError: The consumer failed.
     """
-    backoff = create_backoff(settings)
+    backoff = create_reconnect_backoff(settings)
     async for batch in consumer.batches():
         while True:
             try:
@@ -82,11 +88,11 @@ async def copy_events(
                 if (
                     isinstance(error, BrokerRefused)
                     and error.status < 500
-                    and error.status not in BUSY_STATUSES
+                    and error.status not in SERVER_BUSY_HTTP_STATUSES
                 ):
                     raise
                 on_lost(error)
-                await asyncio.sleep(backoff.next_s())
+                await asyncio.sleep(backoff.next_delay_s())
             else:
                 backoff.reset()
                 break

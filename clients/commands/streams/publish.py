@@ -10,12 +10,12 @@ from typing import IO, Any
 import click
 
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.items import PUBLISHER_LIMITS, Item, ItemError
+from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS, Item, ItemError
 from triplewire.clients.commands.help import format_examples
 from triplewire.clients.streams.new_items import new_item
 from triplewire.clients.streams.publisher import StreamPublisher
 
-from .common import StreamAccessOptions, stream_options, validate_stream_url
+from .common import StreamAccessOptions, stream_access_options, validate_stream_url
 
 _READ_CHUNK_BYTES = 256 * 1024
 
@@ -23,7 +23,7 @@ _READ_CHUNK_BYTES = 256 * 1024
 @click.command(
     epilog=format_examples("echo 21.5 | triplewire publish http://localhost:8001/events --syntax text/plain")
 )
-@stream_options
+@stream_access_options
 @click.option("--json", "as_json", is_flag=True, help="Send JSON instead of the plain event format.")
 @click.option("--compressed", is_flag=True, help="Compress with gzip.")
 @click.option("--syntax", metavar="TYPE", help="Make one event of FILE, whose body has this media type.")
@@ -80,12 +80,12 @@ def _publish_events(publisher: StreamPublisher, events: list[Item]) -> int:
 
 def _create_event_reader(
     syntax: str | None, source: str | None, event_type: str | None, application: str | None, *, lines: bool
-) -> EventReader | SingleBodyReader | LineBodyReader:
+) -> EventReader | WholeInputEventReader | EventPerLineReader:
     if syntax is None:
         if source is not None or event_type is not None or application is not None or lines:
             raise click.UsageError("--source, --type, --application and --lines need --syntax")
         return EventReader()
-    reader_class = LineBodyReader if lines else SingleBodyReader
+    reader_class = EventPerLineReader if lines else WholeInputEventReader
     try:
         return reader_class(
             source or socket.gethostname(), syntax, application_id=application, event_type=event_type
@@ -94,7 +94,7 @@ def _create_event_reader(
         raise click.UsageError(str(error)) from error
 
 
-class _BodyReader:
+class _RawBodyEventReader:
     """Base class of readers that wrap raw bodies in events, which differ only in their ID and timestamp.
 
     Like `EventReader`, a reader is fed bytes as they arrive, and raises `ItemError` if they make no valid event.
@@ -112,11 +112,11 @@ class _BodyReader:
 
     def _append_to_buffer(self, data: bytes) -> None:
         self._buffer += data
-        if len(self._buffer) > PUBLISHER_LIMITS.body_bytes:
-            raise ItemError(f"longer than {PUBLISHER_LIMITS.body_bytes} bytes", "body")
+        if len(self._buffer) > PUBLISHED_EVENT_SIZE_LIMITS.max_body_bytes:
+            raise ItemError(f"longer than {PUBLISHED_EVENT_SIZE_LIMITS.max_body_bytes} bytes", "body")
 
 
-class SingleBodyReader(_BodyReader):
+class WholeInputEventReader(_RawBodyEventReader):
     """A reader that turns its entire input into the body of one event."""
 
     def feed(self, data: bytes) -> list[Item]:
@@ -129,7 +129,7 @@ class SingleBodyReader(_BodyReader):
         return [self._create_event(bytes(self._buffer))]
 
 
-class LineBodyReader(_BodyReader):
+class EventPerLineReader(_RawBodyEventReader):
     """A reader that turns each non-empty line, without its LF or CRLF, into the body of an event."""
 
     def feed(self, data: bytes) -> list[Item]:

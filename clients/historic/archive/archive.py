@@ -11,7 +11,7 @@
 Structured Streaming writes one generation after another into `live`. Its sink lists the committed files in a
 log (`changes/_spark_metadata`), so each change is archived exactly once: a file that the log does not list
 was left by a crash. The log and the number of files grow with each batch. So the live generation is
-periodically compacted into `days`, and a new generation starts (`archiving.compact_live_generation`).
+periodically compacted into `days`, and a new generation starts (`archiving.compact_current_generation`).
 
 Generation 0 holds the dataset as it was before the journal's oldest record. Its quads are stored as added
 rows, with the sequence number of that position.
@@ -39,7 +39,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.journal.change_rows import CHANGE_SCHEMA
+from triplewire.clients.historic.journal.change_rows import CHANGE_ROW_SCHEMA
 from triplewire.clients.historic.journal.origin import (
     JournalGap,
     JournalPosition,
@@ -48,24 +48,26 @@ from triplewire.clients.historic.journal.origin import (
 )
 from triplewire.clients.historic.spark.hadoop import HadoopFolder
 
-ARCHIVE_FORMAT: Final = 1
-LIVE_SCHEMA: Final = f"{CHANGE_SCHEMA}, day date"
-COMPACTED_SCHEMA: Final = f"{LIVE_SCHEMA}, generation int"
-DAYS_FOLDER: Final = "days"
+ARCHIVE_FORMAT_VERSION: Final = 1
+UNCOMPACTED_ROW_SCHEMA: Final = f"{CHANGE_ROW_SCHEMA}, day date"
+COMPACTED_ROW_SCHEMA: Final = f"{UNCOMPACTED_ROW_SCHEMA}, generation int"
+COMPACTED_DAYS_FOLDER: Final = "days"
 _MANIFEST_FOLDER: Final = "manifest"
-_MAX_MANIFESTS: Final = 5
-_MARKER_FILE: Final = "ARCHIVE"
-SINK_LOG_FOLDER: Final = "_spark_metadata"
-_COMPACT_LOG_SUFFIX: Final = ".compact"
+_MAX_RETAINED_MANIFESTS: Final = 5
+_ARCHIVE_MARKER_FILE: Final = "ARCHIVE"
+SPARK_SINK_LOG_FOLDER: Final = "_spark_metadata"
+_COMPACTED_SINK_LOG_SUFFIX: Final = ".compact"
 _STACK_TRACE_START: Final = re.compile(r"\n\n|\n\tat ")
-_MAX_MESSAGE_CHARS: Final = 1000  # Spark's messages can contain a whole query plan.
+_MAX_SPARK_ERROR_CHARS: Final = 1000  # Spark's messages can contain a whole query plan.
 # Matches the last line of a Triplewire traceback inside one of Spark's error messages.
 _TRIPLEWIRE_ERROR_LINE: Final = re.compile(r"^\s*triplewire\.[\w.]+\.(\w+): (.+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
 class ArchiveManifest:
-    """List of the valid generations of an archive. The field names are keys of the stored JSON.
+    """The index of an archive, which lists the valid generations (sets of Parquet files written together).
+
+    The field names are keys of the stored JSON.
 
     Attributes:
         name: Permanent URN of the archive.
@@ -83,18 +85,20 @@ class ArchiveManifest:
 
     @classmethod
     def create_initial(cls, position: JournalPosition, since_ms: int) -> ArchiveManifest:
-        """Create the manifest of a new archive, whose generation 0 has been written."""
+        """Create the first manifest of an archive, after the initial dataset has been written as generation 0."""
         return cls(uuid.uuid4().urn, 1, position, since_ms, (0,))
 
     def with_next_generation(self, position: JournalPosition) -> ArchiveManifest:
-        """Return a manifest in which the live generation is compacted, and a new generation starts after `position`."""
+        """Return a manifest that lists the current generation as compacted and starts a new one after `position`."""
         compacted = (*self.folded, self.generation)
         return replace(self, generation=self.generation + 1, place=position, folded=compacted)
 
     def encode(self) -> str:
         """Serialize the manifest as JSON."""
         return (
-            json.dumps({"format": ARCHIVE_FORMAT, **asdict(self), "place": self.place._asdict()}, indent=1)
+            json.dumps(
+                {"format": ARCHIVE_FORMAT_VERSION, **asdict(self), "place": self.place._asdict()}, indent=1
+            )
             + "\n"
         )
 
@@ -107,8 +111,8 @@ class ArchiveManifest:
         """
         try:
             content = json.loads(text)
-            if content.pop("format") != ARCHIVE_FORMAT:
-                raise ValueError(f"the manifest's format is not {ARCHIVE_FORMAT}")
+            if content.pop("format") != ARCHIVE_FORMAT_VERSION:
+                raise ValueError(f"the manifest's format is not {ARCHIVE_FORMAT_VERSION}")
             position, compacted = JournalPosition(**content.pop("place")), tuple(content.pop("folded"))
             return cls(place=position, folded=compacted, **content)
         except (KeyError, TypeError, AttributeError) as error:
@@ -138,22 +142,23 @@ class Archive:
         except ValueError as error:
             raise HistoryError(f"{self.files.path_of(name)}: {error}") from error
 
-    def prepare_folder(self) -> None:
-        """Prepare the folder for generation 0, so that it contains only the marker file.
+    def initialize_empty_folder(self) -> None:
+        """Mark the folder as an archive, and remove any files of an interrupted attempt to create the archive.
 
         Raises:
             HistoryError: The folder contains files and is not an archive.
         """
-        if self.files.exists(_MARKER_FILE):
+        if self.files.exists(_ARCHIVE_MARKER_FILE):
             # An earlier attempt was interrupted, and may have written files for a different day.
-            self.files.remove(DAYS_FOLDER)
+            self.files.remove(COMPACTED_DAYS_FOLDER)
         elif self.files.list_names():
             raise HistoryError(
                 f"{self.path}: the folder is not empty and is not an archive; choose another path"
             )
         else:
-            self.files.write_new(
-                _MARKER_FILE, f"An archive of a journal by Triplewire, format {ARCHIVE_FORMAT}.\n"
+            self.files.write_if_absent(
+                _ARCHIVE_MARKER_FILE,
+                f"An archive of a journal by Triplewire, format {ARCHIVE_FORMAT_VERSION}.\n",
             )
 
     def list_file_numbers(self, folder: str, suffix: str = "") -> list[int]:
@@ -169,9 +174,9 @@ class Archive:
         """
         numbers = self.list_file_numbers(_MANIFEST_FOLDER, ".json")
         name = f"{_MANIFEST_FOLDER}/{manifest.generation:08}.json"
-        if not self.files.write_new(name, manifest.encode()):
+        if not self.files.write_if_absent(name, manifest.encode()):
             raise HistoryError(f"{self.path}: another process writes into this archive")
-        for number in numbers[: -_MAX_MANIFESTS + 1]:
+        for number in numbers[: -_MAX_RETAINED_MANIFESTS + 1]:
             self.files.remove(f"{_MANIFEST_FOLDER}/{number:08}.json")
 
     def require_manifest(self) -> ArchiveManifest:
@@ -185,7 +190,7 @@ class Archive:
             raise HistoryError(f"{self.path}: there is no archive; `triplewire history archive` creates one")
         return manifest
 
-    def read_start_time(self) -> datetime:
+    def read_history_start_time(self) -> datetime:
         """Return the time at which the archive's history starts.
 
         Raises:
@@ -200,59 +205,66 @@ class Archive:
             HistoryError: There is no archive at the path.
         """
         manifest = self.require_manifest()
-        return self.read_compacted_rows(manifest).unionByName(self.read_live_rows(manifest))
+        return self.read_compacted_rows(manifest).unionByName(self.read_uncompacted_rows(manifest))
 
     def read_compacted_rows(self, manifest: ArchiveManifest) -> DataFrame:
-        """Return the rows of the compacted generations."""
-        if not self.files.exists(DAYS_FOLDER):  # The dataset was empty before the journal's first record.
-            return self._create_empty_frame()
-        rows = self.spark.read.schema(COMPACTED_SCHEMA).parquet(self.files.path_of(DAYS_FOLDER))
+        """Return the archived changes that compaction has already merged into large files."""
+        if not self.files.exists(
+            COMPACTED_DAYS_FOLDER
+        ):  # The dataset was empty before the journal's first record.
+            return self._create_empty_dataframe()
+        rows = self.spark.read.schema(COMPACTED_ROW_SCHEMA).parquet(self.files.path_of(COMPACTED_DAYS_FOLDER))
         return rows.filter(F.col("generation").isin(list(manifest.folded))).drop("generation")
 
-    def read_live_rows(self, manifest: ArchiveManifest) -> DataFrame:
-        """Return the rows of the live generation that the sink's log lists as committed."""
-        changes_folder = live_generation_folder(manifest.generation) + "/changes"
-        if not self.files.list_names(f"{changes_folder}/{SINK_LOG_FOLDER}"):
-            return self._create_empty_frame()
-        reader = self.spark.read.schema(LIVE_SCHEMA)
-        names = list_relocated_files(self.files, changes_folder)
+    def read_uncompacted_rows(self, manifest: ArchiveManifest) -> DataFrame:
+        """Return the committed rows that Spark has streamed into the archive since the last compaction."""
+        changes_folder = uncompacted_generation_folder(manifest.generation) + "/changes"
+        if not self.files.list_names(f"{changes_folder}/{SPARK_SINK_LOG_FOLDER}"):
+            return self._create_empty_dataframe()
+        reader = self.spark.read.schema(UNCOMPACTED_ROW_SCHEMA)
+        names = list_sink_files_if_moved(self.files, changes_folder)
         if names is None:
             return reader.parquet(self.files.path_of(changes_folder))
         if not names:
-            return self._create_empty_frame()
+            return self._create_empty_dataframe()
         reader_with_base = reader.option("basePath", self.files.path_of(changes_folder))
         return reader_with_base.parquet(*[self.files.path_of(f"{changes_folder}/{name}") for name in names])
 
-    def _create_empty_frame(self) -> DataFrame:
-        return self.spark.createDataFrame([], LIVE_SCHEMA)
+    def _create_empty_dataframe(self) -> DataFrame:
+        return self.spark.createDataFrame([], UNCOMPACTED_ROW_SCHEMA)
 
 
-def live_generation_folder(generation: int) -> str:
+def uncompacted_generation_folder(generation: int) -> str:
     """Return the folder that holds a generation's files until they are compacted."""
     return f"live/{generation:08}"
 
 
-def list_relocated_files(files: HadoopFolder, folder: str) -> list[str] | None:
-    """List the committed files of a sink whose folder has moved, relative to `folder`.
+def list_sink_files_if_moved(files: HadoopFolder, folder: str) -> list[str] | None:
+    """List the files that Spark's streaming sink committed, if the archive has been moved since then.
+
+    The paths are relative to `folder`.
 
     Return None if the paths in the sink's log are still correct, so that Spark can read the log itself.
     """
-    logged_paths = _read_sink_log(files, f"{folder}/{SINK_LOG_FOLDER}")
+    logged_paths = _read_paths_from_sink_log(files, f"{folder}/{SPARK_SINK_LOG_FOLDER}")
     current_prefix = f"{urlsplit(files.uri).path}/{folder}/"
     if all(urlsplit(path).path.startswith(current_prefix) for path in logged_paths):
         return None
     return [unquote(urlsplit(path).path).rpartition(f"/{folder}/")[2] for path in logged_paths]
 
 
-def _read_sink_log(files: HadoopFolder, log_folder: str) -> list[str]:
-    """Return the file paths in a sink's log, starting at its newest compact file, which includes all earlier entries."""
+def _read_paths_from_sink_log(files: HadoopFolder, log_folder: str) -> list[str]:
+    """Return the paths of the files that the log of Spark's streaming sink lists as committed.
+
+    Reading starts at the log's newest compact file, which includes all earlier entries.
+    """
     names_by_number = {
-        int(name.removesuffix(_COMPACT_LOG_SUFFIX)): name
+        int(name.removesuffix(_COMPACTED_SINK_LOG_SUFFIX)): name
         for name in files.list_names(log_folder)
         if name[0].isdigit()
     }
     compact_numbers = [
-        number for number, name in names_by_number.items() if name.endswith(_COMPACT_LOG_SUFFIX)
+        number for number, name in names_by_number.items() if name.endswith(_COMPACTED_SINK_LOG_SUFFIX)
     ]
     start = max(compact_numbers, default=0)
     paths: dict[str, None] = {}
@@ -284,7 +296,7 @@ def to_history_error(error: Exception) -> HistoryError:
     """Recover the Triplewire error that was raised in a Spark worker, or else wrap a shortened form of Spark's message."""
     error_lines = _TRIPLEWIRE_ERROR_LINE.findall(str(error))
     if not error_lines:
-        return HistoryError(_STACK_TRACE_START.split(str(error))[0][:_MAX_MESSAGE_CHARS])
+        return HistoryError(_STACK_TRACE_START.split(str(error))[0][:_MAX_SPARK_ERROR_CHARS])
     name, message = error_lines[-1]
     error_classes: dict[str, type[HistoryError]] = {
         kind.__name__: kind for kind in (JournalGap, JournalUnavailable, JournalReadError)

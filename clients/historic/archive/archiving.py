@@ -20,64 +20,64 @@ from pyspark.sql.streaming.query import StreamingQuery
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import QUAD_COLUMNS
-from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.journal.options import JournalSourceOptions
 from triplewire.clients.historic.journal.origin import (
     JournalGap,
     JournalPosition,
-    JournalStart,
     JournalUnavailable,
+    OldestJournalState,
 )
 from triplewire.clients.historic.journal.source import (
     DEFAULT_BATCH_BYTES,
-    JOURNAL_FORMAT,
-    SNAPSHOT_FORMAT,
-    register_sources,
+    JOURNAL_SPARK_FORMAT_NAME,
+    SNAPSHOT_SPARK_FORMAT_NAME,
+    register_spark_data_sources,
 )
 
 from .archive import (
-    DAYS_FOLDER,
+    COMPACTED_DAYS_FOLDER,
     Archive,
     ArchiveManifest,
-    live_generation_folder,
     to_history_error,
     translate_spark_errors,
+    uncompacted_generation_folder,
 )
 
 log = logging.getLogger("triplewire.clients.historic")
 
-_MAX_SNAPSHOT_ATTEMPTS: Final = 3
+_MAX_SNAPSHOT_READ_ATTEMPTS: Final = 3
 _POLL_INTERVAL_S: Final = 1
 _FIRST_RETRY_DELAY_S: Final = 1.0
 _MAX_RETRY_DELAY_S: Final = 30.0
 # With the predicate first, a query for a few predicates of a day reads only their row groups.
-_SORT_COLUMNS: Final = ("day", "predicate", "object", "subject", "sequence")
+_PARQUET_SORT_COLUMNS: Final = ("day", "predicate", "object", "subject", "sequence")
 _MAX_ROWS_PER_FILE: Final = 2_000_000
-_ROW_GROUP_BYTES: Final = 16 * 1024 * 1024
+_PARQUET_ROW_GROUP_BYTES: Final = 16 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class ArchiveSettings:
-    """Settings of an `Archiver`.
+    """Settings of an `JournalArchiver`.
 
     Attributes:
-        every_s: Interval between polls of the journal. None archives the current content once and returns.
-        compact: Whether to compact the files of days that have ended.
+        poll_interval_s: Interval between polls of the journal. None archives the current content once and returns.
+        compact_past_days: Whether to compact the files of days that have ended.
         batch_bytes: Approximate size of the journal records in one batch.
     """
 
-    every_s: float | None = None
-    compact: bool = False
+    poll_interval_s: float | None = None
+    compact_past_days: bool = False
     batch_bytes: int = DEFAULT_BATCH_BYTES
 
 
-class Archiver:
+class JournalArchiver:
     """Copies the changes of one journal into one archive."""
 
-    def __init__(self, archive: Archive, options: JournalOptions, settings: ArchiveSettings) -> None:
+    def __init__(self, archive: Archive, options: JournalSourceOptions, settings: ArchiveSettings) -> None:
         self._archive = archive
-        self._options = options
+        self._journal_options = options
         self._settings = settings
-        register_sources(archive.spark)
+        register_spark_data_sources(archive.spark)
 
     def run(self, stopped: threading.Event) -> None:
         """Archive the journal up to its current end, or continuously until `stopped` is set.
@@ -88,10 +88,10 @@ class Archiver:
         Raises:
             HistoryError: The journal cannot be read, or the archive cannot be written.
         """
-        if self._settings.every_s is None:
+        if self._settings.poll_interval_s is None:
             with translate_spark_errors():
                 self._create_archive_if_missing()
-                self._catch_up()
+                self._archive_available_records()
             return
         backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
         while not stopped.is_set():
@@ -99,25 +99,25 @@ class Archiver:
             try:
                 with translate_spark_errors():
                     self._create_archive_if_missing()
-                    self._catch_up()
-                    self._stream_until_compaction(stopped, self._settings.every_s)
+                    self._archive_available_records()
+                    self._stream_until_compaction(stopped, self._settings.poll_interval_s)
                     if stopped.is_set():
-                        self._catch_up()
+                        self._archive_available_records()
             except JournalUnavailable as error:
                 if time.monotonic() - started_at > _MAX_RETRY_DELAY_S:
                     backoff.reset()
-                delay_s = backoff.next_s()
+                delay_s = backoff.next_delay_s()
                 log.warning("%s; retrying in %.0f s", error, delay_s)
                 stopped.wait(delay_s)
 
-    def _catch_up(self) -> None:
-        """Archive all available records, then compact the live generation if it contains a past day."""
+    def _archive_available_records(self) -> None:
+        """Archive all available journal records. If enabled, then compact the files of days that have ended."""
         query = self._start_streaming_query(None)
         query.awaitTermination()
-        if self._settings.compact:
+        if self._settings.compact_past_days:
             manifest = self._archive.require_manifest()
-            if _has_past_day(self._archive, manifest, datetime.now(UTC).date()):
-                compact_live_generation(self._archive, manifest)
+            if _has_uncompacted_past_day(self._archive, manifest, datetime.now(UTC).date()):
+                compact_current_generation(self._archive, manifest)
 
     def _stream_until_compaction(self, stopped: threading.Event, every_s: float) -> None:
         """Archive continuously until `stopped` is set or, if compaction is enabled, until the day (UTC) ends."""
@@ -127,21 +127,26 @@ class Archiver:
             while not stopped.is_set():
                 if query.awaitTermination(_POLL_INTERVAL_S):
                     return
-                if self._settings.compact and datetime.now(UTC).date() != day:
+                if self._settings.compact_past_days and datetime.now(UTC).date() != day:
                     return
         finally:
             query.stop()
 
     def _start_streaming_query(self, every_s: float | None) -> StreamingQuery:
-        """Start streaming into the live generation. Spark first repeats any batch that a crash interrupted."""
+        """Start the Spark query that streams journal records into the archive's uncompacted files.
+
+        Spark first repeats any batch that a crash interrupted.
+        """
         manifest = self._archive.require_manifest()
-        source_options = self._options.to_spark_options() | {
+        source_options = self._journal_options.to_spark_options() | {
             "after": str(manifest.place.sequence),
             "epoch": manifest.place.epoch,
             "batch_bytes": str(self._settings.batch_bytes),
         }
-        folder = self._archive.files.path_of(live_generation_folder(manifest.generation))
-        rows = self._archive.spark.readStream.format(JOURNAL_FORMAT).options(**source_options).load()
+        folder = self._archive.files.path_of(uncompacted_generation_folder(manifest.generation))
+        rows = (
+            self._archive.spark.readStream.format(JOURNAL_SPARK_FORMAT_NAME).options(**source_options).load()
+        )
         writer = rows.withColumn("day", F.to_date("time")).writeStream.format("parquet").partitionBy("day")
         writer = writer.option("checkpointLocation", f"{folder}/checkpoint")
         writer = writer.queryName(f"archive {manifest.name} {manifest.generation}")
@@ -153,48 +158,57 @@ class Archiver:
 
     def _create_archive_if_missing(self) -> None:
         """Create the archive from the broker's snapshot, and retry if the broker replaces the snapshot meanwhile."""
-        for attempts_left in range(_MAX_SNAPSHOT_ATTEMPTS - 1, -1, -1):
+        for attempts_left in range(_MAX_SNAPSHOT_READ_ATTEMPTS - 1, -1, -1):
             if self._archive.read_manifest() is not None:
                 return
             try:
-                self._write_initial_generation()
+                self._archive_initial_dataset()
             except PySparkException as error:
                 if not attempts_left or not isinstance(to_history_error(error), JournalGap):
                     raise
                 log.info("the snapshot was replaced while it was being read; retrying")
                 time.sleep(_POLL_INTERVAL_S)
 
-    def _write_initial_generation(self) -> None:
-        start = self._options.create_origin().find_start()
-        self._archive.prepare_folder()
-        rows = read_initial_dataset(self._archive.spark, self._options, start)
+    def _archive_initial_dataset(self) -> None:
+        start = self._journal_options.create_journal_source().find_oldest_state()
+        self._archive.initialize_empty_folder()
+        rows = read_initial_dataset(self._archive.spark, self._journal_options, start)
         if rows is not None:
-            write_generation(self._archive, 0, rows)
+            write_compacted_generation(self._archive, 0, rows)
         self._archive.publish_manifest(ArchiveManifest.create_initial(start.position, start.time_ms))
 
 
-def write_generation(archive: Archive, generation: int, rows: DataFrame) -> None:
-    """Write `rows`, which need a `day` column, as a compacted generation, replacing the files of any earlier attempt."""
+def write_compacted_generation(archive: Archive, generation: int, rows: DataFrame) -> None:
+    """Write `rows` into the archive as large, sorted Parquet files, partitioned by day and generation.
+
+    The rows need a `day` column. The files of any earlier attempt are replaced.
+    """
     row_count = rows.count()
     if not row_count:
         return
     file_count = math.ceil(row_count / _MAX_ROWS_PER_FILE)
     ordered = rows.withColumn("generation", F.lit(generation))
     ordered = (
-        ordered.repartitionByRange(file_count, *_SORT_COLUMNS) if file_count > 1 else ordered.coalesce(1)
+        ordered.repartitionByRange(file_count, *_PARQUET_SORT_COLUMNS)
+        if file_count > 1
+        else ordered.coalesce(1)
     )
-    writer = ordered.sortWithinPartitions(*_SORT_COLUMNS).write.mode("overwrite")
-    writer = writer.option("partitionOverwriteMode", "dynamic").option("parquet.block.size", _ROW_GROUP_BYTES)
-    writer.partitionBy("day", "generation").parquet(archive.files.path_of(DAYS_FOLDER))
+    writer = ordered.sortWithinPartitions(*_PARQUET_SORT_COLUMNS).write.mode("overwrite")
+    writer = writer.option("partitionOverwriteMode", "dynamic").option(
+        "parquet.block.size", _PARQUET_ROW_GROUP_BYTES
+    )
+    writer.partitionBy("day", "generation").parquet(archive.files.path_of(COMPACTED_DAYS_FOLDER))
 
 
-def _has_past_day(archive: Archive, manifest: ArchiveManifest, today: dt.date) -> bool:
-    """Return whether the live generation has rows of a day before `today`."""
-    return not archive.read_live_rows(manifest).filter(F.col("day") < F.lit(today)).isEmpty()
+def _has_uncompacted_past_day(archive: Archive, manifest: ArchiveManifest, today: dt.date) -> bool:
+    """Return whether the archive's uncompacted files have rows of a day before `today`."""
+    return not archive.read_uncompacted_rows(manifest).filter(F.col("day") < F.lit(today)).isEmpty()
 
 
-def compact_live_generation(archive: Archive, manifest: ArchiveManifest) -> ArchiveManifest:
-    """Compact the live generation and return the new manifest. Its stream must be stopped, with its last batch committed.
+def compact_current_generation(archive: Archive, manifest: ArchiveManifest) -> ArchiveManifest:
+    """Merge the small files streamed since the last compaction into large files; return the new manifest.
+
+    The streaming query must be stopped, with its last batch committed.
 
     Publishing the manifest is the commit point. Files that were written before a crash are ignored and later
     overwritten. The live files are removed one generation later, so that a reader that has just read the
@@ -203,21 +217,21 @@ def compact_live_generation(archive: Archive, manifest: ArchiveManifest) -> Arch
     Raises:
         HistoryError: A batch is not committed, or another process writes to the archive.
     """
-    position = _read_stream_position(archive, manifest)
+    position = _read_checkpointed_position(archive, manifest)
     if position is None:
         return manifest
-    write_generation(archive, manifest.generation, archive.read_live_rows(manifest))
+    write_compacted_generation(archive, manifest.generation, archive.read_uncompacted_rows(manifest))
     next_manifest = manifest.with_next_generation(position)
     archive.publish_manifest(next_manifest)
     for name in archive.files.list_names("live"):
-        if name < live_generation_folder(manifest.generation).rpartition("/")[2]:
+        if name < uncompacted_generation_folder(manifest.generation).rpartition("/")[2]:
             archive.files.remove(f"live/{name}")
     return next_manifest
 
 
-def _read_stream_position(archive: Archive, manifest: ArchiveManifest) -> JournalPosition | None:
-    """Return the journal position of the live generation's stream, or None if the stream has written nothing."""
-    checkpoint = f"{live_generation_folder(manifest.generation)}/checkpoint"
+def _read_checkpointed_position(archive: Archive, manifest: ArchiveManifest) -> JournalPosition | None:
+    """Read the journal position from Spark's streaming checkpoint, or return None if nothing was written."""
+    checkpoint = f"{uncompacted_generation_folder(manifest.generation)}/checkpoint"
     batch_numbers = archive.list_file_numbers(f"{checkpoint}/offsets")
     if not batch_numbers:
         return None
@@ -229,7 +243,7 @@ def _read_stream_position(archive: Archive, manifest: ArchiveManifest) -> Journa
 
 
 def read_initial_dataset(
-    spark: SparkSession, options: JournalOptions, start: JournalStart
+    spark: SparkSession, options: JournalSourceOptions, start: OldestJournalState
 ) -> DataFrame | None:
     """Reconstruct the dataset as it was before the journal's oldest record, or return None if it was certainly empty.
 
@@ -239,12 +253,14 @@ def read_initial_dataset(
     For any other quad, the snapshot decides (see broker/journal/recovery.py). Spark does this in one
     aggregation, for a dataset of any size.
     """
-    if start.snapshot is None:
+    if start.snapshot_sequence is None:
         return None
     source_options = options.to_spark_options()
     position = start.position
     snapshot = (
-        spark.read.format(SNAPSHOT_FORMAT).options(**source_options, snapshot=str(start.snapshot)).load()
+        spark.read.format(SNAPSHOT_SPARK_FORMAT_NAME)
+        .options(**source_options, snapshot=str(start.snapshot_sequence))
+        .load()
     )
     evidence = snapshot.select(
         *QUAD_COLUMNS, F.lit(None).cast("bigint").alias("sequence"), F.lit(True).alias("there")
@@ -255,7 +271,9 @@ def read_initial_dataset(
             "epoch": position.epoch,
             "upto": str(start.snapshot_end_sequence),
         }
-        records = spark.read.format(JOURNAL_FORMAT).options(**source_options, **range_options).load()
+        records = (
+            spark.read.format(JOURNAL_SPARK_FORMAT_NAME).options(**source_options, **range_options).load()
+        )
         evidence = evidence.unionByName(
             records.select(*QUAD_COLUMNS, "sequence", (~F.col("added")).alias("there"))
         )

@@ -26,17 +26,17 @@ from pyspark.sql import functions as F  # noqa: N812
 from triplewire.broker.namespaces import RDFS, XSD
 from triplewire.clients.historic.execution.records import RDF_TYPE
 from triplewire.clients.historic.lexical import SOSA
-from triplewire.clients.historic.parts.parts import PartSettings, PartsManifest, write_parts
+from triplewire.clients.historic.parts.parts import PartFileSettings, PartsManifest, write_nquads_part_files
 from triplewire.clients.sparql import SparqlClient
 
 from .archive import Archive
-from .slices import EPOCH, ArchiveSlice, downsample, format_iri_term, select_values
+from .slices import UNIX_EPOCH, ArchiveQueryFilter, downsample, format_iri_term, select_archived_values
 
 Statistic: TypeAlias = Literal["min", "max", "mean", "count", "last"]
-STATISTICS: Final[tuple[Statistic, ...]] = ("min", "max", "mean", "count", "last")
-Period: TypeAlias = Literal["hour", "day"]
-_PROV: Final = "http://www.w3.org/ns/prov#"
-_OWL_TIME: Final = "http://www.w3.org/2006/time#"
+ALL_STATISTIC_NAMES: Final[tuple[Statistic, ...]] = ("min", "max", "mean", "count", "last")
+RollupPeriod: TypeAlias = Literal["hour", "day"]
+_PROV_NAMESPACE: Final = "http://www.w3.org/ns/prov#"
+_OWL_TIME_NAMESPACE: Final = "http://www.w3.org/2006/time#"
 _RDFS_LABEL: Final = f"<{RDFS}label>"
 _IRI_DIGEST_CHARS: Final = 32
 _OBSERVATIONS_PER_UPDATE: Final = 500
@@ -47,68 +47,76 @@ class RollupSettings:
     """Choice of the rollups to compute.
 
     Attributes:
-        every: Length of one period.
-        archive: URN of the archive, for the provenance.
-        base: Prefix of the generated IRIs.
-        statistics: Statistics to compute for each period.
+        period: Length of one period.
+        archive_urn: URN of the archive, for the provenance.
+        base_iri: Prefix of the generated IRIs.
+        statistics_to_compute: Statistics to compute for each period.
     """
 
-    every: Period
-    archive: str
-    base: str
-    statistics: tuple[Statistic, ...] = STATISTICS
+    period: RollupPeriod
+    archive_urn: str
+    base_iri: str
+    statistics_to_compute: tuple[Statistic, ...] = ALL_STATISTIC_NAMES
 
 
 @dataclass(frozen=True, slots=True)
-class RollupResult:
-    """Statistics of complete periods, with the settings that turn them into observations."""
+class ComputedRollups:
+    """Hourly or daily statistics of sensor values, with the settings for writing them as SOSA observations."""
 
-    samples: DataFrame
-    rollup: RollupSettings
+    statistics_per_period: DataFrame
+    settings: RollupSettings
 
-    def write(self, out: str) -> PartsManifest:
+    def write_part_files(self, out: str) -> PartsManifest:
         """Write the rollups as parts into the directory `out`, replacing any existing parts.
 
         Raises:
             HistoryError: The directory cannot be written.
             ValueError: The base is not an IRI.
         """
-        description = f"{self.rollup.every} {' '.join(self.rollup.statistics)}"
-        lines = build_rollup_lines(self.samples, self.rollup)
-        return write_parts(
-            lines, out, PartSettings(overwrite=True), mapping=description, sources=(self.rollup.archive,)
+        description = f"{self.settings.period} {' '.join(self.settings.statistics_to_compute)}"
+        lines = build_rollup_ntriples(self.statistics_per_period, self.settings)
+        return write_nquads_part_files(
+            lines,
+            out,
+            PartFileSettings(overwrite=True),
+            mapping=description,
+            sources=(self.settings.archive_urn,),
         )
 
     def close(self) -> None:
-        """Release the samples from Spark's cache."""
-        self.samples.unpersist()
+        """Release the computed statistics from Spark's cache."""
+        self.statistics_per_period.unpersist()
 
-    def iter_results(self) -> Iterator[tuple[str, float]]:
+    def iter_observation_values(self) -> Iterator[tuple[str, float]]:
         """Yield the IRI and the numeric result of each rollup observation."""
-        for row in select_rollup_results(self.samples, self.rollup).toLocalIterator():
+        for row in select_observation_values(self.statistics_per_period, self.settings).toLocalIterator():
             yield row.observation, row.number
 
 
 def compute_rollups(
-    archive: Archive, selection: ArchiveSlice, rollup: RollupSettings, grace: timedelta
-) -> RollupResult:
-    """Compute the periods that lie completely in `selection` and ended at least `grace` before the archive's last change.
+    archive: Archive, selection: ArchiveQueryFilter, rollup: RollupSettings, grace: timedelta
+) -> ComputedRollups:
+    """Compute statistics of the sensor values for each hour or day that lies completely in `selection`.
+
+    A period is included only if it ended at least `grace` before the archive's last change.
 
     Raises:
         HistoryError: There is no archive.
         ValueError: An IRI is invalid.
     """
-    period = timedelta(hours=1) if rollup.every == "hour" else timedelta(days=1)
+    period = timedelta(hours=1) if rollup.period == "hour" else timedelta(days=1)
     end = min(selection.end, read_last_change_time(archive) - grace)
     complete_periods = replace(
         selection,
         start=_floor_to_period(selection.start + period - timedelta(microseconds=1), period),
         end=_floor_to_period(end, period),
     )
-    rows = select_values(archive.read_changes(), complete_periods, archive.read_start_time().date())
+    rows = select_archived_values(
+        archive.read_changes(), complete_periods, archive.read_history_start_time().date()
+    )
     # The samples are cached because a load reads them twice: to delete outdated results, and to write the parts.
-    return RollupResult(
-        downsample(rows, rollup.every).cache(), replace(rollup, archive=archive.require_manifest().name)
+    return ComputedRollups(
+        downsample(rows, rollup.period).cache(), replace(rollup, archive_urn=archive.require_manifest().name)
     )
 
 
@@ -121,30 +129,32 @@ def read_last_change_time(archive: Archive) -> datetime:
     changes = archive.read_changes()
     (day,) = changes.agg(F.max("day")).first() or (None,)
     if day is None:
-        return archive.read_start_time()
+        return archive.read_history_start_time()
     (micros,) = changes.filter(F.col("day") == F.lit(day)).agg(F.max(F.unix_micros("time"))).first() or (0,)
-    return EPOCH + timedelta(microseconds=int(micros))
+    return UNIX_EPOCH + timedelta(microseconds=int(micros))
 
 
 def _floor_to_period(timestamp: datetime, period: timedelta) -> datetime:
     """Return the start of the hour or day (UTC) that contains `timestamp`."""
-    return timestamp - (timestamp - EPOCH) % period
+    return timestamp - (timestamp - UNIX_EPOCH) % period
 
 
-def build_rollup_lines(samples: DataFrame, rollup: RollupSettings) -> DataFrame:
-    """Convert the samples of `slices.downsample` to N-Triples in the column `line`. Lines may repeat.
+def build_rollup_ntriples(samples: DataFrame, rollup: RollupSettings) -> DataFrame:
+    """Convert rows of hourly or daily statistics to N-Triples in the column `line`. Lines may repeat.
 
     Samples of a sensor that is a blank node are omitted, because a rollup cannot refer to such a sensor.
 
     Raises:
         ValueError: `rollup.base` or `rollup.archive` is not an IRI.
     """
-    terms = _RollupTerms(rollup)
+    terms = _RollupTermColumns(rollup)
     named_samples = samples.filter(F.col("sensor").startswith("<"))
     quads = [
-        quad for statistic in rollup.statistics for quad in _describe_observation(terms, rollup, statistic)
+        quad
+        for statistic in rollup.statistics_to_compute
+        for quad in _build_observation_triples(terms, rollup, statistic)
     ]
-    quads += [*_describe_activity(terms), *_describe_interval(terms)]
+    quads += [*_build_prov_activity_triples(terms), *_build_time_interval_triples(terms)]
     line_columns = [
         F.concat(subject, F.lit(f" {predicate} "), object_, F.lit(" ."))
         for subject, predicate, object_ in quads
@@ -154,28 +164,32 @@ def build_rollup_lines(samples: DataFrame, rollup: RollupSettings) -> DataFrame:
     return named_samples.select(lines).filter(F.col("line").isNotNull())
 
 
-class _RollupTerms:
-    """Spark columns for the RDF terms that describe one sample."""
+class _RollupTermColumns:
+    """Spark columns for the RDF terms that describe one sensor's statistics for one hour or day."""
 
     def __init__(self, rollup: RollupSettings) -> None:
-        self.base = rollup.base
-        self.archive = format_iri_term(rollup.archive)
-        format_iri_term(rollup.base)
+        self.base_iri = rollup.base_iri
+        self.archive_iri = format_iri_term(rollup.archive_urn)
+        format_iri_term(rollup.base_iri)
         start = F.col("start")
-        stop = start + F.expr(f"INTERVAL 1 {rollup.every.upper()}")
-        self.start_time, self.end_time = _format_timestamp(start), _format_timestamp(stop)
-        self._sample_key = (
+        stop = start + F.expr(f"INTERVAL 1 {rollup.period.upper()}")
+        self.period_start_text, self.period_end_text = _format_timestamp(start), _format_timestamp(stop)
+        self._sensor_period_key_columns = (
             F.col("sensor"),
             F.coalesce("property", F.lit("")),
-            self.start_time,
-            F.lit(rollup.every),
+            self.period_start_text,
+            F.lit(rollup.period),
         )
-        self.activity = self._hashed_iri("activity", *self._sample_key, F.lit(rollup.archive))
-        self.interval = self._iri_under_base(F.lit(f"interval/{rollup.every}/"), self.start_time)
+        self.prov_activity_iri = self._hashed_iri(
+            "activity", *self._sensor_period_key_columns, F.lit(rollup.archive_urn)
+        )
+        self.time_interval_iri = self._iri_under_base(
+            F.lit(f"interval/{rollup.period}/"), self.period_start_text
+        )
 
     def observation_iri(self, statistic: Statistic) -> Column:
         """Return the IRI of the observation for one statistic of the sample."""
-        return self._hashed_iri("rollup", *self._sample_key, F.lit(statistic))
+        return self._hashed_iri("rollup", *self._sensor_period_key_columns, F.lit(statistic))
 
     def _hashed_iri(self, kind: str, *key_columns: Column) -> Column:
         """Return an IRI that contains a hash of all `key_columns`."""
@@ -183,26 +197,26 @@ class _RollupTerms:
         digest = F.substring(F.sha2(F.concat_ws("\n", *key_columns), 256), 1, _IRI_DIGEST_CHARS)
         return self._iri_under_base(F.lit(f"{kind}/"), digest)
 
-    def instant_iri(self, text: Column) -> Column:
+    def time_instant_iri(self, text: Column) -> Column:
         """Return the IRI of the instant whose time is `text`."""
         return self._iri_under_base(F.lit("instant/"), text)
 
-    def procedure_iri(self, every: str, statistic: str) -> str:
+    def statistic_procedure_iri(self, every: str, statistic: str) -> str:
         """Return the IRI of the procedure that computes `statistic` for each period."""
-        return format_iri_term(f"{self.base}procedure/{statistic}-of-{every}")
+        return format_iri_term(f"{self.base_iri}procedure/{statistic}-of-{every}")
 
     def _iri_under_base(self, *parts: Column) -> Column:
-        return F.concat(F.lit(f"<{self.base}"), *parts, F.lit(">"))
+        return F.concat(F.lit(f"<{self.base_iri}"), *parts, F.lit(">"))
 
 
 _TripleColumns: TypeAlias = "tuple[Column, str, Column]"
 
 
-def _describe_observation(
-    terms: _RollupTerms, rollup: RollupSettings, statistic: Statistic
+def _build_observation_triples(
+    terms: _RollupTermColumns, rollup: RollupSettings, statistic: Statistic
 ) -> list[_TripleColumns]:
     observation = terms.observation_iri(statistic)
-    procedure = terms.procedure_iri(rollup.every, statistic)
+    procedure = terms.statistic_procedure_iri(rollup.period, statistic)
     result = _typed_literal(F.col(statistic).cast("string"), "integer" if statistic == "count" else "double")
     return [
         (observation, RDF_TYPE, F.lit(f"<{SOSA}Observation>")),
@@ -212,34 +226,34 @@ def _describe_observation(
             f"<{SOSA}observedProperty>",
             F.when(F.col("property").startswith("<"), F.col("property")),
         ),
-        (observation, f"<{SOSA}phenomenonTime>", terms.interval),
+        (observation, f"<{SOSA}phenomenonTime>", terms.time_interval_iri),
         (observation, f"<{SOSA}usedProcedure>", F.lit(procedure)),
         (observation, f"<{SOSA}hasSimpleResult>", result),
-        (observation, f"<{_PROV}wasDerivedFrom>", F.lit(terms.archive)),
-        (observation, f"<{_PROV}wasGeneratedBy>", terms.activity),
+        (observation, f"<{_PROV_NAMESPACE}wasDerivedFrom>", F.lit(terms.archive_iri)),
+        (observation, f"<{_PROV_NAMESPACE}wasGeneratedBy>", terms.prov_activity_iri),
         (F.lit(procedure), RDF_TYPE, F.lit(f"<{SOSA}Procedure>")),
-        (F.lit(procedure), _RDFS_LABEL, F.lit(f'"the {statistic} of one {rollup.every}"@en')),
+        (F.lit(procedure), _RDFS_LABEL, F.lit(f'"the {statistic} of one {rollup.period}"@en')),
     ]
 
 
-def _describe_activity(terms: _RollupTerms) -> list[_TripleColumns]:
+def _build_prov_activity_triples(terms: _RollupTermColumns) -> list[_TripleColumns]:
     return [
-        (terms.activity, RDF_TYPE, F.lit(f"<{_PROV}Activity>")),
-        (terms.activity, f"<{_PROV}used>", F.lit(terms.archive)),
-        (terms.activity, f"<{_PROV}used>", F.col("sensor")),
-        (terms.activity, f"<{_OWL_TIME}hasTime>", terms.interval),
-        (F.lit(terms.archive), RDF_TYPE, F.lit(f"<{_PROV}Entity>")),
+        (terms.prov_activity_iri, RDF_TYPE, F.lit(f"<{_PROV_NAMESPACE}Activity>")),
+        (terms.prov_activity_iri, f"<{_PROV_NAMESPACE}used>", F.lit(terms.archive_iri)),
+        (terms.prov_activity_iri, f"<{_PROV_NAMESPACE}used>", F.col("sensor")),
+        (terms.prov_activity_iri, f"<{_OWL_TIME_NAMESPACE}hasTime>", terms.time_interval_iri),
+        (F.lit(terms.archive_iri), RDF_TYPE, F.lit(f"<{_PROV_NAMESPACE}Entity>")),
     ]
 
 
-def _describe_interval(terms: _RollupTerms) -> list[_TripleColumns]:
-    quads = [(terms.interval, RDF_TYPE, F.lit(f"<{_OWL_TIME}Interval>"))]
-    for bound, text in (("hasBeginning", terms.start_time), ("hasEnd", terms.end_time)):
-        instant = terms.instant_iri(text)
+def _build_time_interval_triples(terms: _RollupTermColumns) -> list[_TripleColumns]:
+    quads = [(terms.time_interval_iri, RDF_TYPE, F.lit(f"<{_OWL_TIME_NAMESPACE}Interval>"))]
+    for bound, text in (("hasBeginning", terms.period_start_text), ("hasEnd", terms.period_end_text)):
+        instant = terms.time_instant_iri(text)
         quads += [
-            (terms.interval, f"<{_OWL_TIME}{bound}>", instant),
-            (instant, RDF_TYPE, F.lit(f"<{_OWL_TIME}Instant>")),
-            (instant, f"<{_OWL_TIME}inXSDDateTimeStamp>", _typed_literal(text, "dateTimeStamp")),
+            (terms.time_interval_iri, f"<{_OWL_TIME_NAMESPACE}{bound}>", instant),
+            (instant, RDF_TYPE, F.lit(f"<{_OWL_TIME_NAMESPACE}Instant>")),
+            (instant, f"<{_OWL_TIME_NAMESPACE}inXSDDateTimeStamp>", _typed_literal(text, "dateTimeStamp")),
         ]
     return quads
 
@@ -252,20 +266,20 @@ def _format_timestamp(time: Column) -> Column:
     return F.date_format(time, "yyyy-MM-dd'T'HH:mm:ss'Z'")
 
 
-def select_rollup_results(samples: DataFrame, rollup: RollupSettings) -> DataFrame:
+def select_observation_values(samples: DataFrame, rollup: RollupSettings) -> DataFrame:
     """Return the IRI and the numeric result of each rollup, for deleting results that a late observation has outdated."""
-    terms = _RollupTerms(rollup)
+    terms = _RollupTermColumns(rollup)
     pairs = [
         F.struct(
             terms.observation_iri(statistic).alias("observation"),
             F.col(statistic).cast("double").alias("number"),
         )
-        for statistic in rollup.statistics
+        for statistic in rollup.statistics_to_compute
     ]
     return samples.filter(F.col("sensor").startswith("<")).select(F.inline(F.array(*pairs)))
 
 
-def build_outdated_result_deletes(results: Iterable[tuple[str, float]], graph: str | None) -> Iterator[str]:
+def build_outdated_value_deletes(results: Iterable[tuple[str, float]], graph: str | None) -> Iterator[str]:
     """Yield SPARQL updates that delete each stored result that differs from the new result of the same observation.
 
     The observation IRIs in `results` must be in angle brackets.
@@ -278,7 +292,7 @@ def build_outdated_result_deletes(results: Iterable[tuple[str, float]], graph: s
         yield f"DELETE {{ {block} }} WHERE {{ VALUES (?o ?new) {{ {rows} }} {block} FILTER (?old != ?new) }}"
 
 
-def delete_outdated_results(
+def delete_outdated_rollup_values(
     client: SparqlClient, results: Iterable[tuple[str, float]], graph: str | None
 ) -> None:
     """Delete the rollup results that late observations have changed. Unchanged results stay and cause no notification.
@@ -289,7 +303,7 @@ def delete_outdated_results(
         BrokerRefused: The broker rejected an update.
         ConnectionLost: The broker did not respond.
     """
-    for update in build_outdated_result_deletes(results, graph):
+    for update in build_outdated_value_deletes(results, graph):
         client.update(update)
 
 

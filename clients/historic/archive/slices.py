@@ -32,23 +32,25 @@ from triplewire.clients.historic.lexical import SOSA
 
 from .archive import Archive, translate_spark_errors
 
-_MADE_BY_SENSOR, _OBSERVED_PROPERTY, _RESULT_TIME, _SIMPLE_RESULT = (
+_MADE_BY_SENSOR, _OBSERVED_PROPERTY, _SOSA_RESULT_TIME, _SOSA_HAS_SIMPLE_RESULT = (
     f"<{SOSA}{name}>" for name in ("madeBySensor", "observedProperty", "resultTime", "hasSimpleResult")
 )
-EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-SamplePeriod: TypeAlias = Literal["minute", "hour", "day"]
-_NUMBER_LITERAL: Final = r'^"([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"(?:\^\^<[^>]*>)?$'
+UNIX_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+DownsamplingPeriod: TypeAlias = Literal["minute", "hour", "day"]
+_NUMBER_LITERAL_PATTERN: Final = (
+    r'^"([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"(?:\^\^<[^>]*>)?$'
+)
 # XSD 1.1 dateTime, except for years that Spark cannot represent: negative years, and years with over four digits.
-_DATE_TIME_LITERAL: Final = (
+_DATE_TIME_LITERAL_PATTERN: Final = (
     r'^"([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?(?:Z|[+-][0-9]{2}:[0-9]{2})?)"'
     rf"\^\^<{XSD}dateTime(?:Stamp)?>$"
 )
-_EXCESS_FRACTION_DIGITS: Final = r"(\.[0-9]{6})[0-9]+"
+_SUB_MICROSECOND_DIGITS_PATTERN: Final = r"(\.[0-9]{6})[0-9]+"
 _INVALID_IRI_CHARACTER: Final = re.compile(r'[\x00-\x20<>"{}|^`\\]')
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ArchiveSlice:
+class ArchiveQueryFilter:
     """Selection of values from an archive. Times have a time zone, `start` is inclusive, and `end` is exclusive.
 
     A slice selects either observations, optionally of one `sensor` and one `property`, or the values of
@@ -66,7 +68,7 @@ class ArchiveSlice:
     within: timedelta | None = None
 
 
-class SliceResults(NamedTuple):
+class ArchiveQueryResults(NamedTuple):
     """Column names and ordered rows of an archive query. Only one Spark partition of rows is in memory at a time."""
 
     columns: list[str]
@@ -74,8 +76,8 @@ class SliceResults(NamedTuple):
 
 
 def query_archive(
-    archive: Archive, selection: ArchiveSlice, every: SamplePeriod | None = None
-) -> SliceResults:
+    archive: Archive, selection: ArchiveQueryFilter, every: DownsamplingPeriod | None = None
+) -> ArchiveQueryResults:
     """Return the selected values in time order, or their statistics for each minute, hour or day.
 
     Raises:
@@ -83,26 +85,28 @@ def query_archive(
             can also raise this.
         ValueError: An IRI is invalid.
     """
-    archive_start = archive.read_start_time()
+    archive_start = archive.read_history_start_time()
     if selection.as_of is not None and selection.as_of < archive_start:
         raise HistoryError(
             f"the archive begins at {archive_start.isoformat()}: earlier states of the dataset are unknown"
         )
     with translate_spark_errors():
-        rows = select_values(archive.read_changes(), selection, archive_start.date())
+        rows = select_archived_values(archive.read_changes(), selection, archive_start.date())
         if every is None:
             rows = rows.orderBy("time", "sequence", "observation", "value")
         else:
             rows = downsample(rows, every).orderBy("start", "sensor", "property")
-        return SliceResults(rows.columns, _translate_row_errors(rows.toLocalIterator()))
+        return ArchiveQueryResults(rows.columns, _iter_rows_translating_errors(rows.toLocalIterator()))
 
 
-def _translate_row_errors(rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
+def _iter_rows_translating_errors(rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
     with translate_spark_errors():
         yield from rows
 
 
-def select_values(changes: DataFrame, selection: ArchiveSlice, archive_start_day: dt.date) -> DataFrame:
+def select_archived_values(
+    changes: DataFrame, selection: ArchiveQueryFilter, archive_start_day: dt.date
+) -> DataFrame:
     """Return one unordered row for each selected value, with terms in N-Triples syntax.
 
     The columns are time, sensor, property, observation, value and sequence. `sequence` identifies the change
@@ -118,11 +122,11 @@ def select_values(changes: DataFrame, selection: ArchiveSlice, archive_start_day
             F.col("day") <= _day_literal(selection.as_of)
         )
     if selection.subject is not None or selection.predicate is not None:
-        return _select_replaced_values(changes, selection)
+        return _select_predicate_history(changes, selection)
     return _select_observations(_filter_candidate_days(changes, selection, archive_start_day), selection)
 
 
-def downsample(rows: DataFrame, every: SamplePeriod) -> DataFrame:
+def downsample(rows: DataFrame, every: DownsamplingPeriod) -> DataFrame:
     """Compute min, max, mean, count and last value by sensor, property and UTC minute, hour or day.
 
     Values that are not finite numbers are omitted. The last value has the latest time. Ties are broken by the
@@ -144,7 +148,7 @@ def downsample(rows: DataFrame, every: SamplePeriod) -> DataFrame:
 
 
 def _filter_candidate_days(
-    changes: DataFrame, selection: ArchiveSlice, archive_start_day: dt.date
+    changes: DataFrame, selection: ArchiveQueryFilter, archive_start_day: dt.date
 ) -> DataFrame:
     """Keep only the days that can contain changes of the selected observations."""
     if selection.within is None:
@@ -158,22 +162,24 @@ def _filter_candidate_days(
     )
 
 
-def _select_observations(changes: DataFrame, selection: ArchiveSlice) -> DataFrame:
+def _select_observations(changes: DataFrame, selection: ArchiveQueryFilter) -> DataFrame:
     quads = _select_present_quads(
         changes.filter(
-            F.col("predicate").isin(_MADE_BY_SENSOR, _OBSERVED_PROPERTY, _RESULT_TIME, _SIMPLE_RESULT)
+            F.col("predicate").isin(
+                _MADE_BY_SENSOR, _OBSERVED_PROPERTY, _SOSA_RESULT_TIME, _SOSA_HAS_SIMPLE_RESULT
+            )
         ),
         selection,
     )
     # A null graph would not match in a join.
     quads = quads.withColumn("graph", F.coalesce("graph", F.lit("")))
-    sensors = _select_predicate(quads, _MADE_BY_SENSOR, "sensor", selection.sensor)
-    times = _select_predicate(quads, _RESULT_TIME, "time").withColumn(
+    sensors = _select_objects_of_predicate(quads, _MADE_BY_SENSOR, "sensor", selection.sensor)
+    times = _select_objects_of_predicate(quads, _SOSA_RESULT_TIME, "time").withColumn(
         "time", parse_time_literal(F.col("time"))
     )
     times = times.filter(_is_in_time_range(F.col("time"), selection))
-    results = _select_predicate(quads, _SIMPLE_RESULT, "value")
-    properties = _select_predicate(quads, _OBSERVED_PROPERTY, "property", selection.property)
+    results = _select_objects_of_predicate(quads, _SOSA_HAS_SIMPLE_RESULT, "value")
+    properties = _select_objects_of_predicate(quads, _OBSERVED_PROPERTY, "property", selection.property)
     join_key = ["graph", "subject"]
     joined = sensors.join(times, join_key).join(results, join_key)
     joined = joined.join(properties, join_key, "inner" if selection.property is not None else "left")
@@ -195,7 +201,7 @@ def _select_observations(changes: DataFrame, selection: ArchiveSlice) -> DataFra
     )
 
 
-def _select_predicate(
+def _select_objects_of_predicate(
     quads: DataFrame, predicate: str, column_name: str, required_object: str | None = None
 ) -> DataFrame:
     matching = quads.filter(F.col("predicate") == predicate)
@@ -205,8 +211,11 @@ def _select_predicate(
     return matching.select("graph", "subject", *columns)
 
 
-def _select_present_quads(changes: DataFrame, selection: ArchiveSlice) -> DataFrame:
-    """Return the quads that count for the selection, each with the sequence number and time of the change that added it."""
+def _select_present_quads(changes: DataFrame, selection: ArchiveQueryFilter) -> DataFrame:
+    """Return the quads that were ever added or, if `selection.as_of` is set, that existed at that time.
+
+    Each quad comes with the sequence number and time of the change that added it.
+    """
     if selection.as_of is None:
         first = [F.min(name).alias(name) for name in ("sequence", "time")]
         return changes.filter("added").groupBy(*QUAD_COLUMNS).agg(*first)
@@ -218,7 +227,7 @@ def _select_present_quads(changes: DataFrame, selection: ArchiveSlice) -> DataFr
     )
 
 
-def _select_replaced_values(changes: DataFrame, selection: ArchiveSlice) -> DataFrame:
+def _select_predicate_history(changes: DataFrame, selection: ArchiveQueryFilter) -> DataFrame:
     if selection.subject is not None:
         changes = changes.filter(F.col("subject") == format_iri_term(selection.subject))
     if selection.predicate is not None:
@@ -244,13 +253,13 @@ def _select_replaced_values(changes: DataFrame, selection: ArchiveSlice) -> Data
     )
 
 
-def _is_in_time_range(time: Column, selection: ArchiveSlice) -> Column:
+def _is_in_time_range(time: Column, selection: ArchiveQueryFilter) -> Column:
     return (time >= _timestamp_literal(selection.start)) & (time < _timestamp_literal(selection.end))
 
 
 def _timestamp_literal(timestamp: datetime) -> Column:
     # PySpark would interpret a datetime in the machine's time zone, so pass microseconds.
-    return F.timestamp_micros(F.lit((timestamp - EPOCH) // timedelta(microseconds=1)))
+    return F.timestamp_micros(F.lit((timestamp - UNIX_EPOCH) // timedelta(microseconds=1)))
 
 
 def _day_literal(timestamp: datetime) -> Column:
@@ -259,14 +268,16 @@ def _day_literal(timestamp: datetime) -> Column:
 
 def parse_number_literal(term: Column) -> Column:
     """Parse a literal of any datatype as a double. The result is null unless the literal is a finite decimal number."""
-    text = F.regexp_extract(term, _NUMBER_LITERAL, 1)
+    text = F.regexp_extract(term, _NUMBER_LITERAL_PATTERN, 1)
     number = F.when(text != "", text).try_cast("double")
     return F.when(F.abs(number) < F.lit(float("inf")), number)
 
 
 def parse_time_literal(term: Column) -> Column:
     """Parse an xsd:dateTime or xsd:dateTimeStamp literal to the microsecond. The default zone is UTC; other terms give null."""
-    text = F.regexp_replace(F.regexp_extract(term, _DATE_TIME_LITERAL, 1), _EXCESS_FRACTION_DIGITS, "$1")
+    text = F.regexp_replace(
+        F.regexp_extract(term, _DATE_TIME_LITERAL_PATTERN, 1), _SUB_MICROSECOND_DIGITS_PATTERN, "$1"
+    )
     return F.when(text != "", text).try_cast("timestamp")
 
 

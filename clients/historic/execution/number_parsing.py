@@ -25,23 +25,30 @@ XML_WHITESPACE: Final = " \t\r\n"
 _MAX_DOUBLE: Final = 1.7976931348623157e308
 _MIN_NORMAL_DOUBLE: Final = 2.2250738585072014e-308  # Smaller doubles have fewer significant digits.
 _EXACT_DOUBLE_DIGITS: Final = 15  # This many digits survive a conversion to a double and back.
-_SHORT_DECIMAL_PATTERN: Final = r"^-?[0-9]{1,15}(?:\.[0-9]*)?\z"
+_FEW_DIGITS_DECIMAL_PATTERN: Final = r"^-?[0-9]{1,15}(?:\.[0-9]*)?\z"
 
 
 def normalize_number_text(text: Column, number_format: NumberFormat) -> Column:
     """Trim a number, remove its grouping separators, and use a decimal point. Misplaced separators give null."""
     text = F.btrim(text, F.lit(XML_WHITESPACE))
     is_invalid: Column | None = None
-    if number_format.grouping:
-        group, point = re.escape(number_format.grouping), re.escape(number_format.decimal)
+    if number_format.thousands_separator:
+        group, point = (
+            re.escape(number_format.thousands_separator),
+            re.escape(number_format.decimal_separator),
+        )
         grouped_pattern = rf"^[+-]?[0-9]{{1,3}}(?:{group}[0-9]{{3}})+(?:{point}[0-9]*)?(?:[eE][+-]?[0-9]+)?\z"
-        is_invalid = text.contains(number_format.grouping) & ~text.rlike(grouped_pattern)
-    if number_format.decimal != ".":
-        has_stray_point = text.contains(".") if number_format.grouping != "." else F.lit(False)
+        is_invalid = text.contains(number_format.thousands_separator) & ~text.rlike(grouped_pattern)
+    if number_format.decimal_separator != ".":
+        has_stray_point = text.contains(".") if number_format.thousands_separator != "." else F.lit(False)
         is_invalid = has_stray_point if is_invalid is None else is_invalid | has_stray_point
-    normalized = F.replace(text, F.lit(number_format.grouping), F.lit("")) if number_format.grouping else text
-    if number_format.decimal != ".":
-        normalized = F.replace(normalized, F.lit(number_format.decimal), F.lit("."))
+    normalized = (
+        F.replace(text, F.lit(number_format.thousands_separator), F.lit(""))
+        if number_format.thousands_separator
+        else text
+    )
+    if number_format.decimal_separator != ".":
+        normalized = F.replace(normalized, F.lit(number_format.decimal_separator), F.lit("."))
     return normalized if is_invalid is None else F.when(~is_invalid, normalized)
 
 
@@ -94,8 +101,8 @@ def canonical_double(text: Column, store_column: Callable[[Column], Column]) -> 
     short and have no exponent, and take a fast path with few operations. `store_column` stores a reused
     expression as a column.
     """
-    is_short_decimal = (F.length(text) <= _EXACT_DOUBLE_DIGITS + 1) & text.rlike(_SHORT_DECIMAL_PATTERN)
-    digits = store_column(F.when(~is_short_decimal, _shortest_digits(text)))
+    is_short_decimal = (F.length(text) <= _EXACT_DOUBLE_DIGITS + 1) & text.rlike(_FEW_DIGITS_DECIMAL_PATTERN)
+    digits = store_column(F.when(~is_short_decimal, _shortest_round_trip_text(text)))
     sign = F.when(text.startswith("-"), "-").otherwise("")
     special = F.when(text.isin("INF", "-INF", "NaN"), text).when(text == "+INF", "INF")
     general_form = F.when(digits.isNotNull(), F.concat(sign, _to_scientific_notation(digits))).otherwise(
@@ -106,7 +113,7 @@ def canonical_double(text: Column, store_column: Callable[[Column], Column]) -> 
     ).otherwise(general_form)
 
 
-def _shortest_digits(text: Column) -> Column:
+def _shortest_round_trip_text(text: Column) -> Column:
     """Return the shortest unsigned text for a double, or null if the text is not a number or overflows."""
     value = F.abs(F.when(text.rlike(_DOUBLE_PATTERN), text).try_cast("double"))
     digit_count = F.length(_significant_digits(_extract_mantissa(_strip_sign(text))))
@@ -117,7 +124,7 @@ def _shortest_digits(text: Column) -> Column:
     return F.when(value <= _MAX_DOUBLE, shortest.otherwise(value.cast("string")))
 
 
-def canonical_double_in_lambda(text: Column) -> Column:
+def canonical_double_in_spark_lambda(text: Column) -> Column:
     """Return `canonical_double` for use inside a Spark lambda, where no columns can be stored.
 
     The text is bound by another lambda. Otherwise Spark would copy its expression at each use, and the plan

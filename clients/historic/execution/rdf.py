@@ -16,19 +16,27 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.lexical import skolem_iri_prefix
-from triplewire.clients.historic.plan import MappingSource, RejectionReason
+from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
 from triplewire.clients.historic.sources.files import (
     estimate_total_bytes,
-    find_base_path,
+    find_common_path_prefix,
     list_files,
     read_text_lines,
     relative_file_path,
 )
-from triplewire.clients.historic.sources.table import BLOCK, FAULT, FILE, RAW, ROW, ROW_INDEX, SourceTable
+from triplewire.clients.historic.sources.table import (
+    FILE_SPLIT_OFFSET_COLUMN,
+    FILE_URI_COLUMN,
+    PARSE_ERROR_COLUMN,
+    PARSED_ROW_COLUMN,
+    RAW_TEXT_COLUMN,
+    ROW_INDEX_COLUMN,
+    SourceTable,
+)
 from triplewire.clients.historic.spark.session import map_in_arrow
 
 from .execution import build_rejection_json
-from .records import LINE, records_from_lines
+from .records import NQUADS_LINE_COLUMN, records_from_nquads_lines
 
 RDF_FORMATS: Final = frozenset(("ntriples", "nquads"))
 
@@ -40,44 +48,56 @@ def read_rdf_table(spark: SparkSession, source: MappingSource) -> SourceTable:
         SourceError: The source has no files.
     """
     files = list_files(spark, source.path)
-    fault = F.when(~F.is_valid_utf8("value"), RejectionReason.BAD_ENCODING.value)
-    frame = read_text_lines(spark, files, F.make_valid_utf8("value").alias(RAW), fault.alias(FAULT))
-    text = F.btrim(F.col(RAW))
+    fault = F.when(~F.is_valid_utf8("value"), RowRejectionReason.BAD_ENCODING.value)
+    frame = read_text_lines(
+        spark, files, F.make_valid_utf8("value").alias(RAW_TEXT_COLUMN), fault.alias(PARSE_ERROR_COLUMN)
+    )
+    text = F.btrim(F.col(RAW_TEXT_COLUMN))
     rows = frame.where((text != "") & ~text.startswith("#"))
-    rows = rows.withColumn(ROW, F.struct(RAW))
+    rows = rows.withColumn(PARSED_ROW_COLUMN, F.struct(RAW_TEXT_COLUMN))
     return SourceTable(
-        source, rows, frame.select(FILE, BLOCK, ROW_INDEX), estimated_bytes=estimate_total_bytes(spark, files)
+        source,
+        rows,
+        frame.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN),
+        estimated_bytes=estimate_total_bytes(spark, files),
     )
 
 
-def build_rdf_records(table: SourceTable, base_iri: str) -> DataFrame:
+def parse_lines_to_quad_records(table: SourceTable, base_iri: str) -> DataFrame:
     """Return one record for each line: the quad in canonical form, or a rejected row."""
     blank_node_prefix = skolem_iri_prefix(base_iri)
-    base = find_base_path(table.frame.sparkSession, table.source.path)
+    base = find_common_path_prefix(table.dataframe.sparkSession, table.mapping_source.path)
 
     def parse_batches(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for batch in batches:
-            columns = (batch[name].to_pylist() for name in (FILE, RAW, FAULT))
+            columns = (
+                batch[name].to_pylist() for name in (FILE_URI_COLUMN, RAW_TEXT_COLUMN, PARSE_ERROR_COLUMN)
+            )
             quads = [
                 None
                 if fault
-                else _canonicalize_line(
+                else _canonicalize_nquads_line(
                     text, f"{blank_node_prefix}{quote(relative_file_path(base, uri), safe='')}-"
                 )
                 for uri, text, fault in zip(*columns, strict=True)
             ]
             yield batch.append_column("quad", pa.array(quads, pa.string()))
 
-    rows = table.frame.select(FILE, BLOCK, ROW_INDEX, RAW, FAULT)
-    schema = f"{FILE} string, {BLOCK} bigint, {ROW_INDEX} bigint, {RAW} string, {FAULT} string, quad string"
+    rows = table.dataframe.select(
+        FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN, RAW_TEXT_COLUMN, PARSE_ERROR_COLUMN
+    )
+    schema = f"{FILE_URI_COLUMN} string, {FILE_SPLIT_OFFSET_COLUMN} bigint, {ROW_INDEX_COLUMN} bigint, {RAW_TEXT_COLUMN} string, {PARSE_ERROR_COLUMN} string, quad string"
     parsed = map_in_arrow(rows, parse_batches, schema)
     rejection = build_rejection_json(
-        table.source.name, F.array(F.coalesce(FAULT, F.lit(RejectionReason.BAD_LINE.value)))
+        table.mapping_source.name,
+        F.array(F.coalesce(PARSE_ERROR_COLUMN, F.lit(RowRejectionReason.BAD_LINE.value))),
     )
-    return records_from_lines(parsed.select(F.coalesce("quad", rejection).alias(LINE)), rows=1)
+    return records_from_nquads_lines(
+        parsed.select(F.coalesce("quad", rejection).alias(NQUADS_LINE_COLUMN)), rows=1
+    )
 
 
-def _canonicalize_line(text: str, blank_node_prefix: str) -> str | None:
+def _canonicalize_nquads_line(text: str, blank_node_prefix: str) -> str | None:
     """Return a line's quad in canonical N-Quads, or None if the line is not exactly one valid quad."""
     try:
         quads = list(parse(text, RdfFormat.N_QUADS))

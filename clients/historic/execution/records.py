@@ -15,59 +15,59 @@ from pyspark.sql import functions as F  # noqa: N812
 from triplewire.broker.namespaces import RDF
 from triplewire.clients.historic.lexical import SOSA
 
-LINE: Final = "line"
-SUBJECT: Final = "subject"
+NQUADS_LINE_COLUMN: Final = "line"
+SUBJECT_COLUMN: Final = "subject"
 """The subject IRI in angle brackets, or the JSON description of a rejected row, or null for a row without quads."""
-QUADS: Final = "quads"
+QUADS_COLUMN: Final = "quads"
 """The sorted, distinct quads, separated by line feeds, or null if there are none."""
-QUAD_COUNT: Final = "made"
+QUAD_COUNT_COLUMN: Final = "made"
 """The number of quads in the record."""
-IS_OBSERVATION: Final = "typed"
+IS_OBSERVATION_COLUMN: Final = "typed"
 """Whether a quad gives the subject the type sosa:Observation."""
-SENSOR: Final = "sensor"
+SENSOR_IRI_COLUMN: Final = "sensor"
 """The subject's sosa:madeBySensor without angle brackets, or null."""
-TIME: Final = "time"
+OBSERVATION_TIME_COLUMN: Final = "time"
 """The subject's sosa:resultTime in microseconds since 1970, or null."""
-ROW_COUNT: Final = "rows"
+SOURCE_ROW_COUNT_COLUMN: Final = "rows"
 """The number of source rows that the record counts for: 1 for one record of each row, and 0 for the others."""
 
 RDF_TYPE: Final = f"<{RDF}type>"
 SOSA_OBSERVATION: Final = f"<{SOSA}Observation>"
-MADE_BY_SENSOR: Final = f"<{SOSA}madeBySensor>"
-RESULT_TIME: Final = f"<{SOSA}resultTime>"
+SOSA_MADE_BY_SENSOR: Final = f"<{SOSA}madeBySensor>"
+SOSA_RESULT_TIME: Final = f"<{SOSA}resultTime>"
 _MAX_SUBSTRING_LENGTH: Final = 2**31 - 1
 
 
 @dataclass(frozen=True, slots=True)
-class RecordColumns:
-    """The Spark columns of one record."""
+class SubjectQuadsColumns:
+    """The Spark columns of one record: the quads that a source row produces for one subject, with metadata."""
 
     subject: Column
     quads: Column
     quad_count: Column
-    is_observation: Column
-    sensor: Column
-    time: Column
+    is_sosa_observation: Column
+    sensor_iri: Column
+    observation_time_us: Column
 
     def to_named_columns(self, row_count: Column) -> list[Column]:
         """Return the columns with their final names and types."""
         return [
-            self.subject.cast("string").alias(SUBJECT),
-            self.quads.cast("string").alias(QUADS),
-            self.quad_count.cast("int").alias(QUAD_COUNT),
-            self.is_observation.cast("boolean").alias(IS_OBSERVATION),
-            self.sensor.cast("string").alias(SENSOR),
-            self.time.cast("bigint").alias(TIME),
-            row_count.cast("int").alias(ROW_COUNT),
+            self.subject.cast("string").alias(SUBJECT_COLUMN),
+            self.quads.cast("string").alias(QUADS_COLUMN),
+            self.quad_count.cast("int").alias(QUAD_COUNT_COLUMN),
+            self.is_sosa_observation.cast("boolean").alias(IS_OBSERVATION_COLUMN),
+            self.sensor_iri.cast("string").alias(SENSOR_IRI_COLUMN),
+            self.observation_time_us.cast("bigint").alias(OBSERVATION_TIME_COLUMN),
+            row_count.cast("int").alias(SOURCE_ROW_COUNT_COLUMN),
         ]
 
-    def when(self, condition: Column) -> RecordColumns:
+    def when(self, condition: Column) -> SubjectQuadsColumns:
         """Return a record that has these values if `condition` is true, and nulls otherwise."""
-        return RecordColumns(*[F.when(condition, column) for column in self._list_columns()])
+        return SubjectQuadsColumns(*[F.when(condition, column) for column in self._list_columns()])
 
-    def otherwise(self, other: RecordColumns) -> RecordColumns:
+    def otherwise(self, other: SubjectQuadsColumns) -> SubjectQuadsColumns:
         """Complete a record from `when` with the values of `other` for rows that fail the condition."""
-        return RecordColumns(
+        return SubjectQuadsColumns(
             *[
                 column.otherwise(fallback)
                 for column, fallback in zip(self._list_columns(), other._list_columns(), strict=True)
@@ -75,39 +75,48 @@ class RecordColumns:
         )
 
     def _list_columns(self) -> list[Column]:
-        return [self.subject, self.quads, self.quad_count, self.is_observation, self.sensor, self.time]
+        return [
+            self.subject,
+            self.quads,
+            self.quad_count,
+            self.is_sosa_observation,
+            self.sensor_iri,
+            self.observation_time_us,
+        ]
 
 
-def rejected_record(description: Column) -> RecordColumns:
+def build_rejected_row_record(description: Column) -> SubjectQuadsColumns:
     """Return the record of a row that produces no quads. `description` is a JSON object."""
     null = F.lit(None)
-    return RecordColumns(description, null, F.lit(0), null, null, null)
+    return SubjectQuadsColumns(description, null, F.lit(0), null, null, null)
 
 
-def record_from_line(line: Column) -> RecordColumns:
-    """Return the record of one line of N-Quads."""
+def record_from_nquads_line(line: Column) -> SubjectQuadsColumns:
+    """Return the subject, the quad and the observation metadata of one N-Quads line, as Spark columns."""
     subject = F.substring_index(line, " ", 1)
     after_subject = F.substring(line, F.length(subject) + 2, F.lit(_MAX_SUBSTRING_LENGTH))
-    return RecordColumns(
+    return SubjectQuadsColumns(
         subject,
         line,
         F.lit(1),
         F.when(after_subject.startswith(f"{RDF_TYPE} {SOSA_OBSERVATION} "), F.lit(True)),
         F.when(
-            after_subject.startswith(f"{MADE_BY_SENSOR} <"),
+            after_subject.startswith(f"{SOSA_MADE_BY_SENSOR} <"),
             F.regexp_extract(after_subject, "^[^ ]+ <([^>]*)>", 1),
         ),
         F.when(
-            after_subject.startswith(f'{RESULT_TIME} "'),
+            after_subject.startswith(f'{SOSA_RESULT_TIME} "'),
             parse_epoch_micros(F.regexp_extract(after_subject, '^[^ ]+ "([^"]*)"', 1)),
         ),
     )
 
 
-def records_from_lines(lines: DataFrame, rows: int = 0) -> DataFrame:
+def records_from_nquads_lines(lines: DataFrame, rows: int = 0) -> DataFrame:
     """Convert the column `line`, which holds N-Quads or JSON rejections, to records that each count for `rows` source rows."""
-    line = F.col(LINE)
-    record = record_from_line(line).when(line.startswith("<")).otherwise(rejected_record(line))
+    line = F.col(NQUADS_LINE_COLUMN)
+    record = (
+        record_from_nquads_line(line).when(line.startswith("<")).otherwise(build_rejected_row_record(line))
+    )
     return lines.select(*record.to_named_columns(F.lit(rows)))
 
 

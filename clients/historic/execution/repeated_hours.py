@@ -25,56 +25,61 @@ from pyspark.sql import types as T  # noqa: N812
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import (
     MappingPlan,
-    Reference,
+    SourceFieldReference,
     StringTemplate,
     TimeFormat,
-    list_references,
+    list_field_references,
 )
 from triplewire.clients.historic.sources.files import display_path
-from triplewire.clients.historic.sources.table import BLOCK, FILE, ROW_INDEX, SourceTable
+from triplewire.clients.historic.sources.table import (
+    FILE_SPLIT_OFFSET_COLUMN,
+    FILE_URI_COLUMN,
+    ROW_INDEX_COLUMN,
+    SourceTable,
+)
 
 from .cells import cell_to_string
-from .texts import TextBuilder
-from .time_patterns import EPOCH_FORMATS
-from .timestamps import is_repeated_time, normalize_time_text, parse_with_each_format
+from .texts import StringColumnBuilder
+from .time_patterns import UNIT_EXPONENT_BY_EPOCH_FORMAT
+from .timestamps import is_dst_ambiguous_time, normalize_time_text, parse_with_each_format
 
-_HOUR_US: Final = 3_600_000_000
-_MAX_TRANSITION_ROWS: Final = 1_000_000
+_MICROSECONDS_PER_HOUR: Final = 3_600_000_000
+_MAX_ROWS_NEAR_DST_END: Final = 1_000_000
 _HOUR_PATTERN_LETTERS: Final = frozenset("HhKk")
-_FIRST_CHECKED_DAY: Final = date(1970, 1, 1).toordinal()
-_LAST_CHECKED_DAY: Final = date(2038, 1, 1).toordinal()
+_DST_SEARCH_FIRST_DAY: Final = date(1970, 1, 1).toordinal()
+_DST_SEARCH_END_DAY: Final = date(2038, 1, 1).toordinal()
 
 
 @dataclass(frozen=True, slots=True)
-class TransitionRow:
+class DaylightSavingTransitionRow:
     """A row near the end of daylight saving time: its file position, its wall-clock time, and whether that time repeats."""
 
-    file: str
-    block: int
-    index: int
+    file_uri: str
+    file_split_offset: int
+    row_index: int
     wall_time_us: int
-    is_repeated: bool
+    wall_time_occurs_twice: bool
     series: str = ""
 
 
-def resolve_repeated_hours(table: SourceTable, mapping: MappingPlan) -> SourceTable:
+def resolve_repeated_dst_hours(table: SourceTable, mapping: MappingPlan) -> SourceTable:
     """Return the table with a column that marks the rows in the second occurrence of a repeated hour.
 
     Raises:
         SourceError: Too many rows are near a transition.
     """
-    time_columns = _find_repeatable_times(mapping, table.source.name)
+    time_columns = _find_dst_ambiguous_columns(mapping, table.mapping_source.name)
     if not time_columns:
         return table
     rows = [
         row
         for time, time_format, series in time_columns
-        for row in _collect_transition_rows(table, time, time_format, series)
+        for row in _collect_rows_near_dst_end(table, time, time_format, series)
     ]
-    if not any(row.is_repeated for row in rows):
+    if not any(row.wall_time_occurs_twice for row in rows):
         return table
-    second_hour_rows, ambiguous_rows = find_second_hour_rows(rows)
-    notes = table.notes
+    second_hour_rows, ambiguous_rows = find_rows_in_second_occurrence(rows)
+    notes = table.report_notes
     if ambiguous_rows:
         first = ambiguous_rows[0]
         wall_time = datetime.fromtimestamp(first.wall_time_us / 1e6, ZoneInfo("UTC")).strftime(
@@ -84,48 +89,63 @@ def resolve_repeated_hours(table: SourceTable, mapping: MappingPlan) -> SourceTa
         notes = (
             *notes,
             f"{count_phrase} in an hour that came twice, and the order of the rows does not show which is meant: "
-            f"the first was assumed, as for {wall_time} in {display_path(first.file)}",
+            f"the first was assumed, as for {wall_time} in {display_path(first.file_uri)}",
         )
     return replace(
-        table, is_second_hour=_is_row_in_spans(group_into_spans(rows, second_hour_rows)), notes=notes
+        table,
+        is_in_repeated_dst_hour=_is_row_in_index_ranges(group_rows_into_index_ranges(rows, second_hour_rows)),
+        report_notes=notes,
     )
 
 
-def find_second_hour_rows(rows: Iterable[TransitionRow]) -> tuple[set[TransitionRow], list[TransitionRow]]:
-    """Return the rows in second hours, and the ambiguous rows of nights in which one of the two hours may be missing."""
-    rows_by_series: dict[tuple[str, str], list[TransitionRow]] = defaultdict(list)
-    for row in sorted(rows, key=lambda row: (row.file, row.block, row.index)):
-        rows_by_series[row.file, row.series].append(row)
-    second_hour_rows: set[TransitionRow] = set()
-    ambiguous_rows: list[TransitionRow] = []
+def find_rows_in_second_occurrence(
+    rows: Iterable[DaylightSavingTransitionRow],
+) -> tuple[set[DaylightSavingTransitionRow], list[DaylightSavingTransitionRow]]:
+    """Return the rows in the second occurrence of the hour that repeats when daylight saving time ends.
+
+    The second result lists the rows for which the order in the file does not show which occurrence is meant.
+    """
+    rows_by_series: dict[tuple[str, str], list[DaylightSavingTransitionRow]] = defaultdict(list)
+    for row in sorted(rows, key=lambda row: (row.file_uri, row.file_split_offset, row.row_index)):
+        rows_by_series[row.file_uri, row.series].append(row)
+    second_hour_rows: set[DaylightSavingTransitionRow] = set()
+    ambiguous_rows: list[DaylightSavingTransitionRow] = []
     for series_rows in rows_by_series.values():
-        for night in _split_into_nights(series_rows):
-            second_of_night, ambiguous_of_night = _resolve_night(night)
+        for night in _group_rows_by_dst_night(series_rows):
+            second_of_night, ambiguous_of_night = _disambiguate_dst_night(night)
             second_hour_rows.update(second_of_night)
             ambiguous_rows += ambiguous_of_night
     return second_hour_rows, ambiguous_rows
 
 
-def group_into_spans(
-    rows: Iterable[TransitionRow], second_hour_rows: set[TransitionRow]
+def group_rows_into_index_ranges(
+    rows: Iterable[DaylightSavingTransitionRow], second_hour_rows: set[DaylightSavingTransitionRow]
 ) -> dict[str, list[tuple[int, int, int]]]:
-    """Group consecutive second-hour rows into spans of (block, first index, last index), by file."""
+    """Group adjacent rows from a repeated hour's second occurrence into ranges of row indexes, by file.
+
+    Each range is (split offset, first index, last index).
+    """
     spans_by_file: dict[str, list[tuple[int, int, int]]] = defaultdict(list)
-    previous: TransitionRow | None = None
-    for row in sorted(rows, key=lambda row: (row.file, row.block, row.index)):
+    previous: DaylightSavingTransitionRow | None = None
+    for row in sorted(rows, key=lambda row: (row.file_uri, row.file_split_offset, row.row_index)):
         if row in second_hour_rows:
-            first_index = row.index
-            if previous in second_hour_rows and (previous.file, previous.block) == (row.file, row.block):
-                first_index = spans_by_file[row.file].pop()[1]
-            spans_by_file[row.file].append((row.block, first_index, row.index))
+            first_index = row.row_index
+            if previous in second_hour_rows and (previous.file_uri, previous.file_split_offset) == (
+                row.file_uri,
+                row.file_split_offset,
+            ):
+                first_index = spans_by_file[row.file_uri].pop()[1]
+            spans_by_file[row.file_uri].append((row.file_split_offset, first_index, row.row_index))
         previous = row
     return dict(spans_by_file)
 
 
-def _split_into_nights(rows: Sequence[TransitionRow]) -> Iterable[list[TransitionRow]]:
-    night: list[TransitionRow] = []
+def _group_rows_by_dst_night(
+    rows: Sequence[DaylightSavingTransitionRow],
+) -> Iterable[list[DaylightSavingTransitionRow]]:
+    night: list[DaylightSavingTransitionRow] = []
     for row in rows:
-        if night and abs(row.wall_time_us - night[-1].wall_time_us) > 4 * _HOUR_US:
+        if night and abs(row.wall_time_us - night[-1].wall_time_us) > 4 * _MICROSECONDS_PER_HOUR:
             yield night
             night = []
         night.append(row)
@@ -133,8 +153,10 @@ def _split_into_nights(rows: Sequence[TransitionRow]) -> Iterable[list[Transitio
         yield night
 
 
-def _resolve_night(night: list[TransitionRow]) -> tuple[list[TransitionRow], list[TransitionRow]]:
-    """Return the rows of one night that are in the second hour, and the rows that may be in either hour.
+def _disambiguate_dst_night(
+    night: list[DaylightSavingTransitionRow],
+) -> tuple[list[DaylightSavingTransitionRow], list[DaylightSavingTransitionRow]]:
+    """Return the rows in the second occurrence of one night's repeated hour, and the rows that stay ambiguous.
 
     The file may list its newest row first.
     """
@@ -144,7 +166,7 @@ def _resolve_night(night: list[TransitionRow]) -> tuple[list[TransitionRow], lis
         for previous_row, next_row in pairwise(night)
     ]
     ordered = night[::-1] if sum(directions) < 0 else night
-    repeated_rows = [row for row in ordered if row.is_repeated]
+    repeated_rows = [row for row in ordered if row.wall_time_occurs_twice]
     pairs = {
         row.wall_time_us: row
         for previous_row, row in pairwise(repeated_rows)
@@ -154,10 +176,10 @@ def _resolve_night(night: list[TransitionRow]) -> tuple[list[TransitionRow], lis
         previous_row.wall_time_us <= row.wall_time_us for previous_row, row in pairwise(repeated_rows)
     ):
         return list(pairs.values()), [row for row in repeated_rows if row.wall_time_us not in pairs]
-    second_hour_rows: list[TransitionRow] = []
-    previous: TransitionRow | None = None
+    second_hour_rows: list[DaylightSavingTransitionRow] = []
+    previous: DaylightSavingTransitionRow | None = None
     for row in ordered:
-        if not row.is_repeated:
+        if not row.wall_time_occurs_twice:
             previous = None
             continue
         if second_hour_rows or (previous is not None and row.wall_time_us <= previous.wall_time_us):
@@ -166,17 +188,20 @@ def _resolve_night(night: list[TransitionRow]) -> tuple[list[TransitionRow], lis
     return second_hour_rows, [] if second_hour_rows else repeated_rows
 
 
-def _find_repeatable_times(
+def _find_dst_ambiguous_columns(
     mapping: MappingPlan, source: str
-) -> list[tuple[Reference, TimeFormat, tuple[Reference, ...]]]:
-    """Find the time columns that can hold repeated times, each with the references that identify a row's series."""
-    series_by_time: dict[tuple[Reference, TimeFormat], dict[Reference, None]] = {}
+) -> list[tuple[SourceFieldReference, TimeFormat, tuple[SourceFieldReference, ...]]]:
+    """Find the time columns whose local times can occur twice, when daylight saving time ends.
+
+    Each comes with its format and with the columns that identify a row's time series, such as the sensor.
+    """
+    series_by_time: dict[tuple[SourceFieldReference, TimeFormat], dict[SourceFieldReference, None]] = {}
     for rule in mapping.rules:
-        if rule.source != source or not isinstance(rule.subject.expression, StringTemplate):
+        if rule.source_name != source or not isinstance(rule.subject.expression, StringTemplate):
             continue
-        references = list_references(rule.subject.expression)
+        references = list_field_references(rule.subject.expression)
         for time in references:
-            if isinstance(time.value_format, TimeFormat) and can_repeat(time.value_format):
+            if isinstance(time.value_format, TimeFormat) and can_be_dst_ambiguous(time.value_format):
                 series_references = [
                     reference
                     for reference in references
@@ -189,55 +214,70 @@ def _find_repeatable_times(
 
 
 @cache
-def can_repeat(time_format: TimeFormat) -> bool:
-    """Return whether times of this format can be ambiguous. A date counts as midnight, and an epoch count is never ambiguous."""
-    wall_time_patterns = [pattern for pattern in time_format.formats if pattern not in EPOCH_FORMATS]
+def can_be_dst_ambiguous(time_format: TimeFormat) -> bool:
+    """Return whether a time in this format can occur twice, when daylight saving time ends.
+
+    A date counts as midnight, and an epoch count is never ambiguous.
+    """
+    wall_time_patterns = [
+        pattern for pattern in time_format.formats if pattern not in UNIT_EXPONENT_BY_EPOCH_FORMAT
+    ]
     if not time_format.zone or (time_format.formats and not wall_time_patterns):
         return False
     zone = ZoneInfo(time_format.zone)
     if wall_time_patterns and not any(_HOUR_PATTERN_LETTERS & set(pattern) for pattern in wall_time_patterns):
-        days = (date.fromordinal(day) for day in range(_FIRST_CHECKED_DAY, _LAST_CHECKED_DAY))
-        return any(_is_repeated_time(datetime(day.year, day.month, day.day, tzinfo=zone)) for day in days)
+        days = (date.fromordinal(day) for day in range(_DST_SEARCH_FIRST_DAY, _DST_SEARCH_END_DAY))
+        return any(
+            _wall_time_occurs_twice(datetime(day.year, day.month, day.day, tzinfo=zone)) for day in days
+        )
     return any(
         datetime(year, 1, 1, tzinfo=zone).utcoffset() != datetime(year, 7, 1, tzinfo=zone).utcoffset()
         for year in range(1970, 2038)
     )
 
 
-def _is_repeated_time(wall_time: datetime) -> bool:
+def _wall_time_occurs_twice(wall_time: datetime) -> bool:
     first_offset, second_offset = wall_time.utcoffset(), wall_time.replace(fold=1).utcoffset()
     return first_offset is not None and second_offset is not None and first_offset > second_offset
 
 
-def _collect_transition_rows(
-    table: SourceTable, time: Reference, time_format: TimeFormat, series: tuple[Reference, ...]
-) -> list[TransitionRow]:
-    builder = TextBuilder(table)
+def _collect_rows_near_dst_end(
+    table: SourceTable,
+    time: SourceFieldReference,
+    time_format: TimeFormat,
+    series: tuple[SourceFieldReference, ...],
+) -> list[DaylightSavingTransitionRow]:
+    builder = StringColumnBuilder(table)
     value, type_, _ = builder.read_cell(time)
     if isinstance(type_, T.TimestampType):
         return []
     wall_time = _parse_wall_time(value, type_, time_format)
     series_keys = [cell_to_string(*builder.read_cell(reference)[:2]) for reference in series]
-    frame = builder.steps.add_to(table.frame).select(
-        FILE,
-        BLOCK,
-        ROW_INDEX,
+    frame = builder.intermediate_columns.add_to_dataframe(table.dataframe).select(
+        FILE_URI_COLUMN,
+        FILE_SPLIT_OFFSET_COLUMN,
+        ROW_INDEX_COLUMN,
         wall_time.alias("clock"),
         F.concat_ws("\t", *series_keys, F.lit("")).alias("series"),
     )
     is_near = [
-        is_repeated_time(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), time_format.zone)
+        is_dst_ambiguous_time(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), time_format.zone)
         for hours in (-1, 0, 1)
     ]
     near_rows = frame.where(is_near[0] | is_near[1] | is_near[2])
     rows = near_rows.select(
-        FILE, BLOCK, ROW_INDEX, F.unix_micros("clock"), F.coalesce(is_near[1], F.lit(False)), "series"
-    ).take(_MAX_TRANSITION_ROWS + 1)
-    if len(rows) > _MAX_TRANSITION_ROWS:
+        FILE_URI_COLUMN,
+        FILE_SPLIT_OFFSET_COLUMN,
+        ROW_INDEX_COLUMN,
+        F.unix_micros("clock"),
+        F.coalesce(is_near[1], F.lit(False)),
+        "series",
+    ).take(_MAX_ROWS_NEAR_DST_END + 1)
+    if len(rows) > _MAX_ROWS_NEAR_DST_END:
         raise SourceError(
-            f"{table.source.name}: more than {_MAX_TRANSITION_ROWS:,} rows are in nights when summer time ended"
+            f"{table.mapping_source.name}: more than {_MAX_ROWS_NEAR_DST_END:,} rows are in nights when summer time ended"
         )
-    return [TransitionRow(*row) for row in rows]
+    return [DaylightSavingTransitionRow(*row) for row in rows]
 
 
 def _parse_wall_time(value: Column, type_: T.DataType, time_format: TimeFormat) -> Column:
@@ -249,11 +289,15 @@ def _parse_wall_time(value: Column, type_: T.DataType, time_format: TimeFormat) 
     return F.coalesce(*[F.when(~F.lit(parsed.is_utc), parsed.timestamp) for parsed in parsed_times])
 
 
-def _is_row_in_spans(spans_by_file: dict[str, list[tuple[int, int, int]]]) -> Column:
+def _is_row_in_index_ranges(spans_by_file: dict[str, list[tuple[int, int, int]]]) -> Column:
     spans_column = F.from_json(F.lit(json.dumps(spans_by_file)), "map<string,array<array<bigint>>>")
 
     def contains_row(span: Column) -> Column:
         first, last = F.get(span, F.lit(1)), F.get(span, F.lit(2))
-        return (F.col(BLOCK) == F.get(span, F.lit(0))) & F.col(ROW_INDEX).between(first, last)
+        return (F.col(FILE_SPLIT_OFFSET_COLUMN) == F.get(span, F.lit(0))) & F.col(ROW_INDEX_COLUMN).between(
+            first, last
+        )
 
-    return F.coalesce(F.exists(F.try_element_at(spans_column, F.col(FILE)), contains_row), F.lit(False))
+    return F.coalesce(
+        F.exists(F.try_element_at(spans_column, F.col(FILE_URI_COLUMN)), contains_row), F.lit(False)
+    )

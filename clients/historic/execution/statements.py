@@ -15,114 +15,121 @@ from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812
 
 from .records import (
-    MADE_BY_SENSOR,
     RDF_TYPE,
-    RESULT_TIME,
+    SOSA_MADE_BY_SENSOR,
     SOSA_OBSERVATION,
-    RecordColumns,
+    SOSA_RESULT_TIME,
+    SubjectQuadsColumns,
     parse_epoch_micros,
-    record_from_line,
+    record_from_nquads_line,
 )
-from .term_maps import TermColumn
-from .texts import LINES_STEP, ColumnSteps
+from .term_maps import RdfTermColumn
+from .texts import NQUADS_LINES_SELECT_STEP, IntermediateSparkColumns
 
 _LINE_SEPARATOR: Final = "\n"
 
 
 @dataclass(frozen=True, slots=True)
 class QuadColumns:
-    """The subject, predicate, object and graph of one rule. A row produces the quad only if it satisfies `condition`."""
+    """The subject, predicate, object and graph of one rule. A row produces the quad only if it satisfies `emit_condition`."""
 
-    terms: tuple[TermColumn, ...]
-    condition: Column | None = None
+    terms: tuple[RdfTermColumn, ...]
+    emit_condition: Column | None = None
 
-    def build_line(self) -> Column:
+    def build_nquads_line(self) -> Column:
         """Return the quad as a line or an array of lines, or null if the row does not produce it."""
-        line = join_terms(self.terms)
-        return line if self.condition is None else F.when(self.condition, line)
+        line = join_terms_into_nquads(self.terms)
+        return line if self.emit_condition is None else F.when(self.emit_condition, line)
 
     @property
-    def constant_prefix(self) -> str:
+    def constant_text_after_subject(self) -> str:
         """The text that follows the subject in every row."""
-        first_piece = _merge_constant_pieces(self.terms[1:])[0]
+        first_piece = _merge_adjacent_constant_terms(self.terms[1:])[0]
         return first_piece if isinstance(first_piece, str) else ""
 
     @property
-    def is_always_present(self) -> bool:
+    def is_emitted_for_every_row(self) -> bool:
         """Whether every row that has the subject produces this quad."""
-        return self.condition is None and all(term.constant is not None for term in self.terms[1:])
+        return self.emit_condition is None and all(term.constant_term is not None for term in self.terms[1:])
 
 
-def build_subject_record(
-    subject: Column, quads: Sequence[QuadColumns], steps: ColumnSteps, key: Hashable
-) -> RecordColumns:
+def build_subject_quads_record(
+    subject: Column, quads: Sequence[QuadColumns], steps: IntermediateSparkColumns, key: Hashable
+) -> SubjectQuadsColumns:
     """Return the record with all quads that a row produces for `subject`."""
     if any(_has_array_term(quad.terms) for quad in quads):
-        return _build_sorted_record(subject, quads, steps, key)
-    ordered = sorted(quads, key=lambda quad: quad.constant_prefix.encode())
+        return _build_record_by_sorting_quads(subject, quads, steps, key)
+    ordered = sorted(quads, key=lambda quad: quad.constant_text_after_subject.encode())
     if any(
-        next_quad.constant_prefix.startswith(quad.constant_prefix) for quad, next_quad in pairwise(ordered)
+        next_quad.constant_text_after_subject.startswith(quad.constant_text_after_subject)
+        for quad, next_quad in pairwise(ordered)
     ):
-        return _build_sorted_record(subject, quads, steps, key)
-    return _build_presorted_record(subject, ordered, steps, key)
+        return _build_record_by_sorting_quads(subject, quads, steps, key)
+    return _build_record_from_ordered_quads(subject, ordered, steps, key)
 
 
-def join_terms(terms: Sequence[TermColumn]) -> Column:
+def join_terms_into_nquads(terms: Sequence[RdfTermColumn]) -> Column:
     """Join terms into a line, or into an array with a line for each combination. The result is null if any term is null."""
     if not _has_array_term(terms):
         return F.concat(
-            *[F.lit(piece) if isinstance(piece, str) else piece for piece in _merge_constant_pieces(terms)]
+            *[
+                F.lit(piece) if isinstance(piece, str) else piece
+                for piece in _merge_adjacent_constant_terms(terms)
+            ]
         )
-    return _build_line_combinations(list(terms), [])
+    return _build_lines_for_term_arrays(list(terms), [])
 
 
-def _has_array_term(terms: Sequence[TermColumn]) -> bool:
+def _has_array_term(terms: Sequence[RdfTermColumn]) -> bool:
     """Return whether any of the terms is an array."""
     return any(term.is_array for term in terms)
 
 
-def _build_presorted_record(
-    subject: Column, rule_quads: Sequence[QuadColumns], steps: ColumnSteps, key: Hashable
-) -> RecordColumns:
+def _build_record_from_ordered_quads(
+    subject: Column, rule_quads: Sequence[QuadColumns], steps: IntermediateSparkColumns, key: Hashable
+) -> SubjectQuadsColumns:
     lines = [
-        steps.store(LINES_STEP, (key, number), quad.build_line()) for number, quad in enumerate(rule_quads)
+        steps.store(NQUADS_LINES_SELECT_STEP, (key, number), quad.build_nquads_line())
+        for number, quad in enumerate(rule_quads)
     ]
     quads = F.concat_ws(_LINE_SEPARATOR, *lines) if len(lines) > 1 else lines[0]
-    quad_count = F.lit(sum(quad.is_always_present for quad in rule_quads))
+    quad_count = F.lit(sum(quad.is_emitted_for_every_row for quad in rule_quads))
     for line, quad in zip(lines, rule_quads, strict=True):
-        if not quad.is_always_present:
+        if not quad.is_emitted_for_every_row:
             quad_count = quad_count + line.isNotNull().cast("int")
-    if not any(quad.is_always_present for quad in rule_quads):
+    if not any(quad.is_emitted_for_every_row for quad in rule_quads):
         subject = F.when(F.coalesce(*lines).isNotNull(), subject)
-    is_observation = _extract_object_value(
+    is_observation = _extract_object_of_predicate(
         rule_quads, RDF_TYPE, lambda term: F.when(term == SOSA_OBSERVATION, F.lit(True))
     )
-    sensor = _extract_object_value(rule_quads, MADE_BY_SENSOR, _strip_iri_brackets)
-    return RecordColumns(
+    sensor = _extract_object_of_predicate(rule_quads, SOSA_MADE_BY_SENSOR, _strip_iri_brackets)
+    return SubjectQuadsColumns(
         subject,
         quads,
         quad_count,
         is_observation,
         sensor,
-        _extract_object_value(rule_quads, RESULT_TIME, _literal_to_epoch_micros),
+        _extract_object_of_predicate(rule_quads, SOSA_RESULT_TIME, _literal_to_epoch_micros),
     )
 
 
-def _build_sorted_record(
-    subject: Column, rule_quads: Sequence[QuadColumns], steps: ColumnSteps, key: Hashable
-) -> RecordColumns:
+def _build_record_by_sorting_quads(
+    subject: Column, rule_quads: Sequence[QuadColumns], steps: IntermediateSparkColumns, key: Hashable
+) -> SubjectQuadsColumns:
     empty_array = F.array().cast("array<string>")
-    single_lines = [quad.build_line() for quad in rule_quads if not _has_array_term(quad.terms)]
+    single_lines = [quad.build_nquads_line() for quad in rule_quads if not _has_array_term(quad.terms)]
     arrays = [F.array(*single_lines)] if single_lines else []
     arrays += [
-        F.coalesce(quad.build_line(), empty_array) for quad in rule_quads if _has_array_term(quad.terms)
+        F.coalesce(quad.build_nquads_line(), empty_array)
+        for quad in rule_quads
+        if _has_array_term(quad.terms)
     ]
     sorted_lines = F.sort_array(F.array_distinct(F.array_compact(F.concat(*arrays))))
-    lines = steps.store(LINES_STEP, key, sorted_lines)
+    lines = steps.store(NQUADS_LINES_SELECT_STEP, key, sorted_lines)
     line_records = F.transform(
-        lines, lambda line: F.struct(*record_from_line(line).to_named_columns(F.lit(0)))
+        lines, lambda line: F.struct(*record_from_nquads_line(line).to_named_columns(F.lit(0)))
     )
-    return RecordColumns(
+    return SubjectQuadsColumns(
         F.when(F.size(lines) > 0, subject),
         F.array_join(lines, _LINE_SEPARATOR),
         F.size(lines),
@@ -132,19 +139,19 @@ def _build_sorted_record(
     )
 
 
-def _extract_object_value(
+def _extract_object_of_predicate(
     quads: Sequence[QuadColumns], predicate: str, convert: Callable[[Column], Column]
 ) -> Column:
     """Apply `convert` to the objects of `predicate` and return the greatest result, or null if there is no such object."""
     columns = []
     for quad in quads:
         predicate_term, object_term = quad.terms[1:3]
-        if predicate_term.constant not in {None, predicate}:
+        if predicate_term.constant_term not in {None, predicate}:
             continue
         column = convert(object_term.term)
-        if predicate_term.constant is None:
+        if predicate_term.constant_term is None:
             column = F.when(predicate_term.term == predicate, column)
-        columns.append(column if quad.condition is None else F.when(quad.condition, column))
+        columns.append(column if quad.emit_condition is None else F.when(quad.emit_condition, column))
     if not columns:
         return F.lit(None)
     return F.greatest(*columns) if len(columns) > 1 else columns[0]
@@ -160,11 +167,11 @@ def _literal_to_epoch_micros(term: Column) -> Column:
     )
 
 
-def _merge_constant_pieces(terms: Sequence[TermColumn]) -> list[str | Column]:
+def _merge_adjacent_constant_terms(terms: Sequence[RdfTermColumn]) -> list[str | Column]:
     """Return the pieces of a line, with adjacent constants merged into one string."""
     pieces: list[str | Column] = [""]
     for term in terms:
-        piece = term.constant if term.constant is not None else term.term
+        piece = term.constant_term if term.constant_term is not None else term.term
         if isinstance(piece, str) and isinstance(pieces[-1], str):
             pieces[-1] += f"{piece} "
         elif isinstance(piece, str):
@@ -175,14 +182,16 @@ def _merge_constant_pieces(terms: Sequence[TermColumn]) -> list[str | Column]:
     return [piece for piece in pieces if not isinstance(piece, str) or piece]
 
 
-def _build_line_combinations(remaining_terms: list[TermColumn], bound_terms: list[TermColumn]) -> Column:
+def _build_lines_for_term_arrays(
+    remaining_terms: list[RdfTermColumn], bound_terms: list[RdfTermColumn]
+) -> Column:
     if not remaining_terms:
-        return F.array(join_terms(bound_terms))
+        return F.array(join_terms_into_nquads(bound_terms))
     first, *others = remaining_terms
     if not first.is_array:
-        return _build_line_combinations(others, [*bound_terms, first])
+        return _build_lines_for_term_arrays(others, [*bound_terms, first])
     return F.flatten(
         F.transform(
-            first.term, lambda term: _build_line_combinations(others, [*bound_terms, TermColumn(term)])
+            first.term, lambda term: _build_lines_for_term_arrays(others, [*bound_terms, RdfTermColumn(term)])
         )
     )

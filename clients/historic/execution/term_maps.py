@@ -24,88 +24,95 @@ from triplewire.clients.historic.lexical import (
 )
 from triplewire.clients.historic.plan import (
     ConstantTerm,
-    Expression,
+    MappingExpression,
     PercentEncoding,
-    Reference,
-    RejectionReason,
+    RowRejectionReason,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TermType,
-    list_references,
+    list_field_references,
 )
 
-from .cells import RejectionFlag, any_true
+from .cells import RowRejectionCondition, any_true
 from .terms import (
     escape_constant_literal,
     escape_literal,
     is_invalid_iri,
     is_invalid_language_tag,
-    is_safe_iri_prefix,
     percent_encode,
-    prepend_base,
+    prefix_guarantees_valid_iri,
+    prepend_base_iri,
 )
-from .texts import TERM_STEP, TextBuilder
+from .texts import RDF_TERM_SELECT_STEP, StringColumnBuilder
 
 _IRI_REGEX = re.compile(IRI_PATTERN)
 _LANGUAGE_TAG_REGEX = re.compile(LANGUAGE_TAG_PATTERN)
 _SCHEME_REGEX = re.compile(SCHEME_PATTERN)
-_ASCII_RUN = re.compile(r"[\x00-\x7f]+")
+_ASCII_SUBSTRING_REGEX = re.compile(r"[\x00-\x7f]+")
 
 
 @dataclass(frozen=True, slots=True)
-class TermColumn:
+class RdfTermColumn:
     """A Spark column of RDF terms, or of arrays of terms.
 
     Attributes:
         term: The term in N-Quads syntax, or an array of terms if `is_array` is true.
-        flags: Conditions under which the term rejects its row.
+        rejection_conditions: Conditions under which the term rejects its row.
         is_array: Whether a row can have several terms.
-        constant: The term, if it is the same in every row.
+        constant_term: The term, if it is the same in every row.
     """
 
     term: Column
-    flags: tuple[RejectionFlag, ...] = ()
+    rejection_conditions: tuple[RowRejectionCondition, ...] = ()
     is_array: bool = False
-    constant: str | None = None
+    constant_term: str | None = None
 
 
 @dataclass(frozen=True)
-class TermBuilder:
+class RdfTermColumnBuilder:
     """Builds the term columns for the rows of one source."""
 
-    text_builder: TextBuilder
+    text_builder: StringColumnBuilder
     base_iri: str
 
-    def build(self, term: TermMap) -> TermColumn:
+    def build(self, term: TermMap) -> RdfTermColumn:
         """Return the column for a term map. The result is cached."""
         return self.text_builder.get_or_build(("made", term), lambda: self._build_uncached(term))
 
-    def _build_uncached(self, term: TermMap) -> TermColumn:
+    def _build_uncached(self, term: TermMap) -> RdfTermColumn:
         wildcard_references = sorted(_find_wildcard_references(term), key=str)
         if not wildcard_references:
             constant = self._try_constant_term(term)
             if constant is not None:
-                return TermColumn(F.lit(constant), constant=constant)
-            single = self.build_single(term)
-            return TermColumn(
-                self.text_builder.steps.store(TERM_STEP, ("term", term), single.term), single.flags
+                return RdfTermColumn(F.lit(constant), constant_term=constant)
+            single = self.build_single_valued_term(term)
+            return RdfTermColumn(
+                self.text_builder.intermediate_columns.store(
+                    RDF_TERM_SELECT_STEP, ("term", term), single.term
+                ),
+                single.rejection_conditions,
             )
         # One lambda computes the terms, and one more computes each rejection reason. Wildcards are rare, so this is
         # cheap enough.
-        terms = self.map_combinations(wildcard_references, lambda builder: builder.build_single(term).term)
-        flags: dict[RejectionReason, Column] = {}
+        terms = self.map_wildcard_combinations(
+            wildcard_references, lambda builder: builder.build_single_valued_term(term).term
+        )
+        flags: dict[RowRejectionReason, Column] = {}
         probe = self  # The probe only lists the possible reasons; its values are never evaluated.
         for reference in wildcard_references:
-            probe = probe._bind(reference, F.lit(None))
-        for reason in {reason for reason, _ in probe.build_single(term).flags}:
-            flag_array = self.map_combinations(wildcard_references, partial(_is_rejected_for, term, reason))
+            probe = probe._with_bound_reference(reference, F.lit(None))
+        for reason in {reason for reason, _ in probe.build_single_valued_term(term).rejection_conditions}:
+            flag_array = self.map_wildcard_combinations(
+                wildcard_references, partial(_is_term_rejected_for_reason, term, reason)
+            )
             flags[reason] = F.exists(flag_array, lambda flag: flag)
-        return TermColumn(F.array_compact(terms), tuple(flags.items()), is_array=True)
+        return RdfTermColumn(F.array_compact(terms), tuple(flags.items()), is_array=True)
 
-    def has_value(self, reference: Reference) -> Column:
+    def row_has_value(self, reference: SourceFieldReference) -> Column:
         """Return whether the row has a value for `reference`."""
-        if None in reference.path:
-            return F.size(self.text_builder.read_all_values(reference)) > 0
+        if None in reference.json_path_steps:
+            return F.size(self.text_builder.read_wildcard_values(reference)) > 0
         value, type_, _ = self.text_builder.read_cell(reference)
         is_present = value.isNotNull()
         return is_present & ~F.is_variant_null(value) if isinstance(type_, T.VariantType) else is_present
@@ -118,75 +125,90 @@ class TermBuilder:
             return None
         return build_constant_term(term, self.base_iri)
 
-    def build_single(self, term: TermMap) -> TermColumn:
-        """Return the term and its rejection flags when each reference has a single value."""
+    def build_single_valued_term(self, term: TermMap) -> RdfTermColumn:
+        """Build the Spark column of an RDF term, for a term map that reads only one value from each source field."""
         if term.type is TermType.LITERAL:
             return self._build_literal(term)
         if term.type is TermType.BLANK:
             label = self.text_builder.build(term.expression, PercentEncoding.NONE, term)
             name = percent_encode(label.text, PercentEncoding.IRI)
-            return TermColumn(
-                F.concat(F.lit(f"<{skolem_iri_prefix(self.base_iri)}"), name, F.lit(">")), label.flags
+            return RdfTermColumn(
+                F.concat(F.lit(f"<{skolem_iri_prefix(self.base_iri)}"), name, F.lit(">")),
+                label.rejection_conditions,
             )
-        return self._build_iri(term.expression, term.encoding, term)
+        return self._build_iri(term.expression, term.percent_encoding, term)
 
-    def _build_iri(self, expression: Expression, encoding: PercentEncoding, term: TermMap) -> TermColumn:
+    def _build_iri(
+        self, expression: MappingExpression, encoding: PercentEncoding, term: TermMap
+    ) -> RdfTermColumn:
         value = self.text_builder.build(expression, encoding, term if expression is term.expression else None)
-        if encoding is not PercentEncoding.NONE and is_safe_iri_prefix(value.constant_prefix):
-            return TermColumn(F.concat(F.lit("<"), value.text, F.lit(">")), value.flags)
-        iri = prepend_base(value.text, term.base or self.base_iri)
-        flag = (RejectionReason.BAD_IRI, F.coalesce(is_invalid_iri(iri), F.lit(False)))
-        return TermColumn(F.concat(F.lit("<"), iri, F.lit(">")), (*value.flags, flag))
+        if encoding is not PercentEncoding.NONE and prefix_guarantees_valid_iri(value.constant_prefix):
+            return RdfTermColumn(F.concat(F.lit("<"), value.text, F.lit(">")), value.rejection_conditions)
+        iri = prepend_base_iri(value.text, term.base_iri or self.base_iri)
+        flag = (RowRejectionReason.BAD_IRI, F.coalesce(is_invalid_iri(iri), F.lit(False)))
+        return RdfTermColumn(F.concat(F.lit("<"), iri, F.lit(">")), (*value.rejection_conditions, flag))
 
-    def _build_literal(self, term: TermMap) -> TermColumn:
+    def _build_literal(self, term: TermMap) -> RdfTermColumn:
         value = self.text_builder.build(term.expression, PercentEncoding.NONE, term)
-        needs_no_escaping = isinstance(term.expression, Reference) and isinstance(value.datatype, str)
+        needs_no_escaping = isinstance(term.expression, SourceFieldReference) and isinstance(
+            value.datatype, str
+        )
         quoted = F.concat(
             F.lit('"'), value.text if needs_no_escaping else escape_literal(value.text), F.lit('"')
         )
         is_present = value.text.isNotNull()
         if term.language is not None:
             tag = self.text_builder.build(term.language, PercentEncoding.NONE)
-            flags = [(reason, is_present & flag) for reason, flag in tag.flags]
+            flags = [(reason, is_present & flag) for reason, flag in tag.rejection_conditions]
             flags.append(
                 (
-                    RejectionReason.BAD_LANGUAGE_TAG,
+                    RowRejectionReason.BAD_LANGUAGE_TAG,
                     F.coalesce(is_present & is_invalid_language_tag(tag.text), F.lit(False)),
                 )
             )
-            return TermColumn(F.concat(quoted, F.lit("@"), tag.text), (*value.flags, *flags))
-        if isinstance(term.datatype, Reference | StringTemplate):
+            return RdfTermColumn(
+                F.concat(quoted, F.lit("@"), tag.text), (*value.rejection_conditions, *flags)
+            )
+        if isinstance(term.datatype, SourceFieldReference | StringTemplate):
             iri = self._build_iri(term.datatype, PercentEncoding.IRI, term)
-            flags = [(reason, is_present & flag) for reason, flag in iri.flags]
+            flags = [(reason, is_present & flag) for reason, flag in iri.rejection_conditions]
             typed = F.when(iri.term == f"<{XSD}string>", quoted).otherwise(
                 F.concat(quoted, F.lit("^^"), iri.term)
             )
-            return TermColumn(typed, (*value.flags, *flags))
+            return RdfTermColumn(typed, (*value.rejection_conditions, *flags))
         datatype = value.datatype
         if term.datatype is not None:
-            datatype = _prepend_base(term.datatype, term.base or self.base_iri)
+            datatype = _prepend_base_iri(term.datatype, term.base_iri or self.base_iri)
             if not _is_absolute_iri(datatype):
-                return TermColumn(quoted, (*value.flags, (RejectionReason.BAD_IRI, is_present)))
+                return RdfTermColumn(
+                    quoted, (*value.rejection_conditions, (RowRejectionReason.BAD_IRI, is_present))
+                )
         if isinstance(datatype, str | None):
             is_plain = datatype in {None, f"{XSD}string"}
-            return TermColumn(quoted if is_plain else F.concat(quoted, F.lit(f"^^<{datatype}>")), value.flags)
+            return RdfTermColumn(
+                quoted if is_plain else F.concat(quoted, F.lit(f"^^<{datatype}>")), value.rejection_conditions
+            )
         suffix = F.coalesce(F.concat(F.lit("^^<"), datatype, F.lit(">")), F.lit(""))
-        return TermColumn(F.concat(quoted, suffix), value.flags)
+        return RdfTermColumn(F.concat(quoted, suffix), value.rejection_conditions)
 
-    def _bind(self, reference: Reference, value: Column) -> TermBuilder:
-        return TermBuilder(self.text_builder.bind(reference, value), self.base_iri)
+    def _with_bound_reference(self, reference: SourceFieldReference, value: Column) -> RdfTermColumnBuilder:
+        return RdfTermColumnBuilder(self.text_builder.with_bound_reference(reference, value), self.base_iri)
 
-    def map_combinations(
-        self, wildcard_references: list[Reference], build_column: Callable[[TermBuilder], Column]
+    def map_wildcard_combinations(
+        self,
+        wildcard_references: list[SourceFieldReference],
+        build_column: Callable[[RdfTermColumnBuilder], Column],
     ) -> Column:
-        """Return an array with the result of `build_column` for each combination of the references' values."""
+        """Call `build_column` for each combination of the values of JSON paths with `[*]`, and return an array."""
         if not wildcard_references:
             return F.array(build_column(self))
         first, *remaining = wildcard_references
         return F.flatten(
             F.transform(
-                self.text_builder.read_all_values(first),
-                lambda value: self._bind(first, value).map_combinations(remaining, build_column),
+                self.text_builder.read_wildcard_values(first),
+                lambda value: self._with_bound_reference(first, value).map_wildcard_combinations(
+                    remaining, build_column
+                ),
             )
         )
 
@@ -196,23 +218,23 @@ def build_constant_term(term: TermMap, base_iri: str) -> str | None:
     assert isinstance(term.expression, ConstantTerm)
     text = term.expression.value
     if term.type is TermType.BLANK:
-        label = _ASCII_RUN.sub(lambda match: quote(match[0], safe="-._~"), text)
+        label = _ASCII_SUBSTRING_REGEX.sub(lambda match: quote(match[0], safe="-._~"), text)
         return f"<{skolem_iri_prefix(base_iri)}{label}>"
-    base = term.base or base_iri
+    base = term.base_iri or base_iri
     if term.type is TermType.IRI:
-        iri = _prepend_base(text, base)
+        iri = _prepend_base_iri(text, base)
         return f"<{iri}>" if _is_absolute_iri(iri) else None
     literal = f'"{escape_constant_literal(text)}"'
     if isinstance(term.language, ConstantTerm):
         tag = term.language.value
         return f"{literal}@{tag}" if _LANGUAGE_TAG_REGEX.fullmatch(tag) else None
-    datatype = _prepend_base(term.datatype, base) if isinstance(term.datatype, str) else f"{XSD}string"
+    datatype = _prepend_base_iri(term.datatype, base) if isinstance(term.datatype, str) else f"{XSD}string"
     if not _is_absolute_iri(datatype):
         return None
     return literal if datatype == f"{XSD}string" else f"{literal}^^<{datatype}>"
 
 
-def _prepend_base(text: str, base: str) -> str:
+def _prepend_base_iri(text: str, base: str) -> str:
     """Prepend the base to a text that is not an absolute IRI, without further resolution (R2RML 7.3)."""
     return text if _SCHEME_REGEX.match(text) else base + text
 
@@ -222,16 +244,22 @@ def _is_absolute_iri(text: str) -> bool:
     return _IRI_REGEX.fullmatch(text) is not None
 
 
-def _is_rejected_for(term: TermMap, reason: RejectionReason, builder: TermBuilder) -> Column:
-    return any_true(flag for flag_reason, flag in builder.build_single(term).flags if flag_reason is reason)
+def _is_term_rejected_for_reason(
+    term: TermMap, reason: RowRejectionReason, builder: RdfTermColumnBuilder
+) -> Column:
+    return any_true(
+        flag
+        for flag_reason, flag in builder.build_single_valued_term(term).rejection_conditions
+        if flag_reason is reason
+    )
 
 
-def _find_wildcard_references(term: TermMap) -> set[Reference]:
+def _find_wildcard_references(term: TermMap) -> set[SourceFieldReference]:
     """Return the references with `[*]` in a term map."""
     expressions = (term.expression, term.language, term.datatype)
     return {
         reference
         for expression in expressions
-        for reference in list_references(expression)
-        if None in reference.path
+        for reference in list_field_references(expression)
+        if None in reference.json_path_steps
     }

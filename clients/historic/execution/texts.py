@@ -16,201 +16,242 @@ from pyspark.sql import types as T  # noqa: N812
 
 from triplewire.clients.historic.plan import (
     ConstantTerm,
-    Expression,
+    LookupTableExpression,
+    MappingExpression,
     NumberFormat,
     PercentEncoding,
-    Reference,
-    RejectionReason,
+    RowRejectionReason,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TimeFormat,
     ValueFormat,
-    ValueLookup,
-    list_references,
+    list_field_references,
 )
-from triplewire.clients.historic.sources.table import SourceTable, expand_json_children, get_json_step_of_each
+from triplewire.clients.historic.sources.table import (
+    SourceTable,
+    apply_json_path_step_to_each,
+    expand_json_children,
+)
 
-from .cells import CellReader, LexicalValue, RejectionFlag, cell_to_string
+from .cells import CellToLexicalConverter, LexicalFormColumns, RowRejectionCondition, cell_to_string
 from .terms import percent_encode
 
 # A value takes six steps: the cell, its type, its normalized text, its digits or wall-clock time, its instant, and
 # its final text.
-TEXT_STEP: Final = 5
+LEXICAL_FORM_SELECT_STEP: Final = 5
 # A value that is joined from several columns takes six more steps after those.
-JOINED_STEP_OFFSET: Final = 6
-ENCODED_STEP: Final = 12
-TERM_STEP: Final = 13
-VALIDITY_STEP: Final = 14
-LINES_STEP: Final = 15
-_MAX_QUOTED_VALUE_CHARS: Final = 60
+CONCATENATED_VALUE_STEP_OFFSET: Final = 6
+PERCENT_ENCODING_SELECT_STEP: Final = 12
+RDF_TERM_SELECT_STEP: Final = 13
+ROW_VALIDITY_SELECT_STEP: Final = 14
+NQUADS_LINES_SELECT_STEP: Final = 15
+_MAX_VALUE_CHARS_IN_MESSAGE: Final = 60
 CachedT = TypeVar("CachedT")
 
 
-class ColumnSteps:
+class IntermediateSparkColumns:
     """Intermediate columns, added to a frame in steps, so that an expression that several rules use is computed once.
 
     A column can refer to the columns of earlier steps.
     """
 
     def __init__(self) -> None:
-        self._steps: list[dict[Hashable, tuple[str, Column]]] = [{} for _ in range(LINES_STEP + 1)]
+        self._columns_by_select_step: list[dict[Hashable, tuple[str, Column]]] = [
+            {} for _ in range(NQUADS_LINES_SELECT_STEP + 1)
+        ]
 
     def store(self, step: int, key: Hashable, column: Column) -> Column:
         """Store `column` under `key` unless the step already has that key, and return a reference to the stored column."""
-        columns = self._steps[step]
+        columns = self._columns_by_select_step[step]
         if key not in columns:
             columns[key] = (f"_{step}_{len(columns)}", column)
         return F.col(columns[key][0])
 
-    def add_to(self, frame: DataFrame) -> DataFrame:
+    def add_to_dataframe(self, frame: DataFrame) -> DataFrame:
         """Return `frame` with all stored columns. Spark prunes the columns that are not used."""
-        for step in self._steps:
+        for step in self._columns_by_select_step:
             if step:
                 frame = frame.select("*", *[column.alias(name) for name, column in step.values()])
         return frame
 
 
 @dataclass(frozen=True)
-class TextBuilder:
+class StringColumnBuilder:
     """Builds the string columns for the rows of one source. Results are cached, because each expression costs calls to Java."""
 
-    table: SourceTable
-    steps: ColumnSteps = field(default_factory=ColumnSteps)
-    bound_values: Mapping[Reference, Column] = field(default_factory=dict)
-    cache: dict[Hashable, Any] = field(default_factory=dict)
+    source_table: SourceTable
+    intermediate_columns: IntermediateSparkColumns = field(default_factory=IntermediateSparkColumns)
+    bound_wildcard_values: Mapping[SourceFieldReference, Column] = field(default_factory=dict)
+    built_column_cache: dict[Hashable, Any] = field(default_factory=dict)
 
     def build(
-        self, expression: Expression, encoding: PercentEncoding, term: TermMap | None = None
-    ) -> LexicalValue:
+        self, expression: MappingExpression, encoding: PercentEncoding, term: TermMap | None = None
+    ) -> LexicalFormColumns:
         """Return the text of an expression. `term` is the term map that supplies its value format and datatype."""
         if isinstance(expression, ConstantTerm):
-            return LexicalValue(F.lit(expression.value), constant_prefix=expression.value)
-        if isinstance(expression, ValueLookup):
-            return self.get_or_build(("lookup", expression), lambda: self._build_lookup(expression))
+            return LexicalFormColumns(F.lit(expression.value), constant_prefix=expression.value)
+        if isinstance(expression, LookupTableExpression):
+            return self.get_or_build(
+                ("lookup", expression), lambda: self._build_lookup_table_column(expression)
+            )
         if isinstance(expression, StringTemplate):
             return self.get_or_build(
                 ("template", expression, encoding), lambda: self._fill_template(expression, encoding)
             )
         value_format = (term.value_format if term is not None else None) or expression.value_format
         datatype = term.datatype if term is not None and isinstance(term.datatype, str) else None
-        if expression in self.bound_values:
-            return CellReader(datatype, self.table.is_second_hour).read(
-                self.bound_values[expression], T.VariantType(), value_format
+        if expression in self.bound_wildcard_values:
+            return CellToLexicalConverter(datatype, self.source_table.is_in_repeated_dst_hour).convert(
+                self.bound_wildcard_values[expression], T.VariantType(), value_format
             )
         key = ("read", replace(expression, value_format=value_format), datatype)
         return self.get_or_build(key, lambda: self._convert_cell(expression, value_format, datatype))
 
     def get_or_build(self, key: Hashable, build: Callable[[], CachedT]) -> CachedT:
         """Return the cached value for `key`, and call `build` to create it on first use."""
-        if key not in self.cache:
-            self.cache[key] = build()
-        value: CachedT = self.cache[key]
+        if key not in self.built_column_cache:
+            self.built_column_cache[key] = build()
+        value: CachedT = self.built_column_cache[key]
         return value
 
-    def read_cell(self, reference: Reference) -> tuple[Column, T.DataType, tuple[RejectionFlag, ...]]:
-        """Return the column, type and rejection flags of a reference. A joined reference gives its concatenated parts."""
-        if not reference.joined_parts:
-            return (*self.table.resolve_reference(reference), ())
-        joined = self._fill_template(StringTemplate(reference.joined_parts), PercentEncoding.NONE)
-        return joined.text, T.StringType(), joined.flags
+    def read_cell(
+        self, reference: SourceFieldReference
+    ) -> tuple[Column, T.DataType, tuple[RowRejectionCondition, ...]]:
+        """Return the Spark column and type of the source field that `reference` names, and when it rejects a row.
 
-    def read_all_values(self, reference: Reference) -> Column:
-        """Return an array of the non-null values of a reference with `[*]`."""
-        cell, type_ = self.table.resolve_reference(reference)
+        A reference to several fields, such as a date and a time, gives their concatenated text.
+        """
+        if not reference.concatenated_parts:
+            return (*self.source_table.resolve_field_reference(reference), ())
+        joined = self._fill_template(StringTemplate(reference.concatenated_parts), PercentEncoding.NONE)
+        return joined.text, T.StringType(), joined.rejection_conditions
+
+    def read_wildcard_values(self, reference: SourceFieldReference) -> Column:
+        """Return a Spark array of the non-null values that a JSON path with `[*]` selects in a row."""
+        cell, type_ = self.source_table.resolve_field_reference(reference)
         if not isinstance(type_, T.VariantType):
             cell = F.to_variant_object(cell)
         values = F.array(cell)
-        wildcard_path = reference.path[reference.path.index(None) :]
+        wildcard_path = reference.json_path_steps[reference.json_path_steps.index(None) :]
         for step in wildcard_path:
-            values = expand_json_children(values) if step is None else get_json_step_of_each(values, step)
+            values = (
+                expand_json_children(values) if step is None else apply_json_path_step_to_each(values, step)
+            )
         return F.filter(values, lambda value: value.isNotNull() & ~F.is_variant_null(value))
 
-    def bind(self, reference: Reference, value: Column) -> TextBuilder:
-        """Return a builder in which `reference` is the single `value`. The new builder has its own cache."""
-        return TextBuilder(self.table, self.steps, {**self.bound_values, reference: value})
+    def with_bound_reference(self, reference: SourceFieldReference, value: Column) -> StringColumnBuilder:
+        """Return a builder in which a JSON path with `[*]` evaluates to `value`, which is one of its elements.
 
-    def _fill_template(self, template: StringTemplate, encoding: PercentEncoding) -> LexicalValue:
+        The new builder has its own cache.
+        """
+        return StringColumnBuilder(
+            self.source_table, self.intermediate_columns, {**self.bound_wildcard_values, reference: value}
+        )
+
+    def _fill_template(self, template: StringTemplate, encoding: PercentEncoding) -> LexicalFormColumns:
         pieces: list[Column] = []
-        flags: list[RejectionFlag] = []
+        flags: list[RowRejectionCondition] = []
         for part in template.parts:
             if isinstance(part, str):
                 pieces.append(F.lit(part))
                 continue
             value = self.build(part, PercentEncoding.NONE)
             pieces.append(self._encode_template_part(part, value.text, encoding))
-            flags += value.flags
+            flags += value.rejection_conditions
         constant_prefix = template.parts[0] if template.parts and isinstance(template.parts[0], str) else ""
-        return LexicalValue(
-            F.concat(*pieces) if pieces else F.lit(""), flags=tuple(flags), constant_prefix=constant_prefix
+        return LexicalFormColumns(
+            F.concat(*pieces) if pieces else F.lit(""),
+            rejection_conditions=tuple(flags),
+            constant_prefix=constant_prefix,
         )
 
     def _encode_template_part(
-        self, part: Reference | ValueLookup, text: Column, encoding: PercentEncoding
+        self, part: SourceFieldReference | LookupTableExpression, text: Column, encoding: PercentEncoding
     ) -> Column:
-        value_format = part.value_format if isinstance(part, Reference) else None
+        value_format = part.value_format if isinstance(part, SourceFieldReference) else None
         if encoding is PercentEncoding.NONE or isinstance(value_format, NumberFormat):
             return text  # The canonical form of a number needs no encoding.
         if isinstance(value_format, TimeFormat):
             # The colon is the only character of a timestamp that needs encoding.
             return F.replace(text, F.lit(":"), F.lit("%3A"))
-        if list_references(part)[0] in self.bound_values:
+        if list_field_references(part)[0] in self.bound_wildcard_values:
             return percent_encode(text, encoding)
         key = ("encoded", part, encoding)
         return self.get_or_build(
-            key, lambda: self.steps.store(ENCODED_STEP, key, percent_encode(text, encoding))
+            key,
+            lambda: self.intermediate_columns.store(
+                PERCENT_ENCODING_SELECT_STEP, key, percent_encode(text, encoding)
+            ),
         )
 
-    def _build_lookup(self, lookup: ValueLookup) -> LexicalValue:
+    def _build_lookup_table_column(self, lookup: LookupTableExpression) -> LexicalFormColumns:
         key = self.build(lookup.key, PercentEncoding.NONE)
         table = F.create_map(*[F.lit(text) for pair in lookup.table for text in pair])
         text = F.try_element_at(table, key.text)
-        flag = (RejectionReason.UNKNOWN_NAME, key.text.isNotNull() & text.isNull())
-        explanation = _build_explanation(
+        flag = (RowRejectionReason.UNKNOWN_NAME, key.text.isNotNull() & text.isNull())
+        explanation = _build_rejection_message(
             lookup.key, key.text, T.StringType(), "is not among the names in the mapping"
         )
-        self.cache["why", id(flag[1])] = explanation
-        return LexicalValue(text, flags=(*key.flags, flag))
+        self.built_column_cache["why", id(flag[1])] = explanation
+        return LexicalFormColumns(text, rejection_conditions=(*key.rejection_conditions, flag))
 
     def _convert_cell(
-        self, reference: Reference, value_format: ValueFormat | None, datatype: str | None
-    ) -> LexicalValue:
-        """Convert the cell of a reference, and store each reused intermediate result as a column."""
+        self, reference: SourceFieldReference, value_format: ValueFormat | None, datatype: str | None
+    ) -> LexicalFormColumns:
+        """Convert a source field to its RDF lexical form, and store reused intermediate results as columns."""
         value, type_, cell_flags = self.read_cell(reference)
-        cell_key = (reference.name, reference.path, reference.joined_parts, reference.missing_markers)
+        cell_key = (
+            reference.name,
+            reference.json_path_steps,
+            reference.concatenated_parts,
+            reference.missing_value_markers,
+        )
         key = (*cell_key, value_format, datatype)
         # A joined value is available only after the last step of its parts.
-        step_offset = JOINED_STEP_OFFSET if reference.joined_parts else 0
-        value = self.steps.store(step_offset, ("cell", *cell_key), value)
+        step_offset = CONCATENATED_VALUE_STEP_OFFSET if reference.concatenated_parts else 0
+        value = self.intermediate_columns.store(step_offset, ("cell", *cell_key), value)
 
         def store_column(step: int, name: str, column: Column) -> Column:
-            return self.steps.store(step + step_offset, (name, *cell_key), column)
+            return self.intermediate_columns.store(step + step_offset, (name, *cell_key), column)
 
-        converted = CellReader(datatype, self.table.is_second_hour, store_column).read(
-            value, type_, value_format
+        converted = CellToLexicalConverter(
+            datatype, self.source_table.is_in_repeated_dst_hour, store_column
+        ).convert(value, type_, value_format)
+        text = self.intermediate_columns.store(
+            LEXICAL_FORM_SELECT_STEP + step_offset, ("text", *key), converted.text
         )
-        text = self.steps.store(TEXT_STEP + step_offset, ("text", *key), converted.text)
         natural_datatype = converted.datatype
         if isinstance(natural_datatype, Column):
-            natural_datatype = self.steps.store(TEXT_STEP + step_offset, ("datatype", *key), natural_datatype)
+            natural_datatype = self.intermediate_columns.store(
+                LEXICAL_FORM_SELECT_STEP + step_offset, ("datatype", *key), natural_datatype
+            )
         flags = [
-            (reason, self.steps.store(TEXT_STEP + step_offset, (reason, *key), flag))
-            for reason, flag in converted.flags
+            (
+                reason,
+                self.intermediate_columns.store(LEXICAL_FORM_SELECT_STEP + step_offset, (reason, *key), flag),
+            )
+            for reason, flag in converted.rejection_conditions
         ]
-        explanation = _build_explanation(reference, value, type_, _describe_expected_format(value_format))
-        self.cache.update({("why", id(flag)): explanation for _, flag in flags})
-        return LexicalValue(text, natural_datatype, (*cell_flags, *flags))
+        explanation = _build_rejection_message(
+            reference, value, type_, _describe_expected_format(value_format)
+        )
+        self.built_column_cache.update({("why", id(flag)): explanation for _, flag in flags})
+        return LexicalFormColumns(text, natural_datatype, (*cell_flags, *flags))
 
 
-def _build_explanation(reference: Reference, value: Column, type_: T.DataType, complaint: str) -> Column:
+def _build_rejection_message(
+    reference: SourceFieldReference, value: Column, type_: T.DataType, complaint: str
+) -> Column:
     """Return a message that quotes a rejected value, such as `t: '12,5' is not a number with a decimal point`."""
-    text = F.substring(cell_to_string(value, type_), 1, _MAX_QUOTED_VALUE_CHARS)
+    text = F.substring(cell_to_string(value, type_), 1, _MAX_VALUE_CHARS_IN_MESSAGE)
     return F.concat(F.lit(f"{reference.name}: '"), text, F.lit(f"' {complaint}"))
 
 
 def _describe_expected_format(value_format: ValueFormat | None) -> str:
     """Return the end of the message for a value that does not match `value_format`."""
     if isinstance(value_format, NumberFormat):
-        separator = "point" if value_format.decimal == "." else repr(value_format.decimal)
+        separator = "point" if value_format.decimal_separator == "." else repr(value_format.decimal_separator)
         return f"is not a number with a decimal {separator}"
     if not isinstance(value_format, TimeFormat):
         return "is not a single value"

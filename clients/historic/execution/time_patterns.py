@@ -8,9 +8,9 @@ from typing import Final
 
 _PATTERN_TOKEN: Final = re.compile(r"'(?:[^']|'')*'|([A-Za-z])\1*|[^A-Za-z']")
 # With a single letter, these fields read one or two digits, unless more digits follow directly.
-_PADDED_FIELDS: Final = frozenset(("dd", "MM", "HH", "hh", "kk"))
-_FIELD_REGEXES: Final = dict.fromkeys("yudM", "[0-9]{%s}") | dict.fromkeys("ms", "0{%s}")
-EPOCH_FORMATS: Final = {"epoch_s": 0, "epoch_ms": 1, "epoch_us": 2, "epoch_ns": 3}
+_ZERO_PADDED_PATTERN_FIELDS: Final = frozenset(("dd", "MM", "HH", "hh", "kk"))
+_REGEX_BY_PATTERN_LETTER: Final = dict.fromkeys("yudM", "[0-9]{%s}") | dict.fromkeys("ms", "0{%s}")
+UNIT_EXPONENT_BY_EPOCH_FORMAT: Final = {"epoch_s": 0, "epoch_ms": 1, "epoch_us": 2, "epoch_ns": 3}
 """Formats that count from 1970, each with the power of 1000 that divides it into seconds."""
 
 UTC_OFFSET_PATTERN: Final = r"(?:Z|[+-](?:(?:0[0-9]|1[0-3])(?::?[0-5][0-9])?|14(?::?00)?))"
@@ -19,9 +19,9 @@ ISO_TIME_PATTERN: Final = (
     rf"^{_ISO_DATE}(?:T(?:[01]?[0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{1,9}})?{UTC_OFFSET_PATTERN}?)?$"
 )
 """Matches the normalized dates and times that Spark's cast accepts."""
-ISO_END_OF_DAY: Final = rf"^({_ISO_DATE}T)24(:00:00(?:\.0+)?{UTC_OFFSET_PATTERN}?)$"
+ISO_HOUR_24_PATTERN: Final = rf"^({_ISO_DATE}T)24(:00:00(?:\.0+)?{UTC_OFFSET_PATTERN}?)$"
 """Matches a time whose hour is 24. The two groups hold the text before and after the hour."""
-ISO_NORMALIZATIONS: Final = (
+ISO_VARIANT_REPLACEMENTS: Final = (
     (r"^([0-9]{4})/([0-9]{1,2})/", "$1-$2-"),
     (r"^([0-9]{4})([0-9]{2})([0-9]{2})(?=[Tt]|$)", "$1-$2-$3"),
     (r"^([0-9-]+)[Tt]([0-9]{2})([0-9]{2})([0-9]{2})(?![0-9])", "$1T$2:$3:$4"),
@@ -34,7 +34,7 @@ ISO_NORMALIZATIONS: Final = (
 """Replacements, applied in order, for common variants: 2026/3/1, 20260301T063000, no seconds, a comma, UTC, a space."""
 
 
-def relax_pattern(pattern: str) -> str:
+def make_leading_zeros_optional(pattern: str) -> str:
     """Return a pattern that reads numbers with or without a leading zero. The hour field `k` (1 to 24) becomes `H`."""
     tokens = _tokenize_pattern(pattern)
     relaxed_tokens = []
@@ -43,13 +43,13 @@ def relax_pattern(pattern: str) -> str:
             0 <= neighbor < len(tokens) and tokens[neighbor][0].isalpha()
             for neighbor in (index - 1, index + 1)
         )
-        token = token[0] if token in _PADDED_FIELDS and is_delimited else token  # noqa: PLW2901 - shortened in place
+        token = token[0] if token in _ZERO_PADDED_PATTERN_FIELDS and is_delimited else token  # noqa: PLW2901 - shortened in place
         relaxed_tokens.append(token.replace("k", "H") if token[0] == "k" else token)
     return "".join(relaxed_tokens)
 
 
 @cache
-def build_end_of_day_regex(pattern: str) -> str | None:
+def build_hour_24_regex(pattern: str) -> str | None:
     """Return a regular expression for texts of `pattern` whose time is 24:00, or None if the pattern has no 24-hour field.
 
     The two groups hold the text before and after the hour.
@@ -71,8 +71,8 @@ def _token_to_regex(token: str) -> str:
         return re.escape(token)
     if letter == "S":
         return "0+"
-    if letter in _FIELD_REGEXES and count < (3 if letter == "M" else 9):
-        return _FIELD_REGEXES[letter] % ("1,2" if count == 1 else count)
+    if letter in _REGEX_BY_PATTERN_LETTER and count < (3 if letter == "M" else 9):
+        return _REGEX_BY_PATTERN_LETTER[letter] % ("1,2" if count == 1 else count)
     return ".+?"
 
 

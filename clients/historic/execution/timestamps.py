@@ -19,29 +19,29 @@ from triplewire.clients.historic.plan import TimeFormat
 
 from .number_parsing import XML_WHITESPACE
 from .time_patterns import (
-    EPOCH_FORMATS,
-    ISO_END_OF_DAY,
-    ISO_NORMALIZATIONS,
+    ISO_HOUR_24_PATTERN,
     ISO_TIME_PATTERN,
+    ISO_VARIANT_REPLACEMENTS,
+    UNIT_EXPONENT_BY_EPOCH_FORMAT,
     UTC_OFFSET_PATTERN,
-    build_end_of_day_regex,
-    relax_pattern,
+    build_hour_24_regex,
+    make_leading_zeros_optional,
 )
 
-StoreColumn: TypeAlias = Callable[[int, str, Column], Column]
+StoreIntermediateColumn: TypeAlias = Callable[[int, str, Column], Column]
 """Stores a reused expression as a named column of a step. Only later steps can refer to that column."""
 
-_ENDS_WITH_OFFSET: Final = rf":[0-9.]+{UTC_OFFSET_PATTERN}\z"
+_ENDS_WITH_UTC_OFFSET_PATTERN: Final = rf":[0-9.]+{UTC_OFFSET_PATTERN}\z"
 # Matches most non-canonical texts, which can then skip the replacements for other spellings.
-_COMMON_ISO_TIME: Final = rf"^[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}[T ][0-9]{{2}}:[0-9]{{2}}:[0-9]{{2}}(?:\.[0-9]{{1,9}})?{UTC_OFFSET_PATTERN}?\z"
+_COMMON_ISO_TIME_PATTERN: Final = rf"^[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}[T ][0-9]{{2}}:[0-9]{{2}}:[0-9]{{2}}(?:\.[0-9]{{1,9}})?{UTC_OFFSET_PATTERN}?\z"
 # Matches texts that need no conversion. February 29 is excluded, because validating it needs a calendar.
-_CANONICAL_TIME: Final = (
+_CANONICAL_DATE_TIME_PATTERN: Final = (
     r"^(?!0000)[0-9]{4}-(?:(?:0[13578]|1[02])-(?:0[1-9]|[12][0-9]|3[01])|(?:0[469]|11)-(?:0[1-9]|[12][0-9]|30)"
     r"|02-(?:0[1-9]|1[0-9]|2[0-8]))T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{0,5}[1-9])?Z\z"
 )
 # A pattern reads an offset or a zone if it has one of these letters outside of quoted text.
-_QUOTED_TEXT: Final = re.compile(r"'[^']*'")
-_ZONE_LETTERS: Final = frozenset("XxZzOV")
+_QUOTED_PATTERN_TEXT_REGEX: Final = re.compile(r"'[^']*'")
+_TIME_ZONE_PATTERN_LETTERS: Final = frozenset("XxZzOV")
 _UTC_ZONE_NAMES: Final = frozenset(("UTC", "Z", "GMT", "Etc/UTC"))
 _ONE_DAY: Final = "INTERVAL 1 DAY"
 _ONE_HOUR: Final = "INTERVAL 1 HOUR"
@@ -62,12 +62,12 @@ def normalize_time_text(text: Column, time_format: TimeFormat) -> Column:
     if time_format.formats:
         return text
     respelled = text
-    for pattern, replacement in ISO_NORMALIZATIONS:
+    for pattern, replacement in ISO_VARIANT_REPLACEMENTS:
         respelled = F.regexp_replace(respelled, pattern, replacement)
     with_separator = F.replace(text, F.lit(" "), F.lit("T"))
     return (
-        F.when(text.rlike(_CANONICAL_TIME), text)
-        .when(text.rlike(_COMMON_ISO_TIME), with_separator)
+        F.when(text.rlike(_CANONICAL_DATE_TIME_PATTERN), text)
+        .when(text.rlike(_COMMON_ISO_TIME_PATTERN), with_separator)
         .otherwise(respelled)
     )
 
@@ -76,11 +76,14 @@ def parse_with_each_format(text: Column, time_format: TimeFormat) -> list[Parsed
     """Parse a normalized text with each format in order. A result is null if the text does not match that format."""
     if time_format.formats:
         return [_parse_with_pattern(text, pattern) for pattern in time_format.formats]
-    return [ParsedTime(_parse_iso_time(text), text.rlike(_ENDS_WITH_OFFSET))]
+    return [ParsedTime(_parse_iso_time(text), text.rlike(_ENDS_WITH_UTC_OFFSET_PATTERN))]
 
 
 def parse_timestamp(
-    text: Column, time_format: TimeFormat, store_column: StoreColumn, is_second_hour: Column | None = None
+    text: Column,
+    time_format: TimeFormat,
+    store_column: StoreIntermediateColumn,
+    is_second_hour: Column | None = None,
 ) -> Column:
     """Convert a normalized text to an xsd:dateTime string, or to null if the time is invalid or does not exist.
 
@@ -93,7 +96,7 @@ def parse_timestamp(
         timestamp = (
             parsed.timestamp
             if time_format.formats
-            else F.when(~text.rlike(_CANONICAL_TIME), parsed.timestamp)
+            else F.when(~text.rlike(_CANONICAL_DATE_TIME_PATTERN), parsed.timestamp)
         )
         stored_timestamp = store_column(3, f"{key_prefix}clock {number}", timestamp)
         candidates.append(
@@ -105,7 +108,9 @@ def parse_timestamp(
         )
     date_time = _to_canonical_date_time(F.coalesce(*candidates) if len(candidates) > 1 else candidates[0])
     return (
-        date_time if time_format.formats else F.when(text.rlike(_CANONICAL_TIME), text).otherwise(date_time)
+        date_time
+        if time_format.formats
+        else F.when(text.rlike(_CANONICAL_DATE_TIME_PATTERN), text).otherwise(date_time)
     )
 
 
@@ -116,13 +121,13 @@ def format_native_timestamp(
     return _to_canonical_date_time(_to_utc_text(value.cast("timestamp"), has_zone, zone, is_second_hour))
 
 
-def is_repeated_time(wall_time: Column, zone: str) -> Column:
+def is_dst_ambiguous_time(wall_time: Column, zone: str) -> Column:
     """Return whether a wall-clock time occurs twice in `zone`, an hour apart, as when daylight saving time ends."""
     # In a skipped hour, the left side is less than the right side.
-    return _to_last_occurrence(wall_time, zone) > F.to_utc_timestamp(wall_time, zone)
+    return _wall_time_to_latest_instant(wall_time, zone) > F.to_utc_timestamp(wall_time, zone)
 
 
-def _to_last_occurrence(wall_time: Column, zone: str) -> Column:
+def _wall_time_to_latest_instant(wall_time: Column, zone: str) -> Column:
     """Return the last instant at which the wall-clock time occurred in `zone`."""
     return F.to_utc_timestamp(wall_time + F.expr(_ONE_HOUR), zone) - F.expr(_ONE_HOUR)
 
@@ -142,18 +147,20 @@ def _to_utc_text(
 
 def _parse_iso_time(text: Column) -> Column:
     """Parse an ISO 8601 text, and convert it to UTC if it has an offset."""
-    is_end_of_day = text.rlike(ISO_END_OF_DAY)
-    without_hour_24 = F.when(is_end_of_day, F.regexp_replace(text, ISO_END_OF_DAY, "$100$2")).otherwise(text)
+    is_end_of_day = text.rlike(ISO_HOUR_24_PATTERN)
+    without_hour_24 = F.when(is_end_of_day, F.regexp_replace(text, ISO_HOUR_24_PATTERN, "$100$2")).otherwise(
+        text
+    )
     timestamp = F.when(without_hour_24.rlike(ISO_TIME_PATTERN), without_hour_24).try_cast("timestamp")
     return F.when(is_end_of_day, timestamp + F.expr(_ONE_DAY)).otherwise(timestamp)
 
 
 def _parse_with_pattern(text: Column, pattern: str) -> ParsedTime:
-    if pattern in EPOCH_FORMATS:
-        return ParsedTime(_parse_epoch_time(text, EPOCH_FORMATS[pattern]), is_utc=True)
-    is_utc = bool(_ZONE_LETTERS & set(_QUOTED_TEXT.sub("", pattern)))
-    lenient_pattern = F.lit(relax_pattern(pattern))
-    end_of_day_regex = build_end_of_day_regex(pattern)
+    if pattern in UNIT_EXPONENT_BY_EPOCH_FORMAT:
+        return ParsedTime(_parse_epoch_time(text, UNIT_EXPONENT_BY_EPOCH_FORMAT[pattern]), is_utc=True)
+    is_utc = bool(_TIME_ZONE_PATTERN_LETTERS & set(_QUOTED_PATTERN_TEXT_REGEX.sub("", pattern)))
+    lenient_pattern = F.lit(make_leading_zeros_optional(pattern))
+    end_of_day_regex = build_hour_24_regex(pattern)
     if end_of_day_regex is None:
         return ParsedTime(F.try_to_timestamp(text, lenient_pattern), is_utc)
     is_end_of_day = text.contains("24") & text.rlike(end_of_day_regex)
@@ -181,7 +188,7 @@ def _wall_time_to_instant(wall_time: Column, zone: str, is_second_hour: Column |
     """Convert a wall-clock time in `zone` to an instant, or to null in a skipped hour. A repeated time defaults to the first."""
     instant = F.to_utc_timestamp(wall_time, zone)
     if is_second_hour is not None:
-        instant = F.when(is_second_hour, _to_last_occurrence(wall_time, zone)).otherwise(instant)
+        instant = F.when(is_second_hour, _wall_time_to_latest_instant(wall_time, zone)).otherwise(instant)
     return F.when(F.from_utc_timestamp(instant, zone) == wall_time, instant)
 
 

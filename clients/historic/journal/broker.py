@@ -13,12 +13,12 @@ import httpx
 from triplewire.broker.errors import ClientError
 from triplewire.broker.journal.feed import (
     FeedMessage,
-    FeedParser,
+    JournalFeedParser,
     JournalHeartbeat,
-    SnapshotHeader,
-    decode_normalized,
+    SnapshotStreamHeader,
+    decode_and_normalize_record,
 )
-from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION, normalize_lines
+from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION, normalize_nquads
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.protocol.authorization import TokenSource
@@ -26,21 +26,21 @@ from triplewire.clients.settings import ClientSettings
 
 from .origin import (
     JournalGap,
-    JournalOrigin,
     JournalPosition,
     JournalReadError,
-    JournalStart,
     JournalUnavailable,
+    OldestJournalState,
+    ReadableJournalSource,
 )
 
 MAX_RECORD_BYTES: Final = 1024 * 1024 * 1024  # A larger size can only be corrupt data.
 IDLE_TIMEOUT_S: Final = 15.0  # The broker sends a heartbeat every second.
 _RETRYABLE_STATUSES: Final = frozenset({429, 500, 502, 503, 504})
-_EPOCH_HEADER, _WRITER_HEADER = "Triplewire-Epoch", "Triplewire-Writer"
+_EPOCH_HEADER, _WRITER_VERSION_HEADER = "Triplewire-Epoch", "Triplewire-Writer"
 _GZIP_WBITS: Final = 31
 
 
-class HttpJournalOrigin(JournalOrigin):
+class HttpJournalSource(ReadableJournalSource):
     """The journal of a running broker, read over HTTP.
 
     A secure broker requires the scope admin. Each connection takes one of the few slots in
@@ -49,12 +49,12 @@ class HttpJournalOrigin(JournalOrigin):
 
     def __init__(self, url: str, tokens: TokenSource, settings: ClientSettings) -> None:
         self._base_url = url.rstrip("/")
-        self._tokens = tokens
+        self._token_source = tokens
         self._settings = settings
 
-    def find_start(self) -> JournalStart:
+    def find_oldest_state(self) -> OldestJournalState:
         """Return the oldest position that the broker retains, and its newest snapshot."""
-        head = self._read_snapshot_head()
+        head = self._read_snapshot_header()
         with self._create_client() as client:
             try:
                 health = client.get(f"{self._base_url}/health").json()
@@ -63,31 +63,31 @@ class HttpJournalOrigin(JournalOrigin):
         journal = health.get("journal", {})
         first_sequence = min(int(journal.get("first_sequence", head.sequence + 1)), head.sequence + 1)
         position = JournalPosition(first_sequence - 1, head.epoch)
-        time_ms, until = self._read_first_time_and_end(position)
+        time_ms, until = self._read_first_time_and_last_sequence(position)
         # A broker without a snapshot reports an empty snapshot before record 1.
         snapshot = head.sequence if head.sequence or head.quads else None
-        return JournalStart(position, time_ms, snapshot, until)
+        return OldestJournalState(position, time_ms, snapshot, until)
 
-    def _read_first_time_and_end(self, after: JournalPosition) -> tuple[int, int]:
+    def _read_first_time_and_last_sequence(self, after: JournalPosition) -> tuple[int, int]:
         """Return the time of the first record after a position (the current time if there is none), and the last sequence number."""
         time_ms: int | None = None
-        with self._open_feed(after) as (_, messages):
+        with self._open_record_stream(after) as (_, messages):
             for message in messages:
                 if time_ms is None:
-                    time_ms = message.time_ms
+                    time_ms = message.sent_at_ms if isinstance(message, JournalHeartbeat) else message.time_ms
                 if isinstance(message, JournalHeartbeat):
-                    return time_ms, message.sequence
+                    return time_ms, message.last_sequence_number
         raise JournalUnavailable(f"{self._base_url}: the broker ended the connection")
 
     def find_batch_end(self, after: JournalPosition, max_bytes: int) -> JournalPosition:
         """Return the end of the next batch. The records are downloaded to find the end, and again when they are read."""
         last_sequence, size = after.sequence, 0
-        with self._open_feed(after) as (response, messages):
+        with self._open_record_stream(after) as (response, messages):
             epoch = response.headers.get(_EPOCH_HEADER, "")
             for message in messages:
                 if isinstance(message, JournalHeartbeat):
                     break
-                last_sequence = message.sequence
+                last_sequence = message.sequence_number
                 size += len(message.payload)
                 if size >= max_bytes:
                     break
@@ -97,13 +97,13 @@ class HttpJournalOrigin(JournalOrigin):
         """Stream the records after `after`, up to and including `upto`."""
         if after.sequence >= upto:
             return
-        with self._open_feed(after) as (response, messages):
-            writer = response.headers.get(_WRITER_HEADER, OXIGRAPH_VERSION)
+        with self._open_record_stream(after) as (response, messages):
+            writer = response.headers.get(_WRITER_VERSION_HEADER, OXIGRAPH_VERSION)
             for message in messages:
                 if isinstance(message, JournalHeartbeat):
                     continue
-                yield decode_normalized(message, writer)
-                if message.sequence >= upto:
+                yield decode_and_normalize_record(message, writer)
+                if message.sequence_number >= upto:
                     return
         raise JournalUnavailable(f"{self._base_url}: the broker ended the connection before record {upto}")
 
@@ -116,23 +116,25 @@ class HttpJournalOrigin(JournalOrigin):
                 )
             yield from chunks
 
-    def _read_snapshot_head(self) -> SnapshotHeader:
+    def _read_snapshot_header(self) -> SnapshotStreamHeader:
         with self._open_snapshot() as (head, _):
             return head
 
     @contextlib.contextmanager
-    def _open_snapshot(self) -> Iterator[tuple[SnapshotHeader, Iterator[bytes]]]:
+    def _open_snapshot(self) -> Iterator[tuple[SnapshotStreamHeader, Iterator[bytes]]]:
         with self._stream_response("/journal/snapshot", {}) as response:
             yield parse_snapshot_stream(response.iter_raw(), self._base_url)
 
     @contextlib.contextmanager
-    def _open_feed(self, after: JournalPosition) -> Iterator[tuple[httpx.Response, Iterator[FeedMessage]]]:
+    def _open_record_stream(
+        self, after: JournalPosition
+    ) -> Iterator[tuple[httpx.Response, Iterator[FeedMessage]]]:
         parameters = {"epoch": after.epoch, "after": str(after.sequence)}
         with self._stream_response("/journal", parameters) as response:
-            yield response, self._parse_feed(response)
+            yield response, self._parse_record_stream(response)
 
-    def _parse_feed(self, response: httpx.Response) -> Iterator[FeedMessage]:
-        parser = FeedParser(MAX_RECORD_BYTES)
+    def _parse_record_stream(self, response: httpx.Response) -> Iterator[FeedMessage]:
+        parser = JournalFeedParser(MAX_RECORD_BYTES)
         try:
             for data in response.iter_raw():
                 yield from parser.feed(data)
@@ -165,7 +167,7 @@ class HttpJournalOrigin(JournalOrigin):
 
     def _create_client(self) -> httpx.Client:
         timeout = httpx.Timeout(self._settings.timeout_s, read=max(IDLE_TIMEOUT_S, self._settings.timeout_s))
-        auth = _BearerTokenAuth(self._tokens, self._base_url)
+        auth = _BearerTokenAuth(self._token_source, self._base_url)
         return httpx.Client(
             timeout=timeout,
             verify=client_context(self._settings.ca_file, verify=self._settings.verify),
@@ -180,19 +182,19 @@ class _BearerTokenAuth(httpx.Auth):
     """Sends a bearer token if one is configured, and retries once with a fresh token after a 401 response."""
 
     def __init__(self, tokens: TokenSource, base: str) -> None:
-        self._tokens = tokens
+        self._token_source = tokens
         self._base_url = base
 
     def sync_auth_flow(self, request: httpx.Request) -> Iterator[httpx.Request]:  # type: ignore[override]
         try:
-            token = self._tokens.token()
+            token = self._token_source.token()
             if token.text is None:
                 yield request
                 return
             request.headers["Authorization"] = f"Bearer {token.text}"
             response: httpx.Response = yield request  # type: ignore[assignment]
             if response.status_code == httpx.codes.UNAUTHORIZED:
-                fresh_token = self._tokens.token(token.text)
+                fresh_token = self._token_source.token(token.text)
                 request.headers["Authorization"] = f"Bearer {fresh_token.text}"
                 yield request
         except ClientError as error:
@@ -207,22 +209,24 @@ def _read_error_description(response: httpx.Response) -> str:
         return body.decode("utf-8", "replace")
 
 
-def parse_snapshot_stream(chunks: Iterator[bytes], origin: str) -> tuple[SnapshotHeader, Iterator[bytes]]:
-    """Parse a compressed snapshot into its head and an iterator over chunks of N-Quads.
+def parse_snapshot_stream(
+    chunks: Iterator[bytes], origin: str
+) -> tuple[SnapshotStreamHeader, Iterator[bytes]]:
+    """Parse a compressed snapshot into its header and an iterator over chunks of N-Quads.
 
     Raises:
         JournalReadError: The data is not a snapshot. The iterator also raises this if quads are missing.
     """
     line_chunks = _decompress_lines(chunks)
     try:
-        head = SnapshotHeader.parse(next(line_chunks))
+        head = SnapshotStreamHeader.parse(next(line_chunks))
     except (StopIteration, ValueError, KeyError, TypeError) as error:
         raise JournalReadError(f"{origin}: the data is not a snapshot: {error!r:.200}") from error
 
     def iter_verified_chunks() -> Iterator[bytes]:
         quad_count = 0
         for text in line_chunks:
-            yield text if head.writer == OXIGRAPH_VERSION else normalize_lines(text)
+            yield text if head.writer == OXIGRAPH_VERSION else normalize_nquads(text)
             quad_count += text.count(b"\n")
         if quad_count != head.quads:
             raise JournalReadError(f"{origin}: received {quad_count} of the snapshot's {head.quads} quads")

@@ -17,7 +17,7 @@ from triplewire.broker.journal.quad_lines import parse_quads
 from triplewire.broker.journal.record import JournalRecord
 
 # The schema in Spark's syntax. `graph` is null for the default graph.
-CHANGE_SCHEMA: Final = (
+CHANGE_ROW_SCHEMA: Final = (
     "sequence bigint, time timestamp, client string, added boolean, "
     "graph string, subject string, predicate string, object string"
 )
@@ -36,16 +36,16 @@ _ARROW_SCHEMA: Final = pa.schema(
 )
 _MAX_BATCH_ROWS: Final = 10_000
 _MAX_BATCH_BYTES: Final = 4 * 1024 * 1024
-_IRI: Final = "<[^>]*>"
-_BLANK_NODE: Final = r"_:\S+"
-_LITERAL: Final = rf'"[^"\\]*(?:\\.[^"\\]*)*"(?:\^\^{_IRI}|@[A-Za-z0-9-]+)?'
-_QUAD_LINE: Final = re.compile(
-    rf"({_IRI}|{_BLANK_NODE}) ({_IRI}) ({_IRI}|{_BLANK_NODE}|{_LITERAL})(?: ({_IRI}|{_BLANK_NODE}))? \.",
+_IRI_PATTERN: Final = "<[^>]*>"
+_BLANK_NODE_PATTERN: Final = r"_:\S+"
+_LITERAL_PATTERN: Final = rf'"[^"\\]*(?:\\.[^"\\]*)*"(?:\^\^{_IRI_PATTERN}|@[A-Za-z0-9-]+)?'
+_NQUADS_LINE_REGEX: Final = re.compile(
+    rf"({_IRI_PATTERN}|{_BLANK_NODE_PATTERN}) ({_IRI_PATTERN}) ({_IRI_PATTERN}|{_BLANK_NODE_PATTERN}|{_LITERAL_PATTERN})(?: ({_IRI_PATTERN}|{_BLANK_NODE_PATTERN}))? \.",
     re.DOTALL,
 )
 
 
-class QuadTexts(NamedTuple):
+class SerializedQuadTerms(NamedTuple):
     """The terms of a quad in N-Triples syntax."""
 
     graph: str | None
@@ -54,17 +54,17 @@ class QuadTexts(NamedTuple):
     object: str
 
 
-class ChangeRow(NamedTuple):
-    """One added or removed quad of a journal record. `time_ms` counts from 1970, and `added` is false for a removal."""
+class QuadChangeRow(NamedTuple):
+    """One added or removed quad of a journal record. `time_ms` counts from 1970, and `is_addition` is false for a removal."""
 
-    sequence: int
+    sequence_number: int
     time_ms: int
-    client: str
-    added: bool
-    quad: QuadTexts
+    client_id: str
+    is_addition: bool
+    quad: SerializedQuadTerms
 
 
-def split_quad_lines(lines: bytes) -> Iterator[QuadTexts]:
+def split_nquads_into_terms(lines: bytes) -> Iterator[SerializedQuadTerms]:
     """Yield the terms of each quad in canonical N-Quads.
 
     Raises:
@@ -72,29 +72,29 @@ def split_quad_lines(lines: bytes) -> Iterator[QuadTexts]:
     """
     # splitlines() would also split at Unicode line separators inside literals.
     for line in lines.decode().split("\n"):
-        if match := _QUAD_LINE.fullmatch(line):
+        if match := _NQUADS_LINE_REGEX.fullmatch(line):
             subject, predicate, object_, graph = match.groups()
-            yield QuadTexts(graph, subject, predicate, object_)
+            yield SerializedQuadTerms(graph, subject, predicate, object_)
         elif line:
-            yield from map(_quad_to_texts, parse_quads(f"{line}\n".encode()))
+            yield from map(_serialize_quad_terms, parse_quads(f"{line}\n".encode()))
 
 
-def _quad_to_texts(quad: Quad) -> QuadTexts:
+def _serialize_quad_terms(quad: Quad) -> SerializedQuadTerms:
     graph = str(quad.graph_name) if isinstance(quad.graph_name, NamedNode | BlankNode) else None
     object_ = f"<<( {quad.object} )>>" if isinstance(quad.object, Triple) else str(quad.object)
-    return QuadTexts(graph, str(quad.subject), str(quad.predicate), object_)
+    return SerializedQuadTerms(graph, str(quad.subject), str(quad.predicate), object_)
 
 
-def iter_change_rows(record: JournalRecord) -> Iterator[ChangeRow]:
+def iter_change_rows(record: JournalRecord) -> Iterator[QuadChangeRow]:
     """Yield the rows of a record, removals first. A record that changes only empty graphs has no rows."""
-    for added, lines in ((False, record.deleted), (True, record.inserted)):
-        for quad in split_quad_lines(lines):
-            yield ChangeRow(record.sequence, record.time_ms, record.client, added, quad)
+    for added, lines in ((False, record.deleted_nquads), (True, record.inserted_nquads)):
+        for quad in split_nquads_into_terms(lines):
+            yield QuadChangeRow(record.sequence_number, record.time_ms, record.client, added, quad)
 
 
-def iter_arrow_batches(rows: Iterable[ChangeRow]) -> Iterator[pa.RecordBatch]:
+def iter_arrow_batches(rows: Iterable[QuadChangeRow]) -> Iterator[pa.RecordBatch]:
     """Yield the rows as Arrow batches, which Spark accepts without conversion."""
-    pending_rows: list[ChangeRow] = []
+    pending_rows: list[QuadChangeRow] = []
     pending_bytes = 0
     for row in rows:
         pending_rows.append(row)
@@ -106,12 +106,12 @@ def iter_arrow_batches(rows: Iterable[ChangeRow]) -> Iterator[pa.RecordBatch]:
         yield _build_arrow_batch(pending_rows)
 
 
-def _build_arrow_batch(rows: list[ChangeRow]) -> pa.RecordBatch:
+def _build_arrow_batch(rows: list[QuadChangeRow]) -> pa.RecordBatch:
     columns: list[list[object]] = [
-        [row.sequence for row in rows],
+        [row.sequence_number for row in rows],
         [row.time_ms * 1000 for row in rows],
-        [row.client for row in rows],
-        [row.added for row in rows],
+        [row.client_id for row in rows],
+        [row.is_addition for row in rows],
         *map(list, zip(*[row.quad for row in rows], strict=True)),
     ]
     return pa.record_batch(columns, schema=_ARROW_SCHEMA)

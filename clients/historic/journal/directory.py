@@ -1,6 +1,6 @@
 """Reads the journal in the data directory of a local broker, which may be running or stopped. Nothing is written.
 
-The broker may undo its last record if the store rejects it (`Journal.undo_last`). A record is therefore
+The broker may undo its last record if the store rejects it (`Journal.undo_last_record`). A record is therefore
 *settled*, and may be read, only when it is one second old.
 """
 
@@ -15,34 +15,39 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
-from triplewire.broker.dataset.epochs import Epochs
+from triplewire.broker.dataset.epochs import JournalEpochHistory
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.record import RECORD_HEADER, JournalRecord
-from triplewire.broker.journal.segment import SegmentReader, list_segment_starts, read_header, segment_path
-from triplewire.broker.journal.snapshot import Snapshot, snapshot_sequences
+from triplewire.broker.journal.segment import (
+    SegmentReader,
+    list_segment_start_sequences,
+    read_header,
+    segment_path,
+)
+from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers
 
-from .origin import JournalGap, JournalOrigin, JournalPosition, JournalReadError, JournalStart
+from .origin import JournalGap, JournalPosition, JournalReadError, OldestJournalState, ReadableJournalSource
 
-SETTLE_DELAY_S: Final = 1.0
+MIN_READABLE_RECORD_AGE_S: Final = 1.0
 
 
-class DirectoryJournalOrigin(JournalOrigin):
+class DirectoryJournalSource(ReadableJournalSource):
     """The journal in a local data directory. It remembers its position in the newest segment, so a poll reads only new records."""
 
-    def __init__(self, directory: Path, settle_s: float = SETTLE_DELAY_S) -> None:
+    def __init__(self, directory: Path, settle_s: float = MIN_READABLE_RECORD_AGE_S) -> None:
         self._directory = directory
-        self._settle_s = settle_s
-        self._tail_reader: SegmentReader | None = None
+        self._min_record_age_s = settle_s
+        self._last_segment_reader: SegmentReader | None = None
 
-    def find_start(self) -> JournalStart:
+    def find_oldest_state(self) -> OldestJournalState:
         """Return the oldest position in the directory, and the newest complete snapshot.
 
         Raises:
             JournalReadError: There is no journal, or a snapshot is needed and none is complete.
         """
         snapshot = self._find_newest_snapshot()
-        segment_starts = list_segment_starts(self._directory)
+        segment_starts = list_segment_start_sequences(self._directory)
         header = read_header(segment_path(self._directory, segment_starts[0])) if segment_starts else None
         if snapshot is None:
             if not (self._directory / "journal").is_dir():
@@ -51,19 +56,24 @@ class DirectoryJournalOrigin(JournalOrigin):
                 raise JournalReadError(
                     f"{self._directory}: the journal begins with record {segment_starts[0]}, and no snapshot is complete"
                 )
-            return JournalStart(
-                JournalPosition(0, self._read_current_epoch()), header.time_ms if header else 0, None, 0
+            return OldestJournalState(
+                JournalPosition(0, self._read_current_epoch()),
+                header.first_record_time_ms if header else 0,
+                None,
+                0,
             )
         manifest = snapshot.manifest
         after, time_ms = (
-            (segment_starts[0] - 1, header.time_ms) if header else (manifest.until, manifest.time_ms)
+            (segment_starts[0] - 1, header.first_record_time_ms)
+            if header
+            else (manifest.until, manifest.time_ms)
         )
-        return JournalStart(
+        return OldestJournalState(
             JournalPosition(after, self._read_current_epoch()), time_ms, manifest.sequence, manifest.until
         )
 
     def _find_newest_snapshot(self) -> Snapshot | None:
-        for sequence in reversed(snapshot_sequences(self._directory)):
+        for sequence in reversed(list_snapshot_sequence_numbers(self._directory)):
             try:
                 snapshot = Snapshot.open(self._directory, sequence)
                 snapshot.verify_parts()
@@ -80,9 +90,9 @@ class DirectoryJournalOrigin(JournalOrigin):
                 f"{self._directory}: the journal has lost record {after.sequence} as it was read, and given its number "
                 "to another change: begin a new archive"
             )
-        segment_starts = list_segment_starts(self._directory)
+        segment_starts = list_segment_start_sequences(self._directory)
         if segment_starts and after.sequence + 1 < segment_starts[0]:
-            raise self._gap_error(after.sequence + 1)
+            raise self._missing_record_error(after.sequence + 1)
         last_sequence, size = after.sequence, 0
         for first, next_start in pairwise(segment_starts):
             if next_start - 1 <= last_sequence:
@@ -92,7 +102,9 @@ class DirectoryJournalOrigin(JournalOrigin):
             if size >= max_bytes:
                 return JournalPosition(last_sequence, self._read_current_epoch())
         if segment_starts:
-            last_sequence = self._find_end_in_tail(segment_starts[-1], last_sequence, max_bytes - size)
+            last_sequence = self._find_batch_end_in_last_segment(
+                segment_starts[-1], last_sequence, max_bytes - size
+            )
         # Read the epoch last, so that it covers every record that was just seen.
         return (
             JournalPosition(last_sequence, self._read_current_epoch())
@@ -100,45 +112,52 @@ class DirectoryJournalOrigin(JournalOrigin):
             else after
         )
 
-    def wait_until_settled(self) -> None:
+    def wait_until_records_irrevocable(self) -> None:
         """Wait until the records that exist now can no longer be undone."""
-        time.sleep(self._settle_s)
+        time.sleep(self._min_record_age_s)
 
     def _segment_size(self, first: int) -> int:
         try:
             return segment_path(self._directory, first).stat().st_size
         except FileNotFoundError as error:
-            raise self._gap_error(first) from error
+            raise self._missing_record_error(first) from error
 
-    def _find_end_in_tail(self, first: int, last_sequence: int, max_bytes: int) -> int:
-        """Return the sequence number of the last settled record in the newest segment, within `max_bytes`."""
-        tail = self._tail_reader
+    def _find_batch_end_in_last_segment(self, first: int, last_sequence: int, max_bytes: int) -> int:
+        """Return the sequence number of the last record in the newest segment that the broker can no longer undo.
+
+        The scan stops earlier once it has passed `max_bytes` of new records.
+        """
+        tail = self._last_segment_reader
         # If the reader is past `last_sequence`, the streaming query was restarted from an earlier position.
-        if tail is None or tail.first_sequence != first or tail.next_sequence - 1 > last_sequence:
+        if (
+            tail is None
+            or tail.first_sequence_number != first
+            or tail.next_sequence_number - 1 > last_sequence
+        ):
             if tail is not None:
                 tail.close()
             try:
-                tail = self._tail_reader = SegmentReader(segment_path(self._directory, first))
+                tail = self._last_segment_reader = SegmentReader(segment_path(self._directory, first))
             except FileNotFoundError as error:
-                raise self._gap_error(first) from error
+                raise self._missing_record_error(first) from error
             except JournalDamaged as error:
                 raise JournalReadError(str(error)) from error
-        return self._scan_settled_frames(tail, last_sequence, max_bytes)
+        return self._find_last_irrevocable_record(tail, last_sequence, max_bytes)
 
-    def _scan_settled_frames(self, tail: SegmentReader, last_sequence: int, max_bytes: int) -> int:
+    def _find_last_irrevocable_record(self, tail: SegmentReader, last_sequence: int, max_bytes: int) -> int:
         now_ms = time.time() * 1000
         size = 0
         try:
-            for frame in tail.frames():
+            for frame in tail.iter_record_frames():
                 frame_bytes = RECORD_HEADER.size + len(frame.payload)
-                if 0 <= now_ms - frame.time_ms < self._settle_s * 1000:
+                if 0 <= now_ms - frame.time_ms < self._min_record_age_s * 1000:
                     tail.offset -= (
                         frame_bytes  # The broker may still undo this record, so read it again next time.
                     )
-                    tail.next_sequence -= 1
+                    tail.next_sequence_number -= 1
                     break
-                if frame.sequence > last_sequence:
-                    last_sequence = frame.sequence
+                if frame.sequence_number > last_sequence:
+                    last_sequence = frame.sequence_number
                     size += frame_bytes
                     if size >= max_bytes:
                         break
@@ -146,12 +165,12 @@ class DirectoryJournalOrigin(JournalOrigin):
             raise JournalReadError(str(error)) from error
         if tail.header is None:  # The broker is still writing the segment's header.
             tail.close()
-            self._tail_reader = None
+            self._last_segment_reader = None
         return last_sequence
 
-    def split_range(self, after: JournalPosition, upto: int) -> list[tuple[JournalPosition, int]]:
+    def split_record_range(self, after: JournalPosition, upto: int) -> list[tuple[JournalPosition, int]]:
         """Split a range of records at the segment boundaries."""
-        starts = [first - 1 for first in list_segment_starts(self._directory)]
+        starts = [first - 1 for first in list_segment_start_sequences(self._directory)]
         bounds = [after.sequence, *(start for start in starts if after.sequence < start < upto), upto]
         return [(JournalPosition(start, after.epoch), end) for start, end in pairwise(bounds) if start < end]
 
@@ -161,14 +180,14 @@ class DirectoryJournalOrigin(JournalOrigin):
         try:
             with JournalReader(self._directory, after.sequence) as reader:
                 for record in reader:
-                    if record.sequence > upto:
+                    if record.sequence_number > upto:
                         break
-                    last_sequence = record.sequence
+                    last_sequence = record.sequence_number
                     yield record
                     if last_sequence == upto:  # Later records may not be settled.
                         break
         except StoreError as error:
-            raise self._gap_error(last_sequence + 1) from error
+            raise self._missing_record_error(last_sequence + 1) from error
         except JournalDamaged as error:
             raise JournalReadError(str(error)) from error
         if last_sequence < upto:
@@ -194,11 +213,11 @@ class DirectoryJournalOrigin(JournalOrigin):
         except JournalDamaged as error:
             raise JournalGap(f"{self._directory}: snapshot {sequence} no longer exists: {error}") from error
 
-    def _read_epochs(self) -> Epochs | None:
+    def _read_epochs(self) -> JournalEpochHistory | None:
         try:
             entries = json.loads((self._directory / "epochs.json").read_bytes())
             return (
-                Epochs([(str(name), int(last_sequence)) for name, last_sequence in entries])
+                JournalEpochHistory([(str(name), int(last_sequence)) for name, last_sequence in entries])
                 if entries
                 else None
             )
@@ -207,10 +226,10 @@ class DirectoryJournalOrigin(JournalOrigin):
 
     def _read_current_epoch(self) -> str:
         epochs = self._read_epochs()
-        return epochs.current_id if epochs is not None else ""
+        return epochs.current_epoch_id if epochs is not None else ""
 
-    def _gap_error(self, missing_sequence: int) -> JournalGap:
-        segment_starts = list_segment_starts(self._directory)
+    def _missing_record_error(self, missing_sequence: int) -> JournalGap:
+        segment_starts = list_segment_start_sequences(self._directory)
         retained = f"it begins with record {segment_starts[0]}" if segment_starts else "it has no records"
         return JournalGap(
             f"{self._directory}: record {missing_sequence} of the journal is no longer retained; {retained}: begin a new archive, and "

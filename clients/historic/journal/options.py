@@ -22,13 +22,13 @@ from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization, as_token_source
 from triplewire.clients.settings import ClientSettings
 
-from .broker import HttpJournalOrigin
-from .directory import DirectoryJournalOrigin
-from .origin import JournalOrigin, JournalReadError
+from .broker import HttpJournalSource
+from .directory import DirectoryJournalSource
+from .origin import JournalReadError, ReadableJournalSource
 
 
 @dataclass(frozen=True, slots=True)
-class JournalOptions:
+class JournalSourceOptions:
     """Location of a journal, and the credentials for reading it. The field names are the option names."""
 
     data: str = ""
@@ -43,7 +43,7 @@ class JournalOptions:
     sasl: str = ""
 
     @classmethod
-    def from_spark_options(cls, options: Mapping[str, str]) -> JournalOptions:
+    def from_spark_options(cls, options: Mapping[str, str]) -> JournalSourceOptions:
         """Parse the options of a Spark source. Names are case-insensitive, and unknown options are ignored.
 
         Raises:
@@ -62,24 +62,24 @@ class JournalOptions:
         values = {name: value for name, value in asdict(self).items() if value}
         return values | {"insecure": "true" if self.insecure else "false"}
 
-    def create_origin(self) -> JournalOrigin:
+    def create_journal_source(self) -> ReadableJournalSource:
         """Create the reader for the journal at this location."""
         if self.data:
-            return DirectoryJournalOrigin(Path(self.data))
+            return DirectoryJournalSource(Path(self.data))
         if self.url.startswith(("kafka://", "kafka+ssl://")):
-            return self._create_kafka_origin()
+            return self._create_kafka_journal_source()
         settings = ClientSettings(ca_file=self.ca or None, verify=not self.insecure)
-        return HttpJournalOrigin(self.url, as_token_source(self._create_authorization(settings)), settings)
+        return HttpJournalSource(self.url, as_token_source(self._create_authorization(settings)), settings)
 
-    def _create_kafka_origin(self) -> JournalOrigin:
+    def _create_kafka_journal_source(self) -> ReadableJournalSource:
         try:
-            from .kafka import KafkaJournalOrigin  # noqa: PLC0415 - needs the extra `kafka`
+            from .kafka import KafkaJournalSource  # noqa: PLC0415 - needs the extra `kafka`
         except ModuleNotFoundError as error:
             raise JournalReadError(f"{error.name} is missing: pip install 'triplewire[kafka]'") from error
         url, defaults = urlsplit(self.url), JournalConfig()
         topic, sasl = url.path.strip("/") or defaults.topic, self.sasl or defaults.sasl
         servers = f"{url.scheme}://{url.netloc}"
-        return KafkaJournalOrigin(
+        return KafkaJournalSource(
             JournalConfig(kafka=servers, topic=topic, secret=self.secret, ca=self.ca, sasl=sasl)
         )
 
@@ -93,8 +93,8 @@ class JournalOptions:
         addresses = EndpointUrls.from_url(self.url)
         return ClientCredentials(
             self.identity,
-            addresses.register,
-            addresses.token,
+            addresses.oauth_register,
+            addresses.oauth_token,
             file=self.credentials or None,
             settings=settings,
         )

@@ -39,42 +39,44 @@ class JournalPosition(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class JournalStart:
+class OldestJournalState:
     """The oldest state of the dataset that can be reconstructed from a journal.
 
     Attributes:
         position: The state is the dataset after the record at this position.
         time_ms: Latest possible time of that state.
-        snapshot: Sequence number of a complete snapshot, or None if there is none.
+        snapshot_sequence: Sequence number of a complete snapshot, or None if there is none.
         snapshot_end_sequence: Sequence number of the last change that the snapshot may include.
     """
 
     position: JournalPosition
     time_ms: int
-    snapshot: int | None
+    snapshot_sequence: int | None
     snapshot_end_sequence: int
 
 
-class JournalOrigin(Protocol):
+class ReadableJournalSource(Protocol):
     """Read access to a journal. Reading between two positions always gives the same records, or raises an error."""
 
-    def find_start(self) -> JournalStart:
+    def find_oldest_state(self) -> OldestJournalState:
         """Return the oldest readable position, and a snapshot that stays available for some time."""
         ...
 
     def find_batch_end(self, after: JournalPosition, max_bytes: int) -> JournalPosition:
-        """Return the position after about `max_bytes` of settled records, or `after` if there are no new records.
+        """Return the position after about `max_bytes` of new records, or `after` if there are no new records.
+
+        Records that the broker may still undo are not included.
 
         Raises:
             JournalGap: The records that follow `after` have expired.
         """
         ...
 
-    def wait_until_settled(self) -> None:
+    def wait_until_records_irrevocable(self) -> None:
         """Wait until `find_batch_end` can see all records that exist now. The default does not wait."""
         return
 
-    def split_range(self, after: JournalPosition, upto: int) -> list[tuple[JournalPosition, int]]:
+    def split_record_range(self, after: JournalPosition, upto: int) -> list[tuple[JournalPosition, int]]:
         """Split a range of records into consecutive ranges that can be read in parallel. The default does not split."""
         return [(after, upto)] if after.sequence < upto else []
 

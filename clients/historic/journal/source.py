@@ -1,6 +1,6 @@
 """Spark data sources for a broker's journal: `spark.read` reads existing records, and `spark.readStream` follows new ones.
 
-`register_sources` adds two formats:
+`register_spark_data_sources` adds two formats:
 
 - `triplewire-journal` has the changes after the record `after` (of `epoch`) up to the record `upto`. By
   default it has all retained changes.
@@ -20,17 +20,23 @@ from pyspark.sql import SparkSession
 from pyspark.sql.datasource import DataSource, DataSourceReader, DataSourceStreamReader, InputPartition
 from pyspark.sql.streaming.datasource import ReadLimit, ReadMaxBytes, SupportsTriggerAvailableNow
 
-from .change_rows import CHANGE_SCHEMA, ChangeRow, iter_arrow_batches, iter_change_rows, split_quad_lines
-from .options import JournalOptions
-from .origin import JournalOrigin, JournalPosition, JournalReadError
+from .change_rows import (
+    CHANGE_ROW_SCHEMA,
+    QuadChangeRow,
+    iter_arrow_batches,
+    iter_change_rows,
+    split_nquads_into_terms,
+)
+from .options import JournalSourceOptions
+from .origin import JournalPosition, JournalReadError, ReadableJournalSource
 
-JOURNAL_FORMAT: Final = "triplewire-journal"
-SNAPSHOT_FORMAT: Final = "triplewire-snapshot"
+JOURNAL_SPARK_FORMAT_NAME: Final = "triplewire-journal"
+SNAPSHOT_SPARK_FORMAT_NAME: Final = "triplewire-snapshot"
 DEFAULT_BATCH_BYTES: Final = 128 * 1024 * 1024
 _UNLIMITED: Final = 1 << 62
 
 
-def register_sources(spark: SparkSession) -> None:
+def register_spark_data_sources(spark: SparkSession) -> None:
     """Register the journal source and the snapshot source with a Spark session."""
     spark.dataSource.register(JournalDataSource)
     spark.dataSource.register(SnapshotDataSource)
@@ -42,11 +48,11 @@ class JournalDataSource(DataSource):
     @classmethod
     def name(cls) -> str:
         """Return the name to pass to Spark's `format()`."""
-        return JOURNAL_FORMAT
+        return JOURNAL_SPARK_FORMAT_NAME
 
     def schema(self) -> str:
         """Return the schema of the change rows."""
-        return CHANGE_SCHEMA
+        return CHANGE_ROW_SCHEMA
 
     def reader(self, schema: Any) -> JournalBatchReader:  # noqa: ARG002 - Spark's signature
         """Create the batch reader for existing records."""
@@ -63,11 +69,11 @@ class SnapshotDataSource(DataSource):
     @classmethod
     def name(cls) -> str:
         """Return the name to pass to Spark's `format()`."""
-        return SNAPSHOT_FORMAT
+        return SNAPSHOT_SPARK_FORMAT_NAME
 
     def schema(self) -> str:
         """Return the schema, which is the same as the journal source's."""
-        return CHANGE_SCHEMA
+        return CHANGE_ROW_SCHEMA
 
     def reader(self, schema: Any) -> SnapshotBatchReader:  # noqa: ARG002 - Spark's signature
         """Create the batch reader for the snapshot."""
@@ -75,7 +81,7 @@ class SnapshotDataSource(DataSource):
 
 
 class JournalBatchReader(DataSourceReader):
-    """Batch reader for a range of records. Each range that the origin can read independently is one partition."""
+    """Spark's batch reader for a range of journal records, split into partitions that are read in parallel."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
         """Parse the source's options.
@@ -83,16 +89,16 @@ class JournalBatchReader(DataSourceReader):
         Raises:
             JournalReadError: An option is missing or is not a number.
         """
-        self._options = JournalOptions.from_spark_options(options)
-        self._after = parse_start_position(options)
-        self._upto = parse_integer_option(options, "upto", _UNLIMITED)
+        self._options = JournalSourceOptions.from_spark_options(options)
+        self._start_position = parse_start_position(options)
+        self._last_sequence_number = parse_integer_option(options, "upto", _UNLIMITED)
 
     def partitions(self) -> Sequence[InputPartition]:
         """Split the requested records into partitions."""
-        origin = self._options.create_origin()
-        after = self._after or origin.find_start().position
-        upto = min(self._upto, origin.find_batch_end(after, _UNLIMITED).sequence)
-        return [RecordRangePartition(start, end) for start, end in origin.split_range(after, upto)]
+        origin = self._options.create_journal_source()
+        after = self._start_position or origin.find_oldest_state().position
+        upto = min(self._last_sequence_number, origin.find_batch_end(after, _UNLIMITED).sequence)
+        return [RecordRangePartition(start, end) for start, end in origin.split_record_range(after, upto)]
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
         """Return the change rows of one partition as Arrow batches."""
@@ -108,22 +114,25 @@ class SnapshotBatchReader(DataSourceReader):
         Raises:
             JournalReadError: An option is missing or is not a number.
         """
-        self._options = JournalOptions.from_spark_options(options)
-        self._snapshot = parse_integer_option(options, "snapshot")
+        self._options = JournalSourceOptions.from_spark_options(options)
+        self._snapshot_sequence = parse_integer_option(options, "snapshot")
 
     def partitions(self) -> Sequence[InputPartition]:
         """Return one partition for each part of the snapshot."""
         return [
-            InputPartition(part) for part in self._options.create_origin().list_snapshot_parts(self._snapshot)
+            InputPartition(part)
+            for part in self._options.create_journal_source().list_snapshot_parts(self._snapshot_sequence)
         ]
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
         """Return the quads of one part as Arrow batches."""
-        chunks = self._options.create_origin().read_snapshot_part(self._snapshot, partition.value)
+        chunks = self._options.create_journal_source().read_snapshot_part(
+            self._snapshot_sequence, partition.value
+        )
         rows = (
-            ChangeRow(self._snapshot, 0, "", True, quad)
+            QuadChangeRow(self._snapshot_sequence, 0, "", True, quad)
             for chunk in chunks
-            for quad in split_quad_lines(chunk)
+            for quad in split_nquads_into_terms(chunk)
         )
         return iter_arrow_batches(rows)
 
@@ -142,16 +151,16 @@ class JournalStreamReader(DataSourceStreamReader, SupportsTriggerAvailableNow):
         Raises:
             JournalReadError: An option is missing or is not a number.
         """
-        self._options = JournalOptions.from_spark_options(options)
+        self._options = JournalSourceOptions.from_spark_options(options)
         self._start_position = parse_start_position(options)
         self._batch_bytes = parse_integer_option(options, "batch_bytes", DEFAULT_BATCH_BYTES)
-        self._origin: JournalOrigin | None = None
-        self._final_sequence: int | None = None
-        self._is_available_now = False
+        self._journal_source: ReadableJournalSource | None = None
+        self._stop_at_sequence_number: int | None = None
+        self._stops_after_existing_records = False
 
     def initialOffset(self) -> dict[str, Any]:  # noqa: N802 - Spark defines these method names
         """Return the offset at which a new query starts."""
-        return (self._start_position or self._get_origin().find_start().position)._asdict()
+        return (self._start_position or self._get_journal_source().find_oldest_state().position)._asdict()
 
     def getDefaultReadLimit(self) -> ReadLimit:  # noqa: N802
         """Return the size limit of one batch."""
@@ -159,23 +168,25 @@ class JournalStreamReader(DataSourceStreamReader, SupportsTriggerAvailableNow):
 
     def prepareForTriggerAvailableNow(self) -> None:  # noqa: N802
         """Limit the query to the records that exist now. Their end is looked up once the start offset is known."""
-        self._get_origin().wait_until_settled()
-        self._is_available_now = True
+        self._get_journal_source().wait_until_records_irrevocable()
+        self._stops_after_existing_records = True
 
     def latestOffset(self, start: dict[str, Any], limit: ReadLimit) -> dict[str, Any]:  # noqa: N802
         """Return the offset at which the next batch ends, or `start` if there are no new records."""
         after = JournalPosition.from_spark_offset(start)
-        if self._is_available_now and self._final_sequence is None:
-            self._final_sequence = self._options.create_origin().find_batch_end(after, _UNLIMITED).sequence
+        if self._stops_after_existing_records and self._stop_at_sequence_number is None:
+            self._stop_at_sequence_number = (
+                self._options.create_journal_source().find_batch_end(after, _UNLIMITED).sequence
+            )
         max_bytes = limit.max_bytes if isinstance(limit, ReadMaxBytes) else _UNLIMITED
-        end = self._get_origin().find_batch_end(after, max_bytes)
-        if self._final_sequence is not None and end.sequence > self._final_sequence:
-            end = end._replace(sequence=max(self._final_sequence, after.sequence))
+        end = self._get_journal_source().find_batch_end(after, max_bytes)
+        if self._stop_at_sequence_number is not None and end.sequence > self._stop_at_sequence_number:
+            end = end._replace(sequence=max(self._stop_at_sequence_number, after.sequence))
         return end._asdict() if end.sequence > after.sequence else start
 
     def partitions(self, start: dict[str, Any], end: dict[str, Any]) -> Sequence[InputPartition]:
         """Split the batch between two offsets into partitions."""
-        ranges = self._get_origin().split_range(
+        ranges = self._get_journal_source().split_record_range(
             JournalPosition.from_spark_offset(start), JournalPosition.from_spark_offset(end).sequence
         )
         return [RecordRangePartition(after, upto) for after, upto in ranges]
@@ -184,11 +195,11 @@ class JournalStreamReader(DataSourceStreamReader, SupportsTriggerAvailableNow):
         """Return the change rows of one partition as Arrow batches."""
         return read_partition(self._options, partition)
 
-    def _get_origin(self) -> JournalOrigin:
+    def _get_journal_source(self) -> ReadableJournalSource:
         # The origin is created lazily, because Spark first serializes this reader for the executors.
-        if self._origin is None:
-            self._origin = self._options.create_origin()
-        return self._origin
+        if self._journal_source is None:
+            self._journal_source = self._options.create_journal_source()
+        return self._journal_source
 
 
 def parse_start_position(options: Mapping[str, str]) -> JournalPosition | None:
@@ -220,15 +231,17 @@ def parse_integer_option(options: Mapping[str, str], name: str, default: int | N
 
 @dataclass
 class RecordRangePartition(InputPartition):
-    """A Spark partition with the records after `after`, up to and including `upto`."""
+    """A Spark partition with the journal records after a position, up to and including a sequence number."""
 
-    after: JournalPosition
-    upto: int
+    start_position: JournalPosition
+    last_sequence_number: int
 
 
-def read_partition(options: JournalOptions, partition: InputPartition) -> Iterator[pa.RecordBatch]:
+def read_partition(options: JournalSourceOptions, partition: InputPartition) -> Iterator[pa.RecordBatch]:
     """Return the change rows of a partition as Arrow batches. This runs on an executor."""
     if not isinstance(partition, RecordRangePartition):
         return iter(())  # Spark passes a placeholder if there are no partitions.
-    records = options.create_origin().read_records(partition.after, partition.upto)
+    records = options.create_journal_source().read_records(
+        partition.start_position, partition.last_sequence_number
+    )
     return iter_arrow_batches(row for record in records for row in iter_change_rows(record))

@@ -18,11 +18,11 @@ from typing import TYPE_CHECKING, Final
 
 import pyarrow as pa
 
-from triplewire.broker.journal.feed import FeedParser, decode_normalized
+from triplewire.broker.journal.feed import JournalFeedParser, decode_and_normalize_record
 from triplewire.broker.journal.record import JournalRecord, RecordFrame
 
 from .broker import MAX_RECORD_BYTES
-from .change_rows import CHANGE_SCHEMA, iter_arrow_batches, iter_change_rows
+from .change_rows import CHANGE_ROW_SCHEMA, iter_arrow_batches, iter_change_rows
 from .origin import JournalReadError
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def changes_of(messages: DataFrame) -> DataFrame:
 
     A streaming frame gives a streaming frame. The Spark job fails if a message is not a journal record.
     """
-    return messages.select("value", "headers").mapInArrow(_convert_message_batches, CHANGE_SCHEMA)
+    return messages.select("value", "headers").mapInArrow(_convert_message_batches, CHANGE_ROW_SCHEMA)
 
 
 def _convert_message_batches(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
@@ -53,8 +53,10 @@ def _parse_record(value: bytes | None, headers: Iterable[Mapping[str, object]]) 
     writer = next((header["value"] for header in headers if header["key"] == "writer"), b"")
     try:
         (frame,) = (
-            item for item in FeedParser(MAX_RECORD_BYTES).feed(value or b"") if isinstance(item, RecordFrame)
+            item
+            for item in JournalFeedParser(MAX_RECORD_BYTES).feed(value or b"")
+            if isinstance(item, RecordFrame)
         )
-        return decode_normalized(frame, writer.decode() if isinstance(writer, bytes) else "")
+        return decode_and_normalize_record(frame, writer.decode() if isinstance(writer, bytes) else "")
     except (ValueError, SyntaxError) as error:
         raise JournalReadError(f"the topic has a message that is not a journal record: {error}") from error

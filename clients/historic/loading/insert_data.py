@@ -12,28 +12,47 @@ import re
 from collections.abc import Iterable, Sequence
 
 # The grammar of N-Quads 4.1, without blank nodes. The broker validates the IRIs.
-_IRI = rb"<[^<>\"\s]*>"
-_LITERAL = rb'"[^"\\\n\r]*(?:\\.[^"\\\n\r]*)*"(?:@[A-Za-z0-9-]+|\^\^' + _IRI + rb")?"
+_IRI_PATTERN = rb"<[^<>\"\s]*>"
+_LITERAL_PATTERN = rb'"[^"\\\n\r]*(?:\\.[^"\\\n\r]*)*"(?:@[A-Za-z0-9-]+|\^\^' + _IRI_PATTERN + rb")?"
 _OPTIONAL_SPACE = rb"[ \t]*"
-_TRIPLE = rb"(" + _IRI + _OPTIONAL_SPACE + _IRI + _OPTIONAL_SPACE + rb"(?:" + _IRI + rb"|" + _LITERAL + rb"))"
-_LINE_END = _OPTIONAL_SPACE + rb"(?:#[^\n\r]*)?[\r\n]*"
-_QUAD_LINE = re.compile(
-    _OPTIONAL_SPACE + _TRIPLE + _OPTIONAL_SPACE + rb"(" + _IRI + rb")?" + _OPTIONAL_SPACE + rb"\." + _LINE_END
+_TRIPLE_REGEX_SOURCE = (
+    rb"("
+    + _IRI_PATTERN
+    + _OPTIONAL_SPACE
+    + _IRI_PATTERN
+    + _OPTIONAL_SPACE
+    + rb"(?:"
+    + _IRI_PATTERN
+    + rb"|"
+    + _LITERAL_PATTERN
+    + rb"))"
 )
-_EMPTY_LINE = re.compile(_LINE_END)
-_BLANK_NODE = re.compile(rb'(?:^|[ \t>"])_:')
+_LINE_END_PATTERN = _OPTIONAL_SPACE + rb"(?:#[^\n\r]*)?[\r\n]*"
+_NQUADS_LINE_REGEX = re.compile(
+    _OPTIONAL_SPACE
+    + _TRIPLE_REGEX_SOURCE
+    + _OPTIONAL_SPACE
+    + rb"("
+    + _IRI_PATTERN
+    + rb")?"
+    + _OPTIONAL_SPACE
+    + rb"\."
+    + _LINE_END_PATTERN
+)
+_EMPTY_LINE_REGEX = re.compile(_LINE_END_PATTERN)
+_BLANK_NODE_REGEX = re.compile(rb'(?:^|[ \t>"])_:')
 _PROLOGUE_KEYWORDS = (b"prefix", b"base", b"version")
-_NEEDS_ESCAPE = re.compile(rb"[{}]|(?<!@)\b[pbv](?=(?:refix|ase|ersion)\b)", re.IGNORECASE)
+_CHARACTER_TO_ESCAPE_REGEX = re.compile(rb"[{}]|(?<!@)\b[pbv](?=(?:refix|ase|ersion)\b)", re.IGNORECASE)
 # One request costs the broker as much as tokenizing this many lines.
 _MIN_LINES_PER_REQUEST = 50
 
 
-class UnloadableLine(ValueError):
-    """A line is not a quad, or has a blank node. `index` is the line's position in the input."""
+class UnloadableLineError(ValueError):
+    """A line is not a quad, or has a blank node. `line_index` is the line's position in the input."""
 
     def __init__(self, index: int, reason: str) -> None:
         super().__init__(reason)
-        self.index = index
+        self.line_index = index
 
 
 def build_insert_updates(lines: Sequence[bytes], default_graph: str | None = None) -> list[bytes]:
@@ -55,10 +74,10 @@ def build_insert_updates(lines: Sequence[bytes], default_graph: str | None = Non
 def _group_by_graph(lines: Iterable[bytes], default_graph_term: bytes) -> dict[bytes, list[bytes]]:
     triples_by_graph: dict[bytes, list[bytes]] = {}
     for index, line in enumerate(lines):
-        match = _QUAD_LINE.fullmatch(line)
+        match = _NQUADS_LINE_REGEX.fullmatch(line)
         if match is None:
-            if _EMPTY_LINE.fullmatch(line) is None:
-                raise UnloadableLine(index, _describe_invalid_line(line))
+            if _EMPTY_LINE_REGEX.fullmatch(line) is None:
+                raise UnloadableLineError(index, _describe_invalid_line(line))
             continue
         triple, graph = match.groups()
         triples_by_graph.setdefault(graph or default_graph_term, []).append(triple)
@@ -66,7 +85,7 @@ def _group_by_graph(lines: Iterable[bytes], default_graph_term: bytes) -> dict[b
 
 
 def _describe_invalid_line(line: bytes) -> str:
-    if _BLANK_NODE.search(line) is not None:
+    if _BLANK_NODE_REGEX.search(line) is not None:
         return (
             "the line has a blank node, which would be a new node each time it is sent; parts must use IRIs"
         )
@@ -75,11 +94,11 @@ def _describe_invalid_line(line: bytes) -> str:
 
 def _build_graph_block(graph: bytes, triples: list[bytes]) -> bytes:
     text = b" .\n".join(triples) + b" .\n"
-    if _may_need_escapes(text):
-        text = _NEEDS_ESCAPE.sub(lambda match: b"\\u%04X" % ord(match[0]), text)
+    if _has_brace_or_prologue_keyword(text):
+        text = _CHARACTER_TO_ESCAPE_REGEX.sub(lambda match: b"\\u%04X" % ord(match[0]), text)
     return b"GRAPH " + graph + b" {\n" + text + b"}\n" if graph else text
 
 
-def _may_need_escapes(text: bytes) -> bool:
+def _has_brace_or_prologue_keyword(text: bytes) -> bool:
     lower = text.lower()  # This check is ten times as fast as the case-insensitive regular expression.
     return b"{" in text or b"}" in text or any(word in lower for word in _PROLOGUE_KEYWORDS)

@@ -10,10 +10,15 @@ from typing import TYPE_CHECKING
 
 from pyoxigraph import RdfFormat
 
-from triplewire.clients.historic.part_files import FetchFile, PartFiles, PartsError, is_local_path
+from triplewire.clients.historic.part_files import (
+    DownloadFileFunction,
+    NQuadsPartFiles,
+    PartFilesError,
+    is_local_path,
+)
 from triplewire.clients.sparql import SparqlClient
 
-from .online import LoadSummary, OnlineLoader, OnlineSettings
+from .online import LoadSummary, OnlineLoader, OnlineLoadSettings
 from .resume import START_POSITION, locate_progress_file
 
 if TYPE_CHECKING:
@@ -23,22 +28,22 @@ if TYPE_CHECKING:
 _JAVA_FILE_NOT_FOUND = "java.io.FileNotFoundException"
 
 
-def open_parts(directory: str, spark: Callable[[], SparkSession] | None = None) -> PartFiles:
+def open_part_files(directory: str, spark: Callable[[], SparkSession] | None = None) -> NQuadsPartFiles:
     """Open the parts in a directory. `spark` is called for a session only if the directory is not local.
 
     Raises:
         PartsError: The directory has no parts, or the parts are incomplete.
     """
     if is_local_path(directory) or spark is None:
-        return PartFiles(directory)
-    return PartFiles(directory, create_hadoop_fetcher(spark(), directory))
+        return NQuadsPartFiles(directory)
+    return NQuadsPartFiles(directory, create_hadoop_fetcher(spark(), directory))
 
 
 def load_into_broker(  # noqa: PLR0913 - three of them have defaults
-    files: PartFiles,
+    files: NQuadsPartFiles,
     client: SparqlClient,
     url: str,
-    settings: OnlineSettings | None = None,
+    settings: OnlineLoadSettings | None = None,
     *,
     restart: bool = False,
     on_progress: Callable[[int], None] = lambda _: None,
@@ -47,16 +52,16 @@ def load_into_broker(  # noqa: PLR0913 - three of them have defaults
 
     `restart` ignores the saved progress. `on_progress` receives the total number of loaded lines.
     """
-    settings = settings or OnlineSettings()
-    destination = url if settings.graph is None else f"{url} {settings.graph}"
+    settings = settings or OnlineLoadSettings()
+    destination = url if settings.target_graph is None else f"{url} {settings.target_graph}"
     progress = locate_progress_file(files.directory, files.manifest_hash, destination, os.environ)
     if restart:
         progress.save(START_POSITION)
     return OnlineLoader(client, files, progress, settings, on_progress=on_progress).run()
 
 
-def load_offline(
-    files: PartFiles,
+def load_into_data_directory(
+    files: NQuadsPartFiles,
     data: Path,
     *,
     engine: str | None = None,
@@ -75,7 +80,7 @@ def load_offline(
         PartsError: The parts cannot be read. Nothing was loaded.
     """
     # Imported here, so that loading into a running broker does not import the store.
-    from triplewire.broker.dataset.offline import OfflineLoad  # noqa: PLC0415
+    from triplewire.broker.dataset.offline import OfflineRdfLoader  # noqa: PLC0415
 
     started_at, bytes_read = time.monotonic(), 0
 
@@ -84,15 +89,15 @@ def load_offline(
         bytes_read += size
         on_progress(bytes_read)
 
-    with OfflineLoad(data, engine) as loader:
+    with OfflineRdfLoader(data, engine) as loader:
         try:
             loader.load(files.open_concatenated(count_bytes), RdfFormat.N_QUADS, files.directory, graph)
         except SyntaxError as error:
-            raise PartsError(f"{files.directory}: {error}") from error
+            raise PartFilesError(f"{files.directory}: {error}") from error
     return time.monotonic() - started_at
 
 
-def create_hadoop_fetcher(spark: SparkSession, directory: str) -> FetchFile:
+def create_hadoop_fetcher(spark: SparkSession, directory: str) -> DownloadFileFunction:
     """Return a function that downloads a file of `directory` (HDFS, S3, ...), or raises FileNotFoundError if it is missing."""
     from py4j.protocol import Py4JJavaError  # noqa: PLC0415 - local parts are loaded without Spark
 
@@ -110,6 +115,6 @@ def create_hadoop_fetcher(spark: SparkSession, directory: str) -> FetchFile:
             cause = error.java_exception
             if cause.getClass().getName() == _JAVA_FILE_NOT_FOUND:
                 raise FileNotFoundError(f"{directory}/{name}") from error
-            raise PartsError(f"{directory}/{name} can't be read: {cause.getMessage()!s:.300}") from error
+            raise PartFilesError(f"{directory}/{name} can't be read: {cause.getMessage()!s:.300}") from error
 
     return fetch

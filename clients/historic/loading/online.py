@@ -1,6 +1,6 @@
 """Loads parts into a running broker as low-priority updates, so that the broker keeps serving other clients.
 
-Each chunk of lines is an ordinary update, which is journaled and notifies subscribers. `ChunkSizer` adapts
+Each chunk of lines is an ordinary update, which is journaled and notifies subscribers. `UploadChunkSizer` adapts
 the chunk size to the response times. The next chunk is prepared while the current chunk is in flight, and a
 progress file records what the broker has acknowledged. An unavailable broker is retried.
 
@@ -19,71 +19,74 @@ from itertools import islice
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.clients.historic.part_files import PartEntry, PartFiles, PartsError
+from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFileManifestEntry, PartFilesError
 from triplewire.clients.sparql import SparqlClient
 
-from .insert_data import UnloadableLine, build_insert_updates
-from .resume import START_POSITION, LoadPosition, ProgressFile
+from .insert_data import UnloadableLineError, build_insert_updates
+from .resume import START_POSITION, LoadPosition, LoadProgressFile
 
 # Response times are smoothed, because a snapshot or a compaction can delay a single response.
-_SMOOTHING_WEIGHT = 0.25
-_MAX_GROWTH_FACTOR, _MIN_SHRINK_FACTOR = 1.5, 0.5
+_RESPONSE_TIME_SMOOTHING_WEIGHT = 0.25
+_MAX_CHUNK_GROWTH_FACTOR, _MIN_CHUNK_SHRINK_FACTOR = 1.5, 0.5
 STATUS_TOO_LARGE, STATUS_TOO_MANY_REQUESTS, STATUS_SERVER_ERROR = 413, 429, 500
 # Number of recently acknowledged lines that are looked up before a load continues.
-_PROBE_LINE_COUNT = 8
+_DATA_LOSS_CHECK_LINE_COUNT = 8
 # A broker that has not responded for this long may have restarted.
-_RESTART_SUSPECTED_AFTER_S = 1.0
+_SUSPECT_BROKER_RESTART_AFTER_S = 1.0
 _MAX_LOAD_ATTEMPTS = 5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ChunkSettings:
+class UploadChunkSettings:
     """Limits for the size and duration of one chunk."""
 
     # Target time for the broker to apply one chunk, and so the usual longest wait of other clients. The exception
     # is when in-memory Oxigraph doubles its hash tables; a smaller chunk makes fewer tables grow at the same time.
-    target_s: float = 0.007
+    target_duration_s: float = 0.007
     min_lines: int = 50
     max_lines: int = 10_000
     max_bytes: int = 1_000_000  # Below the broker's default limit for one SPARQL text.
     initial_lines: int = 200
 
 
-class ChunkSizer:
-    """Chooses the number of lines in the next chunk, so that the broker applies a chunk in about `target_s`.
+class UploadChunkSizer:
+    """Chooses the number of lines in the next chunk, so that the broker applies a chunk in about `target_duration_s`.
 
     The broker gives other updates priority, so they wait for at most one chunk. A slow machine, long lines or
     many subscriptions make the chunks small, and a fast, idle broker makes them large. `overhead_s` is the
     duration of an empty request, which is mostly network latency.
     """
 
-    def __init__(self, settings: ChunkSettings, overhead_s: float = 0.0) -> None:
+    def __init__(self, settings: UploadChunkSettings, overhead_s: float = 0.0) -> None:
         self._settings = settings
-        self._overhead_s = overhead_s
+        self._request_overhead_s = overhead_s
         self._seconds_per_line: float | None = None
         self._max_lines = settings.max_lines
-        self.next_lines = self._clamp_lines(settings.initial_lines)
+        self.next_chunk_line_count = self._clamp_line_count(settings.initial_lines)
 
-    def record_duration(self, lines: int, seconds: float) -> None:
+    def record_chunk_duration(self, lines: int, seconds: float) -> None:
         """Adapt the chunk size after the broker acknowledged `lines` lines in `seconds`."""
-        measured_per_line = max(seconds - self._overhead_s, 1e-6) / max(lines, 1)
+        measured_per_line = max(seconds - self._request_overhead_s, 1e-6) / max(lines, 1)
         previous_per_line = self._seconds_per_line
         self._seconds_per_line = (
             measured_per_line
             if previous_per_line is None
-            else previous_per_line + _SMOOTHING_WEIGHT * (measured_per_line - previous_per_line)
+            else previous_per_line + _RESPONSE_TIME_SMOOTHING_WEIGHT * (measured_per_line - previous_per_line)
         )
-        ideal_lines = self._settings.target_s / self._seconds_per_line
-        self.next_lines = self._clamp_lines(
-            min(max(ideal_lines, self.next_lines * _MIN_SHRINK_FACTOR), self.next_lines * _MAX_GROWTH_FACTOR)
+        ideal_lines = self._settings.target_duration_s / self._seconds_per_line
+        self.next_chunk_line_count = self._clamp_line_count(
+            min(
+                max(ideal_lines, self.next_chunk_line_count * _MIN_CHUNK_SHRINK_FACTOR),
+                self.next_chunk_line_count * _MAX_CHUNK_GROWTH_FACTOR,
+            )
         )
 
-    def record_too_large(self, lines: int) -> None:
+    def record_chunk_too_large(self, lines: int) -> None:
         """Lower the size limit after the broker rejected a chunk of `lines` lines as too large."""
         self._max_lines = max(lines // 2, 1)
-        self.next_lines = self._clamp_lines(self._max_lines)
+        self.next_chunk_line_count = self._clamp_line_count(self._max_lines)
 
-    def _clamp_lines(self, lines: float) -> int:
+    def _clamp_line_count(self, lines: float) -> int:
         return max(1, min(max(int(lines), self._settings.min_lines), self._max_lines))
 
 
@@ -92,34 +95,34 @@ class LoadInterrupted(ConnectionLost):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OnlineSettings:
+class OnlineLoadSettings:
     """Settings for loading into a running broker."""
 
-    chunks: ChunkSettings = field(default_factory=ChunkSettings)
-    give_up_s: float = 300.0  # How long to retry an unavailable broker.
-    save_interval_s: float = (
+    chunk_settings: UploadChunkSettings = field(default_factory=UploadChunkSettings)
+    retry_timeout_s: float = 300.0  # How long to retry an unavailable broker.
+    progress_save_interval_s: float = (
         0.5  # Interval between writes of the progress file. Later lines are resent after a crash.
     )
-    graph: str | None = None  # Target graph of triples without a graph.
+    target_graph: str | None = None  # Target graph of triples without a graph.
 
 
 @dataclass(slots=True)
 class LoadSummary:
     """Statistics of a load: lines sent, lines from an earlier run, requests, and duration."""
 
-    lines: int = 0
-    previously_loaded_lines: int = 0
-    requests: int = 0
-    seconds: float = 0.0
-    was_restarted: bool = False  # The broker had lost acknowledged lines.
+    sent_line_count: int = 0
+    previously_loaded_line_count: int = 0
+    request_count: int = 0
+    duration_s: float = 0.0
+    restarted_after_data_loss: bool = False  # The broker had lost acknowledged lines.
 
 
 @dataclass(slots=True)
 class _PreparedChunk:
     """The lines of one chunk, and the updates that insert them."""
 
-    lines: list[bytes]
-    updates: list[str]
+    nquads_lines: list[bytes]
+    insert_data_updates: list[str]
 
 
 class _AcknowledgedDataLost(Exception):
@@ -132,51 +135,55 @@ class OnlineLoader:
     def __init__(  # noqa: PLR0913 - the caller creates each dependency
         self,
         client: SparqlClient,
-        files: PartFiles,
-        progress: ProgressFile,
-        settings: OnlineSettings,
+        files: NQuadsPartFiles,
+        progress: LoadProgressFile,
+        settings: OnlineLoadSettings,
         *,
         on_progress: Callable[[int], None] = lambda _: None,
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
         self._client = client
-        self._files = files
-        self._progress = progress
+        self._part_files = files
+        self._progress_file = progress
         self._settings = settings
         self._on_progress = on_progress
         self._sleep = sleep
-        self._probe_lines: deque[bytes] = deque(maxlen=_PROBE_LINE_COUNT)
-        self._may_have_restarted = False  # True if the broker may have restarted since its last response.
+        self._last_acknowledged_lines: deque[bytes] = deque(maxlen=_DATA_LOSS_CHECK_LINE_COUNT)
+        self._broker_may_have_restarted = (
+            False  # True if the broker may have restarted since its last response.
+        )
         self._progress_saved_at = self._last_response_at = 0.0
-        self._position = START_POSITION
+        self._acknowledged_position = START_POSITION
         self._loaded_line_count = 0
-        self._chunk_sizer = ChunkSizer(settings.chunks)
+        self._chunk_sizer = UploadChunkSizer(settings.chunk_settings)
         self.summary = LoadSummary()
 
     def run(self) -> LoadSummary:
         """Load the lines that are not yet loaded.
 
         Raises:
-            LoadInterrupted: The broker was unavailable for longer than `give_up_s`.
+            LoadInterrupted: The broker was unavailable for longer than `retry_timeout_s`.
             ConnectionLost: The broker was unreachable from the start.
             BrokerRefused: The broker rejected an update, for example because the token lacks the scope.
             PartsError: The parts do not match their manifest, or have a line that cannot be sent.
             HistoryError, OSError: The progress file cannot be used.
         """
         started_at = time.monotonic()
-        self._chunk_sizer = ChunkSizer(self._settings.chunks, self._measure_request_overhead_s())
+        self._chunk_sizer = UploadChunkSizer(
+            self._settings.chunk_settings, self._measure_request_overhead_s()
+        )
         self._last_response_at = time.monotonic()
-        self._position = self._progress.read()
-        self._may_have_restarted = self._position != START_POSITION
-        finished_parts = self._files.parts[: self._position.part]
-        self.summary.previously_loaded_lines = self._loaded_line_count = (
-            sum(part.lines for part in finished_parts) + self._position.lines
+        self._acknowledged_position = self._progress_file.read()
+        self._broker_may_have_restarted = self._acknowledged_position != START_POSITION
+        finished_parts = self._part_files.manifest_entries[: self._acknowledged_position.part]
+        self.summary.previously_loaded_line_count = self._loaded_line_count = (
+            sum(part.lines for part in finished_parts) + self._acknowledged_position.lines
         )
         self._on_progress(self._loaded_line_count)
         try:
             for _ in range(_MAX_LOAD_ATTEMPTS):
                 try:
-                    self._load_remaining_parts()
+                    self._load_remaining_part_files()
                     break
                 except _AcknowledgedDataLost:
                     self._restart_from_beginning()
@@ -185,14 +192,18 @@ class OnlineLoader:
                     "the broker keeps losing acknowledged updates: does it run without --data?"
                 )
         finally:
-            self._progress.save(self._position)
-        self.summary.seconds = time.monotonic() - started_at
+            self._progress_file.save(self._acknowledged_position)
+        self.summary.duration_s = time.monotonic() - started_at
         return self.summary
 
     def _restart_from_beginning(self) -> None:
-        self.summary.was_restarted, self.summary.previously_loaded_lines = True, 0
-        self._position, self._loaded_line_count, self._may_have_restarted = START_POSITION, 0, False
-        self._probe_lines.clear()
+        self.summary.restarted_after_data_loss, self.summary.previously_loaded_line_count = True, 0
+        self._acknowledged_position, self._loaded_line_count, self._broker_may_have_restarted = (
+            START_POSITION,
+            0,
+            False,
+        )
+        self._last_acknowledged_lines.clear()
         self._on_progress(0)
 
     def _measure_request_overhead_s(self) -> float:
@@ -204,108 +215,112 @@ class OnlineLoader:
             fastest_s = min(fastest_s, time.perf_counter() - started_at)
         return fastest_s
 
-    def _load_remaining_parts(self) -> None:
-        parts = self._files.parts
-        if self._may_have_restarted and not self._position.lines and self._position.part:
-            with self._files.open(parts[self._position.part - 1]) as lines:
-                self._probe_lines.extend(lines)
+    def _load_remaining_part_files(self) -> None:
+        parts = self._part_files.manifest_entries
+        if (
+            self._broker_may_have_restarted
+            and not self._acknowledged_position.lines
+            and self._acknowledged_position.part
+        ):
+            with self._part_files.open(parts[self._acknowledged_position.part - 1]) as lines:
+                self._last_acknowledged_lines.extend(lines)
         with ThreadPoolExecutor(1, "chunks") as executor:
-            for number in range(self._position.part, len(parts)):
-                self._load_part(number, parts[number], executor)
-        if self._may_have_restarted:
+            for number in range(self._acknowledged_position.part, len(parts)):
+                self._load_part_file(number, parts[number], executor)
+        if self._broker_may_have_restarted:
             self._verify_acknowledged_data()
 
-    def _load_part(self, number: int, part: PartEntry, executor: ThreadPoolExecutor) -> None:
-        with self._files.open(part) as file:
+    def _load_part_file(self, number: int, part: PartFileManifestEntry, executor: ThreadPoolExecutor) -> None:
+        with self._part_files.open(part) as file:
             lines = iter(file)
-            self._probe_lines.extend(islice(lines, self._position.lines))
+            self._last_acknowledged_lines.extend(islice(lines, self._acknowledged_position.lines))
             next_chunk = executor.submit(self._prepare_next_chunk, lines)
-            line_index = self._position.lines
-            while chunk := self._wait_for_chunk(next_chunk.result, part, line_index):
+            line_index = self._acknowledged_position.lines
+            while chunk := self._wait_for_prepared_chunk(next_chunk.result, part, line_index):
                 next_chunk = executor.submit(self._prepare_next_chunk, lines)
                 try:
                     self._send_chunk(chunk)
                 except BaseException:
                     next_chunk.cancel()
                     raise
-                line_index += len(chunk.lines)
-                self._record_acknowledged(LoadPosition(number, line_index), chunk)
+                line_index += len(chunk.nquads_lines)
+                self._record_acknowledged_chunk(LoadPosition(number, line_index), chunk)
         if line_index != part.lines:
-            raise PartsError(
-                f"{self._files.directory}/{part.name} has {line_index} lines, its manifest says {part.lines}"
+            raise PartFilesError(
+                f"{self._part_files.directory}/{part.name} has {line_index} lines, its manifest says {part.lines}"
             )
-        self._position = LoadPosition(number + 1)
+        self._acknowledged_position = LoadPosition(number + 1)
 
-    def _wait_for_chunk(
-        self, get_result: Callable[[], _PreparedChunk | None], part: PartEntry, line_index: int
+    def _wait_for_prepared_chunk(
+        self, get_result: Callable[[], _PreparedChunk | None], part: PartFileManifestEntry, line_index: int
     ) -> _PreparedChunk | None:
         try:
             return get_result()
-        except UnloadableLine as error:
-            location = f"{self._files.directory}/{part.name}, line {line_index + error.index + 1}"
-            raise PartsError(f"{location}: {error}; {self._describe_progress()}") from error
+        except UnloadableLineError as error:
+            location = f"{self._part_files.directory}/{part.name}, line {line_index + error.line_index + 1}"
+            raise PartFilesError(f"{location}: {error}; {self._describe_progress()}") from error
 
     def _prepare_next_chunk(self, lines: Iterator[bytes]) -> _PreparedChunk | None:
         """Read and convert the next chunk. This runs in a worker thread while the main thread waits for a response."""
-        max_lines, size = self._chunk_sizer.next_lines, 0
+        max_lines, size = self._chunk_sizer.next_chunk_line_count, 0
         chunk: list[bytes] = []
         for line in islice(lines, max_lines):
             chunk.append(line)
             size += len(line)
-            if size >= self._settings.chunks.max_bytes:
+            if size >= self._settings.chunk_settings.max_bytes:
                 break
         return self._build_chunk(chunk) if chunk else None
 
     def _build_chunk(self, lines: list[bytes]) -> _PreparedChunk:
         return _PreparedChunk(
-            lines, [text.decode() for text in build_insert_updates(lines, self._settings.graph)]
+            lines, [text.decode() for text in build_insert_updates(lines, self._settings.target_graph)]
         )
 
-    def _record_acknowledged(self, position: LoadPosition, chunk: _PreparedChunk) -> None:
-        self._position = position
-        self._loaded_line_count += len(chunk.lines)
-        self.summary.lines += len(chunk.lines)
-        self._probe_lines.extend(chunk.lines[-_PROBE_LINE_COUNT:])
+    def _record_acknowledged_chunk(self, position: LoadPosition, chunk: _PreparedChunk) -> None:
+        self._acknowledged_position = position
+        self._loaded_line_count += len(chunk.nquads_lines)
+        self.summary.sent_line_count += len(chunk.nquads_lines)
+        self._last_acknowledged_lines.extend(chunk.nquads_lines[-_DATA_LOSS_CHECK_LINE_COUNT:])
         self._on_progress(self._loaded_line_count)
         now = time.monotonic()
-        if now >= self._progress_saved_at + self._settings.save_interval_s:
-            self._progress.save(position)
+        if now >= self._progress_saved_at + self._settings.progress_save_interval_s:
+            self._progress_file.save(position)
             self._progress_saved_at = now
 
     def _send_chunk(self, chunk: _PreparedChunk) -> None:
         """Send a chunk, and split it in halves if the broker rejects it as too large."""
         started_at = time.perf_counter()
         try:
-            for update in chunk.updates:
+            for update in chunk.insert_data_updates:
                 self._send_with_retries(update)
         except BrokerRefused as error:
-            if error.status != STATUS_TOO_LARGE or len(chunk.lines) == 1:
+            if error.status != STATUS_TOO_LARGE or len(chunk.nquads_lines) == 1:
                 raise
-            middle = len(chunk.lines) // 2
-            self._chunk_sizer.record_too_large(len(chunk.lines))
-            self._send_chunk(self._build_chunk(chunk.lines[:middle]))
-            self._send_chunk(self._build_chunk(chunk.lines[middle:]))
+            middle = len(chunk.nquads_lines) // 2
+            self._chunk_sizer.record_chunk_too_large(len(chunk.nquads_lines))
+            self._send_chunk(self._build_chunk(chunk.nquads_lines[:middle]))
+            self._send_chunk(self._build_chunk(chunk.nquads_lines[middle:]))
         else:
-            self._chunk_sizer.record_duration(len(chunk.lines), time.perf_counter() - started_at)
+            self._chunk_sizer.record_chunk_duration(len(chunk.nquads_lines), time.perf_counter() - started_at)
 
     def _send_with_retries(self, update: str) -> None:
         backoff, first_attempt_at = Backoff(), time.monotonic()
         while True:
             try:
                 if (
-                    self._may_have_restarted
-                    or time.monotonic() > self._last_response_at + _RESTART_SUSPECTED_AFTER_S
+                    self._broker_may_have_restarted
+                    or time.monotonic() > self._last_response_at + _SUSPECT_BROKER_RESTART_AFTER_S
                 ):
                     self._verify_acknowledged_data()
-                self.summary.requests += 1
+                self.summary.request_count += 1
                 self._client.update(update)
             except (ConnectionLost, BrokerRefused) as error:
                 if isinstance(error, BrokerRefused) and not _is_retryable_status(error.status):
                     raise
-                self._may_have_restarted = True
-                if time.monotonic() - first_attempt_at >= self._settings.give_up_s:
+                self._broker_may_have_restarted = True
+                if time.monotonic() - first_attempt_at >= self._settings.retry_timeout_s:
                     raise LoadInterrupted(f"{error}; {self._describe_progress()}") from error
-                self._sleep(backoff.next_s())
+                self._sleep(backoff.next_delay_s())
             else:
                 self._last_response_at = time.monotonic()
                 return
@@ -317,10 +332,10 @@ class OnlineLoader:
             _AcknowledgedDataLost: The broker has none of the lines.
             ConnectionLost: The broker did not respond.
         """
-        lines = [line for line in self._probe_lines if line.strip()]
+        lines = [line for line in self._last_acknowledged_lines if line.strip()]
         if lines:
             try:
-                is_present = self._client.ask(_build_probe_query(lines, self._settings.graph))
+                is_present = self._client.ask(_build_ask_any_quad_query(lines, self._settings.target_graph))
             except BrokerRefused as error:
                 if _is_retryable_status(error.status):
                     raise
@@ -331,10 +346,10 @@ class OnlineLoader:
                 is_present = True  # The endpoint accepts updates but no queries.
             if not is_present:
                 raise _AcknowledgedDataLost
-        self._may_have_restarted = False
+        self._broker_may_have_restarted = False
 
     def _describe_progress(self) -> str:
-        return f"{self._loaded_line_count} of {self._files.total_lines} lines are loaded, the same command resumes from there"
+        return f"{self._loaded_line_count} of {self._part_files.total_lines} lines are loaded, the same command resumes from there"
 
 
 def _is_retryable_status(status: int) -> bool:
@@ -342,7 +357,7 @@ def _is_retryable_status(status: int) -> bool:
     return status == STATUS_TOO_MANY_REQUESTS or status >= STATUS_SERVER_ERROR
 
 
-def _build_probe_query(lines: list[bytes], graph: str | None) -> str:
+def _build_ask_any_quad_query(lines: list[bytes], graph: str | None) -> str:
     alternatives = [
         text.decode().removeprefix("INSERT DATA ")
         for line in lines

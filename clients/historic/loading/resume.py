@@ -33,15 +33,15 @@ class LoadPosition:
 START_POSITION = LoadPosition()
 
 
-class ProgressFile:
-    """File that records how much of one manifest's parts has been loaded into one destination.
+class LoadProgressFile:
+    """A file that records how many lines of a set of N-Quads files have been loaded into one destination.
 
     It is replaced atomically and synced, so a power loss leaves the old or the new content.
     """
 
     def __init__(self, path: Path, manifest: str, destination: str) -> None:
         self.path = path
-        self._manifest = manifest
+        self._manifest_hash = manifest
         self._destination = destination
 
     def read(self) -> LoadPosition:
@@ -62,11 +62,15 @@ class ProgressFile:
             part, lines = document["part"], document["lines"]
         except (ValueError, RecursionError, KeyError, TypeError):
             manifest, destination, part, lines = "", None, -1, -1
-        if destination != self._destination or not _is_count(part) or not _is_count(lines):
+        if (
+            destination != self._destination
+            or not _is_non_negative_int(part)
+            or not _is_non_negative_int(lines)
+        ):
             raise HistoryError(
                 f"{self.path} is not a valid progress file for this load: remove it to start again"
             )
-        return LoadPosition(part, lines) if manifest == self._manifest else START_POSITION
+        return LoadPosition(part, lines) if manifest == self._manifest_hash else START_POSITION
 
     def save(self, position: LoadPosition) -> None:
         """Replace the saved position.
@@ -74,13 +78,13 @@ class ProgressFile:
         Raises:
             OSError: The file cannot be written.
         """
-        document = {"manifest": self._manifest, "destination": self._destination, **asdict(position)}
+        document = {"manifest": self._manifest_hash, "destination": self._destination, **asdict(position)}
         write_atomically(self.path, f"{json.dumps(document)}\n".encode(), private=True)
 
 
 def locate_progress_file(
     directory: str, manifest: str, destination: str, environment: Mapping[str, str]
-) -> ProgressFile:
+) -> LoadProgressFile:
     """Return the progress file for these parts and this destination.
 
     The file is beside the parts if they are in a writable local folder, and otherwise in the user's state directory.
@@ -91,11 +95,11 @@ def locate_progress_file(
     destination_hash = short_hash(destination)
     if is_local_path(directory) and os.access(to_local_path(directory), os.W_OK):
         # Spark ignores files whose names start with a dot.
-        return ProgressFile(
+        return LoadProgressFile(
             to_local_path(directory) / f".loading-{destination_hash}.json", manifest, destination
         )
     directory_hash = short_hash(directory.rstrip("/"))
-    return ProgressFile(
+    return LoadProgressFile(
         ensure_state_folder(environment) / f"loading-{directory_hash}-{destination_hash}.json",
         manifest,
         destination,
@@ -120,11 +124,11 @@ def short_hash(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def _is_count(value: object) -> bool:
+def _is_non_negative_int(value: object) -> bool:
     return isinstance(value, int) and not isinstance(value, bool) and value >= 0
 
 
-def fingerprint_inputs(mapping: Path, sources: Iterable[str], *extra_texts: str) -> str:
+def fingerprint_mapping_inputs(mapping: Path, sources: Iterable[str], *extra_texts: str) -> str:
     """Return a hash of the mapping's text and of the name, size and modification time of each source file.
 
     For a remote source, only the path is hashed.
@@ -167,14 +171,14 @@ def _expand_source_path(source: str) -> Iterator[Path]:
                 yield file
 
 
-class InputsFile:
-    """File that records the inputs of the parts in one directory, so that a resumed load can skip the mapping."""
+class InputFingerprintFile:
+    """A file with the fingerprint of a mapping run's inputs, so that a resumed load can reuse its output."""
 
     def __init__(self, directory: str, environment: Mapping[str, str]) -> None:
         name = short_hash(directory.rstrip("/"))
         self._path = ensure_state_folder(environment) / f"inputs-{name}.json"
 
-    def matches(self, fingerprint: str, manifest: str) -> bool:
+    def matches_fingerprint(self, fingerprint: str, manifest: str) -> bool:
         """Return whether the parts with this manifest were mapped from the inputs with this fingerprint."""
         try:
             with self._path.open("rb") as file:

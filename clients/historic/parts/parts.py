@@ -24,44 +24,44 @@ from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.records import (
-    IS_OBSERVATION,
-    QUADS,
-    SENSOR,
-    SUBJECT,
-    TIME,
-    records_from_lines,
+    IS_OBSERVATION_COLUMN,
+    OBSERVATION_TIME_COLUMN,
+    QUADS_COLUMN,
+    SENSOR_IRI_COLUMN,
+    SUBJECT_COLUMN,
+    records_from_nquads_lines,
 )
-from triplewire.clients.historic.part_files import MANIFEST_FILE, PartEntry
+from triplewire.clients.historic.part_files import MANIFEST_FILE, PartFileManifestEntry
 from triplewire.clients.historic.spark.hadoop import HadoopFolder
 
-from .report import MappingReport, SensorCoverage
+from .report import MappingReport, SensorObservationSummary
 from .sorting import (
-    CONFLICT,
-    DEFAULT_PART_BYTES,
-    MAX_PARTS,
-    STATISTICS_KIND,
-    SUMMED_COLUMNS,
-    RecordSample,
+    CONFLICTING_SUBJECT_COLUMN,
+    DEFAULT_PART_FILE_BYTES,
+    MAX_PART_FILES,
+    SUBJECT_STATISTICS_OUTPUT_KIND,
+    SUMMED_STATISTICS_COLUMNS,
+    PartitioningSample,
+    choose_partitioning_from_sample,
     parse_subject_statistics,
-    plan_partitioning,
-    sort_and_merge,
+    sort_and_deduplicate_quads,
 )
 
-COMPRESSIONS: Final = ("gzip", "none")
+SUPPORTED_COMPRESSIONS: Final = ("gzip", "none")
 _OUTPUT_FOLDER_PREFIX: Final = "records-"
-_PART_FILE_NAME: Final = re.compile(r"part-([0-9]+)-[^/]*$")
+_PART_FILE_NAME_REGEX: Final = re.compile(r"part-([0-9]+)-[^/]*$")
 MAX_REPORTED_SENSORS: Final = 1000
 # Spark's grouping IDs for the sets of (file, sensor). A bit is set for each column that is not grouped by.
-_PER_FILE_GROUPING: Final = 0b01
-_PER_SENSOR_GROUPING: Final = 0b10
-_TOTAL_GROUPING: Final = 0b11
+_PER_FILE_GROUPING_ID: Final = 0b01
+_PER_SENSOR_GROUPING_ID: Final = 0b10
+_GRAND_TOTAL_GROUPING_ID: Final = 0b11
 
 
 @dataclass(frozen=True, slots=True)
 class PartsManifest:
     """The list of parts, the hash of the mapping that produced them, and the source paths. The field names are JSON keys."""
 
-    parts: tuple[PartEntry, ...]
+    parts: tuple[PartFileManifestEntry, ...]
     mapping: str = ""
     sources: tuple[str, ...] = ()
     format: str = "nquads"
@@ -78,46 +78,50 @@ class PartsManifest:
 
 
 @dataclass(frozen=True, slots=True)
-class PartSettings:
-    """Settings for writing parts. `part_bytes` is the approximate uncompressed size of one part."""
+class PartFileSettings:
+    """Settings for writing parts. `target_file_bytes` is the approximate uncompressed size of one part."""
 
     compression: str = "gzip"
-    part_bytes: int = DEFAULT_PART_BYTES
+    target_file_bytes: int = DEFAULT_PART_FILE_BYTES
     overwrite: bool = False
 
     def __post_init__(self) -> None:
-        if self.compression not in COMPRESSIONS:
+        if self.compression not in SUPPORTED_COMPRESSIONS:
             raise HistoryError(
-                f"the compression {self.compression!r} is not one of {', '.join(COMPRESSIONS)}"
+                f"the compression {self.compression!r} is not one of {', '.join(SUPPORTED_COMPRESSIONS)}"
             )
 
 
 @dataclass(frozen=True, slots=True)
-class WrittenOutput:
-    """The folder that one run wrote. `has_large_subjects` means that some subjects were too large to merge in memory."""
+class MappingRunOutput:
+    """The folder that one run wrote. `has_oversized_subjects` means that some subjects were too large to merge in memory."""
 
     folder: HadoopFolder
-    name: str
-    has_large_subjects: bool = False
+    subfolder_name: str
+    has_oversized_subjects: bool = False
 
-    def path_of_kind(self, kind: str) -> str:
+    def path_of_output_kind(self, kind: str) -> str:
         """Return the directory of one kind of output: quads, rejected rows (JSON lines), or subject statistics."""
-        return f"{self.folder.path}/{self.name}/kind={kind}"
+        return f"{self.folder.path}/{self.subfolder_name}/kind={kind}"
 
-    def has_kind(self, kind: str) -> bool:
+    def has_output_kind(self, kind: str) -> bool:
         """Return whether the run wrote any output of this kind."""
-        return self.folder.exists(f"{self.name}/kind={kind}")
+        return self.folder.exists(f"{self.subfolder_name}/kind={kind}")
 
-    def remove_kind(self, kind: str) -> None:
+    def remove_output_kind(self, kind: str) -> None:
         """Remove all output of one kind."""
-        self.folder.remove(f"{self.name}/kind={kind}")
+        self.folder.remove(f"{self.subfolder_name}/kind={kind}")
 
-    def list_parts(self, sizes_by_partition: Mapping[int, tuple[int, int]]) -> tuple[PartEntry, ...]:
+    def list_part_files(
+        self, sizes_by_partition: Mapping[int, tuple[int, int]]
+    ) -> tuple[PartFileManifestEntry, ...]:
         """Return the parts in order. `sizes_by_partition` maps a partition number to its count of lines and bytes."""
-        names = self.folder.list_names(f"{self.name}/kind={QUADS}", "part-")
+        names = self.folder.list_names(f"{self.subfolder_name}/kind={QUADS_COLUMN}", "part-")
         numbered = sorted((parse_partition_number(name), name) for name in names)
         return tuple(
-            PartEntry(f"{self.name}/kind={QUADS}/{name}", *sizes_by_partition[number])
+            PartFileManifestEntry(
+                f"{self.subfolder_name}/kind={QUADS_COLUMN}/{name}", *sizes_by_partition[number]
+            )
             for number, name in numbered
         )
 
@@ -128,18 +132,18 @@ def parse_partition_number(name: str) -> int:
     Raises:
         ValueError: The name is not that of a partition's file.
     """
-    match = _PART_FILE_NAME.search(name)
+    match = _PART_FILE_NAME_REGEX.search(name)
     if match is None:
         raise ValueError(f"{name} is not a part file")
     return int(match[1])
 
 
-def write_records(
-    records: DataFrame, out: str, settings: PartSettings, sample: RecordSample | None
-) -> WrittenOutput:
+def write_sorted_quad_records(
+    records: DataFrame, out: str, settings: PartFileSettings, sample: PartitioningSample | None
+) -> MappingRunOutput:
     """Write the distinct quads in sorted order, and the rejected rows. Without a sample, the quads form one part.
 
-    A row of statistics is written for each subject; `summarize_output` reads these rows.
+    A row of statistics is written for each subject; `summarize_mapping_output` reads these rows.
     """
     spark = records.sparkSession
     folder = HadoopFolder(spark, out)
@@ -154,17 +158,19 @@ def write_records(
         folder.remove(stale_name)
     # Use a unique name, because tasks of an interrupted run may still be writing.
     name = f"{_OUTPUT_FOLDER_PREFIX}{uuid4().hex[:12]}"
-    with _single_sort_settings(spark):
-        partitioning = plan_partitioning(sample, settings.part_bytes, spark.sparkContext.defaultParallelism)
-        lines = sort_and_merge(records, partitioning)
+    with _configure_spark_to_sort_once(spark):
+        partitioning = choose_partitioning_from_sample(
+            sample, settings.target_file_bytes, spark.sparkContext.defaultParallelism
+        )
+        lines = sort_and_deduplicate_quads(records, partitioning)
         writer = lines.write.partitionBy("kind").option("compression", settings.compression)
         # Four times as fast as zlib's default level, and the output is a tenth larger.
         writer.option("zlib.compress.level", "BEST_SPEED").text(f"{folder.path}/{name}")
-    return WrittenOutput(folder, name, has_large_subjects=bool(partitioning.large_subjects))
+    return MappingRunOutput(folder, name, has_oversized_subjects=bool(partitioning.oversized_subjects))
 
 
 @contextmanager
-def _single_sort_settings(spark: SparkSession) -> Iterator[None]:
+def _configure_spark_to_sort_once(spark: SparkSession) -> Iterator[None]:
     """Configure Spark to sort only once: it aggregates records in sorted order, and a task keeps a file of each kind open."""
     overrides = {
         "spark.sql.execution.useObjectHashAggregateExec": "false",
@@ -180,15 +186,15 @@ def _single_sort_settings(spark: SparkSession) -> Iterator[None]:
             spark.conf.set(key, value)
 
 
-def write_manifest(output: WrittenOutput, manifest: PartsManifest) -> None:
+def write_manifest(output: MappingRunOutput, manifest: PartsManifest) -> None:
     """Write the manifest, which marks the output as complete."""
     output.folder.write(MANIFEST_FILE, manifest.to_json())
 
 
-def write_parts(
+def write_nquads_part_files(
     quads: DataFrame,
     out: str,
-    settings: PartSettings | None = None,
+    settings: PartFileSettings | None = None,
     *,
     mapping: str = "",
     sources: tuple[str, ...] = (),
@@ -198,58 +204,68 @@ def write_parts(
     Raises:
         HistoryError: `out` already has parts and `overwrite` is not set, or `out` cannot be written.
     """
-    output = write_records(records_from_lines(quads), out, settings or PartSettings(), None)
-    parts, _ = summarize_output(quads.sparkSession, output)
+    output = write_sorted_quad_records(
+        records_from_nquads_lines(quads), out, settings or PartFileSettings(), None
+    )
+    parts, _ = summarize_mapping_output(quads.sparkSession, output)
     manifest = PartsManifest(parts, mapping, sources)
     write_manifest(output, manifest)
     return manifest
 
 
-def hash_mapping(mapping: Any) -> str:
-    """Return a hash that identifies a plan. The `repr` of a plan's dataclasses includes every field."""
+def hash_mapping_plan(mapping: Any) -> str:
+    """Return a SHA-256 hash that identifies a parsed mapping.
+
+    The hash is taken from the `repr`, which includes every field of the mapping's dataclasses.
+    """
     return hashlib.sha256(repr(mapping).encode()).hexdigest()
 
 
-def summarize_output(
-    spark: SparkSession, output: WrittenOutput
-) -> tuple[tuple[PartEntry, ...], MappingReport]:
-    """Return the list of parts and a report without rejected rows. One query aggregates by file, by sensor and in total.
+def summarize_mapping_output(
+    spark: SparkSession, output: MappingRunOutput
+) -> tuple[tuple[PartFileManifestEntry, ...], MappingReport]:
+    """Return the N-Quads files that a mapping run wrote, and a report with the totals and per-sensor counts.
+
+    The report does not yet include rejected rows. One query aggregates by file, by sensor and in total.
 
     The query reads the subject statistics, which are a tenth of the size of the quads, and then removes them.
     """
-    if not output.has_kind(STATISTICS_KIND):
+    if not output.has_output_kind(SUBJECT_STATISTICS_OUTPUT_KIND):
         return (), MappingReport()
     sensor_counter = Observation("sensors")
     statistics = (
         _aggregate_by_file_and_sensor(
             _read_subject_statistics(
-                spark.read.text(output.path_of_kind(STATISTICS_KIND)),
-                has_large_subjects=output.has_large_subjects,
+                spark.read.text(output.path_of_output_kind(SUBJECT_STATISTICS_OUTPUT_KIND)),
+                has_large_subjects=output.has_oversized_subjects,
             )
         )
         .groupingSets([["file"], ["sensor"], []], "file", "sensor")
         .agg(
             F.grouping_id().alias("set"),
-            *[F.sum(name).alias(name) for name in (*SUMMED_COLUMNS, "observations", "made", "conflicts")],
-            F.min(CONFLICT).alias(CONFLICT),
+            *[
+                F.sum(name).alias(name)
+                for name in (*SUMMED_STATISTICS_COLUMNS, "observations", "made", "conflicts")
+            ],
+            F.min(CONFLICTING_SUBJECT_COLUMN).alias(CONFLICTING_SUBJECT_COLUMN),
             _format_utc_time(F.min("first")).alias("first"),
             _format_utc_time(F.max("last")).alias("last"),
         )
-        .where((F.col("set") != _PER_SENSOR_GROUPING) | F.col("sensor").isNotNull())
-        .observe(sensor_counter, F.count_if(F.col("set") == _PER_SENSOR_GROUPING).alias("count"))
-        .orderBy(F.col("set") == _PER_SENSOR_GROUPING, F.desc("made"), "sensor")
-        .limit(MAX_PARTS + 2 + MAX_REPORTED_SENSORS)
+        .where((F.col("set") != _PER_SENSOR_GROUPING_ID) | F.col("sensor").isNotNull())
+        .observe(sensor_counter, F.count_if(F.col("set") == _PER_SENSOR_GROUPING_ID).alias("count"))
+        .orderBy(F.col("set") == _PER_SENSOR_GROUPING_ID, F.desc("made"), "sensor")
+        .limit(MAX_PART_FILES + 2 + MAX_REPORTED_SENSORS)
     )
     rows = statistics.collect()
     sizes_by_partition = {
         parse_partition_number(row["file"]): (row["lines"], row["bytes"])
         for row in rows
-        if row["set"] == _PER_FILE_GROUPING
+        if row["set"] == _PER_FILE_GROUPING_ID
     }
-    (totals,) = (row for row in rows if row["set"] == _TOTAL_GROUPING)
-    sensor_rows = [row for row in rows if row["set"] == _PER_SENSOR_GROUPING][:MAX_REPORTED_SENSORS]
-    output.remove_kind(STATISTICS_KIND)
-    parts = output.list_parts(sizes_by_partition)
+    (totals,) = (row for row in rows if row["set"] == _GRAND_TOTAL_GROUPING_ID)
+    sensor_rows = [row for row in rows if row["set"] == _PER_SENSOR_GROUPING_ID][:MAX_REPORTED_SENSORS]
+    output.remove_output_kind(SUBJECT_STATISTICS_OUTPUT_KIND)
+    parts = output.list_part_files(sizes_by_partition)
     return parts, MappingReport(
         rows=totals["rows"],
         quads=sum(part.lines for part in parts),
@@ -261,13 +277,16 @@ def summarize_output(
         last=totals["last"],
         sensor_count=sensor_counter.get["count"],
         sensors=tuple(
-            SensorCoverage(row["sensor"], row["made"], row["first"], row["last"]) for row in sensor_rows
+            SensorObservationSummary(row["sensor"], row["made"], row["first"], row["last"])
+            for row in sensor_rows
         ),
-        notes=(_describe_conflicts(totals["conflicts"], totals[CONFLICT]),) if totals["conflicts"] else (),
+        notes=(_describe_conflicting_values(totals["conflicts"], totals[CONFLICTING_SUBJECT_COLUMN]),)
+        if totals["conflicts"]
+        else (),
     )
 
 
-def _describe_conflicts(count: int, example: str) -> str:
+def _describe_conflicting_values(count: int, example: str) -> str:
     return (
         f"observations with more than one value: {count:,}, such as {example}. Rows have the same sensor, property and"
         " time: name the column that distinguishes them, or the `zone` if the hour repeats when daylight saving time ends"
@@ -275,14 +294,14 @@ def _describe_conflicts(count: int, example: str) -> str:
 
 
 def _aggregate_by_file_and_sensor(subjects: DataFrame) -> DataFrame:
-    return subjects.groupBy("file", SENSOR).agg(
-        *[F.sum(name).alias(name) for name in SUMMED_COLUMNS],
-        F.count_if(IS_OBSERVATION).alias("observations"),
-        F.count(SENSOR).alias("made"),
-        F.count(CONFLICT).alias("conflicts"),
-        F.min(CONFLICT).alias(CONFLICT),
-        F.min(TIME).alias("first"),
-        F.max(TIME).alias("last"),
+    return subjects.groupBy("file", SENSOR_IRI_COLUMN).agg(
+        *[F.sum(name).alias(name) for name in SUMMED_STATISTICS_COLUMNS],
+        F.count_if(IS_OBSERVATION_COLUMN).alias("observations"),
+        F.count(SENSOR_IRI_COLUMN).alias("made"),
+        F.count(CONFLICTING_SUBJECT_COLUMN).alias("conflicts"),
+        F.min(CONFLICTING_SUBJECT_COLUMN).alias(CONFLICTING_SUBJECT_COLUMN),
+        F.min(OBSERVATION_TIME_COLUMN).alias("first"),
+        F.max(OBSERVATION_TIME_COLUMN).alias("last"),
     )
 
 
@@ -292,14 +311,22 @@ def _read_subject_statistics(texts: DataFrame, *, has_large_subjects: bool) -> D
     if not has_large_subjects:
         return statistics
     merged_large = (
-        statistics.where(F.col(SUBJECT).isNotNull())
-        .groupBy("file", SUBJECT)
+        statistics.where(F.col(SUBJECT_COLUMN).isNotNull())
+        .groupBy("file", SUBJECT_COLUMN)
         .agg(
-            *[F.sum(name).alias(name) for name in SUMMED_COLUMNS],
-            *[F.max(name).alias(name) for name in (IS_OBSERVATION, TIME, SENSOR, CONFLICT)],
+            *[F.sum(name).alias(name) for name in SUMMED_STATISTICS_COLUMNS],
+            *[
+                F.max(name).alias(name)
+                for name in (
+                    IS_OBSERVATION_COLUMN,
+                    OBSERVATION_TIME_COLUMN,
+                    SENSOR_IRI_COLUMN,
+                    CONFLICTING_SUBJECT_COLUMN,
+                )
+            ],
         )
     )
-    return statistics.where(F.col(SUBJECT).isNull()).unionByName(merged_large)
+    return statistics.where(F.col(SUBJECT_COLUMN).isNull()).unionByName(merged_large)
 
 
 def _format_utc_time(time: Column) -> Column:

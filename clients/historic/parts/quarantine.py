@@ -16,50 +16,64 @@ from pyspark.sql import DataFrame, SparkSession, Window
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.sources.files import display_path, read_file_head
-from triplewire.clients.historic.sources.table import BLOCK, FILE, HEIGHT, RAW, ROW_INDEX, SourceTable
+from triplewire.clients.historic.sources.table import (
+    FILE_SPLIT_OFFSET_COLUMN,
+    FILE_URI_COLUMN,
+    LINES_PER_ROW_COLUMN,
+    RAW_TEXT_COLUMN,
+    ROW_INDEX_COLUMN,
+    SourceTable,
+)
 from triplewire.clients.historic.spark.hadoop import HadoopFolder
 
-from .parts import WrittenOutput
-from .sorting import REJECTED_KIND
+from .parts import MappingRunOutput
+from .sorting import REJECTED_ROWS_OUTPUT_KIND
 
-_REJECTION_SCHEMA: Final = f"source string, {FILE} string, {BLOCK} bigint, {ROW_INDEX} bigint, reasons array<string>, why array<string>, {RAW} string"
+_REJECTED_ROW_SCHEMA: Final = f"source string, {FILE_URI_COLUMN} string, {FILE_SPLIT_OFFSET_COLUMN} bigint, {ROW_INDEX_COLUMN} bigint, reasons array<string>, why array<string>, {RAW_TEXT_COLUMN} string"
 # The raw text is only for people to read, so a longer text is truncated.
-MAX_RAW_CHARS: Final = 10_000
-_MAX_EXAMPLE_CHARS: Final = 60
+MAX_REJECTED_ROW_TEXT_CHARS: Final = 10_000
+_MAX_EXAMPLE_ROW_CHARS: Final = 60
 
 
-class Quarantine:
+class RejectedRowQuarantine:
     """The rejected rows of one mapping run."""
 
-    def __init__(self, spark: SparkSession, output: WrittenOutput, tables: Sequence[SourceTable]) -> None:
+    def __init__(self, spark: SparkSession, output: MappingRunOutput, tables: Sequence[SourceTable]) -> None:
         self._spark = spark
-        self._tables = tables
+        self._source_tables = tables
         self._rows: DataFrame | None = None
-        self._counts: dict[str | None, int] = {}
-        if output.has_kind(REJECTED_KIND):
-            lines = spark.read.text(output.path_of_kind(REJECTED_KIND))
-            self._rows = lines.select(F.from_json("value", _REJECTION_SCHEMA).alias("r")).select("r.*")
-            self._counts = _count_by_reason(self._rows)
+        self._row_counts_by_reason: dict[str | None, int] = {}
+        if output.has_output_kind(REJECTED_ROWS_OUTPUT_KIND):
+            lines = spark.read.text(output.path_of_output_kind(REJECTED_ROWS_OUTPUT_KIND))
+            self._rows = lines.select(F.from_json("value", _REJECTED_ROW_SCHEMA).alias("r")).select("r.*")
+            self._row_counts_by_reason = _count_rows_by_rejection_reason(self._rows)
 
     def count_rejections(self) -> tuple[int, dict[str, int]]:
         """Return the number of rejected rows, and the number of rows for each reason."""
-        reasons = {reason: count for reason, count in self._counts.items() if reason is not None}
-        return self._counts.get(None, 0), dict(sorted(reasons.items()))
+        reasons = {
+            reason: count for reason, count in self._row_counts_by_reason.items() if reason is not None
+        }
+        return self._row_counts_by_reason.get(None, 0), dict(sorted(reasons.items()))
 
-    def build_frame(self) -> DataFrame | None:
+    def build_rejected_rows_dataframe(self) -> DataFrame | None:
         """Return the rejected rows with their line numbers, or None if there are none."""
         if self._rows is None:
             return None
         frames = [
-            add_line_numbers(self._rows.where(F.col("source") == table.source.name), table)
-            for table in self._tables
+            add_line_numbers(self._rows.where(F.col("source") == table.mapping_source.name), table)
+            for table in self._source_tables
         ]
         rows = reduce(lambda left, right: left.unionByName(right), frames)
         return rows.select(
-            FILE, "line", "source", "reasons", "why", F.substring(RAW, 1, MAX_RAW_CHARS).alias(RAW)
+            FILE_URI_COLUMN,
+            "line",
+            "source",
+            "reasons",
+            "why",
+            F.substring(RAW_TEXT_COLUMN, 1, MAX_REJECTED_ROW_TEXT_CHARS).alias(RAW_TEXT_COLUMN),
         )
 
-    def read_examples(self, path: str) -> dict[str, str]:
+    def read_example_per_reason(self, path: str) -> dict[str, str]:
         """Return a description of the first row for each reason, read from the quarantine at `path`."""
         examples: dict[str, str] = {}
         folder = HadoopFolder(self._spark, path)
@@ -75,16 +89,16 @@ class Quarantine:
 
     def write(self, path: str) -> None:
         """Write the rejected rows as JSON lines, sorted by file and line, replacing the folder's content."""
-        rows = self.build_frame()
+        rows = self.build_rejected_rows_dataframe()
         if rows is not None:
-            rows.coalesce(1).sortWithinPartitions(FILE, "line").write.mode("overwrite").json(path)
+            rows.coalesce(1).sortWithinPartitions(FILE_URI_COLUMN, "line").write.mode("overwrite").json(path)
 
 
 def _describe_rejection(row: dict[str, Any]) -> str:
-    return "; ".join(row["why"]) or repr(row["raw"][:_MAX_EXAMPLE_CHARS])
+    return "; ".join(row["why"]) or repr(row["raw"][:_MAX_EXAMPLE_ROW_CHARS])
 
 
-def _count_by_reason(rows: DataFrame) -> dict[str | None, int]:
+def _count_rows_by_rejection_reason(rows: DataFrame) -> dict[str | None, int]:
     """Count the rows for each reason. The key None has the total."""
     reasons = F.array_append(F.col("reasons"), F.lit(None).cast("string"))
     counts = rows.select(F.explode(reasons).alias("reason")).groupBy("reason").count().toLocalIterator()
@@ -98,25 +112,37 @@ def add_line_numbers(rows: DataFrame, table: SourceTable) -> DataFrame:
     offset of its split and a consecutive index within the split. This function counts the lines of the
     preceding splits, only in the files that `rows` refers to.
     """
-    files = rows.select(FILE).distinct()
-    lines = table.lines.join(F.broadcast(files), FILE, "left_semi")
-    if HEIGHT in lines.columns:
-        return _add_multiline_numbers(rows, lines)
-    splits = lines.groupBy(FILE, BLOCK).agg(F.min(ROW_INDEX).alias("_first"), F.count("*").alias("_count"))
-    preceding = Window.partitionBy(FILE).orderBy(BLOCK).rowsBetween(Window.unboundedPreceding, -1)
+    files = rows.select(FILE_URI_COLUMN).distinct()
+    lines = table.line_locations.join(F.broadcast(files), FILE_URI_COLUMN, "left_semi")
+    if LINES_PER_ROW_COLUMN in lines.columns:
+        return _add_multiline_row_line_numbers(rows, lines)
+    splits = lines.groupBy(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN).agg(
+        F.min(ROW_INDEX_COLUMN).alias("_first"), F.count("*").alias("_count")
+    )
+    preceding = (
+        Window.partitionBy(FILE_URI_COLUMN)
+        .orderBy(FILE_SPLIT_OFFSET_COLUMN)
+        .rowsBetween(Window.unboundedPreceding, -1)
+    )
     starts = splits.withColumn("_before", F.coalesce(F.sum("_count").over(preceding), F.lit(0)))
     # Rows of JSON documents and Parquet files are numbered from the start of the file; there, only rows are
     # counted.
-    joined = rows.join(F.broadcast(starts), [FILE, BLOCK], "left")
-    line = F.col("_before") + F.col(ROW_INDEX) - F.col("_first") + 1
+    joined = rows.join(F.broadcast(starts), [FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN], "left")
+    line = F.col("_before") + F.col(ROW_INDEX_COLUMN) - F.col("_first") + 1
     return joined.withColumn("line", line).drop("_first", "_count", "_before")
 
 
-def _add_multiline_numbers(rows: DataFrame, lines: DataFrame) -> DataFrame:
+def _add_multiline_row_line_numbers(rows: DataFrame, lines: DataFrame) -> DataFrame:
     """Number rows that can span several lines, by adding up the heights of all preceding rows."""
-    preceding = Window.partitionBy(FILE).orderBy(ROW_INDEX).rowsBetween(Window.unboundedPreceding, -1)
-    starts = lines.select(
-        FILE, ROW_INDEX, F.coalesce(F.sum(HEIGHT).over(preceding), F.lit(0)).alias("_before")
+    preceding = (
+        Window.partitionBy(FILE_URI_COLUMN)
+        .orderBy(ROW_INDEX_COLUMN)
+        .rowsBetween(Window.unboundedPreceding, -1)
     )
-    joined = rows.join(starts, [FILE, ROW_INDEX], "left")
+    starts = lines.select(
+        FILE_URI_COLUMN,
+        ROW_INDEX_COLUMN,
+        F.coalesce(F.sum(LINES_PER_ROW_COLUMN).over(preceding), F.lit(0)).alias("_before"),
+    )
+    joined = rows.join(starts, [FILE_URI_COLUMN, ROW_INDEX_COLUMN], "left")
     return joined.withColumn("line", F.col("_before") + 1).drop("_before")

@@ -11,11 +11,11 @@ from typing import Any, Final, Self
 from triplewire.clients.historic.errors import HistoryError
 
 _MAX_LISTED_SENSORS: Final = 20
-_LIMIT_PATTERN = re.compile(r"(?P<number>[0-9]+(?:\.[0-9]+)?)\s*(?P<percent>%)?")
+_REJECTION_LIMIT_PATTERN = re.compile(r"(?P<number>[0-9]+(?:\.[0-9]+)?)\s*(?P<percent>%)?")
 
 
 @dataclass(frozen=True, slots=True)
-class SensorCoverage:
+class SensorObservationSummary:
     """The number of observations of one sensor, and the times (UTC) of the first and the last."""
 
     sensor: str
@@ -48,7 +48,7 @@ class MappingReport:
     first: str | None = None
     last: str | None = None
     sensor_count: int = 0
-    sensors: tuple[SensorCoverage, ...] = ()
+    sensors: tuple[SensorObservationSummary, ...] = ()
     quarantine: str | None = None
     parts: int = 0
     bytes: int = 0
@@ -59,7 +59,7 @@ class MappingReport:
         """Return the report as a dictionary that can be serialized as JSON."""
         return asdict(self)
 
-    def _format_reason(self, reason: str, count: int) -> list[str]:
+    def _format_rejection_reason(self, reason: str, count: int) -> list[str]:
         example = self.examples.get(reason)
         return [f"  {reason:<21}{count:>6,}", *([f"    {example}"] if example else [])]
 
@@ -75,7 +75,11 @@ class MappingReport:
             f"observations   {self.observations:>14,}",
             f"duplicates     {self.duplicates:>14,}",
             f"rejected rows  {self.rejected:>14,}",
-            *[line for reason, count in self.reasons.items() for line in self._format_reason(reason, count)],
+            *[
+                line
+                for reason, count in self.reasons.items()
+                for line in self._format_rejection_reason(reason, count)
+            ],
         ]
         if self.quarantine is not None:
             lines.append(f"quarantine     {self.quarantine}")
@@ -94,11 +98,11 @@ class MappingReport:
 
 
 @dataclass(frozen=True, slots=True)
-class RejectionLimit:
-    """Maximum number of rejected rows, as a `count` or as a `share` (0 to 1) of all rows. None means no limit."""
+class RejectedRowLimit:
+    """Maximum number of rejected rows, as a `max_count` or as a `max_fraction` (0 to 1) of all rows. None means no limit."""
 
-    count: int | None = None
-    share: float | None = None
+    max_count: int | None = None
+    max_fraction: float | None = None
 
     @classmethod
     def parse(cls, text: str) -> Self:
@@ -107,31 +111,35 @@ class RejectionLimit:
         Raises:
             HistoryError: The text is neither a number nor a share.
         """
-        match = _LIMIT_PATTERN.fullmatch(text.strip())
+        match = _REJECTION_LIMIT_PATTERN.fullmatch(text.strip())
         if match is None or (match["percent"] is None and "." in match["number"]):
             raise HistoryError(
                 f"{text!r} is not a valid limit: give a number of rows, such as 100, or a share, such as 1%"
             )
         if match["percent"] is None:
-            return cls(count=int(match["number"]))
+            return cls(max_count=int(match["number"]))
         share = float(match["number"]) / 100
         if share > 1:
             raise HistoryError(f"{text!r} is not a valid limit: a share is at most 100%")
-        return cls(share=share)
+        return cls(max_fraction=share)
 
     def allows(self, rejected: int, rows: int) -> bool:
         """Return whether `rejected` rows out of `rows` are within the limit."""
-        if self.count is not None and rejected > self.count:
+        if self.max_count is not None and rejected > self.max_count:
             return False
-        return self.share is None or rejected <= self.share * rows
+        return self.max_fraction is None or rejected <= self.max_fraction * rows
 
     def __str__(self) -> str:
-        if self.count is not None:
-            return f"{self.count} rows"
-        return f"{self.share:.6%}".rstrip("0%").rstrip(".") + "%" if self.share is not None else "no limit"
+        if self.max_count is not None:
+            return f"{self.max_count} rows"
+        return (
+            f"{self.max_fraction:.6%}".rstrip("0%").rstrip(".") + "%"
+            if self.max_fraction is not None
+            else "no limit"
+        )
 
 
-class TooManyRejected(HistoryError):
+class TooManyRejectedRows(HistoryError):
     """More rows were rejected than the limit allows, so nothing can be loaded. `report` describes the run."""
 
     def __init__(self, description: str, report: MappingReport) -> None:

@@ -8,11 +8,11 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, parse
 
 from triplewire.broker.namespaces import RDF
 from triplewire.broker.text_files import decode_text
-from triplewire.clients.historic.errors import MappingError, MappingProblem, suggest_names
+from triplewire.clients.historic.errors import MappingError, MappingProblem, format_did_you_mean
 
 from .vocabulary import (
+    ALLOWED_PROPERTIES_BY_NODE_KIND,
     IGNORED_PROPERTIES,
-    PROPERTIES_BY_ROLE,
     TRIPLES_MAP_PROPERTIES,
     UNSUPPORTED_PROPERTIES,
     RmlTerm,
@@ -31,28 +31,28 @@ class RmlDocument:
             MappingError: The file cannot be read or parsed.
         """
         self.base_iri = base_iri
-        self._properties: dict[RmlTerm, dict[str, list[RmlTerm]]] = {}
-        self._typed_triples_maps: set[RmlTerm] = set()
+        self._properties_by_subject: dict[RmlTerm, dict[str, list[RmlTerm]]] = {}
+        self._declared_triples_maps: set[RmlTerm] = set()
         for subject, predicate, value in _read_triples(path, base_iri):
             name = rml_local_name(predicate.value)
             is_type = predicate.value == f"{RDF}type"
             if is_type and isinstance(value, NamedNode) and rml_local_name(value.value) == "TriplesMap":
-                self._properties.setdefault(subject, {})
-                self._typed_triples_maps.add(subject)
+                self._properties_by_subject.setdefault(subject, {})
+                self._declared_triples_maps.add(subject)
             if name is not None:
-                self._properties.setdefault(subject, {}).setdefault(name, []).append(value)
+                self._properties_by_subject.setdefault(subject, {}).setdefault(name, []).append(value)
 
     def list_triples_maps(self) -> list[RmlNode]:
         """Return the nodes that have the type TriplesMap or a property of triples maps, in document order."""
         return [
             RmlNode(self, term, "triples map")
-            for term, properties in self._properties.items()
-            if TRIPLES_MAP_PROPERTIES & properties.keys() or term in self._typed_triples_maps
+            for term, properties in self._properties_by_subject.items()
+            if TRIPLES_MAP_PROPERTIES & properties.keys() or term in self._declared_triples_maps
         ]
 
     def get_properties(self, term: RmlTerm) -> dict[str, list[RmlTerm]]:
         """Return the values of a subject's properties, by local name."""
-        return self._properties.get(term, {})
+        return self._properties_by_subject.get(term, {})
 
 
 class RmlNode:
@@ -60,16 +60,16 @@ class RmlNode:
 
     def __init__(self, document: RmlDocument, term: RmlTerm, role: str) -> None:
         self.term = term
-        self.role = role
+        self.role_in_mapping = role
         self._document = document
-        self._properties = document.get_properties(term)
+        self._values_by_property = document.get_properties(term)
 
     def __str__(self) -> str:
         if not isinstance(self.term, NamedNode):
             name = str(self.term)
         else:
             name = f"<{self.term.value.removeprefix(self._document.base_iri)}>"
-        return name if self.role == "triples map" else f"{self.role} {name}"
+        return name if self.role_in_mapping == "triples map" else f"{self.role_in_mapping} {name}"
 
     def validate_properties(self) -> None:
         """Check that the node has only the properties that its role allows.
@@ -77,37 +77,43 @@ class RmlNode:
         Raises:
             MappingProblem: A property is unknown or unsupported.
         """
-        allowed = PROPERTIES_BY_ROLE[self.role]
-        for name in self._properties:
+        allowed = ALLOWED_PROPERTIES_BY_NODE_KIND[self.role_in_mapping]
+        for name in self._values_by_property:
             if name in UNSUPPORTED_PROPERTIES:
-                raise MappingProblem(f"{self.role}: {name} is not supported: {UNSUPPORTED_PROPERTIES[name]}")
+                raise MappingProblem(
+                    f"{self.role_in_mapping}: {name} is not supported: {UNSUPPORTED_PROPERTIES[name]}"
+                )
             if name not in allowed | IGNORED_PROPERTIES:
-                raise MappingProblem(f"{self.role}: {name} is not allowed here{suggest_names(name, allowed)}")
+                raise MappingProblem(
+                    f"{self.role_in_mapping}: {name} is not allowed here{format_did_you_mean(name, allowed)}"
+                )
 
-    def get_terms(self, *names: str) -> list[RmlTerm]:
+    def get_property_values(self, *names: str) -> list[RmlTerm]:
         """Return the values of the named properties, in document order."""
-        return [term for name in names for term in self._properties.get(name, ())]
+        return [term for name in names for term in self._values_by_property.get(name, ())]
 
-    def get_single_term(self, name: str) -> RmlTerm | None:
+    def get_single_property_value(self, name: str) -> RmlTerm | None:
         """Return the value of a property that may occur at most once, or None.
 
         Raises:
             MappingProblem: The property has several values.
         """
-        terms = self._properties.get(name, [])
+        terms = self._values_by_property.get(name, [])
         if len(terms) > 1:
-            raise MappingProblem(f"{self.role}: {name} occurs {len(terms)} times, but may occur only once")
+            raise MappingProblem(
+                f"{self.role_in_mapping}: {name} occurs {len(terms)} times, but may occur only once"
+            )
         return terms[0] if terms else None
 
-    def get_text(self, name: str) -> str | None:
+    def get_property_text(self, name: str) -> str | None:
         """Return the lexical form or the IRI of a property's single value, or None.
 
         Raises:
             MappingProblem: The value is a blank node, or there are several values.
         """
-        term = self.get_single_term(name)
+        term = self.get_single_property_value(name)
         if isinstance(term, BlankNode):
-            raise MappingProblem(f"{self.role}: {name} must be a text")
+            raise MappingProblem(f"{self.role_in_mapping}: {name} must be a text")
         return None if term is None else term.value
 
     def get_children(self, name: str, role: str) -> list[RmlNode]:
@@ -116,7 +122,7 @@ class RmlNode:
         Raises:
             MappingProblem: A value is a literal, or has a property that the role does not allow.
         """
-        return [self.wrap_child(term, name, role) for term in self.get_terms(name)]
+        return [self.create_child_node(term, name, role) for term in self.get_property_values(name)]
 
     def get_child(self, name: str, role: str) -> RmlNode | None:
         """Return the single value of a property as a node in the given role, or None.
@@ -124,17 +130,17 @@ class RmlNode:
         Raises:
             MappingProblem: There are several values, or the value is not valid in the role.
         """
-        term = self.get_single_term(name)
-        return None if term is None else self.wrap_child(term, name, role)
+        term = self.get_single_property_value(name)
+        return None if term is None else self.create_child_node(term, name, role)
 
-    def wrap_child(self, term: RmlTerm, name: str, role: str) -> RmlNode:
+    def create_child_node(self, term: RmlTerm, name: str, role: str) -> RmlNode:
         """Wrap `term`, a value of the property `name`, as a validated node in the given role.
 
         Raises:
             MappingProblem: The term is a literal, or has a property that the role does not allow.
         """
         if isinstance(term, Literal):
-            raise MappingProblem(f"{self.role}: {name} is a text, and must be a resource")
+            raise MappingProblem(f"{self.role_in_mapping}: {name} is a text, and must be a resource")
         node = RmlNode(self._document, term, role)
         node.validate_properties()
         return node

@@ -15,15 +15,15 @@ from pathlib import Path
 from pyoxigraph import BlankNode, NamedNode
 
 from triplewire.broker.namespaces import RDF
-from triplewire.clients.historic.errors import MappingProblem, ProblemCollector
+from triplewire.clients.historic.errors import MappingProblem, MappingProblemCollector
 from triplewire.clients.historic.plan import (
     ConstantTerm,
-    JoinSpec,
     MappingPlan,
     MappingSource,
-    QuadRule,
+    QuadMappingRule,
+    SourceJoin,
     TermMap,
-    constant_iri,
+    constant_iri_term_map,
 )
 
 from .document import RmlDocument, RmlNode
@@ -31,7 +31,7 @@ from .sources import LogicalSourceRegistry
 from .terms import TermMapParser, create_term_parser
 from .vocabulary import RmlTerm, rml_local_name
 
-_RDF_TYPE_MAP = constant_iri(RDF + "type")
+_RDF_TYPE_PREDICATE_MAP = constant_iri_term_map(RDF + "type")
 
 
 def read_rml(path: Path, base_iri: str = "http://localhost/") -> MappingPlan:
@@ -43,56 +43,70 @@ def read_rml(path: Path, base_iri: str = "http://localhost/") -> MappingPlan:
         MappingError: The file cannot be read, or is invalid or unsupported. The error lists all problems.
     """
     document = RmlDocument(path, base_iri)
-    problems = ProblemCollector(str(path))
+    problems = MappingProblemCollector(str(path))
     sources = LogicalSourceRegistry(path.parent)
     triples_maps = {node.term: node for node in document.list_triples_maps()}
     if not triples_maps:
         problems.add("", "there is no triples map in it")
     parser = _TriplesMapParser(triples_maps, sources, problems)
     for node in triples_maps.values():
-        with problems.catch_at(str(node)):
-            parser.add_rules(node)
+        with problems.catch_problem_at(str(node)):
+            parser.add_rules_of_triples_map(node)
     problems.raise_if_any()
-    return MappingPlan(sources.list_sources(), tuple(dict.fromkeys(parser.rules)), base_iri)
+    return MappingPlan(sources.list_sources(), tuple(dict.fromkeys(parser.quad_rules)), base_iri)
 
 
 class _TriplesMapParser:
     """Converts the triples maps of a document, which can refer to each other, to rules."""
 
     def __init__(
-        self, nodes: dict[RmlTerm, RmlNode], sources: LogicalSourceRegistry, problems: ProblemCollector
+        self, nodes: dict[RmlTerm, RmlNode], sources: LogicalSourceRegistry, problems: MappingProblemCollector
     ) -> None:
-        self.rules: list[QuadRule] = []
-        self._nodes = nodes
-        self._sources = sources
-        self._problems = problems
+        self.quad_rules: list[QuadMappingRule] = []
+        self._triples_maps_by_term = nodes
+        self._source_registry = sources
+        self._problem_collector = problems
 
-    def add_rules(self, node: RmlNode) -> None:
+    def add_rules_of_triples_map(self, node: RmlNode) -> None:
         """Add the rules of a triples map. A problem in one predicate-object map is recorded, and parsing continues."""
         node.validate_properties()
-        context = _parse_triples_map_context(node, self._sources.register(node))
-        for class_ in context.classes:
+        context = _parse_triples_map_context(node, self._source_registry.register(node))
+        for class_ in context.subject_classes:
             if not isinstance(class_, NamedNode):
                 raise MappingProblem(f"subject map: the class {class_} is not an IRI")
-            for graph in _distinct_graphs_or_default(context.graphs):
-                self.rules.append(
-                    QuadRule(
-                        context.source.name, context.subject, _RDF_TYPE_MAP, constant_iri(class_.value), graph
+            for graph in _distinct_graphs_or_default(context.graph_maps):
+                self.quad_rules.append(
+                    QuadMappingRule(
+                        context.source.name,
+                        context.subject_map,
+                        _RDF_TYPE_PREDICATE_MAP,
+                        constant_iri_term_map(class_.value),
+                        graph,
                     )
                 )
-        for term in node.get_terms("predicateObjectMap"):
-            with self._problems.catch_at(str(node)):
-                predicate_object_map = node.wrap_child(term, "predicateObjectMap", "predicate-object map")
-                self.rules += self._parse_predicate_object_map(predicate_object_map, context)
+        for term in node.get_property_values("predicateObjectMap"):
+            with self._problem_collector.catch_problem_at(str(node)):
+                predicate_object_map = node.create_child_node(
+                    term, "predicateObjectMap", "predicate-object map"
+                )
+                self.quad_rules += self._parse_predicate_object_map(predicate_object_map, context)
 
-    def _parse_predicate_object_map(self, node: RmlNode, context: _TriplesMapContext) -> Iterator[QuadRule]:
+    def _parse_predicate_object_map(
+        self, node: RmlNode, context: _TriplesMapContext
+    ) -> Iterator[QuadMappingRule]:
         term_parser = context.term_parser
         predicates = [
-            *(term_parser.parse_constant(child, "predicate map") for child in node.get_terms("predicate")),
+            *(
+                term_parser.parse_constant(child, "predicate map")
+                for child in node.get_property_values("predicate")
+            ),
             *(term_parser.parse(child) for child in node.get_children("predicateMap", "predicate map")),
         ]
-        objects: list[tuple[TermMap, JoinSpec | None]] = [
-            *((term_parser.parse_constant(child, "object map"), None) for child in node.get_terms("object")),
+        objects: list[tuple[TermMap, SourceJoin | None]] = [
+            *(
+                (term_parser.parse_constant(child, "object map"), None)
+                for child in node.get_property_values("object")
+            ),
             *(
                 self._parse_object_map(child, context)
                 for child in node.get_children("objectMap", "object map")
@@ -101,24 +115,24 @@ class _TriplesMapParser:
         for name, term_maps in (("predicate", predicates), ("object", objects)):
             if not term_maps:
                 raise MappingProblem(f"predicate-object map: there is no {name}")
-        graphs = _distinct_graphs_or_default([*context.graphs, *_parse_graph_maps(node, term_parser)])
+        graphs = _distinct_graphs_or_default([*context.graph_maps, *_parse_graph_maps(node, term_parser)])
         for predicate, (object_, join), graph in itertools.product(predicates, objects, graphs):
-            yield QuadRule(context.source.name, context.subject, predicate, object_, graph, join)
+            yield QuadMappingRule(context.source.name, context.subject_map, predicate, object_, graph, join)
 
     def _parse_object_map(
         self, node: RmlNode, context: _TriplesMapContext
-    ) -> tuple[TermMap, JoinSpec | None]:
-        parent_term = node.get_single_term("parentTriplesMap")
+    ) -> tuple[TermMap, SourceJoin | None]:
+        parent_term = node.get_single_property_value("parentTriplesMap")
         if parent_term is None:
-            if node.get_terms("joinCondition"):
+            if node.get_property_values("joinCondition"):
                 raise MappingProblem("object map: a joinCondition needs a parentTriplesMap")
             return context.term_parser.parse(node), None
-        parent = self._nodes.get(parent_term)
+        parent = self._triples_maps_by_term.get(parent_term)
         if parent is None:
             raise MappingProblem(
                 f"object map: the parentTriplesMap {parent_term} is not a triples map of this document"
             )
-        parent_context = _parse_triples_map_context(parent, self._sources.register(parent))
+        parent_context = _parse_triples_map_context(parent, self._source_registry.register(parent))
         conditions = node.get_children("joinCondition", "join condition")
         if conditions:
             key_pairs = tuple(
@@ -128,13 +142,13 @@ class _TriplesMapParser:
                 )
                 for condition in conditions
             )
-            return parent_context.subject, JoinSpec(parent_context.source.name, key_pairs)
+            return parent_context.subject_map, SourceJoin(parent_context.source.name, key_pairs)
         if parent_context.source != context.source:
             raise MappingProblem(
                 f"object map: without a joinCondition {parent} must have the same source (R2RML 8): "
                 f"{context.source.name} would be joined with all rows of {parent_context.source.name}"
             )
-        return parent_context.subject, None
+        return parent_context.subject_map, None
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,15 +157,15 @@ class _TriplesMapContext:
 
     source: MappingSource
     term_parser: TermMapParser
-    subject: TermMap
-    graphs: list[TermMap | None]
-    classes: list[RmlTerm]
+    subject_map: TermMap
+    graph_maps: list[TermMap | None]
+    subject_classes: list[RmlTerm]
 
 
 def _parse_triples_map_context(node: RmlNode, source: MappingSource) -> _TriplesMapContext:
     term_parser = create_term_parser(node, source)
     subject_maps = node.get_children("subjectMap", "subject map")
-    shortcuts = node.get_terms("subject")
+    shortcuts = node.get_property_values("subject")
     if len(subject_maps) + len(shortcuts) != 1:
         raise MappingProblem(
             f"there must be one subjectMap or subject, and there are {len(subject_maps) + len(shortcuts)}"
@@ -165,14 +179,14 @@ def _parse_triples_map_context(node: RmlNode, source: MappingSource) -> _Triples
         term_parser,
         term_parser.parse(subject_maps[0]),
         _parse_graph_maps(subject_maps[0], term_parser),
-        subject_maps[0].get_terms("class"),
+        subject_maps[0].get_property_values("class"),
     )
 
 
 def _parse_graph_maps(node: RmlNode, term_parser: TermMapParser) -> list[TermMap | None]:
     """Return the graph maps of a node. None is the default graph."""
     graphs: list[TermMap | None] = []
-    for term in node.get_terms("graph"):
+    for term in node.get_property_values("graph"):
         if isinstance(term, BlankNode):  # The older RML allows a graph map here.
             graphs += [
                 _none_if_default_graph(term_parser.parse(map_))

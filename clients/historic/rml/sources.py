@@ -12,14 +12,14 @@ from pathlib import Path
 
 from pyoxigraph import Literal
 
-from triplewire.clients.historic.errors import MappingProblem, suggest_names
+from triplewire.clients.historic.errors import MappingProblem, format_did_you_mean
 from triplewire.clients.historic.plan import MappingSource
 from triplewire.clients.historic.references import parse_json_path
 
 from .document import RmlNode
 from .vocabulary import rml_local_name
 
-_FORMAT_BY_FORMULATION = {
+_FORMAT_BY_REFERENCE_FORMULATION = {
     "CSV": "csv",
     "SQL2008Table": "csv",
     "JSONPath": "json",
@@ -29,14 +29,14 @@ _FORMAT_BY_FORMULATION = {
 }
 _FORMAT_BY_SUFFIX = {".jsonl": "jsonl", ".ndjson": "jsonl", ".parquet": "parquet", ".orc": "orc"}
 _SUFFIX_BY_COMPRESSION = {"none": "", "gzip": ".gz"}
-_PATH_ROOTS = ("MappingDirectory", "CurrentWorkingDirectory")
+_RML_ROOT_DIRECTORY_NAMES = ("MappingDirectory", "CurrentWorkingDirectory")
 
 
 class LogicalSourceRegistry:
     """The sources of one mapping. Equal logical sources are merged, so that each file is read once."""
 
     def __init__(self, directory: Path) -> None:
-        self._directory = directory
+        self._mapping_directory = directory
         self._sources_by_name: dict[str, MappingSource] = {}
 
     def list_sources(self) -> tuple[MappingSource, ...]:
@@ -69,60 +69,64 @@ class LogicalSourceRegistry:
         return source
 
     def _parse_logical_table(self, node: RmlNode) -> MappingSource:
-        name = node.get_text("tableName")
+        name = node.get_property_text("tableName")
         if name is None:
             raise MappingProblem("logical table: tableName is missing")
         name = unquote_sql_identifier(name)
-        return MappingSource(name, str(self._directory / f"{name}.csv"), "csv")
+        return MappingSource(name, str(self._mapping_directory / f"{name}.csv"), "csv")
 
     def _parse_logical_source(self, node: RmlNode) -> MappingSource:
         declared_path, path, access = self._resolve_path(node)
         dialect = access.get_child("csvw:dialect", "dialect") if access is not None else None
-        if dialect is not None and dialect.get_text("csvw:header") in ("false", "0"):
+        if dialect is not None and dialect.get_property_text("csvw:header") in ("false", "0"):
             raise MappingProblem("dialect: without a header no column has a name to refer to")
-        format_ = _parse_format(node, declared_path)
-        iterator = _parse_iterator(node, format_)
+        format_ = _parse_source_format(node, declared_path)
+        iterator = _parse_rml_iterator(node, format_)
         return MappingSource(
             name=declared_path if iterator in ("", "$") else f"{declared_path} {iterator}",
             path=path,
             format=format_,
             iterator=iterator,
-            delimiter=_parse_dialect_character(dialect, "csvw:delimiter", ","),
-            quote=_parse_dialect_character(dialect, "csvw:quoteChar", '"'),
+            delimiter=_parse_csv_dialect_character(dialect, "csvw:delimiter", ","),
+            quote=_parse_csv_dialect_character(dialect, "csvw:quoteChar", '"'),
             encoding=_parse_encoding(access, dialect),
             nulls=_parse_null_values(access, format_),
         )
 
     def _resolve_path(self, node: RmlNode) -> tuple[str, str, RmlNode | None]:
         """Return the path as written, the resolved path, and the access description if there is one."""
-        if isinstance(node.get_single_term("source"), Literal):
-            declared_path, access = node.get_text("source") or "", None
-            root = _PATH_ROOTS[0]
+        if isinstance(node.get_single_property_value("source"), Literal):
+            declared_path, access = node.get_property_text("source") or "", None
+            root = _RML_ROOT_DIRECTORY_NAMES[0]
         else:
             access = node.get_child("source", "source")
             if access is None:
                 raise MappingProblem("logical source: source is missing")
-            declared_path = access.get_text("path") or access.get_text("csvw:url") or ""
-            root = self._parse_root(access)
+            declared_path = access.get_property_text("path") or access.get_property_text("csvw:url") or ""
+            root = self._parse_root_directory(access)
             _check_compression(access, declared_path)
         if not declared_path:
             raise MappingProblem("source: there must be a path (rml:path or csvw:url)")
-        if "://" in declared_path or root == _PATH_ROOTS[1]:
+        if "://" in declared_path or root == _RML_ROOT_DIRECTORY_NAMES[1]:
             return declared_path, declared_path, access
         return (
             declared_path,
-            str(Path(root) / declared_path if root not in _PATH_ROOTS else self._directory / declared_path),
+            str(
+                Path(root) / declared_path
+                if root not in _RML_ROOT_DIRECTORY_NAMES
+                else self._mapping_directory / declared_path
+            ),
             access,
         )
 
-    def _parse_root(self, access: RmlNode) -> str:
-        term = access.get_single_term("root")
+    def _parse_root_directory(self, access: RmlNode) -> str:
+        term = access.get_single_property_value("root")
         if isinstance(term, Literal):
-            return str(self._directory / term.value)
-        root = rml_local_name(term.value) if term is not None else _PATH_ROOTS[0]
-        if root not in _PATH_ROOTS:
+            return str(self._mapping_directory / term.value)
+        root = rml_local_name(term.value) if term is not None else _RML_ROOT_DIRECTORY_NAMES[0]
+        if root not in _RML_ROOT_DIRECTORY_NAMES:
             raise MappingProblem(
-                f"source: root must be a directory's path, or rml:{' or rml:'.join(_PATH_ROOTS)}"
+                f"source: root must be a directory's path, or rml:{' or rml:'.join(_RML_ROOT_DIRECTORY_NAMES)}"
             )
         return root
 
@@ -133,16 +137,16 @@ def unquote_sql_identifier(name: str) -> str:
     return name[1:-1].replace('""', '"') if is_quoted else name
 
 
-def _parse_format(node: RmlNode, path: str) -> str:
-    term = node.get_single_term("referenceFormulation")
+def _parse_source_format(node: RmlNode, path: str) -> str:
+    term = node.get_single_property_value("referenceFormulation")
     if term is None:
         raise MappingProblem("logical source: referenceFormulation is missing")
     formulation = rml_local_name(term.value)
-    format_ = _FORMAT_BY_FORMULATION.get(formulation or "")
+    format_ = _FORMAT_BY_REFERENCE_FORMULATION.get(formulation or "")
     if format_ is None:
         name = formulation or term.value
         raise MappingProblem(
-            f"logical source: {name} is not supported, only {', '.join(_FORMAT_BY_FORMULATION)}{suggest_names(name, _FORMAT_BY_FORMULATION)}"
+            f"logical source: {name} is not supported, only {', '.join(_FORMAT_BY_REFERENCE_FORMULATION)}{format_did_you_mean(name, _FORMAT_BY_REFERENCE_FORMULATION)}"
         )
     stem = path.removesuffix(".gz")
     return next(
@@ -151,8 +155,8 @@ def _parse_format(node: RmlNode, path: str) -> str:
     )
 
 
-def _parse_iterator(node: RmlNode, format_: str) -> str:
-    iterator = node.get_text("iterator") or ""
+def _parse_rml_iterator(node: RmlNode, format_: str) -> str:
+    iterator = node.get_property_text("iterator") or ""
     if format_ == "json":
         parse_json_path(iterator or "$")
         return iterator or "$"
@@ -163,30 +167,30 @@ def _parse_iterator(node: RmlNode, format_: str) -> str:
     return ""
 
 
-def _parse_dialect_character(dialect: RmlNode | None, name: str, default: str) -> str:
-    character = dialect.get_text(name) if dialect is not None else None
+def _parse_csv_dialect_character(dialect: RmlNode | None, name: str, default: str) -> str:
+    character = dialect.get_property_text(name) if dialect is not None else None
     if character is not None and len(character) != 1:
         raise MappingProblem(f"dialect: {name} must be one character, and is {character!r}")
     return character or default
 
 
 def _parse_encoding(access: RmlNode | None, dialect: RmlNode | None) -> str:
-    if access is not None and (term := access.get_single_term("encoding")) is not None:
+    if access is not None and (term := access.get_single_property_value("encoding")) is not None:
         return rml_local_name(term.value) or term.value
-    return (dialect.get_text("csvw:encoding") if dialect is not None else None) or "UTF-8"
+    return (dialect.get_property_text("csvw:encoding") if dialect is not None else None) or "UTF-8"
 
 
 def _parse_null_values(access: RmlNode | None, format_: str) -> tuple[str, ...]:
     """Return the texts that mean null. RML-IO has no default; CSVW and plain CSV paths default to the empty string."""
-    terms = access.get_terms("null", "csvw:null") if access is not None else []
+    terms = access.get_property_values("null", "csvw:null") if access is not None else []
     if terms and format_ in ("json", "jsonl"):
         raise MappingProblem("source: null is for cells of tables: JSON has its own")
-    is_rml = access is not None and bool(access.get_terms("path"))
+    is_rml = access is not None and bool(access.get_property_values("path"))
     return tuple(term.value for term in terms) or (() if is_rml or format_ != "csv" else ("",))
 
 
 def _check_compression(access: RmlNode, path: str) -> None:
-    term = access.get_single_term("compression")
+    term = access.get_single_property_value("compression")
     if term is None:
         return
     suffix = _SUFFIX_BY_COMPRESSION.get(rml_local_name(term.value) or "")

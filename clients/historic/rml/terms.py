@@ -8,15 +8,15 @@ from dataclasses import dataclass, replace
 from pyoxigraph import BlankNode, NamedNode
 
 from triplewire.broker.namespaces import RDF, XSD
-from triplewire.clients.historic.errors import MappingProblem, suggest_names
+from triplewire.clients.historic.errors import MappingProblem, format_did_you_mean
 from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN
 from triplewire.clients.historic.plan import (
     ConstantTerm,
-    Expression,
+    MappingExpression,
     MappingSource,
     NumberFormat,
     PercentEncoding,
-    Reference,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TermType,
@@ -29,8 +29,8 @@ from .document import RmlNode
 from .sources import unquote_sql_identifier
 from .vocabulary import RmlTerm, rml_local_name
 
-_EXPRESSION_PROPERTIES = ("reference", "column", "template", "constant")
-_TERM_TYPES: dict[str, tuple[TermType, PercentEncoding]] = {
+_RML_EXPRESSION_PROPERTIES = ("reference", "column", "template", "constant")
+_TYPE_AND_ENCODING_BY_RML_NAME: dict[str, tuple[TermType, PercentEncoding]] = {
     "IRI": (TermType.IRI, PercentEncoding.IRI),
     "URI": (TermType.IRI, PercentEncoding.URI),
     "UnsafeIRI": (TermType.IRI, PercentEncoding.NONE),
@@ -39,7 +39,7 @@ _TERM_TYPES: dict[str, tuple[TermType, PercentEncoding]] = {
     "Literal": (TermType.LITERAL, PercentEncoding.IRI),
 }
 # The term types that are valid in each position (RDF 1.1 Concepts 3.1, 4).
-_ALLOWED_TYPES_BY_ROLE: dict[str, tuple[TermType, ...]] = {
+_TERM_TYPES_BY_MAP_KIND: dict[str, tuple[TermType, ...]] = {
     "subject map": (TermType.IRI, TermType.BLANK),
     "predicate map": (TermType.IRI,),
     "object map": (TermType.IRI, TermType.BLANK, TermType.LITERAL),
@@ -64,8 +64,8 @@ class TermMapParser:
     """Parses the term maps of one triples map over `source`. R2RML column names are quoted as SQL identifiers."""
 
     source: MappingSource
-    base: str | None = None
-    has_sql_identifiers: bool = False
+    base_iri: str | None = None
+    column_names_use_sql_quoting: bool = False
 
     def parse(self, node: RmlNode) -> TermMap:
         """Parse a term map node: its expression, its term type, and its datatype or language.
@@ -76,12 +76,18 @@ class TermMapParser:
         """
         name = self._find_expression_property(node)
         if name == "constant":
-            term = node.get_single_term("constant")
+            term = node.get_single_property_value("constant")
             assert term is not None, "the node has this property"
-            return self._parse_constant_map(node, term)
+            return self._parse_constant_term_map(node, term)
         type_, encoding = self._parse_term_type(node, name)
-        term_map = TermMap(self._parse_expression(node, name), type_, base=self.base, encoding=encoding)
-        return self._add_datatype_or_language(node, term_map) if node.role == "object map" else term_map
+        term_map = TermMap(
+            self._parse_expression(node, name), type_, base_iri=self.base_iri, percent_encoding=encoding
+        )
+        return (
+            self._add_datatype_or_language(node, term_map)
+            if node.role_in_mapping == "object map"
+            else term_map
+        )
 
     def parse_constant(self, term: RmlTerm, role: str) -> TermMap:
         """Return the term map for a constant or a constant shortcut in the given role.
@@ -92,7 +98,7 @@ class TermMapParser:
         if isinstance(term, BlankNode):
             raise MappingProblem(f"{role}: a constant can't be a blank node")
         type_ = TermType.IRI if isinstance(term, NamedNode) else TermType.LITERAL
-        if type_ not in _ALLOWED_TYPES_BY_ROLE[role]:
+        if type_ not in _TERM_TYPES_BY_MAP_KIND[role]:
             raise MappingProblem(f"{role}: {term} is {_TERM_TYPE_LABELS[type_]}, which is not allowed there")
         if isinstance(term, NamedNode):
             return TermMap(ConstantTerm(term.value), type_)
@@ -100,47 +106,49 @@ class TermMapParser:
         datatype = None if language or term.datatype.value == XSD + "string" else term.datatype.value
         return TermMap(ConstantTerm(term.value), type_, datatype=datatype, language=language)
 
-    def parse_join_key(self, node: RmlNode, shortcut_name: str, map_name: str) -> Expression:
+    def parse_join_key(self, node: RmlNode, shortcut_name: str, map_name: str) -> MappingExpression:
         """Parse one side of a join condition, such as `child` or `childMap`. The shortcut is a reference.
 
         Raises:
             MappingProblem: The side is missing or occurs twice.
         """
         maps = node.get_children(map_name, "join map")
-        text = node.get_text(shortcut_name)
+        text = node.get_property_text(shortcut_name)
         if len(maps) + (text is not None) != 1:
             raise MappingProblem(f"join condition: there must be one {shortcut_name}")
         if text is not None:
             return self.parse_reference(text)
         return self._parse_expression(maps[0], self._find_expression_property(maps[0]))
 
-    def parse_reference(self, text: str) -> Reference:
+    def parse_reference(self, text: str) -> SourceFieldReference:
         """Parse a column name, or a JSONPath if the source is JSON.
 
         Raises:
             MappingProblem: The JSONPath is invalid.
         """
         if self.source.format in ("json", "jsonl"):
-            return Reference(text, parse_json_path(text))
-        return Reference(unquote_sql_identifier(text) if self.has_sql_identifiers else text)
+            return SourceFieldReference(text, parse_json_path(text))
+        return SourceFieldReference(
+            unquote_sql_identifier(text) if self.column_names_use_sql_quoting else text
+        )
 
     def _find_expression_property(self, node: RmlNode) -> str:
-        names = [name for name in _EXPRESSION_PROPERTIES for _ in node.get_terms(name)]
+        names = [name for name in _RML_EXPRESSION_PROPERTIES for _ in node.get_property_values(name)]
         if len(names) > 1:
-            raise MappingProblem(f"{node.role}: {' and '.join(names)} exclude each other")
+            raise MappingProblem(f"{node.role_in_mapping}: {' and '.join(names)} exclude each other")
         if not names:
             blank_node_hint = (
                 ", also for a blank node, so that loading twice changes nothing"
-                if node.get_terms("termType")
+                if node.get_property_values("termType")
                 else ""
             )
             raise MappingProblem(
-                f"{node.role}: there must be a reference, a template or a constant{blank_node_hint}"
+                f"{node.role_in_mapping}: there must be a reference, a template or a constant{blank_node_hint}"
             )
         return names[0]
 
-    def _parse_expression(self, node: RmlNode, name: str) -> Expression:
-        text = node.get_text(name) or ""
+    def _parse_expression(self, node: RmlNode, name: str) -> MappingExpression:
+        text = node.get_property_text(name) or ""
         if name == "constant":
             return ConstantTerm(text)
         if name == "template":
@@ -149,42 +157,49 @@ class TermMapParser:
 
     def _parse_term_type(self, node: RmlNode, name: str) -> tuple[TermType, PercentEncoding]:
         """Return the declared term type, or the default of R2RML 7.4: a literal for column or typed objects, and otherwise an IRI."""
-        declared_type = node.get_single_term("termType")
+        declared_type = node.get_single_property_value("termType")
         if declared_type is None:
-            is_typed = bool(node.get_terms("datatype", "datatypeMap", "language", "languageMap"))
-            is_literal = node.role == "object map" and (name != "template" or is_typed)
-            is_literal = is_literal or node.role == "language map"
+            is_typed = bool(node.get_property_values("datatype", "datatypeMap", "language", "languageMap"))
+            is_literal = node.role_in_mapping == "object map" and (name != "template" or is_typed)
+            is_literal = is_literal or node.role_in_mapping == "language map"
             return (TermType.LITERAL if is_literal else TermType.IRI), PercentEncoding.IRI
-        type_and_encoding = _TERM_TYPES.get(rml_local_name(declared_type.value) or "")
+        type_and_encoding = _TYPE_AND_ENCODING_BY_RML_NAME.get(rml_local_name(declared_type.value) or "")
         if type_and_encoding is None:
             raise MappingProblem(
-                f"{node.role}: {declared_type.value} is not a term type{suggest_names(declared_type.value, _TERM_TYPES)}"
+                f"{node.role_in_mapping}: {declared_type.value} is not a term type{format_did_you_mean(declared_type.value, _TYPE_AND_ENCODING_BY_RML_NAME)}"
             )
-        if type_and_encoding[0] not in _ALLOWED_TYPES_BY_ROLE[node.role]:
-            raise MappingProblem(f"{node.role}: it can't be {_TERM_TYPE_LABELS[type_and_encoding[0]]}")
+        if type_and_encoding[0] not in _TERM_TYPES_BY_MAP_KIND[node.role_in_mapping]:
+            raise MappingProblem(
+                f"{node.role_in_mapping}: it can't be {_TERM_TYPE_LABELS[type_and_encoding[0]]}"
+            )
         return type_and_encoding
 
-    def _parse_constant_map(self, node: RmlNode, term: RmlTerm) -> TermMap:
-        term_map = self.parse_constant(term, node.role)
-        declared_type = node.get_single_term("termType")
+    def _parse_constant_term_map(self, node: RmlNode, term: RmlTerm) -> TermMap:
+        term_map = self.parse_constant(term, node.role_in_mapping)
+        declared_type = node.get_single_property_value("termType")
         if (
             declared_type is not None
-            and _TERM_TYPES.get(rml_local_name(declared_type.value) or "", (None,))[0] is not term_map.type
+            and _TYPE_AND_ENCODING_BY_RML_NAME.get(rml_local_name(declared_type.value) or "", (None,))[0]
+            is not term_map.type
         ):
             raise MappingProblem(
-                f"{node.role}: the constant {term} is {_TERM_TYPE_LABELS[term_map.type]}, but the term type is different"
+                f"{node.role_in_mapping}: the constant {term} is {_TERM_TYPE_LABELS[term_map.type]}, but the term type is different"
             )
-        return self._add_datatype_or_language(node, term_map) if node.role == "object map" else term_map
+        return (
+            self._add_datatype_or_language(node, term_map)
+            if node.role_in_mapping == "object map"
+            else term_map
+        )
 
     def _add_datatype_or_language(self, node: RmlNode, term_map: TermMap) -> TermMap:
-        languages: list[Expression] = [
-            *(ConstantTerm(term.value) for term in node.get_terms("language")),
+        languages: list[MappingExpression] = [
+            *(ConstantTerm(term.value) for term in node.get_property_values("language")),
             *(self.parse(child).expression for child in node.get_children("languageMap", "language map")),
         ]
         datatypes = [
             *(
                 self._extract_datatype(self.parse_constant(term, "datatype map"))
-                for term in node.get_terms("datatype")
+                for term in node.get_property_values("datatype")
             ),
             *(
                 self._extract_datatype(self.parse(child))
@@ -212,11 +227,13 @@ class TermMapParser:
             value_format=_value_format_for_datatype(term_map.expression, datatypes[0]),
         )
 
-    def _extract_datatype(self, term_map: TermMap) -> str | Reference | StringTemplate | None:
+    def _extract_datatype(self, term_map: TermMap) -> str | SourceFieldReference | StringTemplate | None:
         if not isinstance(term_map.expression, ConstantTerm):
-            assert isinstance(term_map.expression, Reference | StringTemplate), "RML has no lookups"
+            assert isinstance(term_map.expression, SourceFieldReference | StringTemplate), (
+                "RML has no lookups"
+            )
             return term_map.expression
-        if not re.fullmatch(IRI_PATTERN, term_map.expression.value) and self.base is None:
+        if not re.fullmatch(IRI_PATTERN, term_map.expression.value) and self.base_iri is None:
             raise MappingProblem(f"object map: the datatype {term_map.expression.value!r} is not an IRI")
         if term_map.expression.value == RDF + "langString":
             raise MappingProblem("object map: rdf:langString needs a language, not a datatype")
@@ -224,10 +241,10 @@ class TermMapParser:
 
 
 def _value_format_for_datatype(
-    expression: Expression, datatype: str | Reference | StringTemplate | None
+    expression: MappingExpression, datatype: str | SourceFieldReference | StringTemplate | None
 ) -> ValueFormat | None:
     """Return the format that rejects ill-typed numbers and times (R2RML 10.3). A time without a zone stays without one."""
-    if not isinstance(expression, Reference) or not isinstance(datatype, str):
+    if not isinstance(expression, SourceFieldReference) or not isinstance(datatype, str):
         return None
     if datatype in _NUMERIC_DATATYPES:
         return NumberFormat()
@@ -240,7 +257,7 @@ def create_term_parser(node: RmlNode, source: MappingSource) -> TermMapParser:
     Raises:
         MappingProblem: The triples map's base is not an IRI.
     """
-    base = node.get_text("baseIRI")
+    base = node.get_property_text("baseIRI")
     if base is not None and not re.fullmatch(IRI_PATTERN, base):
         raise MappingProblem(f"the baseIRI {base!r} is not an IRI")
-    return TermMapParser(source, base, bool(node.get_terms("logicalTable")))
+    return TermMapParser(source, base, bool(node.get_property_values("logicalTable")))

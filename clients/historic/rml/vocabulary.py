@@ -15,7 +15,7 @@ RmlTerm: TypeAlias = NamedNode | BlankNode | Literal
 
 CSVW = "http://www.w3.org/ns/csvw#"
 RML = "http://w3id.org/rml/"
-_EQUIVALENT_NAMESPACES = (
+_EQUIVALENT_RML_NAMESPACES = (
     RML,
     "http://semweb.mmlab.be/ns/rml#",
     "http://www.w3.org/ns/r2rml#",
@@ -24,8 +24,8 @@ _EQUIVALENT_NAMESPACES = (
     "http://semweb.mmlab.be/ns/rml-target#",
 )
 
-_EXPRESSION_PROPERTIES = {"reference", "column", "template", "constant"}
-_TERM_MAP_PROPERTIES = _EXPRESSION_PROPERTIES | {"termType"}
+_RML_EXPRESSION_PROPERTIES = {"reference", "column", "template", "constant"}
+_TERM_MAP_PROPERTIES = _RML_EXPRESSION_PROPERTIES | {"termType"}
 _OBJECT_MAP_PROPERTIES = _TERM_MAP_PROPERTIES | {
     "datatype",
     "datatypeMap",
@@ -36,7 +36,7 @@ _OBJECT_MAP_PROPERTIES = _TERM_MAP_PROPERTIES | {
 TRIPLES_MAP_PROPERTIES = {"logicalSource", "logicalTable", "subjectMap", "subject", "predicateObjectMap"}
 """Properties that only a triples map has."""
 
-PROPERTIES_BY_ROLE: dict[str, set[str]] = {
+ALLOWED_PROPERTIES_BY_NODE_KIND: dict[str, set[str]] = {
     "triples map": TRIPLES_MAP_PROPERTIES | {"baseIRI"},
     "logical source": {
         "source",
@@ -57,7 +57,7 @@ PROPERTIES_BY_ROLE: dict[str, set[str]] = {
     "language map": _TERM_MAP_PROPERTIES,
     "datatype map": _TERM_MAP_PROPERTIES,
     "join condition": {"child", "parent", "childMap", "parentMap"},
-    "join map": _EXPRESSION_PROPERTIES,
+    "join map": _RML_EXPRESSION_PROPERTIES,
 }
 
 UNSUPPORTED_PROPERTIES: dict[str, str] = {
@@ -79,7 +79,7 @@ IGNORED_PROPERTIES = frozenset({"inverseExpression", "sqlVersion"})
 
 def rml_local_name(iri: str) -> str | None:
     """Return the local name of an RML or R2RML IRI, `csvw:name` for a CSVW IRI, and None for any other IRI."""
-    for namespace in _EQUIVALENT_NAMESPACES:
+    for namespace in _EQUIVALENT_RML_NAMESPACES:
         if iri.startswith(namespace):
             return iri.removeprefix(namespace)
     if iri.startswith(CSVW):

@@ -17,7 +17,7 @@ import yaml
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES
-from triplewire.clients.historic.errors import MappingError, MappingProblem, ProblemCollector
+from triplewire.clients.historic.errors import MappingError, MappingProblem, MappingProblemCollector
 from triplewire.clients.historic.lexical import SCHEME_PATTERN
 from triplewire.clients.historic.short_mapping.names import DEFAULT_PREFIXES, expand_prefixed_name
 from triplewire.clients.historic.short_mapping.table import ConfigTable, as_list
@@ -28,24 +28,24 @@ RmlTriple = tuple[RmlTerm, NamedNode, RmlTerm]
 
 YARRRML_SUFFIXES: Final = frozenset((".yml", ".yaml", ".yarrrml"))
 _RDF_TYPE: Final = f"{DEFAULT_PREFIXES['rdf']}type"
-_REFERENCE_PATTERN: Final = re.compile(r"\$\(((?:\\.|[^\\)])*)\)")
-_FORMULATIONS: Final = {"csv": "CSV", "jsonpath": "JSONPath", "xpath": "XPath"}
-_TERM_TYPES: Final = {"iri": "IRI", "literal": "Literal", "blank": "BlankNode"}
-_MAPPINGS_KEYS: Final = ("mappings", "mapping", "m")
-_SUBJECT_KEYS: Final = ("subjects", "subject", "s")
-_PREDICATE_OBJECT_KEYS: Final = ("predicateobjects", "predicateobject", "po")
-_PREDICATE_KEYS: Final = ("predicates", "predicate", "p")
-_OBJECT_KEYS: Final = ("objects", "object", "o")
-_GRAPH_KEYS: Final = ("graphs", "graph", "g")
-_FUNCTION_KEYS: Final = ("function", "fn", "f")
-_PARAMETER_KEYS: Final = ("parameters", "pms")
+_FIELD_REFERENCE_PATTERN: Final = re.compile(r"\$\(((?:\\.|[^\\)])*)\)")
+_RML_FORMULATION_BY_YARRRML_NAME: Final = {"csv": "CSV", "jsonpath": "JSONPath", "xpath": "XPath"}
+_RML_TERM_TYPE_BY_YARRRML_NAME: Final = {"iri": "IRI", "literal": "Literal", "blank": "BlankNode"}
+_MAPPINGS_KEY_ALIASES: Final = ("mappings", "mapping", "m")
+_SUBJECT_KEY_ALIASES: Final = ("subjects", "subject", "s")
+_PREDICATE_OBJECT_KEY_ALIASES: Final = ("predicateobjects", "predicateobject", "po")
+_PREDICATE_KEY_ALIASES: Final = ("predicates", "predicate", "p")
+_OBJECT_KEY_ALIASES: Final = ("objects", "object", "o")
+_GRAPH_KEY_ALIASES: Final = ("graphs", "graph", "g")
+_FUNCTION_KEY_ALIASES: Final = ("function", "fn", "f")
+_PARAMETER_KEY_ALIASES: Final = ("parameters", "pms")
 
 
 @dataclass(frozen=True, slots=True)
 class _YarrrmlTriplesMap:
     """One triples map: a YARRRML mapping with one of its sources and one of its subjects."""
 
-    node: NamedNode
+    iri: NamedNode
     source: dict[str, Any]
     subject: str
 
@@ -63,7 +63,7 @@ def yarrrml_to_triples(text: str, file_name: str, base_iri: str) -> list[RmlTrip
         raise MappingError(f"{file_name}: invalid YAML: {' '.join(str(error).split())[:300]}") from error
     if not isinstance(content, dict):
         raise MappingError(f"{file_name}: invalid YARRRML: there must be mappings")
-    problems = ProblemCollector(file_name)
+    problems = MappingProblemCollector(file_name)
     translator = _YarrrmlTranslator(ConfigTable(content, "", problems), problems, base_iri)
     translator.translate()
     problems.raise_if_any()
@@ -73,40 +73,45 @@ def yarrrml_to_triples(text: str, file_name: str, base_iri: str) -> list[RmlTrip
 class _YarrrmlTranslator:
     """Reads a YARRRML document and collects the equivalent RML triples."""
 
-    def __init__(self, table: ConfigTable, problems: ProblemCollector, base_iri: str) -> None:
+    def __init__(self, table: ConfigTable, problems: MappingProblemCollector, base_iri: str) -> None:
         self.triples: list[RmlTriple] = []
-        self._table = table
-        self._problems = problems
-        self._triples_map_base = base_iri
-        self._base = table.get_string("base") or base_iri
+        self._yaml_document = table
+        self._problem_collector = problems
+        self._triples_map_base_iri = base_iri
+        self._base_iri = table.get_string("base") or base_iri
         declared_prefixes = table.get_table("prefixes")
         self._prefixes = {
             **WELL_KNOWN_PREFIXES,
             **DEFAULT_PREFIXES,
-            **{name: declared_prefixes.get_string(name) for name in declared_prefixes.accept_all_keys()},
+            **{
+                name: declared_prefixes.get_string(name)
+                for name in declared_prefixes.list_keys_and_mark_valid()
+            },
         }
         named_sources = table.get("sources")
         self._named_sources = named_sources if isinstance(named_sources, dict) else {}
-        self._triples_maps: dict[str, list[_YarrrmlTriplesMap]] = {}
+        self._triples_maps_by_name: dict[str, list[_YarrrmlTriplesMap]] = {}
 
     def translate(self) -> None:
         """Translate all mappings of the document into `triples`."""
-        mappings = self._wrap_table(_get_aliased_value(self._table, _MAPPINGS_KEYS) or {}, "mappings")
-        tables = {name: mappings.get_table(name) for name in mappings.accept_all_keys()}
+        mappings = self._wrap_as_config_table(
+            _get_aliased_value(self._yaml_document, _MAPPINGS_KEY_ALIASES) or {}, "mappings"
+        )
+        tables = {name: mappings.get_table(name) for name in mappings.list_keys_and_mark_valid()}
         for name, table in tables.items():
-            self._triples_maps[name] = table.try_parse(
+            self._triples_maps_by_name[name] = table.parse_or_record_problem(
                 "sources", partial(self._expand_triples_maps, name, table), []
             )
         for name, table in tables.items():
-            for triples_map in self._triples_maps[name]:
+            for triples_map in self._triples_maps_by_name[name]:
                 self._emit_triples_map(triples_map, table)
             table.get("authors")
             table.reject_unknown_keys()
-        self._table.get("authors")
-        self._table.reject_unknown_keys()
+        self._yaml_document.get("authors")
+        self._yaml_document.reject_unknown_keys()
 
     def _expand_triples_maps(self, name: str, table: ConfigTable) -> list[_YarrrmlTriplesMap]:
-        subjects = as_list(_get_aliased_value(table, _SUBJECT_KEYS))
+        subjects = as_list(_get_aliased_value(table, _SUBJECT_KEY_ALIASES))
         if not subjects or not all(isinstance(subject, str) and subject for subject in subjects):
             raise MappingProblem(
                 "the mapping needs subjects that are texts: blank nodes need one, too, and functions can't be called"
@@ -115,7 +120,7 @@ class _YarrrmlTranslator:
         if not sources:
             raise MappingProblem("the mapping has no source")
         pairs = enumerate(product(sources, subjects), start=1)
-        base_name = f"{self._triples_map_base}{quote(name, safe='')}"
+        base_name = f"{self._triples_map_base_iri}{quote(name, safe='')}"
         return [
             _YarrrmlTriplesMap(
                 NamedNode(base_name if number == 1 else f"{base_name}-{number}"), source, subject
@@ -144,7 +149,7 @@ class _YarrrmlTranslator:
         if (
             len(entries) == 2
             and all(isinstance(entry, str) for entry in entries)
-            and _is_iterator(entries[1])
+            and _looks_like_jsonpath_or_xpath(entries[1])
         ):
             return [_expand_source_shorthand(*entries)]
         return [source for entry in entries for source in self._parse_sources(entry)]
@@ -152,27 +157,31 @@ class _YarrrmlTranslator:
     def _emit_triples_map(self, triples_map: _YarrrmlTriplesMap, table: ConfigTable) -> None:
         self._reject_functions(table)
         self._emit_triple(
-            triples_map.node,
+            triples_map.iri,
             "logicalSource",
-            self._emit_logical_source(self._wrap_table(triples_map.source, table.path_of("sources"))),
+            self._emit_logical_source(
+                self._wrap_as_config_table(triples_map.source, table.full_key_path("sources"))
+            ),
         )
-        graphs = self._emit_iri_maps(_get_aliased_strings(table, _GRAPH_KEYS))
-        subject: dict[str, RmlTerm] = table.try_parse(
+        graphs = self._emit_iri_term_maps(_get_aliased_strings(table, _GRAPH_KEY_ALIASES))
+        subject: dict[str, RmlTerm] = table.parse_or_record_problem(
             "subjects", lambda: self._translate_template(triples_map.subject, is_iri=True), {}
         )
-        self._emit_triple(triples_map.node, "subjectMap", self._emit_node(**subject, graphMap=graphs))
-        if self._base != self._triples_map_base:
-            self._emit_triple(triples_map.node, "baseIRI", Literal(self._base))
-        for number, value in enumerate(as_list(_get_aliased_value(table, _PREDICATE_OBJECT_KEYS)), start=1):
-            path = f"{table.path_of('predicateobjects')}[{number}]"
-            pair_table = self._wrap_table(
-                value if isinstance(value, dict) else _expand_pair_shorthand(value), path
+        self._emit_triple(triples_map.iri, "subjectMap", self._emit_blank_node(**subject, graphMap=graphs))
+        if self._base_iri != self._triples_map_base_iri:
+            self._emit_triple(triples_map.iri, "baseIRI", Literal(self._base_iri))
+        for number, value in enumerate(
+            as_list(_get_aliased_value(table, _PREDICATE_OBJECT_KEY_ALIASES)), start=1
+        ):
+            path = f"{table.full_key_path('predicateobjects')}[{number}]"
+            pair_table = self._wrap_as_config_table(
+                value if isinstance(value, dict) else _expand_predicate_object_shorthand(value), path
             )
-            pair_node = pair_table.try_parse(
+            pair_node = pair_table.parse_or_record_problem(
                 "", partial(self._emit_predicate_object_map, triples_map, pair_table), None
             )
             if pair_node is not None:
-                self._emit_triple(triples_map.node, "predicateObjectMap", pair_node)
+                self._emit_triple(triples_map.iri, "predicateObjectMap", pair_node)
             pair_table.reject_unknown_keys()
 
     def _emit_logical_source(self, table: ConfigTable) -> BlankNode:
@@ -184,37 +193,39 @@ class _YarrrmlTranslator:
         }
         access: RmlTerm = Literal(table.get_string("access"))
         if dialect:
-            access = self._emit_node(**{"csvw:url": access, "csvw:dialect": self._emit_node(**dialect)})
+            access = self._emit_blank_node(
+                **{"csvw:url": access, "csvw:dialect": self._emit_blank_node(**dialect)}
+            )
         optional_properties = {
             name: Literal(text) for name in ("iterator", "query") if (text := table.get_string(name))
         }
         table.get("type")
         table.reject_unknown_keys()
-        rml_formulation = _FORMULATIONS.get(formulation.lower(), formulation)
-        return self._emit_node(
+        rml_formulation = _RML_FORMULATION_BY_YARRRML_NAME.get(formulation.lower(), formulation)
+        return self._emit_blank_node(
             source=access, referenceFormulation=NamedNode(RML + quote(rml_formulation)), **optional_properties
         )
 
     def _emit_predicate_object_map(self, triples_map: _YarrrmlTriplesMap, table: ConfigTable) -> BlankNode:
         self._reject_functions(table)
-        predicates = _get_aliased_strings(table, _PREDICATE_KEYS)
+        predicates = _get_aliased_strings(table, _PREDICATE_KEY_ALIASES)
         is_type = any(text in ("a", "rdf:type", _RDF_TYPE) for text in predicates)
-        predicate_maps = self._emit_iri_maps("rdf:type" if text == "a" else text for text in predicates)
+        predicate_maps = self._emit_iri_term_maps("rdf:type" if text == "a" else text for text in predicates)
         objects = []
-        for value in as_list(_get_aliased_value(table, _OBJECT_KEYS)):
+        for value in as_list(_get_aliased_value(table, _OBJECT_KEY_ALIASES)):
             objects += self._emit_object_maps(
                 triples_map,
-                self._wrap_table(_expand_object_shorthand(value), table.path_of("objects")),
+                self._wrap_as_config_table(_expand_object_shorthand(value), table.full_key_path("objects")),
                 is_type=is_type,
             )
-        return self._emit_node(
+        return self._emit_blank_node(
             predicateMap=predicate_maps,
             objectMap=objects,
-            graphMap=self._emit_iri_maps(_get_aliased_strings(table, _GRAPH_KEYS)),
+            graphMap=self._emit_iri_term_maps(_get_aliased_strings(table, _GRAPH_KEY_ALIASES)),
         )
 
-    def _emit_iri_maps(self, texts: Iterable[str]) -> list[BlankNode]:
-        return [self._emit_node(**self._translate_template(text, is_iri=True)) for text in texts]
+    def _emit_iri_term_maps(self, texts: Iterable[str]) -> list[BlankNode]:
+        return [self._emit_blank_node(**self._translate_template(text, is_iri=True)) for text in texts]
 
     def _emit_object_maps(
         self, triples_map: _YarrrmlTriplesMap, table: ConfigTable, *, is_type: bool
@@ -231,39 +242,45 @@ class _YarrrmlTranslator:
         type_ = table.get_string("type", "iri" if is_type else "literal")
         table.reject_unknown_keys()
         term = self._translate_template(value, is_iri=type_ == "iri")
-        extra_properties: dict[str, Any] = {"termType": NamedNode(RML + _TERM_TYPES.get(type_, quote(type_)))}
+        extra_properties: dict[str, Any] = {
+            "termType": NamedNode(RML + _RML_TERM_TYPE_BY_YARRRML_NAME.get(type_, quote(type_)))
+        }
         if datatype:
-            extra_properties["datatypeMap"] = self._emit_node(
+            extra_properties["datatypeMap"] = self._emit_blank_node(
                 **self._translate_template(datatype, is_iri=True)
             )
         if language:
-            extra_properties["languageMap"] = self._emit_node(
+            extra_properties["languageMap"] = self._emit_blank_node(
                 **self._translate_template(language, is_iri=False)
             )
-        return [self._emit_node(**term, **extra_properties)]
+        return [self._emit_blank_node(**term, **extra_properties)]
 
     def _emit_referencing_object_maps(
         self, triples_map: _YarrrmlTriplesMap, table: ConfigTable
     ) -> list[BlankNode]:
         """Emit object maps for the subjects of another mapping, from matching rows or, without a condition, from the same row."""
         name = table.get_string("mapping")
-        if name not in self._triples_maps:
+        if name not in self._triples_maps_by_name:
             raise MappingProblem(f"there is no mapping {name!r}")
         conditions = []
         for value in as_list(_get_aliased_value(table, ("condition", "conditions"))):
-            condition = self._wrap_table(value if isinstance(value, dict) else {}, table.path_of("condition"))
-            if _get_aliased_value(condition, _FUNCTION_KEYS) not in ("equal", "idlab-fn:equal"):
+            condition = self._wrap_as_config_table(
+                value if isinstance(value, dict) else {}, table.full_key_path("condition")
+            )
+            if _get_aliased_value(condition, _FUNCTION_KEY_ALIASES) not in ("equal", "idlab-fn:equal"):
                 raise MappingProblem(
                     "the condition of a mapping must be the function equal: others can't be called"
                 )
             conditions.append(
-                self._emit_join_condition(as_list(_get_aliased_value(condition, _PARAMETER_KEYS)))
+                self._emit_join_condition(as_list(_get_aliased_value(condition, _PARAMETER_KEY_ALIASES)))
             )
             condition.reject_unknown_keys()
-        parents = self._triples_maps[name]
+        parents = self._triples_maps_by_name[name]
         if not conditions:
             parents = [parent for parent in parents if parent.source == triples_map.source] or parents
-        return [self._emit_node(parentTriplesMap=parent.node, joinCondition=conditions) for parent in parents]
+        return [
+            self._emit_blank_node(parentTriplesMap=parent.iri, joinCondition=conditions) for parent in parents
+        ]
 
     def _emit_join_condition(self, parameters: list[Any]) -> BlankNode:
         """Emit the join condition for `[str1, $(id)], [str2, $(other)]`. A third element names the side: subject or object."""
@@ -272,20 +289,20 @@ class _YarrrmlTranslator:
         ):
             raise MappingProblem("equal has two parameters, such as [str1, $(id)]")
         first, second = parameters
-        if [*first, "s"][2] in _OBJECT_KEYS or [*second, "o"][2] in _SUBJECT_KEYS:
+        if [*first, "s"][2] in _OBJECT_KEY_ALIASES or [*second, "o"][2] in _SUBJECT_KEY_ALIASES:
             first, second = second, first
         child, parent = (
-            self._emit_node(**self._translate_template(parameter[1], is_iri=False))
+            self._emit_blank_node(**self._translate_template(parameter[1], is_iri=False))
             for parameter in (first, second)
         )
-        return self._emit_node(childMap=child, parentMap=parent)
+        return self._emit_blank_node(childMap=child, parentMap=parent)
 
     def _translate_template(self, text: str, *, is_iri: bool) -> dict[str, RmlTerm]:
         """Translate a YARRRML template to an RML reference, template or constant."""
         prefix, colon, _ = text.partition(":")
         if colon and re.fullmatch(r"[\w.-]*", prefix) and (is_iri or prefix in self._prefixes):
             text = expand_prefixed_name(text, self._prefixes)
-        pieces = [re.sub(r"\\(.)", r"\1", piece) for piece in _REFERENCE_PATTERN.split(text)]
+        pieces = [re.sub(r"\\(.)", r"\1", piece) for piece in _FIELD_REFERENCE_PATTERN.split(text)]
         if len(pieces) == 1:
             return {"constant": self._resolve_iri(pieces[0]) if is_iri else Literal(pieces[0])}
         if len(pieces) == 3 and not pieces[0] and not pieces[2]:
@@ -296,20 +313,22 @@ class _YarrrmlTranslator:
 
     def _resolve_iri(self, text: str) -> NamedNode:
         try:
-            return NamedNode(text if re.match(SCHEME_PATTERN, text) else self._base + text)
+            return NamedNode(text if re.match(SCHEME_PATTERN, text) else self._base_iri + text)
         except ValueError as error:
             raise MappingProblem(f"{text!r} is not an IRI") from error
 
     def _reject_functions(self, table: ConfigTable) -> None:
         """Record a problem for each key that would call a function."""
-        for name in (*_FUNCTION_KEYS, "condition", "conditions"):
+        for name in (*_FUNCTION_KEY_ALIASES, "condition", "conditions"):
             if name in table:
-                table.add_problem(name, f"is not supported: {UNSUPPORTED_PROPERTIES['functionValue']}")
+                table.add_validation_problem(
+                    name, f"is not supported: {UNSUPPORTED_PROPERTIES['functionValue']}"
+                )
 
-    def _wrap_table(self, values: dict[str, Any], path: str) -> ConfigTable:
-        return ConfigTable(values, path, self._problems)
+    def _wrap_as_config_table(self, values: dict[str, Any], path: str) -> ConfigTable:
+        return ConfigTable(values, path, self._problem_collector)
 
-    def _emit_node(self, **properties: RmlTerm | list[BlankNode]) -> BlankNode:
+    def _emit_blank_node(self, **properties: RmlTerm | list[BlankNode]) -> BlankNode:
         node = BlankNode()
         for name, terms in properties.items():
             for term in terms if isinstance(terms, list) else [terms]:
@@ -325,7 +344,7 @@ def _get_aliased_value(table: ConfigTable, names: tuple[str, ...]) -> Any:
     """Return the value of a key that has several spellings, and record a problem if more than one is used."""
     values = [value for name in names if (value := table.get(name)) is not None]
     if len(values) > 1:
-        table.add_problem(names[0], f"occurs {len(values)} times, in different spellings")
+        table.add_validation_problem(names[0], f"occurs {len(values)} times, in different spellings")
     return values[0] if values else None
 
 
@@ -336,7 +355,7 @@ def _get_aliased_strings(table: ConfigTable, names: tuple[str, ...]) -> list[str
     return values
 
 
-def _is_iterator(text: str) -> bool:
+def _looks_like_jsonpath_or_xpath(text: str) -> bool:
     return text.startswith(("$", "/"))
 
 
@@ -346,7 +365,7 @@ def _expand_source_shorthand(access: str = "", iterator: str = "") -> dict[str, 
     return {"access": path, "referenceFormulation": formulation, "iterator": str(iterator)}
 
 
-def _expand_pair_shorthand(value: Any) -> dict[str, Any]:
+def _expand_predicate_object_shorthand(value: Any) -> dict[str, Any]:
     """Expand `[foaf:name, $(name), en~lang]` to a dictionary. The predicate and the object may be lists."""
     if not isinstance(value, list) or len(value) not in (2, 3):
         return {}
@@ -362,7 +381,7 @@ def _expand_object_shorthand(value: Any) -> dict[str, Any]:
     if isinstance(text, dict):
         return text
     expanded = {"value": text}
-    for name in _TERM_TYPES:
+    for name in _RML_TERM_TYPE_BY_YARRRML_NAME:
         if isinstance(text, str) and text.endswith(f"~{name}"):
             expanded = {"value": text.removesuffix(f"~{name}"), "type": name}
     for qualifier in qualifiers:

@@ -12,14 +12,14 @@ from typing import Final
 from zoneinfo import available_timezones
 
 from triplewire.clients.historic.execution.time_patterns import (
-    ISO_NORMALIZATIONS,
     ISO_TIME_PATTERN,
+    ISO_VARIANT_REPLACEMENTS,
     UTC_OFFSET_PATTERN,
 )
 
-from .sheet import Sheet
+from .sheet import CsvSample
 
-_MIN_MATCHING_SHARE: Final = 0.9
+_MIN_MATCHING_CELL_FRACTION: Final = 0.9
 _DATE_PATTERN: Final = (
     r"(?P<a>[0-9]{1,4})(?P<mark>[-./])(?P<b>[0-9]{1,2}|[A-Za-z]{3})(?P=mark)(?P<c>[0-9]{2,4})"
 )
@@ -31,13 +31,18 @@ _DATE_TIME_REGEX: Final = re.compile(
     rf"{_DATE_PATTERN}(?:(?P<gap>[T ]+){_TIME_OF_DAY_PATTERN}(?P<offset> ?{UTC_OFFSET_PATTERN})?)?"
 )
 _TIME_OF_DAY_REGEX: Final = re.compile(_TIME_OF_DAY_PATTERN)
-_HOUR_MINUTE: Final = re.compile(r"(?:[01][0-9]|2[0-3])[0-5][0-9]|2400")
-_COMPACT_FORMAT_BY_LENGTH: Final = {8: "yyyyMMdd", 10: "yyyyMMddHH", 12: "yyyyMMddHHmm", 14: "yyyyMMddHHmmss"}
+_HHMM_REGEX: Final = re.compile(r"(?:[01][0-9]|2[0-3])[0-5][0-9]|2400")
+_DIGITS_ONLY_FORMAT_BY_LENGTH: Final = {
+    8: "yyyyMMdd",
+    10: "yyyyMMddHH",
+    12: "yyyyMMddHHmm",
+    14: "yyyyMMddHHmmss",
+}
 _EPOCH_FORMAT_BY_LENGTH: Final = {10: "epoch_s", 13: "epoch_ms", 16: "epoch_us", 19: "epoch_ns"}
-_GMT_OFFSET: Final = re.compile(
+_GMT_OFFSET_REGEX: Final = re.compile(
     r"(?:GMT|UTC|(?<![a-z])(?:gmt|utc))\s*(?:([+-])\s*(\d{1,2}?)(?::?(\d\d)|\.(\d+))?)?(?![A-Za-z0-9])"
 )
-_UTC_WORD: Final = re.compile(r"(?i)(?<![a-z])(?:GMT|UTC)(?![a-z])")
+_UTC_OR_GMT_REGEX: Final = re.compile(r"(?i)(?<![a-z])(?:GMT|UTC)(?![a-z])")
 _IANA_ZONE_NAME: Final = re.compile(r"\b[A-Z][A-Za-z]+/[A-Z][A-Za-z_/-]+")
 # Unambiguous abbreviations, accepted alone or in brackets. A summer abbreviation means a logger that never changes
 # its offset.
@@ -50,73 +55,81 @@ _ZONE_BY_ABBREVIATION: Final = {
     "PST": "Etc/GMT+8",
     "PDT": "Etc/GMT+7",
 }
-_ZONE_ABBREVIATION: Final = re.compile(rf"(?:^|[(\[])({'|'.join(_ZONE_BY_ABBREVIATION)})(?:$|[)\]])")
-_ZONE_COLUMN_NAME: Final = re.compile(r"(?i)\s*(?:tz|tz_?cd|time ?zone)\b")
-_HOUR_COLUMN_NAME: Final = re.compile(r"(?i)(?:hh|h|hr|hour|heure|stunde|uur|hora|ora)")
-_TIME_COLUMN_NAME: Final = re.compile(
+_KNOWN_ZONE_ABBREVIATION_REGEX: Final = re.compile(
+    rf"(?:^|[(\[])({'|'.join(_ZONE_BY_ABBREVIATION)})(?:$|[)\]])"
+)
+_TIME_ZONE_HEADER_REGEX: Final = re.compile(r"(?i)\s*(?:tz|tz_?cd|time ?zone)\b")
+_HOUR_HEADER_REGEX: Final = re.compile(r"(?i)(?:hh|h|hr|hour|heure|stunde|uur|hora|ora)")
+_TIME_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:(?:utc|lst)[ _])?(?:time|zeit|uhrzeit|tijd|tid|klo|hhmm|heure|hora|ora)(?: utc)?"
 )
 _ISO_FORMAT: Final = "iso"
-_DATE_PART_COLUMN_NAMES: Final = {
+_HEADER_REGEX_BY_DATE_PART: Final = {
     "yyyy": re.compile(r"(?i)year|yyyy|yr|jahr|jaar|ann[\u00e9e]e"),
     "M": re.compile(r"(?i)month|mo|monat|maand|mois"),
     "d": re.compile(r"(?i)day|dy|tag|dag|jour"),
-    "H": _HOUR_COLUMN_NAME,
+    "H": _HOUR_HEADER_REGEX,
     "m": re.compile(r"(?i)minute|minuut"),
     "s": re.compile(r"(?i)second|sekunde|seconde"),
 }
-_POSSIBLE_ZONE_ABBREVIATION: Final = re.compile(r"\b(?:UTC|[A-Z]{1,2}[SDEM]T|MES?Z)\b")
+_ANY_ZONE_ABBREVIATION_REGEX: Final = re.compile(r"\b(?:UTC|[A-Z]{1,2}[SDEM]T|MES?Z)\b")
 
 
 @dataclass(frozen=True, slots=True)
-class TimeColumns:
+class DetectedTimeColumns:
     """The columns that hold a table's times, with their format and zone. An empty `format` means ISO 8601."""
 
     indexes: tuple[int, ...]
     format: str
-    has_zone: bool = False
+    values_include_time_zone: bool = False
     zone: str = ""
-    is_day_order_ambiguous: bool = False
-    zone_hint: str = ""
+    is_day_month_order_ambiguous: bool = False
+    unresolved_time_zone_text: str = ""
     """What the file states about its zone, if that does not identify one zone."""
 
 
-def detect_time_columns(sheet: Sheet) -> TimeColumns | None:
+def detect_time_columns(sheet: CsvSample) -> DetectedTimeColumns | None:
     """Detect the time columns of a sheet and any zone that it states. Return None if it has no times."""
-    columns = [sheet.column_cells(index) for index in range(len(sheet.names))]
-    times = _detect_timestamp_columns(sheet.names, columns) or _detect_date_part_columns(sheet.names, columns)
-    return times if times is None or times.has_zone else _add_detected_zone(times, sheet)
+    columns = [sheet.column_cells(index) for index in range(len(sheet.column_names))]
+    times = _detect_timestamp_columns(sheet.column_names, columns) or _detect_date_part_columns(
+        sheet.column_names, columns
+    )
+    return times if times is None or times.values_include_time_zone else _add_detected_time_zone(times, sheet)
 
 
-def _detect_date_part_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> TimeColumns | None:
+def _detect_date_part_columns(
+    names: Sequence[str], columns: Sequence[Sequence[str]]
+) -> DetectedTimeColumns | None:
     """Detect times whose year, month, day, and optionally hour, minute and second are in columns with such names."""
     numeric_columns = [index for index, cells in enumerate(columns) if "".join(cells).isdigit()]
     parts: dict[str, int] = {}
-    for letters, name_regex in _DATE_PART_COLUMN_NAMES.items():
+    for letters, name_regex in _HEADER_REGEX_BY_DATE_PART.items():
         part_index = next((index for index in numeric_columns if name_regex.fullmatch(names[index])), None)
         if part_index is None:
             break
         parts[letters] = part_index
-    return TimeColumns(tuple(parts.values()), " ".join(parts)) if "d" in parts else None
+    return DetectedTimeColumns(tuple(parts.values()), " ".join(parts)) if "d" in parts else None
 
 
-def _detect_timestamp_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> TimeColumns | None:
+def _detect_timestamp_columns(
+    names: Sequence[str], columns: Sequence[Sequence[str]]
+) -> DetectedTimeColumns | None:
     """Choose the column of timestamps, preferring one with a zone. A date column is combined with a time-of-day column."""
     candidates = {
         index: times
         for index, cells in enumerate(columns)
-        if (times := _detect_column_format(index, [cell for cell in cells if cell])) is not None
+        if (times := _detect_column_time_format(index, [cell for cell in cells if cell])) is not None
     }
     with_time_of_day = [
         index
         for index, times in candidates.items()
         if "H" in times.format
         or "h" in times.format
-        or times.has_zone
+        or times.values_include_time_zone
         or _has_time_of_day(columns[index], times)
     ]
     if with_time_of_day:
-        with_zone = [index for index in with_time_of_day if candidates[index].has_zone]
+        with_zone = [index for index in with_time_of_day if candidates[index].values_include_time_zone]
         return candidates[_prefer_utc_column(names, with_zone or with_time_of_day)]
     if not candidates:
         return None
@@ -136,7 +149,7 @@ def _detect_timestamp_columns(names: Sequence[str], columns: Sequence[Sequence[s
 
 def _prefer_utc_column(names: Sequence[str], indexes: Sequence[int]) -> int:
     """Return the first column whose name mentions UTC, or else the first column."""
-    return next((index for index in indexes if _UTC_WORD.search(names[index])), indexes[0])
+    return next((index for index in indexes if _UTC_OR_GMT_REGEX.search(names[index])), indexes[0])
 
 
 def _detect_time_of_day_format(name: str, cells: Sequence[str]) -> str:
@@ -147,33 +160,35 @@ def _detect_time_of_day_format(name: str, cells: Sequence[str]) -> str:
         # 18.50 may be a decimal number of hours.
         return _time_of_day_format(matches[0]) if matches[0]["tick"] == ":" or matches[0]["second"] else ""
     is_unnamed = name.startswith("column ") and len(set(filled)) > 1
-    if filled and all(map(_HOUR_MINUTE.fullmatch, filled)):
+    if filled and all(map(_HHMM_REGEX.fullmatch, filled)):
         return (
-            "HHmm" if _TIME_COLUMN_NAME.fullmatch(name) or (is_unnamed and _has_regular_steps(filled)) else ""
+            "HHmm"
+            if _TIME_HEADER_REGEX.fullmatch(name) or (is_unnamed and _are_times_evenly_spaced(filled))
+            else ""
         )
-    may_be_hour = _HOUR_COLUMN_NAME.fullmatch(name) or is_unnamed
+    may_be_hour = _HOUR_HEADER_REGEX.fullmatch(name) or is_unnamed
     return (
         "H" if filled and may_be_hour and all(cell.isdigit() and int(cell) <= 24 for cell in filled) else ""
     )
 
 
-def _has_regular_steps(clocks: Sequence[str]) -> bool:
+def _are_times_evenly_spaced(clocks: Sequence[str]) -> bool:
     """Return whether most HHmm values are evenly spaced, which distinguishes times from pressures such as 1013 and 1015."""
     minutes = [int(clock[:2]) * 60 + int(clock[2:]) for clock in clocks]
     steps = Counter((current - previous) % (24 * 60) for previous, current in pairwise(minutes))
     ((step, count),) = steps.most_common(1)
-    return step > 0 and count > 1 and count >= _MIN_MATCHING_SHARE * steps.total()
+    return step > 0 and count > 1 and count >= _MIN_MATCHING_CELL_FRACTION * steps.total()
 
 
-def _has_time_of_day(cells: Sequence[str], times: TimeColumns) -> bool:
+def _has_time_of_day(cells: Sequence[str], times: DetectedTimeColumns) -> bool:
     return times.format.startswith("epoch") or (not times.format and any(":" in cell for cell in cells))
 
 
-def _detect_column_format(index: int, cells: Sequence[str]) -> TimeColumns | None:
+def _detect_column_time_format(index: int, cells: Sequence[str]) -> DetectedTimeColumns | None:
     format_counts = Counter(
-        time_format for cell in cells if (time_format := _detect_text_format(cell)) is not None
+        time_format for cell in cells if (time_format := _detect_cell_time_format(cell)) is not None
     )
-    if not format_counts or format_counts.total() < _MIN_MATCHING_SHARE * len(cells):
+    if not format_counts or format_counts.total() < _MIN_MATCHING_CELL_FRACTION * len(cells):
         return None
     time_format = format_counts.most_common(1)[0][0]
     if time_format.startswith("epoch") and len(cells) > 1 and len(set(cells)) == 1:
@@ -184,42 +199,46 @@ def _detect_column_format(index: int, cells: Sequence[str]) -> TimeColumns | Non
             for cell in cells
             if ":" in cell
         )
-        return TimeColumns((index,), "", has_zone=has_zone and any(":" in cell for cell in cells))
+        return DetectedTimeColumns(
+            (index,), "", values_include_time_zone=has_zone and any(":" in cell for cell in cells)
+        )
     if "?" not in time_format:
-        return TimeColumns(
-            (index,), time_format, has_zone=time_format.startswith("epoch") or "XXX" in time_format
+        return DetectedTimeColumns(
+            (index,),
+            time_format,
+            values_include_time_zone=time_format.startswith("epoch") or "XXX" in time_format,
         )
     matches = [
         match for cell in cells if (match := _DATE_TIME_REGEX.fullmatch(cell)) and _is_plausible_date(match)
     ]
-    is_day_first, is_ambiguous = _detect_day_first(matches)
+    is_day_first, is_ambiguous = _detect_day_month_order(matches)
     first, second = ("dd", "MM") if is_day_first else ("MM", "dd")
-    return TimeColumns(
+    return DetectedTimeColumns(
         (index,),
         time_format.replace("?1", first).replace("?2", second),
         "XXX" in time_format,
-        is_day_order_ambiguous=is_ambiguous,
+        is_day_month_order_ambiguous=is_ambiguous,
     )
 
 
 def _normalize_iso_time(text: str) -> str:
-    for pattern, replacement in ISO_NORMALIZATIONS:
+    for pattern, replacement in ISO_VARIANT_REPLACEMENTS:
         text = re.sub(pattern, re.sub(r"\$(\d)", r"\\g<\1>", replacement), text)
     return text
 
 
-def _detect_text_format(text: str) -> str | None:
+def _detect_cell_time_format(text: str) -> str | None:
     """Return the datetime pattern of one text, with `?1` and `?2` for fields that may be either day or month."""
     if text.isdigit():
         is_date = (
             text[:2] in ("18", "19", "20")
-            and len(text) in _COMPACT_FORMAT_BY_LENGTH
+            and len(text) in _DIGITS_ONLY_FORMAT_BY_LENGTH
             and "01" <= text[4:6] <= "12"
         )
         # Epoch times since 2001 start with 1 or 2. Other long numbers are identifiers.
         is_epoch = text[0] in "12" and len(text) in _EPOCH_FORMAT_BY_LENGTH
         return (
-            _COMPACT_FORMAT_BY_LENGTH[len(text)]
+            _DIGITS_ONLY_FORMAT_BY_LENGTH[len(text)]
             if is_date
             else _EPOCH_FORMAT_BY_LENGTH[len(text)]
             if is_epoch
@@ -265,7 +284,7 @@ def _time_of_day_format(match: re.Match[str]) -> str:
     return pattern + (f"{am_pm[:-2]}a" if am_pm else "")
 
 
-def _detect_day_first(matches: Sequence[re.Match[str]]) -> tuple[bool, bool]:
+def _detect_day_month_order(matches: Sequence[re.Match[str]]) -> tuple[bool, bool]:
     """Return whether the day precedes the month, and whether that is ambiguous.
 
     A field above 12 decides. Otherwise the order that makes consecutive dates closest wins.
@@ -277,13 +296,13 @@ def _detect_day_first(matches: Sequence[re.Match[str]]) -> tuple[bool, bool]:
     if any(match["half"] for match in matches):
         return False, False  # Formats with AM and PM put the month first.
     distances = {
-        True: _total_day_distance(matches, day="a", month="b"),
-        False: _total_day_distance(matches, day="b", month="a"),
+        True: _sum_gaps_between_dates(matches, day="a", month="b"),
+        False: _sum_gaps_between_dates(matches, day="b", month="a"),
     }
     return distances[True] <= distances[False], distances[True] == distances[False]
 
 
-def _total_day_distance(matches: Sequence[re.Match[str]], day: str, month: str) -> int:
+def _sum_gaps_between_dates(matches: Sequence[re.Match[str]], day: str, month: str) -> int:
     days = [
         date(2000 + int(entry["c"]) % 100, int(entry[month]), int(entry[day])).toordinal()
         for entry in matches
@@ -291,36 +310,41 @@ def _total_day_distance(matches: Sequence[re.Match[str]], day: str, month: str) 
     return sum(abs(next_day - previous_day) for previous_day, next_day in pairwise(days))
 
 
-def _add_detected_zone(times: TimeColumns, sheet: Sheet) -> TimeColumns:
+def _add_detected_time_zone(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTimeColumns:
     """Add the zone that a header such as `Date Time, GMT-04:00`, a zone column, or the file's metadata states."""
-    candidates = [sheet.names[index] for index in times.indexes]
-    for index, name in enumerate(sheet.names):
-        if _ZONE_COLUMN_NAME.match(name):
+    candidates = [sheet.column_names[index] for index in times.indexes]
+    for index, name in enumerate(sheet.column_names):
+        if _TIME_ZONE_HEADER_REGEX.match(name):
             cells = set(sheet.column_cells(index))
             candidates += [name, *(cells if len(cells) == 1 else ())]
     for text in candidates:
-        if zone := _parse_zone(text):
+        if zone := _parse_time_zone(text):
             return replace(times, zone=zone)
-    metadata_zone = next((value for name, value in sheet.metadata if _ZONE_COLUMN_NAME.match(name)), "")
+    metadata_zone = next(
+        (value for name, value in sheet.metadata_above_header if _TIME_ZONE_HEADER_REGEX.match(name)), ""
+    )
     # Accept only an offset from the metadata: a place name may describe the station and not its clock.
     offset = (
         f"UTC{int(metadata_zone):+}" if re.fullmatch(r"[+-]?[0-9]{1,2}", metadata_zone) else metadata_zone
     )
-    if _GMT_OFFSET.fullmatch(offset) and (zone := _parse_zone(offset)):
+    if _GMT_OFFSET_REGEX.fullmatch(offset) and (zone := _parse_time_zone(offset)):
         return replace(times, zone=zone)
     return replace(
-        times, zone_hint=next(filter(_POSSIBLE_ZONE_ABBREVIATION.search, candidates), metadata_zone)
+        times,
+        unresolved_time_zone_text=next(
+            filter(_ANY_ZONE_ABBREVIATION_REGEX.search, candidates), metadata_zone
+        ),
     )
 
 
-def _parse_zone(text: str) -> str:
+def _parse_time_zone(text: str) -> str:
     """Return the zone that a text names, or an empty string. The `Etc/GMT` names invert the sign of the offset."""
-    if gmt_match := _GMT_OFFSET.search(text):
+    if gmt_match := _GMT_OFFSET_REGEX.search(text):
         hours = int(gmt_match[2] or 0)
         if int(gmt_match[3] or gmt_match[4] or 0) or hours > 14:
             return ""  # Only whole-hour offsets have an Etc/GMT name.
         return "UTC" if not hours else f"Etc/GMT{'-' if gmt_match[1] == '+' else '+'}{hours}"
     if (iana_match := _IANA_ZONE_NAME.search(text)) and iana_match[0] in available_timezones():
         return iana_match[0]
-    abbreviation = _ZONE_ABBREVIATION.search(text)
+    abbreviation = _KNOWN_ZONE_ABBREVIATION_REGEX.search(text)
     return _ZONE_BY_ABBREVIATION[abbreviation[1]] if abbreviation else ""

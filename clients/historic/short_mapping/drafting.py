@@ -11,32 +11,32 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingPlan, MappingSource
 from triplewire.clients.historic.sources.unpacked import unpack_sources
 
-from .drafted_times import TimeColumns, detect_time_columns
+from .drafted_times import DetectedTimeColumns, detect_time_columns
 from .roles import (
     ColumnRoles,
     detect_column_roles,
-    find_conflicting_rows,
-    find_missing_markers,
-    find_suspected_missing_code,
-    is_missing_marker,
+    find_conflicting_observations,
+    find_missing_value_markers,
+    guess_missing_value_code,
+    is_missing_value_marker,
 )
-from .sheet import NUMBER_REGEX, Sheet, read_sheet
+from .sheet import NUMBER_REGEX, CsvSample, read_csv_sample
 from .units import UNIT_IRI_BY_SYMBOL
 
-_UNIT_IN_COLUMN_NAME: Final = re.compile(
+_UNIT_IN_COLUMN_NAME_REGEX: Final = re.compile(
     r"^(.*?)[\s,_]*[(\[]\s*([^()\[\]]+?)\s*[)\]]\s*$|^(.*?)\s*[,;]\s*([^\s,;]+)(?:\s*\(.*\))?$"
 )
 # Symbols that are certainly units at the end of a column name, as in `Energy Wh` but not in `Phase A`.
-_UNAMBIGUOUS_SYMBOLS: Final = frozenset(
+_UNAMBIGUOUS_UNIT_SYMBOLS: Final = frozenset(
     symbol for symbol in UNIT_IRI_BY_SYMBOL if len(symbol) > 1 and re.search(r"[A-Z\u00b0/%]", symbol)
 )
 # Symbols that mean these units only in a column of units.
-_UNIT_COLUMN_SYMBOLS: Final = {"C": "unit:DEG_C", "F": "unit:DEG_F"}
-_COMMA_GROUPED_NUMBER: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
-_POINT_GROUPED_NUMBER: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?")
+_UNIT_BY_AMBIGUOUS_SYMBOL: Final = {"C": "unit:DEG_C", "F": "unit:DEG_F"}
+_COMMA_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
+_POINT_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?")
 
 
-def draft_mapping(path: Path) -> str:
+def draft_mapping_from_csv(path: Path) -> str:
     """Return the TOML text of a short mapping for a CSV file.
 
     Raises:
@@ -44,27 +44,27 @@ def draft_mapping(path: Path) -> str:
     """
     with unpack_sources(MappingPlan((MappingSource(path.name, str(path), "csv"),), ())) as unpacked_plan:
         unpacked_path = Path(unpacked_plan.sources[0].path)
-        sheet = read_sheet(
+        sheet = read_csv_sample(
             min(unpacked_path.iterdir(), default=unpacked_path) if unpacked_path.is_dir() else unpacked_path
         )
     times = detect_time_columns(sheet)
     if times is None:
         raise SourceError(f"{path}: no column has times in a known format: write the mapping by hand")
     roles = detect_column_roles(sheet, times.indexes)
-    if not roles.values:
+    if not roles.measurement_columns:
         raise SourceError(f"{path}: no column has numbers: write the mapping by hand")
     lines = [
         'base = "http://example.org/"',
-        *_draft_sensor(sheet, roles.sensor, path),
+        *_draft_sensor_setting(sheet, roles.sensor_column, path),
         "",
         *_draft_source_section(sheet, path),
         "",
         *_draft_time_section(sheet, times),
     ]
     used_properties: set[str] = set()
-    for index in roles.values:
+    for index in roles.measurement_columns:
         lines += ["", *_draft_observation_section(sheet, index, roles, used_properties)]
-    if conflict := find_conflicting_rows(sheet, times.indexes, roles):
+    if conflict := find_conflicting_observations(sheet, times.indexes, roles):
         time, differing = conflict
         lines += [
             "",
@@ -73,34 +73,37 @@ def draft_mapping(path: Path) -> str:
             f"# if {time} is in the hour that comes twice in autumn, name the `zone`",
         ]
     for indexes, explanation in (
-        (roles.extra_values, "a row has one property"),
-        (roles.empty, "the first rows have no value"),
-        (roles.unused, "they seem to have no readings"),
+        (roles.unmapped_numeric_columns, "a row has one property"),
+        (roles.empty_columns, "the first rows have no value"),
+        (roles.unused_columns, "they seem to have no readings"),
     ):
         if indexes:
             lines += [
                 "",
-                f"# left out, as {explanation}: {', '.join(repr(sheet.names[index]) for index in indexes)}",
+                f"# left out, as {explanation}: {', '.join(repr(sheet.column_names[index]) for index in indexes)}",
             ]
-    for index in roles.numbers_with_suffix:
+    for index in roles.suffixed_number_columns:
         example = next(filter(None, sheet.column_cells(index)))
-        lines += ["", f"# left out: {sheet.names[index]!r} has text beside its numbers, such as {example!r}"]
-    if not sheet.is_complete:
         lines += [
             "",
-            f"# based on the first {len(sheet.rows) + len(sheet.later_rows):,} rows: later rows may have other codes for missing values",
+            f"# left out: {sheet.column_names[index]!r} has text beside its numbers, such as {example!r}",
+        ]
+    if not sheet.covers_whole_file:
+        lines += [
+            "",
+            f"# based on the first {len(sheet.first_data_rows) + len(sheet.remaining_data_rows):,} rows: later rows may have other codes for missing values",
         ]
     return "\n".join(lines) + "\n"
 
 
-def _draft_sensor(sheet: Sheet, index: int | None, path: Path) -> list[str]:
+def _draft_sensor_setting(sheet: CsvSample, index: int | None, path: Path) -> list[str]:
     if index is not None:
-        return [f"sensor = {{ column = {_to_toml_string(sheet.names[index])} }}"]
+        return [f"sensor = {{ column = {_to_toml_string(sheet.column_names[index])} }}"]
     stem = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower()
     return [f'sensor = "sensor/{stem or "1"}"  # no column names the sensor']
 
 
-def _draft_source_section(sheet: Sheet, path: Path) -> list[str]:
+def _draft_source_section(sheet: CsvSample, path: Path) -> list[str]:
     lines = ["[source]", f"path = {_to_toml_string(path.name)}"]
     if not re.search(r"(?i)\.(?:csv|tsv|txt|xlsx|xlsm)(?:\.gz)?$", path.name):
         lines.append('format = "csv"')
@@ -109,25 +112,29 @@ def _draft_source_section(sheet: Sheet, path: Path) -> list[str]:
     if sheet.encoding == "windows-1252":
         lines.append('encoding = "windows-1252"  # the file is not UTF-8')
     if not sheet.has_header:
-        names = ", ".join(map(_to_toml_string, sheet.names))
+        names = ", ".join(map(_to_toml_string, sheet.column_names))
         lines += ["header = false", f"columns = [{names}]  # the file has no header: choose the names"]
     return lines
 
 
-def _draft_time_section(sheet: Sheet, times: TimeColumns) -> list[str]:
-    names = [sheet.names[index] for index in times.indexes]
+def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns) -> list[str]:
+    names = [sheet.column_names[index] for index in times.indexes]
     if len(names) == 1:
         lines = ["[time]", f"column = {_to_toml_string(names[0])}"]
     else:
         template = " ".join("{" + re.sub(r"([{}\\])", r"\\\1", name) + "}" for name in names)
         lines = ["[time]", f"template = {_to_toml_string(template)}"]
     if times.format:
-        note = "  # or month first: the rows are ambiguous" if times.is_day_order_ambiguous else ""
+        note = "  # or month first: the rows are ambiguous" if times.is_day_month_order_ambiguous else ""
         lines.append(f"formats = [{_to_toml_string(times.format)}]{note}")
     if times.zone:
         lines.append(f"zone = {_to_toml_string(times.zone)}")
-    elif not times.has_zone:
-        zone_remark = f"says {times.zone_hint!r}: name that zone" if times.zone_hint else "does not say"
+    elif not times.values_include_time_zone:
+        zone_remark = (
+            f"says {times.unresolved_time_zone_text!r}: name that zone"
+            if times.unresolved_time_zone_text
+            else "does not say"
+        )
         lines.append(
             f'zone = "UTC"  # the zone of the clock, such as "Europe/Berlin": the file {zone_remark}'
         )
@@ -135,53 +142,57 @@ def _draft_time_section(sheet: Sheet, times: TimeColumns) -> list[str]:
 
 
 def _draft_observation_section(
-    sheet: Sheet, index: int, roles: ColumnRoles, used_properties: set[str]
+    sheet: CsvSample, index: int, roles: ColumnRoles, used_properties: set[str]
 ) -> list[str]:
     """Draft one `[[observation]]`. `used_properties` keeps the names distinct if a quantity appears in two units."""
-    name = sheet.names[index]
+    name = sheet.column_names[index]
     label, symbol = _split_name_and_unit(name)
     if symbol not in UNIT_IRI_BY_SYMBOL:
-        candidates = (name, *(row[index].strip(" []()") for row in sheet.unit_rows))
+        candidates = (name, *(row[index].strip(" []()") for row in sheet.unit_rows_below_header))
         keys = (f"{name} unit".casefold(), f"{name} units".casefold())
         metadata_unit = next(
-            (unit for key, unit in sheet.metadata if key.casefold() in keys and not is_missing_marker(unit)),
+            (
+                unit
+                for key, unit in sheet.metadata_above_header
+                if key.casefold() in keys and not is_missing_value_marker(unit)
+            ),
             "",
         )
         symbol = next(
             (candidate for candidate in candidates if candidate in UNIT_IRI_BY_SYMBOL),
-            _UNIT_COLUMN_SYMBOLS.get(metadata_unit.upper(), metadata_unit) or symbol,
+            _UNIT_BY_AMBIGUOUS_SYMBOL.get(metadata_unit.upper(), metadata_unit) or symbol,
         )
     slugs = [re.sub(r"[^\w.]+", "-", text).strip("-") for text in (label, name, f"column {index + 1}")]
     slug = next(slug for slug in slugs if slug and slug not in used_properties)
     used_properties.add(slug)
     property_value = (
         _to_toml_string(slug)
-        if roles.property_column is None
-        else f"{{ column = {_to_toml_string(sheet.names[roles.property_column])} }}"
+        if roles.observed_property_column is None
+        else f"{{ column = {_to_toml_string(sheet.column_names[roles.observed_property_column])} }}"
     )
     lines = ["[[observation]]", f"property = {property_value}", f"value = {_to_toml_string(name)}"]
     if (unit := roles.find_unit_column(index)) is not None:
-        lines += _draft_unit_column(sheet, unit, index)
-    elif symbol in UNIT_IRI_BY_SYMBOL or symbol in _UNIT_COLUMN_SYMBOLS.values():
+        lines += _draft_unit_column_setting(sheet, unit, index)
+    elif symbol in UNIT_IRI_BY_SYMBOL or symbol in _UNIT_BY_AMBIGUOUS_SYMBOL.values():
         lines.append(f"unit = {_to_toml_string(symbol)}")
-    elif symbol and roles.property_column is None:
+    elif symbol and roles.observed_property_column is None:
         lines.append(
             f"# unit: the file says {symbol!r}, which is not known: write its IRI, such as unit:DEG_C"
         )
-    elif possible_unit := _guess_unit_in_name(name):
+    elif possible_unit := _guess_unit_from_column_name(name):
         lines.append(f"# unit = {_to_toml_string(possible_unit)}, if that is what the name means")
     lines += _draft_number_separators(sheet, sheet.column_cells(index))
-    cells = sheet.distinct_cells(index)
-    if codes := find_missing_markers(cells, roles.missing_codes):
+    cells = sheet.distinct_column_cells(index)
+    if codes := find_missing_value_markers(cells, roles.missing_value_codes):
         lines.append(f"nulls = [{', '.join(codes)}]")
-    if (code := find_suspected_missing_code(cells)) and code not in codes:
+    if (code := guess_missing_value_code(cells)) and code not in codes:
         lines.append(
             f"# nulls = [{', '.join([*codes, code])}], if {code} means no value: it is the only negative number"
         )
     return lines
 
 
-def _draft_number_separators(sheet: Sheet, cells: Sequence[str]) -> list[str]:
+def _draft_number_separators(sheet: CsvSample, cells: Sequence[str]) -> list[str]:
     """Guess the decimal and grouping separators of a column.
 
     1,013 means a thousand if commas delimit the cells, and so does 1.013 if other numbers have a decimal comma.
@@ -189,18 +200,19 @@ def _draft_number_separators(sheet: Sheet, cells: Sequence[str]) -> list[str]:
     with_comma, with_point = (
         [cell for cell in cells if separator in cell and NUMBER_REGEX.fullmatch(cell)] for separator in ",."
     )
-    if with_comma and all(map(_COMMA_GROUPED_NUMBER.fullmatch, with_comma)):
+    if with_comma and all(map(_COMMA_THOUSANDS_NUMBER_REGEX.fullmatch, with_comma)):
         if with_point:
             return ['grouping = ","']
         if sheet.delimiter == ",":
             return [f'grouping = ","  # or decimal = ",", if {with_comma[0]} has no thousands separator']
         return [f'decimal = ","  # or grouping = ",", if {with_comma[0]} has a thousands separator']
-    if with_point and all(map(_POINT_GROUPED_NUMBER.fullmatch, with_point)):
+    if with_point and all(map(_POINT_THOUSANDS_NUMBER_REGEX.fullmatch, with_point)):
         if with_comma:
             return ['decimal = ","', 'grouping = "."']
-        other_cells = (cell.strip() for row in sheet.rows for cell in row if "," in cell)
+        other_cells = (cell.strip() for row in sheet.first_data_rows for cell in row if "," in cell)
         if any(
-            NUMBER_REGEX.fullmatch(cell) and not _COMMA_GROUPED_NUMBER.fullmatch(cell) for cell in other_cells
+            NUMBER_REGEX.fullmatch(cell) and not _COMMA_THOUSANDS_NUMBER_REGEX.fullmatch(cell)
+            for cell in other_cells
         ):
             return [
                 'decimal = ","',
@@ -209,29 +221,31 @@ def _draft_number_separators(sheet: Sheet, cells: Sequence[str]) -> list[str]:
     return ['decimal = ","'] if with_comma else []
 
 
-def _guess_unit_in_name(name: str) -> str:
+def _guess_unit_from_column_name(name: str) -> str:
     """Return a word of a column name that may be its unit, as in `Peak W`. It may also be wrong, as in `Phase A`."""
     *words, last = re.split(r"[ _.]", name)
     return (
         last
         if last in UNIT_IRI_BY_SYMBOL and not last.isdigit()
-        else next((word for word in words if word in _UNAMBIGUOUS_SYMBOLS), "")
+        else next((word for word in words if word in _UNAMBIGUOUS_UNIT_SYMBOLS), "")
     )
 
 
-def _draft_unit_column(sheet: Sheet, unit_index: int, value_index: int) -> list[str]:
+def _draft_unit_column_setting(sheet: CsvSample, unit_index: int, value_index: int) -> list[str]:
     """Draft the `unit` setting for a column of units, or a comment if the column has unknown symbols."""
-    name = _to_toml_string(sheet.names[unit_index])
+    name = _to_toml_string(sheet.column_names[unit_index])
     rows = zip(sheet.column_cells(unit_index), sheet.column_cells(value_index), strict=True)
     symbols = {
-        cell for cell, number in rows if cell and not (is_missing_marker(cell) and is_missing_marker(number))
+        cell
+        for cell, number in rows
+        if cell and not (is_missing_value_marker(cell) and is_missing_value_marker(number))
     }
     nonstandard = sorted(symbols - UNIT_IRI_BY_SYMBOL.keys())
-    if unknown := [symbol for symbol in nonstandard if symbol not in _UNIT_COLUMN_SYMBOLS]:
+    if unknown := [symbol for symbol in nonstandard if symbol not in _UNIT_BY_AMBIGUOUS_SYMBOL]:
         examples = ", ".join(map(repr, unknown[:5]))
         return [f"# unit: the column {name} has {examples}, which are not known: give them `names`"]
     names = ", ".join(
-        f"{_to_toml_string(symbol)} = {_to_toml_string(_UNIT_COLUMN_SYMBOLS[symbol])}"
+        f"{_to_toml_string(symbol)} = {_to_toml_string(_UNIT_BY_AMBIGUOUS_SYMBOL[symbol])}"
         for symbol in nonstandard
     )
     return [f"unit = {{ column = {name}{f', names = {{ {names} }}' if names else ''} }}"]
@@ -240,16 +254,16 @@ def _draft_unit_column(sheet: Sheet, unit_index: int, value_index: int) -> list[
 def _split_name_and_unit(name: str) -> tuple[str, str]:
     """Split a column name such as `Temp (°C)`, `Barometer - in Hg` or `Energy Wh` into a label and a unit symbol."""
     bare_name = re.sub(r"\s*\([^()]*:[^()]*\)$", "", name)
-    for separator, symbols in ((" - ", UNIT_IRI_BY_SYMBOL), (" ", _UNAMBIGUOUS_SYMBOLS)):
+    for separator, symbols in ((" - ", UNIT_IRI_BY_SYMBOL), (" ", _UNAMBIGUOUS_UNIT_SYMBOLS)):
         label, _, symbol = bare_name.rpartition(separator)
         if label and symbol in symbols:
             return label, symbol
-    match = _UNIT_IN_COLUMN_NAME.match(bare_name)
+    match = _UNIT_IN_COLUMN_NAME_REGEX.match(bare_name)
     if match is None:
         return bare_name, ""
     label, symbol = (match[1], match[2]) if match[2] else (match[3], match[4])
     leading_words, _, last_word = label.rpartition(" ")
-    if leading_words and last_word in _UNAMBIGUOUS_SYMBOLS and re.fullmatch(r"[ABC]|L?[123]", symbol):
+    if leading_words and last_word in _UNAMBIGUOUS_UNIT_SYMBOLS and re.fullmatch(r"[ABC]|L?[123]", symbol):
         return f"{leading_words} {symbol}", last_word  # In `Energy Wh (A)`, A is a phase and not amperes.
     # In `Usage (1)`, the number distinguishes two columns and does not mean "unitless".
     return (bare_name, "") if symbol.isdigit() and bare_name.endswith(")") else (label or bare_name, symbol)

@@ -34,28 +34,28 @@ from typing import Any
 
 from triplewire.broker.namespaces import RDF, RDFS, XSD
 from triplewire.broker.text_files import parse_toml
-from triplewire.clients.historic.errors import MappingError, ProblemCollector
+from triplewire.clients.historic.errors import MappingError, MappingProblemCollector
 from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN
 from triplewire.clients.historic.plan import (
     ConstantTerm,
-    Expression,
+    MappingExpression,
     MappingPlan,
     MappingSource,
     NumberFormat,
-    QuadRule,
-    Reference,
+    QuadMappingRule,
+    SourceFieldReference,
     TermMap,
     TermType,
-    constant_iri,
+    constant_iri_term_map,
 )
 from triplewire.clients.historic.references import parse_json_path
 from triplewire.clients.historic.sources.csv_layout import WHITESPACE_DELIMITER
 
-from .names import DEFAULT_PREFIXES, GEO, PLACEHOLDER_NAME, NameResolver
-from .observations import parse_observations
+from .names import DEFAULT_PREFIXES, PARSE_ERROR_PLACEHOLDER_IRI, WGS84_GEO_NAMESPACE, ResourceIriResolver
+from .observations import parse_observation_sections
 from .table import ConfigTable
 
-_PREFIX_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
+_PREFIX_NAME_REGEX = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 SOURCE_FORMATS = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
 _FORMAT_BY_SUFFIX = {
     ".csv": "csv",
@@ -69,26 +69,30 @@ _FORMAT_BY_SUFFIX = {
     ".parquet": "parquet",
     ".orc": "orc",
 }
-_DESCRIBABLE_KINDS = ("sensor", "feature", "property", "procedure", "thing")
-_TEXT_PROPERTIES = {"label": RDFS + "label", "comment": RDFS + "comment"}
-_NUMERIC_PROPERTIES = {"latitude": GEO + "lat", "longitude": GEO + "long", "altitude": GEO + "alt"}
+_DESCRIPTION_SUBJECT_KEYS = ("sensor", "feature", "property", "procedure", "thing")
+_TEXT_PREDICATE_BY_KEY = {"label": RDFS + "label", "comment": RDFS + "comment"}
+_NUMERIC_PREDICATE_BY_KEY = {
+    "latitude": WGS84_GEO_NAMESPACE + "lat",
+    "longitude": WGS84_GEO_NAMESPACE + "long",
+    "altitude": WGS84_GEO_NAMESPACE + "alt",
+}
 
 
-def read_short_mapping(path: Path) -> MappingPlan:
+def read_toml_mapping(path: Path) -> MappingPlan:
     """Parse the short mapping at `path` into a plan.
 
     Raises:
         MappingError: The file cannot be read or is invalid. The error lists all problems, each with its key.
     """
-    problems = ProblemCollector(str(path))
+    problems = MappingProblemCollector(str(path))
     document = ConfigTable(_load_toml(path), "", problems)
     base = document.get_string("base")
     if not re.fullmatch(IRI_PATTERN, base) or base[-1] not in "/#:":
-        document.add_problem("base", f"must be an IRI that ends in /, # or :, and is {base!r}")
-    source = parse_source(document.get_table("source"), path.parent)
-    resolver = NameResolver(base, _parse_prefixes(document.get_table("prefixes")), source)
-    rules = parse_observations(document, resolver)
-    description_sources, description_rules = _parse_descriptions(document, resolver, path.parent)
+        document.add_validation_problem("base", f"must be an IRI that ends in /, # or :, and is {base!r}")
+    source = parse_source_section(document.get_table("source"), path.parent)
+    resolver = ResourceIriResolver(base, _parse_prefixes(document.get_table("prefixes")), source)
+    rules = parse_observation_sections(document, resolver)
+    description_sources, description_rules = _parse_description_sections(document, resolver, path.parent)
     document.reject_unknown_keys()
     problems.raise_if_any()
     return MappingPlan(
@@ -107,27 +111,27 @@ def _load_toml(path: Path) -> dict[str, Any]:
 
 def _parse_prefixes(table: ConfigTable) -> dict[str, str]:
     prefixes = dict(DEFAULT_PREFIXES)
-    for name in table.accept_all_keys():
+    for name in table.list_keys_and_mark_valid():
         iri = table.get_string(name)
-        if not _PREFIX_NAME.fullmatch(name):
-            table.add_problem(name, "is not a valid prefix")
+        if not _PREFIX_NAME_REGEX.fullmatch(name):
+            table.add_validation_problem(name, "is not a valid prefix")
         if not re.fullmatch(IRI_PATTERN, iri):
-            table.add_problem(name, f"must be an IRI, and is {iri!r}")
+            table.add_validation_problem(name, f"must be an IRI, and is {iri!r}")
         prefixes[name] = iri
     return prefixes
 
 
-def parse_source(table: ConfigTable, directory: Path) -> MappingSource:
+def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
     """Parse a `[source]` table. A path without a scheme is relative to `directory`."""
     declared_path = table.get_string("path")
     if not declared_path:
-        table.add_problem("path", "is missing")
+        table.add_validation_problem("path", "is missing")
     stem = declared_path.lower().removesuffix(".gz")
     guessed_format = next(
         (format_ for suffix, format_ in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)), ""
     )
     if not guessed_format and "format" not in table and declared_path:
-        table.add_problem(
+        table.add_validation_problem(
             "format",
             f"must be given, because the suffix of {declared_path} does not imply it: {', '.join(SOURCE_FORMATS)}",
         )
@@ -135,20 +139,22 @@ def parse_source(table: ConfigTable, directory: Path) -> MappingSource:
     header = table.get_boolean("header", default=True)
     columns = table.get_strings("columns")
     if not header and not columns:
-        table.add_problem("columns", "must be given where there is no header")
+        table.add_validation_problem("columns", "must be given where there is no header")
     if header and columns:
-        table.add_problem("columns", "come from the header: set header = false where there is none")
+        table.add_validation_problem(
+            "columns", "come from the header: set header = false where there is none"
+        )
     iterator = table.get_string("iterator", "$" if format_ == "json" else "")
-    table.try_parse("iterator", partial(parse_json_path, iterator or "$"), None)
+    table.parse_or_record_problem("iterator", partial(parse_json_path, iterator or "$"), None)
     source = MappingSource(
         name=declared_path,
         path=declared_path if "://" in declared_path else str(directory / declared_path),
         format=format_,
         iterator=iterator,
-        delimiter=_parse_character(
+        delimiter=_parse_single_character_setting(
             table, "delimiter", "\t" if stem.endswith(".tsv") else ",", WHITESPACE_DELIMITER
         ),
-        quote=_parse_character(table, "quote", '"')
+        quote=_parse_single_character_setting(table, "quote", '"')
         if table.get_string("quote", '"')
         else "",  # "" disables quoting.
         encoding=table.get_string("encoding", "UTF-8"),
@@ -162,17 +168,17 @@ def parse_source(table: ConfigTable, directory: Path) -> MappingSource:
     return source
 
 
-def _parse_character(table: ConfigTable, name: str, default: str, *keywords: str) -> str:
+def _parse_single_character_setting(table: ConfigTable, name: str, default: str, *keywords: str) -> str:
     character = table.get_string(name, default)
     if len(character) != 1 and character not in keywords:
-        table.add_problem(name, f"must be one character, and is {character!r}")
+        table.add_validation_problem(name, f"must be one character, and is {character!r}")
         return default
     return character
 
 
-def _parse_descriptions(
-    document: ConfigTable, resolver: NameResolver, directory: Path
-) -> tuple[list[MappingSource], list[QuadRule]]:
+def _parse_description_sections(
+    document: ConfigTable, resolver: ResourceIriResolver, directory: Path
+) -> tuple[list[MappingSource], list[QuadMappingRule]]:
     """Return the sources and rules of all `[[description]]` tables. Problems are recorded in the document.
 
     A description adds facts about sensors, stations or other things, from the same rows or from a separate file::
@@ -185,86 +191,98 @@ def _parse_descriptions(
         source = { path = "stations.csv" }
     """
     sources: list[MappingSource] = []
-    rules: list[QuadRule] = []
+    rules: list[QuadMappingRule] = []
     for table in document.get_tables("description"):
         row_resolver = resolver
         if "source" in table:
-            source = parse_source(table.get_table("source"), directory)
-            if source.name == resolver.source.name:
-                table.add_problem("source", f"{source.name} is the mapping's main source: leave it out")
+            source = parse_source_section(table.get_table("source"), directory)
+            if source.name == resolver.mapping_source.name:
+                table.add_validation_problem(
+                    "source", f"{source.name} is the mapping's main source: leave it out"
+                )
             elif source not in sources:
                 sources.append(source)
-            row_resolver = replace(resolver, source=source)
-        rules += _parse_description(table, row_resolver)
+            row_resolver = replace(resolver, mapping_source=source)
+        rules += _parse_description_section(table, row_resolver)
         table.reject_unknown_keys()
     if len({source.name for source in sources}) < len(sources):
-        document.add_problem("description", "one path is described in two ways")
+        document.add_validation_problem("description", "one path is described in two ways")
     return sources, rules
 
 
-def _parse_description(table: ConfigTable, resolver: NameResolver) -> list[QuadRule]:
-    kinds = [name for name in _DESCRIBABLE_KINDS if name in table]
+def _parse_description_section(table: ConfigTable, resolver: ResourceIriResolver) -> list[QuadMappingRule]:
+    kinds = [name for name in _DESCRIPTION_SUBJECT_KEYS if name in table]
     if len(kinds) != 1:
-        table.add_problem(
-            "", f"must describe one of {', '.join(_DESCRIBABLE_KINDS)}, but has {len(kinds)} of them"
+        table.add_validation_problem(
+            "", f"must describe one of {', '.join(_DESCRIPTION_SUBJECT_KEYS)}, but has {len(kinds)} of them"
         )
-    name = kinds[0] if kinds else _DESCRIBABLE_KINDS[0]
-    subject = table.try_parse(name, lambda: resolver.parse_name(table, name), PLACEHOLDER_NAME).term_map
-    rule = QuadRule(resolver.source.name, subject, constant_iri(RDF + "type"), subject)
+    name = kinds[0] if kinds else _DESCRIPTION_SUBJECT_KEYS[0]
+    subject = table.parse_or_record_problem(
+        name, lambda: resolver.parse_iri_setting(table, name), PARSE_ERROR_PLACEHOLDER_IRI
+    ).term_map
+    rule = QuadMappingRule(
+        resolver.mapping_source.name, subject, constant_iri_term_map(RDF + "type"), subject
+    )
     language = table.get_string("language")
     if language and not re.fullmatch(LANGUAGE_TAG_PATTERN, language):
-        table.add_problem("language", f"{language!r} is not a language tag (BCP 47)")
+        table.add_validation_problem("language", f"{language!r} is not a language tag (BCP 47)")
     types = [
-        table.try_parse("type", partial(resolver.resolve_iri, text), "") for text in table.get_strings("type")
+        table.parse_or_record_problem("type", partial(resolver.resolve_iri, text), "")
+        for text in table.get_strings("type")
     ]
-    predicate_objects = [(RDF + "type", constant_iri(type_)) for type_ in types]
+    predicate_objects = [(RDF + "type", constant_iri_term_map(type_)) for type_ in types]
     predicate_objects += [
         (iri, _parse_text_property(table, key, resolver, language))
-        for key, iri in _TEXT_PROPERTIES.items()
+        for key, iri in _TEXT_PREDICATE_BY_KEY.items()
         if key in table
     ]
     predicate_objects += [
         (iri, _parse_numeric_property(table, key, resolver))
-        for key, iri in _NUMERIC_PROPERTIES.items()
+        for key, iri in _NUMERIC_PREDICATE_BY_KEY.items()
         if key in table
     ]
     properties = table.get_table("properties")
-    for key in properties.accept_all_keys():
+    for key in properties.list_keys_and_mark_valid():
         predicate_objects.append(
             (
-                properties.try_parse(key, partial(resolver.resolve_iri, key), ""),
+                properties.parse_or_record_problem(key, partial(resolver.resolve_iri, key), ""),
                 _parse_text_property(properties, key, resolver, ""),
             )
         )
     if not predicate_objects:
-        table.add_problem(
+        table.add_validation_problem(
             "",
-            f"has no facts: use type, {', '.join((*_TEXT_PROPERTIES, *_NUMERIC_PROPERTIES))} and properties",
+            f"has no facts: use type, {', '.join((*_TEXT_PREDICATE_BY_KEY, *_NUMERIC_PREDICATE_BY_KEY))} and properties",
         )
     return [
-        replace(rule, predicate=constant_iri(iri), object=object_map) for iri, object_map in predicate_objects
+        replace(rule, predicate=constant_iri_term_map(iri), object=object_map)
+        for iri, object_map in predicate_objects
     ]
 
 
-def _parse_text_property(table: ConfigTable, name: str, resolver: NameResolver, language: str) -> TermMap:
+def _parse_text_property(
+    table: ConfigTable, name: str, resolver: ResourceIriResolver, language: str
+) -> TermMap:
     """Parse a string property, which is a column name or a constant `{ text = ".." }`."""
-    expression: Expression
+    expression: MappingExpression
     if isinstance(table.get(name), dict):
         inner = table.get_table(name)
         expression = ConstantTerm(inner.get_string("text"))
         inner.get_required("text")
         inner.reject_unknown_keys()
     else:
-        expression = table.try_parse(
-            name, partial(resolver.parse_reference, table.get_string(name)), Reference("")
+        expression = table.parse_or_record_problem(
+            name, partial(resolver.parse_field_reference, table.get_string(name)), SourceFieldReference("")
         )
     return TermMap(expression, TermType.LITERAL, language=ConstantTerm(language) if language else None)
 
 
-def _parse_numeric_property(table: ConfigTable, name: str, resolver: NameResolver) -> TermMap:
+def _parse_numeric_property(table: ConfigTable, name: str, resolver: ResourceIriResolver) -> TermMap:
     """Parse a numeric property, which is a column name or a constant number."""
     value = table.get(name)
     if isinstance(value, int | float) and not isinstance(value, bool):
         return TermMap(ConstantTerm(f"{Decimal(str(value)):f}"), TermType.LITERAL, datatype=XSD + "decimal")
-    column = table.try_parse(name, partial(resolver.parse_reference, table.get_string(name)), Reference(""))
+    column = table.parse_or_record_problem(
+        name, partial(resolver.parse_field_reference, table.get_string(name)), SourceFieldReference("")
+    )
     return TermMap(column, TermType.LITERAL, datatype=XSD + "decimal", value_format=NumberFormat())

@@ -21,17 +21,17 @@ from typing import TypeAlias
 from urllib.parse import quote
 
 from triplewire.broker.namespaces import RDF, RDFS, XSD
-from triplewire.clients.historic.errors import MappingProblem, suggest_names
+from triplewire.clients.historic.errors import MappingProblem, format_did_you_mean
 from triplewire.clients.historic.lexical import IRI_PATTERN, SOSA
 from triplewire.clients.historic.plan import (
     ConstantTerm,
-    Expression,
+    LookupTableExpression,
+    MappingExpression,
     MappingSource,
-    Reference,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TermType,
-    ValueLookup,
 )
 from triplewire.clients.historic.references import parse_json_path, parse_template
 
@@ -40,7 +40,7 @@ from .units import QUDT_UNIT
 
 QUDT = "http://qudt.org/schema/qudt/"
 OWL_TIME = "http://www.w3.org/2006/time#"
-GEO = "http://www.w3.org/2003/01/geo/wgs84_pos#"
+WGS84_GEO_NAMESPACE = "http://www.w3.org/2003/01/geo/wgs84_pos#"
 
 DEFAULT_PREFIXES = {
     "sosa": SOSA,
@@ -49,7 +49,7 @@ DEFAULT_PREFIXES = {
     "quantitykind": "http://qudt.org/vocab/quantitykind/",
     "unit": QUDT_UNIT,
     "time": OWL_TIME,
-    "geo": GEO,
+    "geo": WGS84_GEO_NAMESPACE,
     "rdf": RDF,
     "rdfs": RDFS,
     "xsd": XSD,
@@ -57,33 +57,33 @@ DEFAULT_PREFIXES = {
     "saref": "https://saref.etsi.org/core/",
 }
 
-IriKey: TypeAlias = tuple[str | Reference | ValueLookup, ...]
+IriPathParts: TypeAlias = tuple[str | SourceFieldReference | LookupTableExpression, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class ResourceName:
+class ResourceIriSpec:
     """The expression for a resource's IRI, and the key that represents the resource inside observation IRIs."""
 
-    expression: Expression
-    key: IriKey
+    iri_expression: MappingExpression
+    observation_iri_parts: IriPathParts
 
     @property
     def term_map(self) -> TermMap:
         """The term map that produces the resource's IRI."""
-        return TermMap(self.expression, TermType.IRI)
+        return TermMap(self.iri_expression, TermType.IRI)
 
 
-PLACEHOLDER_NAME = ResourceName(ConstantTerm("urn:nothing"), ("nothing",))
+PARSE_ERROR_PLACEHOLDER_IRI = ResourceIriSpec(ConstantTerm("urn:nothing"), ("nothing",))
 """Replaces a name that could not be parsed. It is never used, because the recorded problem fails the mapping."""
 
 
 @dataclass(frozen=True, slots=True)
-class NameResolver:
+class ResourceIriResolver:
     """Resolves the names in a short mapping against its base and prefixes, for the rows of one source."""
 
-    base: str
+    base_iri: str
     prefixes: dict[str, str]
-    source: MappingSource
+    mapping_source: MappingSource
 
     def resolve_iri(self, text: str) -> str:
         """Resolve an absolute IRI, a prefixed name, or a path relative to the base.
@@ -96,7 +96,7 @@ class NameResolver:
             raise MappingProblem(f"{iri!r} is not an IRI")
         return iri
 
-    def parse_reference(self, name: str) -> Reference:
+    def parse_field_reference(self, name: str) -> SourceFieldReference:
         """Parse a column name, or a JSONPath if the source is JSON.
 
         Raises:
@@ -104,86 +104,88 @@ class NameResolver:
         """
         if not name:
             raise MappingProblem("a column's name is empty")
-        path = parse_json_path(name) if self.source.format in ("json", "jsonl") else ()
+        path = parse_json_path(name) if self.mapping_source.format in ("json", "jsonl") else ()
         if None in path:
             raise MappingProblem(
                 f"{name!r} names several values: let the source's iterator give a row for each"
             )
-        return Reference(name, path)
+        return SourceFieldReference(name, path)
 
-    def parse_name(
+    def parse_iri_setting(
         self, table: ConfigTable, name: str, builtin_names: dict[str, str] | None = None
-    ) -> ResourceName:
-        """Parse the resource that the key `name` of a table names. `builtin_names` has predefined names, such as unit symbols.
+    ) -> ResourceIriSpec:
+        """Parse the setting `name` of a TOML table, which gives a resource's IRI as a constant or from columns.
+
+        `builtin_names` has predefined names, such as unit symbols.
 
         Raises:
             MappingProblem: The value is neither a string nor a table, or is invalid.
         """
         value = table.get_required(name)
         if value is None:
-            return PLACEHOLDER_NAME
+            return PARSE_ERROR_PLACEHOLDER_IRI
         if isinstance(value, str):
-            return self._parse_constant_name(value, builtin_names)
+            return self._parse_constant_iri(value, builtin_names)
         if not isinstance(value, dict):
             raise MappingProblem(f"must be a text or a table, and is {value!r}")
         inner = table.get_table(name)
-        resource_name = self._parse_row_name(inner, name, builtin_names)
+        resource_name = self._parse_per_row_iri(inner, name, builtin_names)
         inner.reject_unknown_keys()
         return resource_name
 
-    def _parse_constant_name(self, text: str, builtin_names: dict[str, str] | None) -> ResourceName:
+    def _parse_constant_iri(self, text: str, builtin_names: dict[str, str] | None) -> ResourceIriSpec:
         if builtin_names is not None and text not in builtin_names and ":" not in text:
             raise MappingProblem(
-                f"{text!r} is not known{suggest_names(text, builtin_names)}: write its IRI, such as unit:DEG_C"
+                f"{text!r} is not known{format_did_you_mean(text, builtin_names)}: write its IRI, such as unit:DEG_C"
             )
         iri = (
             builtin_names[text]
             if builtin_names is not None and text in builtin_names
             else self.resolve_iri(text)
         )
-        return ResourceName(
+        return ResourceIriSpec(
             ConstantTerm(iri), (quote(re.split("[/#:]", iri.rstrip("/#:"))[-1], safe="-._~%"),)
         )
 
-    def _parse_row_name(
+    def _parse_per_row_iri(
         self, inner: ConfigTable, name: str, builtin_names: dict[str, str] | None
-    ) -> ResourceName:
+    ) -> ResourceIriSpec:
         present_keys = [option for option in ("column", "template", "iri") if inner.get_string(option)]
         names = inner.get_table("names")
         if len(present_keys) != 1:
             raise MappingProblem("must have one of column, template and iri")
         text = inner.get_string(present_keys[0])
         if present_keys[0] == "template":
-            return self._parse_template_name(text)
-        column = self.parse_reference(text)
+            return self._parse_iri_template(text)
+        column = self.parse_field_reference(text)
         if present_keys[0] == "iri":
-            return ResourceName(column, (column,))
+            return ResourceIriSpec(column, (column,))
         if "names" in inner or builtin_names is not None:
             table = dict(builtin_names or {})
             table |= {
-                key: names.try_parse(key, partial(self.resolve_iri, names.get_string(key)), "")
-                for key in names.accept_all_keys()
+                key: names.parse_or_record_problem(key, partial(self.resolve_iri, names.get_string(key)), "")
+                for key in names.list_keys_and_mark_valid()
             }
-            return ResourceName(ValueLookup(column, tuple(table.items())), (column,))
-        return ResourceName(StringTemplate((f"{self.base}{name}/", column)), (column,))
+            return ResourceIriSpec(LookupTableExpression(column, tuple(table.items())), (column,))
+        return ResourceIriSpec(StringTemplate((f"{self.base_iri}{name}/", column)), (column,))
 
-    def _parse_template_name(self, text: str) -> ResourceName:
-        parsed = parse_template(text, self.parse_reference)
+    def _parse_iri_template(self, text: str) -> ResourceIriSpec:
+        parsed = parse_template(text, self.parse_field_reference)
         if isinstance(parsed, ConstantTerm):
             raise MappingProblem(f"{text!r} has no column in it: write it as a text")
         first_part = parsed.parts[0]
         parts = parsed.parts if isinstance(first_part, str) else ("", *parsed.parts)
         parts = (self._expand_iri(str(parts[0])), *parts[1:])
-        key: list[str | Reference | ValueLookup] = []
+        key: list[str | SourceFieldReference | LookupTableExpression] = []
         for part in parts:
             if not isinstance(part, str):
                 key += ["/", part] if key else [part]
-        return ResourceName(StringTemplate(tuple(part for part in parts if part)), tuple(key))
+        return ResourceIriSpec(StringTemplate(tuple(part for part in parts if part)), tuple(key))
 
     def _expand_iri(self, text: str) -> str:
         prefix, colon, _ = text.partition(":")
         if not colon or "/" in prefix or "{" in prefix:
-            return self.base + text
+            return self.base_iri + text
         return expand_prefixed_name(text, self.prefixes)
 
 
@@ -198,4 +200,4 @@ def expand_prefixed_name(text: str, prefixes: Mapping[str, str]) -> str:
         return prefixes[prefix] + local
     if local.startswith("//") or prefix in ("urn", "tag", "mailto"):
         return text
-    raise MappingProblem(f"the prefix {prefix}: is not known{suggest_names(prefix, prefixes)}")
+    raise MappingProblem(f"the prefix {prefix}: is not known{format_did_you_mean(prefix, prefixes)}")

@@ -13,69 +13,80 @@ from urllib.parse import quote
 
 from triplewire.broker.namespaces import RDF, XSD
 from triplewire.clients.historic.errors import MappingProblem
-from triplewire.clients.historic.execution.time_patterns import EPOCH_FORMATS
+from triplewire.clients.historic.execution.time_patterns import UNIT_EXPONENT_BY_EPOCH_FORMAT
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.plan import (
     ConstantTerm,
+    LookupTableExpression,
     NumberFormat,
-    QuadRule,
-    Reference,
+    QuadMappingRule,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TermType,
     TimeFormat,
-    ValueLookup,
-    constant_iri,
+    constant_iri_term_map,
 )
 from triplewire.clients.historic.references import parse_template
-from triplewire.clients.historic.sources.missing import DEFAULT_MISSING_MARKERS
+from triplewire.clients.historic.sources.missing import DEFAULT_MISSING_VALUE_MARKERS
 
-from .names import OWL_TIME, PLACEHOLDER_NAME, QUDT, IriKey, NameResolver, ResourceName
+from .names import (
+    OWL_TIME,
+    PARSE_ERROR_PLACEHOLDER_IRI,
+    QUDT,
+    IriPathParts,
+    ResourceIriResolver,
+    ResourceIriSpec,
+)
 from .table import ConfigTable
 from .units import UNIT_IRI_BY_SYMBOL
 
-_GAP_POLICIES = ("skip", "reject")
+_MISSING_VALUE_POLICIES = ("skip", "reject")
 VALUE_DATATYPES = ("double", "decimal", "integer", "boolean", "string")
 _ISO_FORMAT = "iso"
 _NUMERIC_DATATYPES = VALUE_DATATYPES[:3]
 # A valid Spark datetime pattern has only these letters outside of quotes.
-_DATETIME_PATTERN = re.compile(r"(?:'(?:[^']|'')*'|[yuMLdHhkKmsSaEXxZzVO]|[^A-Za-z'])+")
+_VALID_SPARK_TIME_FORMAT_REGEX = re.compile(r"(?:'(?:[^']|'')*'|[yuMLdHhkKmsSaEXxZzVO]|[^A-Za-z'])+")
 
 
 @dataclass(frozen=True, slots=True)
 class _SharedObservationSettings:
     """The settings that all observations of a short mapping share."""
 
-    resolver: NameResolver
-    graph: TermMap | None
-    time: Reference
+    iri_resolver: ResourceIriResolver
+    target_graph_map: TermMap | None
+    time_column: SourceFieldReference
     time_format: TimeFormat
-    has_phenomenon_time: bool
+    emits_sosa_phenomenon_time: bool
 
 
-def parse_observations(document: ConfigTable, resolver: NameResolver) -> list[QuadRule]:
+def parse_observation_sections(document: ConfigTable, resolver: ResourceIriResolver) -> list[QuadMappingRule]:
     """Return the rules of all `[[observation]]` tables. Problems are recorded in the document."""
     time_table = document.get_table("time")
     shared = _SharedObservationSettings(
         resolver,
-        _parse_required_name(document, "graph", resolver).term_map if "graph" in document else None,
-        time_table.try_parse("column", lambda: _parse_time_reference(time_table, resolver), Reference("")),
+        _parse_required_iri_setting(document, "graph", resolver).term_map if "graph" in document else None,
+        time_table.parse_or_record_problem(
+            "column", lambda: _parse_time_column_reference(time_table, resolver), SourceFieldReference("")
+        ),
         parse_time_format(time_table),
         time_table.get_boolean("phenomenon", default=False),
     )
     time_table.reject_unknown_keys()
     tables = document.get_tables("observation")
     if not tables:
-        document.add_problem("observation", "is missing: each value column has one, [[observation]]")
-    rules: list[QuadRule] = []
-    paths_by_key: dict[IriKey, str] = {}
+        document.add_validation_problem(
+            "observation", "is missing: each value column has one, [[observation]]"
+        )
+    rules: list[QuadMappingRule] = []
+    paths_by_key: dict[IriPathParts, str] = {}
     for table in tables:
-        observation_rules, key = _parse_observation(table, document, shared)
+        observation_rules, key = _parse_observation_section(table, document, shared)
         if key in paths_by_key:
-            table.add_problem(
+            table.add_validation_problem(
                 "property", f"gives the IRIs that {paths_by_key[key]} gives: set `name` in one of the two"
             )
-        paths_by_key.setdefault(key, table.path)
+        paths_by_key.setdefault(key, table.key_path)
         rules += observation_rules
         table.reject_unknown_keys()
     # These top-level keys are valid even if every observation overrides them.
@@ -84,134 +95,164 @@ def parse_observations(document: ConfigTable, resolver: NameResolver) -> list[Qu
     return rules
 
 
-def _parse_time_reference(time: ConfigTable, resolver: NameResolver) -> Reference:
+def _parse_time_column_reference(time: ConfigTable, resolver: ResourceIriResolver) -> SourceFieldReference:
     """Parse the time's `column`, or a `template` of several columns such as `"{day} {hour}"`."""
     column, text = time.get_string("column"), time.get_string("template")
     if bool(column) == bool(text):
         raise MappingProblem("there must be a column, or a template of several")
     if column:
-        return resolver.parse_reference(column)
-    parsed = parse_template(text, resolver.parse_reference)
+        return resolver.parse_field_reference(column)
+    parsed = parse_template(text, resolver.parse_field_reference)
     if isinstance(parsed, ConstantTerm):
         raise MappingProblem(f"the template {text!r} has no column in it")
-    return Reference(
-        text, joined_parts=tuple(part for part in parsed.parts if not isinstance(part, ValueLookup))
+    return SourceFieldReference(
+        text,
+        concatenated_parts=tuple(
+            part for part in parsed.parts if not isinstance(part, LookupTableExpression)
+        ),
     )
 
 
-def _parse_observation(
+def _parse_observation_section(
     table: ConfigTable, document: ConfigTable, shared: _SharedObservationSettings
-) -> tuple[list[QuadRule], IriKey]:
-    resolver = shared.resolver
-    sensor = _parse_required_name(
+) -> tuple[list[QuadMappingRule], IriPathParts]:
+    resolver = shared.iri_resolver
+    sensor = _parse_required_iri_setting(
         table if "sensor" in table or "sensor" not in document else document, "sensor", resolver
     )
-    property_ = _parse_required_name(table, "property", resolver)
-    feature = _parse_inherited_name(table, document, "feature", resolver)
-    procedure = _parse_inherited_name(table, document, "procedure", resolver)
+    property_ = _parse_required_iri_setting(table, "property", resolver)
+    feature = _parse_iri_setting_or_top_level(table, document, "feature", resolver)
+    procedure = _parse_iri_setting_or_top_level(table, document, "procedure", resolver)
     text = table.get_required("value")
-    value = table.try_parse("value", lambda: resolver.parse_reference(str(text)), Reference(""))
+    value = table.parse_or_record_problem(
+        "value", lambda: resolver.parse_field_reference(str(text)), SourceFieldReference("")
+    )
     datatype, number_format = parse_value_format(table)
-    missing_markers = (*DEFAULT_MISSING_MARKERS, *resolver.source.nulls) if number_format is not None else ()
+    missing_markers = (
+        (*DEFAULT_MISSING_VALUE_MARKERS, *resolver.mapping_source.nulls) if number_format is not None else ()
+    )
     value = replace(
         value,
-        missing_markers=tuple(dict.fromkeys((*missing_markers, *table.get_scalars_as_strings("nulls")))),
+        missing_value_markers=tuple(
+            dict.fromkeys((*missing_markers, *table.get_scalars_as_strings("nulls")))
+        ),
     )
     gaps_table = table if "gaps" in table else document
-    is_required = gaps_table.get_choice("gaps", _GAP_POLICIES, "skip") == "reject"
-    key = (*sensor.key, "/", *_property_key(table, property_), *_feature_key(feature, sensor))
+    is_required = gaps_table.get_choice("gaps", _MISSING_VALUE_POLICIES, "skip") == "reject"
+    key = (
+        *sensor.observation_iri_parts,
+        "/",
+        *_property_iri_path_parts(table, property_),
+        *_feature_iri_path_parts(feature, sensor),
+    )
     unit = _parse_unit(table, resolver) if "unit" in table else None
-    subject = _build_timed_iri("observation/", key, shared)
+    subject = _build_iri_with_timestamp("observation/", key, shared)
     result = TermMap(value, TermType.LITERAL, datatype=datatype, value_format=number_format)
     linked_resources = {
         "madeBySensor": sensor,
         "observedProperty": property_,
         "hasFeatureOfInterest": feature,
     }
-    rule = QuadRule(
-        resolver.source.name,
+    rule = QuadMappingRule(
+        resolver.mapping_source.name,
         subject,
-        constant_iri(RDF + "type"),
-        constant_iri(SOSA + "Observation"),
-        shared.graph,
+        constant_iri_term_map(RDF + "type"),
+        constant_iri_term_map(SOSA + "Observation"),
+        shared.target_graph_map,
     )
     rules = [
         rule,
         *(
             replace(
                 rule,
-                predicate=constant_iri(SOSA + local_name),
+                predicate=constant_iri_term_map(SOSA + local_name),
                 object=entry.term_map,
-                required=local_name == "madeBySensor",
+                rejects_row_on_null_term=local_name == "madeBySensor",
             )
             for local_name, entry in (linked_resources | {"usedProcedure": procedure}).items()
             if entry is not None
         ),
         replace(
             rule,
-            predicate=constant_iri(SOSA + "resultTime"),
+            predicate=constant_iri_term_map(SOSA + "resultTime"),
             object=_build_time_literal(shared, "dateTime"),
-            required=True,
+            rejects_row_on_null_term=True,
         ),
-        replace(rule, predicate=constant_iri(SOSA + "hasSimpleResult"), object=result, required=is_required),
-        *_build_quantity_rules(rule, result, unit, shared, key),
-        *(_build_phenomenon_time_rules(rule, shared) if shared.has_phenomenon_time else ()),
+        replace(
+            rule,
+            predicate=constant_iri_term_map(SOSA + "hasSimpleResult"),
+            object=result,
+            rejects_row_on_null_term=is_required,
+        ),
+        *_build_qudt_quantity_rules(rule, result, unit, shared, key),
+        *(_build_phenomenon_time_rules(rule, shared) if shared.emits_sosa_phenomenon_time else ()),
     ]
     preconditions = () if is_required else (value,)
-    return [replace(entry, preconditions=preconditions) for entry in rules], key
+    return [replace(entry, skip_if_null_fields=preconditions) for entry in rules], key
 
 
-def _property_key(table: ConfigTable, property_: ResourceName) -> IriKey:
+def _property_iri_path_parts(table: ConfigTable, property_: ResourceIriSpec) -> IriPathParts:
     name = table.get_string("name")
-    return (quote(name, safe="-._~"),) if name else property_.key
+    return (quote(name, safe="-._~"),) if name else property_.observation_iri_parts
 
 
-def _feature_key(feature: ResourceName | None, sensor: ResourceName) -> IriKey:
+def _feature_iri_path_parts(feature: ResourceIriSpec | None, sensor: ResourceIriSpec) -> IriPathParts:
     """Return the feature's part of the observation IRI. It is needed if one sensor observes several features at once."""
-    if feature is None or isinstance(feature.expression, ConstantTerm) or feature.key == sensor.key:
+    if (
+        feature is None
+        or isinstance(feature.iri_expression, ConstantTerm)
+        or feature.observation_iri_parts == sensor.observation_iri_parts
+    ):
         return ()
-    return ("/", *feature.key)
+    return ("/", *feature.observation_iri_parts)
 
 
-def _build_quantity_rules(
-    rule: QuadRule,
+def _build_qudt_quantity_rules(
+    rule: QuadMappingRule,
     result: TermMap,
-    unit: ResourceName | None,
+    unit: ResourceIriSpec | None,
     shared: _SharedObservationSettings,
-    key: IriKey,
-) -> Iterator[QuadRule]:
+    key: IriPathParts,
+) -> Iterator[QuadMappingRule]:
     """Yield the rules for a QUDT quantity with its unit. The simple result is also written, because it is easier to query."""
     if unit is None:
         return
-    node = _build_timed_iri("result/", key, shared)
-    yield replace(rule, predicate=constant_iri(SOSA + "hasResult"), object=node)
+    node = _build_iri_with_timestamp("result/", key, shared)
+    yield replace(rule, predicate=constant_iri_term_map(SOSA + "hasResult"), object=node)
     rule = replace(rule, subject=node)
-    yield replace(rule, object=constant_iri(QUDT + "QuantityValue"))
-    yield replace(rule, predicate=constant_iri(QUDT + "numericValue"), object=result)
-    yield replace(rule, predicate=constant_iri(QUDT + "unit"), object=unit.term_map, required=True)
-
-
-def _build_phenomenon_time_rules(rule: QuadRule, shared: _SharedObservationSettings) -> Iterator[QuadRule]:
-    """Yield the rules for the phenomenon time, as an OWL-Time instant with one IRI for each time."""
-    instant = _build_timed_iri("time", (), shared)
-    yield replace(rule, predicate=constant_iri(SOSA + "phenomenonTime"), object=instant)
-    rule = replace(rule, subject=instant)
-    yield replace(rule, object=constant_iri(OWL_TIME + "Instant"))
+    yield replace(rule, object=constant_iri_term_map(QUDT + "QuantityValue"))
+    yield replace(rule, predicate=constant_iri_term_map(QUDT + "numericValue"), object=result)
     yield replace(
         rule,
-        predicate=constant_iri(OWL_TIME + "inXSDDateTimeStamp"),
+        predicate=constant_iri_term_map(QUDT + "unit"),
+        object=unit.term_map,
+        rejects_row_on_null_term=True,
+    )
+
+
+def _build_phenomenon_time_rules(
+    rule: QuadMappingRule, shared: _SharedObservationSettings
+) -> Iterator[QuadMappingRule]:
+    """Yield the rules for the phenomenon time, as an OWL-Time instant with one IRI for each time."""
+    instant = _build_iri_with_timestamp("time", (), shared)
+    yield replace(rule, predicate=constant_iri_term_map(SOSA + "phenomenonTime"), object=instant)
+    rule = replace(rule, subject=instant)
+    yield replace(rule, object=constant_iri_term_map(OWL_TIME + "Instant"))
+    yield replace(
+        rule,
+        predicate=constant_iri_term_map(OWL_TIME + "inXSDDateTimeStamp"),
         object=_build_time_literal(shared, "dateTimeStamp"),
     )
 
 
-def _build_timed_iri(kind: str, key: IriKey, shared: _SharedObservationSettings) -> TermMap:
+def _build_iri_with_timestamp(kind: str, key: IriPathParts, shared: _SharedObservationSettings) -> TermMap:
     """Return the term map for an IRI of the base, `kind`, `key` and the time, which is in UTC so that it is unique."""
-    parts: list[str | Reference | ValueLookup] = []
+    parts: list[str | SourceFieldReference | LookupTableExpression] = []
     for part in (
-        f"{shared.resolver.base}{kind}",
+        f"{shared.iri_resolver.base_iri}{kind}",
         *key,
         "/",
-        replace(shared.time, value_format=shared.time_format),
+        replace(shared.time_column, value_format=shared.time_format),
     ):
         if isinstance(part, str) and parts and isinstance(parts[-1], str):
             parts[-1] += part
@@ -221,28 +262,36 @@ def _build_timed_iri(kind: str, key: IriKey, shared: _SharedObservationSettings)
 
 
 def _build_time_literal(shared: _SharedObservationSettings, datatype: str) -> TermMap:
-    return TermMap(shared.time, TermType.LITERAL, datatype=XSD + datatype, value_format=shared.time_format)
-
-
-def _parse_unit(table: ConfigTable, resolver: NameResolver) -> ResourceName | None:
-    if table.get_string("datatype", "double") in ("boolean", "string"):
-        table.add_problem("unit", f"a {table.get_string('datatype')} has no unit")
-    return table.try_parse(
-        "unit", lambda: resolver.parse_name(table, "unit", UNIT_IRI_BY_SYMBOL), PLACEHOLDER_NAME
+    return TermMap(
+        shared.time_column, TermType.LITERAL, datatype=XSD + datatype, value_format=shared.time_format
     )
 
 
-def _parse_inherited_name(
-    table: ConfigTable, document: ConfigTable, name: str, resolver: NameResolver
-) -> ResourceName | None:
+def _parse_unit(table: ConfigTable, resolver: ResourceIriResolver) -> ResourceIriSpec | None:
+    if table.get_string("datatype", "double") in ("boolean", "string"):
+        table.add_validation_problem("unit", f"a {table.get_string('datatype')} has no unit")
+    return table.parse_or_record_problem(
+        "unit",
+        lambda: resolver.parse_iri_setting(table, "unit", UNIT_IRI_BY_SYMBOL),
+        PARSE_ERROR_PLACEHOLDER_IRI,
+    )
+
+
+def _parse_iri_setting_or_top_level(
+    table: ConfigTable, document: ConfigTable, name: str, resolver: ResourceIriResolver
+) -> ResourceIriSpec | None:
     for scope in (table, document):
         if name in scope:
-            return _parse_required_name(scope, name, resolver)
+            return _parse_required_iri_setting(scope, name, resolver)
     return None
 
 
-def _parse_required_name(table: ConfigTable, name: str, resolver: NameResolver) -> ResourceName:
-    return table.try_parse(name, lambda: resolver.parse_name(table, name), PLACEHOLDER_NAME)
+def _parse_required_iri_setting(
+    table: ConfigTable, name: str, resolver: ResourceIriResolver
+) -> ResourceIriSpec:
+    return table.parse_or_record_problem(
+        name, lambda: resolver.parse_iri_setting(table, name), PARSE_ERROR_PLACEHOLDER_IRI
+    )
 
 
 def parse_time_format(table: ConfigTable) -> TimeFormat:
@@ -252,20 +301,27 @@ def parse_time_format(table: ConfigTable) -> TimeFormat:
     if formats == (_ISO_FORMAT,):
         formats = ()
     if _ISO_FORMAT in formats:
-        table.add_problem(
+        table.add_validation_problem(
             "formats", f'"{_ISO_FORMAT}" cannot be combined with other formats; it is the default'
         )
     for format_ in formats:
-        if format_ not in (*EPOCH_FORMATS, _ISO_FORMAT) and not _DATETIME_PATTERN.fullmatch(format_):
-            table.add_problem("formats", f"{format_!r} is not a valid pattern: put literal letters in '..'")
+        if format_ not in (
+            *UNIT_EXPONENT_BY_EPOCH_FORMAT,
+            _ISO_FORMAT,
+        ) and not _VALID_SPARK_TIME_FORMAT_REGEX.fullmatch(format_):
+            table.add_validation_problem(
+                "formats", f"{format_!r} is not a valid pattern: put literal letters in '..'"
+            )
     try:
         zoneinfo.ZoneInfo(zone)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-        table.add_problem("zone", f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC")
+        table.add_validation_problem(
+            "zone", f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC"
+        )
     return TimeFormat(formats, zone)
 
 
-def _is_valid_factor(value: Any) -> bool:
+def _is_valid_scale_factor(value: Any) -> bool:
     return (
         isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value) and value != 0
     )
@@ -278,12 +334,12 @@ def parse_value_format(table: ConfigTable) -> tuple[str | None, NumberFormat | N
     grouping = table.get_string("grouping")
     for key, text in (("decimal", decimal), ("grouping", grouping or " ")):
         if len(text) != 1 or text.isalnum() or text in "+-":
-            table.add_problem(key, f"must be one separator character, and is {text!r}")
+            table.add_validation_problem(key, f"must be one separator character, and is {text!r}")
     if decimal == grouping:
-        table.add_problem("grouping", f"can't be {grouping!r}, which is the decimal mark")
+        table.add_validation_problem("grouping", f"can't be {grouping!r}, which is the decimal mark")
     factor = table.get("factor")
-    if factor is not None and (name not in _NUMERIC_DATATYPES or not _is_valid_factor(factor)):
-        table.add_problem(
+    if factor is not None and (name not in _NUMERIC_DATATYPES or not _is_valid_scale_factor(factor)):
+        table.add_validation_problem(
             "factor", f"must be a number other than 0, for values that are numbers, and is {factor!r}"
         )
         factor = None

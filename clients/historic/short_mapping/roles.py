@@ -11,98 +11,101 @@ from itertools import pairwise
 from typing import Final
 
 from triplewire.clients.historic.sources.missing import (
-    DEFAULT_MISSING_MARKERS,
-    build_missing_pattern,
+    DEFAULT_MISSING_VALUE_MARKERS,
+    build_missing_value_pattern,
     parse_finite_number,
 )
 
-from .sheet import NUMBER_REGEX, Sheet
+from .sheet import NUMBER_REGEX, CsvSample
 
-_SENSOR_COLUMN_NAME: Final = re.compile(
+_SENSOR_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station number|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ _]?id)?|entity_id|host"
     r"|site(?:[ _]?(?:id|no|name))?|meter(?:[ _]?(?:id|number|nummer))?|contador"
     r"|locatie_code|location|name|series|id)"
 )
-_PROPERTY_COLUMN_NAME: Final = re.compile(
+_PROPERTY_HEADER_REGEX: Final = re.compile(
     r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric"
     r"|register|grootheid_omschrijving)"
 )
-_UNIT_COLUMN_NAME: Final = re.compile(
+_UNIT_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:units?(?:[ _]of[ _]measure(?:ment)?)?|unite|eenheid(?:_code)?|einheit|unidad)(?: \(\d+\))?"
 )
-_VALUE_COLUMN_NAME: Final = re.compile(
+_VALUE_HEADER_REGEX: Final = re.compile(
     r"(?i)_?value|sample[ _]measurement|(?:mess)?wert|valeur|valor|(?:numerieke)?waarde"
 )
-_NON_VALUE_COLUMN_NAME: Final = re.compile(
+_NON_MEASUREMENT_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:#|record|rn|index|row|table|result|id|qn(?:_\d+)?|eor|lat.*|lon.*|elevation|source|poc"
     r"|.*(?:[ _](?:id|cd|code|num|no|sign|number)|flag|quality|qc|attributes)"
     r"|year|month|day|hour|minute|second|hh|jahr|monat|tag|stunde|ann[\u00e9e]e|mois|jour|heure)"
 )
-_MISSING_MARKER: Final = re.compile(build_missing_pattern(DEFAULT_MISSING_MARKERS))
+_MISSING_VALUE_TEXT_REGEX: Final = re.compile(build_missing_value_pattern(DEFAULT_MISSING_VALUE_MARKERS))
 # Common codes for "no value": runs of nines (-999, 9999.9), Campbell's logger codes, ceiling codes, and 16-bit
 # limits.
-_MISSING_CODE: Final = re.compile(
+_MISSING_VALUE_CODE_REGEX: Final = re.compile(
     r"[+-]?(?:9{2,}(?:[.,]9*0*)?|(?:[67]999|77777|88888|3276[78]|65535)(?:[.,]0*)?)"
 )
-_SINGLE_WORD: Final = re.compile(r"[A-Za-z]{1,12}")
-_NUMBER_WITH_SUFFIX: Final = re.compile(r"[+-]?[0-9]+(?:[.,][0-9]+)? ?[^0-9.,:/\s-][^0-9]{0,9}")
+_SINGLE_WORD_REGEX: Final = re.compile(r"[A-Za-z]{1,12}")
+_NUMBER_WITH_SUFFIX_REGEX: Final = re.compile(r"[+-]?[0-9]+(?:[.,][0-9]+)? ?[^0-9.,:/\s-][^0-9]{0,9}")
 # 07005 is a station, and a very long number is a meter.
-_NUMERIC_IDENTIFIER: Final = re.compile(r"0[0-9]+|[0-9]{13,}")
+_NUMERIC_IDENTIFIER_REGEX: Final = re.compile(r"0[0-9]+|[0-9]{13,}")
 
 
 @dataclass(frozen=True, slots=True)
 class ColumnRoles:
-    """The indexes of a sheet's columns by role. `sensor` and `property_column` are None if the sheet has no such column."""
+    """The indexes of a sheet's columns by role. `sensor_column` and `observed_property_column` are None if the sheet has no such column."""
 
-    values: tuple[int, ...]
-    units: tuple[int, ...]
-    sensor: int | None
-    property_column: int | None
-    numbers_with_suffix: tuple[int, ...] = ()
+    measurement_columns: tuple[int, ...]
+    unit_columns: tuple[int, ...]
+    sensor_column: int | None
+    observed_property_column: int | None
+    suffixed_number_columns: tuple[int, ...] = ()
     """Columns of numbers with a suffix, such as `5.0 \u00b0C`, which cannot be parsed."""
-    extra_values: tuple[int, ...] = ()
+    unmapped_numeric_columns: tuple[int, ...] = ()
     """Further numeric columns of a row that names a single property."""
-    empty: tuple[int, ...] = ()
+    empty_columns: tuple[int, ...] = ()
     """Columns without a value in the sampled rows."""
-    unused: tuple[int, ...] = ()
+    unused_columns: tuple[int, ...] = ()
     """Columns of texts, flags and numeric identifiers."""
-    missing_codes: tuple[Decimal, ...] = ()
+    missing_value_codes: tuple[Decimal, ...] = ()
     """The numbers that mean "no value" in this file."""
 
     def find_unit_column(self, value_index: int) -> int | None:
         """Return the unit column for a value column: the next one to its right, or else the first."""
         return next(
-            (index for index in self.units if index > value_index), self.units[0] if self.units else None
+            (index for index in self.unit_columns if index > value_index),
+            self.unit_columns[0] if self.unit_columns else None,
         )
 
 
-def detect_column_roles(sheet: Sheet, time_indexes: Sequence[int]) -> ColumnRoles:
+def detect_column_roles(sheet: CsvSample, time_indexes: Sequence[int]) -> ColumnRoles:
     """Detect the roles of all columns except the time columns."""
     candidates = [
         index
-        for index in range(len(sheet.names))
+        for index in range(len(sheet.column_names))
         if index not in time_indexes and any(sheet.column_cells(index))
     ]
-    values = tuple(index for index in candidates if _is_value_column(sheet, index))
+    values = tuple(index for index in candidates if _is_measurement_column(sheet, index))
     texts = [
-        index for index in candidates if index not in values and not sheet.names[index].startswith("column ")
+        index
+        for index in candidates
+        if index not in values and not sheet.column_names[index].startswith("column ")
     ]
     property_column = next(
-        (index for index in texts if _PROPERTY_COLUMN_NAME.fullmatch(sheet.names[index])), None
+        (index for index in texts if _PROPERTY_HEADER_REGEX.fullmatch(sheet.column_names[index])), None
     )
-    empty = [index for index in range(len(sheet.names)) if _is_empty_value_column(sheet, index)]
+    empty = [index for index in range(len(sheet.column_names)) if _is_empty_measurement_column(sheet, index)]
     # Prefer a column named "value" even if it is empty: a sensor may be down at first while its detection limit has
     # numbers.
     named_value_columns = tuple(
-        index for index in (*values, *empty) if _VALUE_COLUMN_NAME.fullmatch(sheet.names[index])
+        index for index in (*values, *empty) if _VALUE_HEADER_REGEX.fullmatch(sheet.column_names[index])
     )
     mapped_values = values if property_column is None else (named_value_columns or values)[:1]
-    units = tuple(index for index in texts if _UNIT_COLUMN_NAME.fullmatch(sheet.names[index]))
+    units = tuple(index for index in texts if _UNIT_HEADER_REGEX.fullmatch(sheet.column_names[index]))
     sensor = next((index for index in texts if _is_sensor_column(sheet, index, time_indexes)), None)
     numbers_with_suffix = tuple(
         index
         for index in texts
-        if all(map(_NUMBER_WITH_SUFFIX.fullmatch, filter(None, sheet.column_cells(index))))
+        if all(map(_NUMBER_WITH_SUFFIX_REGEX.fullmatch, filter(None, sheet.column_cells(index))))
     )
     used = {*values, *units, *numbers_with_suffix, *empty, sensor, property_column}
     return ColumnRoles(
@@ -111,67 +114,74 @@ def detect_column_roles(sheet: Sheet, time_indexes: Sequence[int]) -> ColumnRole
         sensor,
         property_column,
         numbers_with_suffix,
-        extra_values=tuple(index for index in values if index not in mapped_values),
-        empty=tuple(empty) if property_column is None else (),
-        unused=tuple(index for index in candidates if index not in used),
-        missing_codes=_detect_missing_codes([sheet.distinct_cells(index) for index in mapped_values]),
+        unmapped_numeric_columns=tuple(index for index in values if index not in mapped_values),
+        empty_columns=tuple(empty) if property_column is None else (),
+        unused_columns=tuple(index for index in candidates if index not in used),
+        missing_value_codes=_detect_missing_value_codes(
+            [sheet.distinct_column_cells(index) for index in mapped_values]
+        ),
     )
 
 
-def _is_sensor_column(sheet: Sheet, index: int, time_indexes: Sequence[int]) -> bool:
+def _is_sensor_column(sheet: CsvSample, index: int, time_indexes: Sequence[int]) -> bool:
     """Return whether a column names the sensor. An `id` that differs at every time identifies the row instead."""
-    name, cells = sheet.names[index], sheet.column_cells(index)
-    distinct_times = {tuple(row[time_index] for time_index in time_indexes) for row in sheet.rows}
+    name, cells = sheet.column_names[index], sheet.column_cells(index)
+    distinct_times = {tuple(row[time_index] for time_index in time_indexes) for row in sheet.first_data_rows}
     is_row_id = all(map(str.isdigit, cells)) and 2 < len(cells) == len(set(cells)) == len(distinct_times)
-    return bool(_SENSOR_COLUMN_NAME.fullmatch(name)) and not (name.casefold() == "id" and is_row_id)
+    return bool(_SENSOR_HEADER_REGEX.fullmatch(name)) and not (name.casefold() == "id" and is_row_id)
 
 
-def is_missing_marker(cell: str) -> bool:
+def is_missing_value_marker(cell: str) -> bool:
     """Return whether a cell has a marker that means "no value" in any numeric column."""
-    return bool(_MISSING_MARKER.fullmatch(cell))
+    return bool(_MISSING_VALUE_TEXT_REGEX.fullmatch(cell))
 
 
-def _is_empty_value_column(sheet: Sheet, index: int) -> bool:
-    name = sheet.names[index]
-    may_hold_values = not name.startswith("column ") and not _NON_VALUE_COLUMN_NAME.fullmatch(name)
-    return may_hold_values and all(map(is_missing_marker, sheet.column_cells(index)))
+def _is_empty_measurement_column(sheet: CsvSample, index: int) -> bool:
+    name = sheet.column_names[index]
+    may_hold_values = not name.startswith("column ") and not _NON_MEASUREMENT_HEADER_REGEX.fullmatch(name)
+    return may_hold_values and all(map(is_missing_value_marker, sheet.column_cells(index)))
 
 
-def find_conflicting_rows(
-    sheet: Sheet, time_indexes: Sequence[int], roles: ColumnRoles
+def find_conflicting_observations(
+    sheet: CsvSample, time_indexes: Sequence[int], roles: ColumnRoles
 ) -> tuple[str, list[str]] | None:
     """Find two rows that give one observation different values, and return their time and the columns that differ."""
     key_indexes = [
-        index for index in (*time_indexes, roles.sensor, roles.property_column) if index is not None
+        index
+        for index in (*time_indexes, roles.sensor_column, roles.observed_property_column)
+        if index is not None
     ]
     rows_by_key: dict[tuple[str, ...], tuple[str, ...]] = {}
-    for row in (*sheet.rows, *sheet.later_rows):
+    for row in (*sheet.first_data_rows, *sheet.remaining_data_rows):
         earlier_row = rows_by_key.setdefault(tuple(row[index] for index in key_indexes), row)
         if earlier_row is row:
             continue
         differing = [index for index, cell in enumerate(row) if cell != earlier_row[index]]
         if any(
-            not is_missing_marker(row[column]) and not is_missing_marker(earlier_row[column])
+            not is_missing_value_marker(row[column]) and not is_missing_value_marker(earlier_row[column])
             for column in differing
-            if column in roles.values
+            if column in roles.measurement_columns
         ):
             return " ".join(row[index].strip() for index in time_indexes), [
-                sheet.names[index] for index in differing
+                sheet.column_names[index] for index in differing
             ]
     return None
 
 
-def find_suspected_missing_code(cells: Sequence[str]) -> str:
+def guess_missing_value_code(cells: Sequence[str]) -> str:
     """Return a number such as -200 that may mean "no value": the only negative value, and a multiple of 100. Else return ""."""
     negatives = {number for number in _parse_numbers(cells) if number < 0}
     match = re.fullmatch(r"(-[0-9]+00)(?:\.0*)?", str(min(negatives))) if len(negatives) == 1 else None
     return match[1] if match else ""
 
 
-def _detect_missing_codes(columns: Sequence[Sequence[str]]) -> tuple[Decimal, ...]:
-    """Return the codes that are certain in one column or suspected in several. -99 and -100 are too often real values."""
-    suspected = Counter(filter(None, map(find_suspected_missing_code, columns)))
-    certain = [code for cells in columns for code in find_missing_markers(cells)]
+def _detect_missing_value_codes(columns: Sequence[Sequence[str]]) -> tuple[Decimal, ...]:
+    """Return the numbers, such as -999, that the file uses to mean "no value".
+
+    A code must be certain in one column or suspected in several. -99 and -100 are too often real values.
+    """
+    suspected = Counter(filter(None, map(guess_missing_value_code, columns)))
+    certain = [code for cells in columns for code in find_missing_value_markers(cells)]
     codes = _parse_numbers((*certain, *(code for code, count in suspected.items() if count > 1)))
     return tuple(code for code in codes if code <= -200)
 
@@ -180,29 +190,29 @@ def _parse_numbers(cells: Iterable[str]) -> list[Decimal]:
     return [number for cell in cells if (number := parse_finite_number(cell.replace(",", "."))) is not None]
 
 
-def _is_value_column(sheet: Sheet, index: int) -> bool:
-    name = sheet.names[index]
-    cells = [cell for cell in sheet.column_cells(index) if not is_missing_marker(cell)]
+def _is_measurement_column(sheet: CsvSample, index: int) -> bool:
+    name = sheet.column_names[index]
+    cells = [cell for cell in sheet.column_cells(index) if not is_missing_value_marker(cell)]
     if (
-        _NON_VALUE_COLUMN_NAME.fullmatch(name)
-        or _SENSOR_COLUMN_NAME.fullmatch(name)
+        _NON_MEASUREMENT_HEADER_REGEX.fullmatch(name)
+        or _SENSOR_HEADER_REGEX.fullmatch(name)
         or not cells
-        or _is_row_counter(cells)
+        or _is_row_number_column(cells)
     ):
         return False
-    if any(map(_NUMERIC_IDENTIFIER.fullmatch, cells)):
+    if any(map(_NUMERIC_IDENTIFIER_REGEX.fullmatch, cells)):
         return False
     non_numeric = [cell for cell in cells if not NUMBER_REGEX.fullmatch(cell)]
     number_count = len(cells) - len(non_numeric)
     has_one_marker_word = (
         len(set(non_numeric)) == 1
-        and bool(_SINGLE_WORD.fullmatch(non_numeric[0]))
+        and bool(_SINGLE_WORD_REGEX.fullmatch(non_numeric[0]))
         and number_count >= len(non_numeric)
     )
     return number_count >= 0.8 * len(cells) or has_one_marker_word
 
 
-def _is_row_counter(cells: Sequence[str]) -> bool:
+def _is_row_number_column(cells: Sequence[str]) -> bool:
     """Return whether the cells number the rows consecutively from 0 or 1."""
     return (
         len(cells) > 2
@@ -212,15 +222,17 @@ def _is_row_counter(cells: Sequence[str]) -> bool:
     )
 
 
-def find_missing_markers(cells: Sequence[str], file_codes: Sequence[Decimal] = ()) -> list[str]:
+def find_missing_value_markers(cells: Sequence[str], file_codes: Sequence[Decimal] = ()) -> list[str]:
     """Return the TOML values for a column's `nulls`: words, and codes such as -999 that are far from all measurements.
 
     `file_codes` from other columns are included if no measurement is near them, because they may occur later
     in this column.
     """
-    words = {cell for cell in cells if _SINGLE_WORD.fullmatch(cell) and not is_missing_marker(cell)}
+    words = {
+        cell for cell in cells if _SINGLE_WORD_REGEX.fullmatch(cell) and not is_missing_value_marker(cell)
+    }
     numbers = _parse_numbers(cells)
-    codes = set(_parse_numbers(filter(_MISSING_CODE.fullmatch, cells)))
+    codes = set(_parse_numbers(filter(_MISSING_VALUE_CODE_REGEX.fullmatch, cells)))
     readings = [number for number in numbers if number not in codes and number not in file_codes]
     limit = 3 * max(map(abs, readings), default=0)
     markers = {code for code in codes if abs(code) > limit or min(numbers) == code <= -99}

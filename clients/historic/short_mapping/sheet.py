@@ -16,10 +16,10 @@ from typing import Final
 from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.csv_layout import (
-    DELIMITERS,
+    CANDIDATE_DELIMITERS,
     WHITESPACE_DELIMITER,
     create_csv_reader,
-    name_columns,
+    make_unique_column_names,
 )
 
 NUMBER_REGEX: Final = re.compile(
@@ -29,41 +29,43 @@ NUMBER_REGEX: Final = re.compile(
 """Matches a number with a decimal point or comma and optional grouping, but not NOAA's value with a code (`+0093,1`)."""
 # Enough for a year of 15-minute values, including the repeated autumn hour.
 _MAX_SAMPLE_BYTES: Final = 4 << 20
-_MAX_LAYOUT_ROWS: Final = 1000
+_MAX_ROWS_FOR_LAYOUT_DETECTION: Final = 1000
 _GZIP_MAGIC: Final = b"\x1f\x8b"
-_TIME_PREFIX: Final = re.compile(
+_STARTS_WITH_TIMESTAMP_REGEX: Final = re.compile(
     r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$)"
 )
-_DATE_IN_THREE_CELLS: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
+_YEAR_MONTH_DAY_CELLS_REGEX: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
 
 
 @dataclass(frozen=True, slots=True)
-class Sheet:
+class CsvSample:
     """The table detected in a CSV file: its column names, the unit rows below the header, and its first data rows."""
 
     delimiter: str
     encoding: str
-    names: tuple[str, ...] = ()
-    unit_rows: tuple[tuple[str, ...], ...] = ()
-    rows: tuple[tuple[str, ...], ...] = ()
+    column_names: tuple[str, ...] = ()
+    unit_rows_below_header: tuple[tuple[str, ...], ...] = ()
+    first_data_rows: tuple[tuple[str, ...], ...] = ()
     has_header: bool = True
-    metadata: tuple[tuple[str, str], ...] = ()
+    metadata_above_header: tuple[tuple[str, str], ...] = ()
     """Names and values from the lines above the header."""
-    later_rows: tuple[tuple[str, ...], ...] = ()
+    remaining_data_rows: tuple[tuple[str, ...], ...] = ()
     """The rows after `rows`, used only to find rare things: codes for missing values, and repeated times."""
-    is_complete: bool = True
+    covers_whole_file: bool = True
     """Whether the sample includes every row of the file."""
 
     def column_cells(self, index: int) -> list[str]:
         """Return the stripped cells of one column in the first rows."""
-        return [row[index].strip() for row in self.rows if index < len(row)]
+        return [row[index].strip() for row in self.first_data_rows if index < len(row)]
 
-    def distinct_cells(self, index: int) -> list[str]:
+    def distinct_column_cells(self, index: int) -> list[str]:
         """Return the distinct stripped cells of one column, including the later rows."""
-        return list(dict.fromkeys(row[index].strip() for row in (*self.rows, *self.later_rows)))
+        return list(
+            dict.fromkeys(row[index].strip() for row in (*self.first_data_rows, *self.remaining_data_rows))
+        )
 
 
-def read_sheet(path: Path) -> Sheet:
+def read_csv_sample(path: Path) -> CsvSample:
     """Detect the table at the start of a file.
 
     Raises:
@@ -88,41 +90,50 @@ def read_sheet(path: Path) -> Sheet:
             raise SourceError(f"{path}: the file is not text, so it cannot be CSV") from None
         encoding = "windows-1252"
         text = data.decode(encoding, "replace")
-    candidates = [_parse_with_delimiter(text, delimiter, encoding) for delimiter in DELIMITERS]
+    candidates = [_parse_with_delimiter(text, delimiter, encoding) for delimiter in CANDIDATE_DELIMITERS]
     sheet = max(
         candidates,
-        key=lambda candidate: (len(candidate.rows) * (len(candidate.names) - 1), candidate.has_header),
+        key=lambda candidate: (
+            len(candidate.first_data_rows) * (len(candidate.column_names) - 1),
+            candidate.has_header,
+        ),
     )
-    if len(sheet.names) < 2 or not sheet.rows:
+    if len(sheet.column_names) < 2 or not sheet.first_data_rows:
         sheet = _parse_with_delimiter(text, WHITESPACE_DELIMITER, encoding)
-    if len(sheet.names) < 2 or not sheet.rows:
+    if len(sheet.column_names) < 2 or not sheet.first_data_rows:
         raise SourceError(f"{path}: there is no table in it: no rows with the same number of cells")
-    return replace(sheet, later_rows=tuple(_read_later_rows(text, sheet)), is_complete=is_complete)
+    return replace(
+        sheet,
+        remaining_data_rows=tuple(_read_rows_after_layout_sample(text, sheet)),
+        covers_whole_file=is_complete,
+    )
 
 
-def _read_later_rows(text: str, sheet: Sheet) -> Iterator[tuple[str, ...]]:
+def _read_rows_after_layout_sample(text: str, sheet: CsvSample) -> Iterator[tuple[str, ...]]:
     reader = create_csv_reader(text.splitlines(keepends=True), sheet.delimiter)
     with suppress(csv.Error):
-        for record in islice(reader, _MAX_LAYOUT_ROWS, None):
-            if len(record) == len(sheet.names) and _count_numbers(record):
+        for record in islice(reader, _MAX_ROWS_FOR_LAYOUT_DETECTION, None):
+            if len(record) == len(sheet.column_names) and _count_numeric_cells(record):
                 yield tuple(record)
 
 
-def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> Sheet:
+def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample:
     """Parse the text with one delimiter. The most common width selects the rows, and the fullest line above them is the header."""
     try:
         reader = create_csv_reader(text.splitlines(keepends=True), delimiter)
         records = [
-            tuple(record) for record in islice(reader, _MAX_LAYOUT_ROWS) if any(map(str.strip, record))
+            tuple(record)
+            for record in islice(reader, _MAX_ROWS_FOR_LAYOUT_DETECTION)
+            if any(map(str.strip, record))
         ]
     except csv.Error:
         records = []
     data_row_widths = Counter(
-        len(record) for record in records if _find_time_cells(record) and _count_numbers(record)
+        len(record) for record in records if _find_time_cells(record) and _count_numeric_cells(record)
     )
-    widths = data_row_widths or Counter(len(record) for record in records if _count_numbers(record) > 1)
+    widths = data_row_widths or Counter(len(record) for record in records if _count_numeric_cells(record) > 1)
     if not widths:
-        return Sheet(delimiter, encoding)
+        return CsvSample(delimiter, encoding)
     width = max(widths, key=lambda width: (widths[width], width))
     same_width = [record for record in records if len(record) == width]
     first_row = _find_first_data_row(same_width)
@@ -135,7 +146,7 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> Sheet:
     ]
     # Station metadata may form a separate table above the header.
     numeric_positions = [
-        index for index, record in enumerate(header_candidates, start=1) if _count_numbers(record)
+        index for index, record in enumerate(header_candidates, start=1) if _count_numeric_cells(record)
     ]
     header_candidates = (
         header_candidates[numeric_positions[-1] :] or header_candidates
@@ -143,28 +154,32 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> Sheet:
         else header_candidates
     )
     last_row = max(
-        index for index, record in enumerate(same_width) if _count_numbers(record) or _find_time_cells(record)
+        index
+        for index, record in enumerate(same_width)
+        if _count_numeric_cells(record) or _find_time_cells(record)
     )
     rows = tuple(same_width[first_row : last_row + 1])  # Omits any footer.
     if not header_candidates:
         names = tuple(f"column {index + 1}" for index in range(width))
-        return Sheet(delimiter, encoding, names, rows=rows, has_header=False)
-    header = max(header_candidates, key=_score_header)
+        return CsvSample(delimiter, encoding, names, first_data_rows=rows, has_header=False)
+    header = max(header_candidates, key=_score_header_candidate)
     unit_rows = tuple(header_candidates[header_candidates.index(header) + 1 :])
-    return Sheet(
+    return CsvSample(
         delimiter,
         encoding,
-        name_columns(header),
+        make_unique_column_names(header),
         unit_rows,
         rows,
-        metadata=_parse_metadata(records[: records.index(header)]),
+        metadata_above_header=_parse_metadata_above_header(records[: records.index(header)]),
     )
 
 
 def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
     """Find the first row with a number and with a time in the table's time column. A meter number above can resemble a time."""
     time_columns_by_row = {
-        index: _find_time_cells(record) for index, record in enumerate(records) if _count_numbers(record)
+        index: _find_time_cells(record)
+        for index, record in enumerate(records)
+        if _count_numeric_cells(record)
     }
     distinct_times = {
         (column, records[index][column])
@@ -178,13 +193,13 @@ def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
     )
 
 
-def _score_header(record: Sequence[str]) -> tuple[bool, int]:
+def _score_header_candidate(record: Sequence[str]) -> tuple[bool, int]:
     """Rank a line as a header. A rule of dashes, or one device name above every column, ranks below any other line."""
     filled = [cell.strip() for cell in record if cell.strip(" \t-=_*")]
     return len(set(filled)) > 1 or len(filled) == 1, len(filled)
 
 
-def _parse_metadata(records: Sequence[Sequence[str]]) -> tuple[tuple[str, str], ...]:
+def _parse_metadata_above_header(records: Sequence[Sequence[str]]) -> tuple[tuple[str, str], ...]:
     """Parse name-value pairs, where a value is beside its name or in a line of values below a line of names."""
     pairs: list[tuple[str, str]] = []
     for record, following in pairwise([*records, ()]):
@@ -195,7 +210,7 @@ def _parse_metadata(records: Sequence[Sequence[str]]) -> tuple[tuple[str, str], 
     return tuple((name.strip(), value.strip()) for name, value in pairs)
 
 
-def _count_numbers(record: Sequence[str]) -> int:
+def _count_numeric_cells(record: Sequence[str]) -> int:
     return sum(bool(NUMBER_REGEX.fullmatch(cell.strip())) for cell in record)
 
 
@@ -204,6 +219,6 @@ def _find_time_cells(record: Sequence[str]) -> list[int]:
     return [
         index
         for index, cell in enumerate(record)
-        if _TIME_PREFIX.match(cell)
-        or _DATE_IN_THREE_CELLS.fullmatch(" ".join(map(str.strip, record[index : index + 3])))
+        if _STARTS_WITH_TIMESTAMP_REGEX.match(cell)
+        or _YEAR_MONTH_DAY_CELLS_REGEX.fullmatch(" ".join(map(str.strip, record[index : index + 3])))
     ]

@@ -5,52 +5,52 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from triplewire.clients.historic.errors import ProblemCollector, suggest_names
+from triplewire.clients.historic.errors import MappingProblemCollector, format_did_you_mean
 
 T = TypeVar("T")
 
 
 class ConfigTable:
-    """One table of a mapping document, at the key path `path`. Invalid values are recorded in `problems` and not raised."""
+    """One table of a mapping document, at the key path `key_path`. Invalid values are recorded in `problems` and not raised."""
 
-    def __init__(self, values: dict[str, Any], path: str, problems: ProblemCollector) -> None:
-        self.path = path
+    def __init__(self, values: dict[str, Any], path: str, problems: MappingProblemCollector) -> None:
+        self.key_path = path
         self._values = values
-        self._problems = problems
-        self._requested_keys: list[str] = []
+        self._problem_collector = problems
+        self._known_keys: list[str] = []
 
     def __contains__(self, name: str) -> bool:
         """Return whether the key has a value, and mark the key as valid."""
         return self.get(name) is not None
 
-    def path_of(self, name: str) -> str:
+    def full_key_path(self, name: str) -> str:
         """Return the full path of a key, or the table's own path if `name` is empty."""
-        return ".".join(part for part in (self.path, name) if part)
+        return ".".join(part for part in (self.key_path, name) if part)
 
-    def add_problem(self, name: str, problem: object) -> None:
+    def add_validation_problem(self, name: str, problem: object) -> None:
         """Record a problem with the value of a key."""
-        self._problems.add(self.path_of(name), problem)
+        self._problem_collector.add(self.full_key_path(name), problem)
 
     def reject_unknown_keys(self) -> None:
         """Record a problem for each key that was never requested."""
         for name in self._values:
-            if name not in self._requested_keys:
-                self.add_problem(
+            if name not in self._known_keys:
+                self.add_validation_problem(
                     name,
-                    f"is not a valid key{suggest_names(name, self._requested_keys)}; there are {', '.join(sorted(self._requested_keys))}",
+                    f"is not a valid key{format_did_you_mean(name, self._known_keys)}; there are {', '.join(sorted(self._known_keys))}",
                 )
 
     def get(self, name: str) -> Any:
         """Return the raw value of a key, or None, and mark the key as valid."""
-        if name not in self._requested_keys:
-            self._requested_keys.append(name)
+        if name not in self._known_keys:
+            self._known_keys.append(name)
         return self._values.get(name)
 
     def get_required(self, name: str) -> Any:
         """Return the raw value of a key. If it is missing, record a problem and return None."""
         raw_value = self.get(name)
         if raw_value is None:
-            self.add_problem(name, "is missing")
+            self.add_validation_problem(name, "is missing")
         return raw_value
 
     def get_string(self, name: str, default: str = "") -> str:
@@ -58,7 +58,7 @@ class ConfigTable:
         raw_value = self.get(name)
         if isinstance(raw_value, str | None):
             return default if raw_value is None else raw_value
-        self.add_problem(name, f"must be a text, and is {raw_value!r}")
+        self.add_validation_problem(name, f"must be a text, and is {raw_value!r}")
         return default
 
     def get_choice(self, name: str, choices: tuple[str, ...], default: str) -> str:
@@ -66,9 +66,9 @@ class ConfigTable:
         raw_value = self.get_string(name, default)
         if raw_value in choices:
             return raw_value
-        self.add_problem(
+        self.add_validation_problem(
             name,
-            f"must be one of {', '.join(choices)}, and is {raw_value!r}{suggest_names(raw_value, choices)}",
+            f"must be one of {', '.join(choices)}, and is {raw_value!r}{format_did_you_mean(raw_value, choices)}",
         )
         return default
 
@@ -77,7 +77,7 @@ class ConfigTable:
         raw_value = self.get(name)
         if isinstance(raw_value, bool | None):
             return default if raw_value is None else raw_value
-        self.add_problem(name, f"must be true or false, and is {raw_value!r}")
+        self.add_validation_problem(name, f"must be true or false, and is {raw_value!r}")
         return default
 
     def get_strings(self, name: str, default: tuple[str, ...] = ()) -> tuple[str, ...]:
@@ -85,7 +85,7 @@ class ConfigTable:
         raw_value = self.get(name)
         if all(isinstance(text, str) for text in as_list(raw_value)):
             return default if raw_value is None else tuple(as_list(raw_value))
-        self.add_problem(name, f"must be a text or a list of texts, and is {raw_value!r}")
+        self.add_validation_problem(name, f"must be a text or a list of texts, and is {raw_value!r}")
         return default
 
     def get_scalars_as_strings(self, name: str, default: tuple[str, ...] = ()) -> tuple[str, ...]:
@@ -96,16 +96,18 @@ class ConfigTable:
             for scalar in as_list(raw_value)
         ):
             return default if raw_value is None else tuple(map(str, as_list(raw_value)))
-        self.add_problem(name, f"must be texts or numbers, and is {raw_value!r}")
+        self.add_validation_problem(name, f"must be texts or numbers, and is {raw_value!r}")
         return default
 
     def get_table(self, name: str) -> ConfigTable:
         """Return a nested table, which is empty if the key is missing."""
         raw_value = self.get(name)
         if not isinstance(raw_value, dict | None):
-            self.add_problem(name, f"must be a table, and is {raw_value!r}")
+            self.add_validation_problem(name, f"must be a table, and is {raw_value!r}")
         return ConfigTable(
-            raw_value if isinstance(raw_value, dict) else {}, self.path_of(name), self._problems
+            raw_value if isinstance(raw_value, dict) else {},
+            self.full_key_path(name),
+            self._problem_collector,
         )
 
     def get_tables(self, name: str) -> list[ConfigTable]:
@@ -114,21 +116,21 @@ class ConfigTable:
         if not isinstance(raw_value, list | None) or not all(
             isinstance(entry, dict) for entry in as_list(raw_value)
         ):
-            self.add_problem(name, f"must be tables, [[{name}]]")
+            self.add_validation_problem(name, f"must be tables, [[{name}]]")
             return []
         return [
-            ConfigTable(entry, f"{self.path_of(name)}[{number}]", self._problems)
+            ConfigTable(entry, f"{self.full_key_path(name)}[{number}]", self._problem_collector)
             for number, entry in enumerate(as_list(raw_value), start=1)
         ]
 
-    def accept_all_keys(self) -> list[str]:
+    def list_keys_and_mark_valid(self) -> list[str]:
         """Return all keys and mark them as valid, for a table whose keys the user chooses."""
-        self._requested_keys += [name for name in self._values if name not in self._requested_keys]
+        self._known_keys += [name for name in self._values if name not in self._known_keys]
         return list(self._values)
 
-    def try_parse(self, name: str, parse: Callable[[], T], fallback: T) -> T:
+    def parse_or_record_problem(self, name: str, parse: Callable[[], T], fallback: T) -> T:
         """Call `parse`. If it raises a `MappingProblem`, record the problem at the key and return `fallback`."""
-        with self._problems.catch_at(self.path_of(name)):
+        with self._problem_collector.catch_problem_at(self.full_key_path(name)):
             return parse()
         return fallback
 

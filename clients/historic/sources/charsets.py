@@ -20,10 +20,13 @@ _UTF_8_NAMES: Final = frozenset(("utf-8", "utf8", "us-ascii", "ascii"))
 _ASCII_BYTES: Final = bytes(range(128))
 # By default Spark decodes only seven charsets, and invalid bytes fail the job. These settings enable all of Java's
 # charsets, and let invalid bytes reject only their row.
-_LEGACY_DECODING_SETTINGS: Final = ("spark.sql.legacy.javaCharsets", "spark.sql.legacy.codingErrorAction")
+_SPARK_LENIENT_DECODING_SETTINGS: Final = (
+    "spark.sql.legacy.javaCharsets",
+    "spark.sql.legacy.codingErrorAction",
+)
 
 
-def prepare_charset(spark: SparkSession, source: MappingSource) -> str:
+def configure_source_charset(spark: SparkSession, source: MappingSource) -> str:
     """Return a source's encoding, with all names of UTF-8 normalized to `UTF_8`, and configure Spark to decode it.
 
     Raises:
@@ -39,7 +42,7 @@ def prepare_charset(spark: SparkSession, source: MappingSource) -> str:
             f"{source.name}: the encoding {name} is not read by lines; only UTF-8 and single-byte encodings such as "
             "windows-1252 are; set `multiline` for others"
         )
-    for setting in _LEGACY_DECODING_SETTINGS:
+    for setting in _SPARK_LENIENT_DECODING_SETTINGS:
         spark.conf.set(setting, "true")
     return name
 

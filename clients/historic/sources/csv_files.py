@@ -22,9 +22,9 @@ from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import MappingSource, RejectionReason
+from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
 
-from .charsets import REPLACEMENT_CHARACTER, UTF_8, prepare_charset
+from .charsets import REPLACEMENT_CHARACTER, UTF_8, configure_source_charset
 from .csv_layout import WHITESPACE_DELIMITER, CsvLayout, ExpectedColumns, detect_layout
 from .files import (
     display_path,
@@ -33,16 +33,25 @@ from .files import (
     read_file_head,
     read_text_lines,
     sample_lines,
-    to_reader_paths,
+    to_spark_reader_paths,
 )
-from .table import BLOCK, FAULT, FILE, HEIGHT, RAW, ROW, ROW_INDEX, SourceTable
+from .table import (
+    FILE_SPLIT_OFFSET_COLUMN,
+    FILE_URI_COLUMN,
+    LINES_PER_ROW_COLUMN,
+    PARSE_ERROR_COLUMN,
+    PARSED_ROW_COLUMN,
+    RAW_TEXT_COLUMN,
+    ROW_INDEX_COLUMN,
+    SourceTable,
+)
 
 # The control character guarantees that no real header has this name.
 _CORRUPT_RECORD_COLUMN: Final = "bad\u0001"
 _BOM: Final = "\ufeff"
 _IS_PREAMBLE_COLUMN: Final = "_in_head"
-_SENTINEL: Final = "\u0001"
-_WHITESPACE_CLASS: Final = "[ \t\r\n\ufeff]"
+_SENTINEL_CHARACTER: Final = "\u0001"
+_WHITESPACE_REGEX_CLASS: Final = "[ \t\r\n\ufeff]"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,11 +64,11 @@ class _FileDialect:
 
 
 @dataclass(slots=True)
-class _FileGroup:
+class _FilesWithSameDialect:
     """The files that have the same dialect."""
 
     uris: list[str] = field(default_factory=list)
-    preamble: dict[str, None] = field(default_factory=dict)
+    preamble_lines: dict[str, None] = field(default_factory=dict)
     """The lines that are not data rows. For multiline files, each entry is a line's cells joined into one string."""
 
 
@@ -70,7 +79,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
         SourceError: There are no files with content, a file has none of the expected columns, or the encoding
             is unknown.
     """
-    charset = prepare_charset(spark, source)
+    charset = configure_source_charset(spark, source)
     if not source.header and not source.columns:
         raise SourceError(f"{source.name}: there is no header, so the mapping must name the columns")
     # Skip empty files, which have no header. They occur on days without measurements.
@@ -83,7 +92,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
         source = replace(source, multiline=True)
     if source.multiline and source.delimiter == WHITESPACE_DELIMITER:
         raise SourceError(f"{source.name}: aligned columns can't be read with multiline, or from UTF-16")
-    groups: dict[_FileDialect, _FileGroup] = defaultdict(_FileGroup)
+    groups: dict[_FileDialect, _FilesWithSameDialect] = defaultdict(_FilesWithSameDialect)
     for uri, file_head in file_heads.items():
         detected_encoding, bom_length = detect_encoding(file_head)
         # Use Java's names for UTF-16. The name without a byte order requires a byte order mark.
@@ -98,39 +107,48 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
         group = groups[_FileDialect(layout.columns, layout.delimiter, encoding)]
         group.uris.append(uri)
         preamble = [_join_preamble_cells(cells, len(layout.columns)) for cells in layout.preamble_cells]
-        group.preamble |= dict.fromkeys(preamble if source.multiline else layout.preamble_lines)
+        group.preamble_lines |= dict.fromkeys(preamble if source.multiline else layout.preamble_lines)
     for dialect in groups:
-        prepare_charset(spark, replace(source, encoding=dialect.encoding))
+        configure_source_charset(spark, replace(source, encoding=dialect.encoding))
     names = list(dict.fromkeys(name for dialect in groups for name in dialect.columns))
-    frame = _read_frame(spark, source, groups, names, None)
+    frame = _read_file_groups_as_dataframe(spark, source, groups, names, None)
     assert frame is not None
     size, notes = estimate_total_bytes(spark, files), _describe_missing_columns(groups, names, expected)
     if source.multiline:
-        lines = frame.select(FILE, BLOCK, ROW_INDEX, _count_row_lines(names).alias(HEIGHT))
-        return SourceTable(source, _drop_non_data_lines(frame), lines, estimated_bytes=size, notes=notes)
+        lines = frame.select(
+            FILE_URI_COLUMN,
+            FILE_SPLIT_OFFSET_COLUMN,
+            ROW_INDEX_COLUMN,
+            _count_lines_spanned_by_row(names).alias(LINES_PER_ROW_COLUMN),
+        )
+        return SourceTable(
+            source, _drop_non_data_lines(frame), lines, estimated_bytes=size, report_notes=notes
+        )
 
     def sample_rows(fraction: float) -> DataFrame | None:
-        group = _read_frame(spark, source, groups, names, fraction)
+        group = _read_file_groups_as_dataframe(spark, source, groups, names, fraction)
         return None if group is None else _drop_non_data_lines(group)
 
     return SourceTable(
         source,
         _drop_non_data_lines(frame),
-        frame.select(FILE, BLOCK, ROW_INDEX),
+        frame.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN),
         estimated_bytes=size,
         read_sample=sample_rows,
-        notes=notes,
+        report_notes=notes,
     )
 
 
 def _drop_non_data_lines(frame: DataFrame) -> DataFrame:
-    return frame.where((F.btrim(F.col(RAW)) != "") & ~F.col(_IS_PREAMBLE_COLUMN)).drop(_IS_PREAMBLE_COLUMN)
+    return frame.where((F.btrim(F.col(RAW_TEXT_COLUMN)) != "") & ~F.col(_IS_PREAMBLE_COLUMN)).drop(
+        _IS_PREAMBLE_COLUMN
+    )
 
 
-def _read_frame(
+def _read_file_groups_as_dataframe(
     spark: SparkSession,
     source: MappingSource,
-    groups: Mapping[_FileDialect, _FileGroup],
+    groups: Mapping[_FileDialect, _FilesWithSameDialect],
     names: list[str],
     fraction: float | None,
 ) -> DataFrame | None:
@@ -139,12 +157,14 @@ def _read_frame(
     for dialect, files in groups.items():
         dialect_source = replace(source, delimiter=dialect.delimiter, encoding=dialect.encoding)
         if source.multiline:
-            frames.append(_read_multiline_files(spark, dialect_source, files, dialect.columns, names))
+            frames.append(
+                _read_files_with_multiline_cells(spark, dialect_source, files, dialect.columns, names)
+            )
             continue
         lines = _read_lines(spark, dialect_source, files.uris, fraction)
         if lines is None:
             return None
-        frames.append(_parse_lines(lines, dialect_source, dialect.columns, list(files.preamble), names))
+        frames.append(_parse_lines(lines, dialect_source, dialect.columns, list(files.preamble_lines), names))
     return reduce(lambda left, right: left.unionByName(right), frames)
 
 
@@ -163,13 +183,13 @@ def _detect_file_layout(
         )
     if expected.names and not expected.names & set(layout.columns):
         raise SourceError(
-            f"{display_path(uri)}: no line has the columns {_format_names(expected.names)}; the first has {_format_names(layout.columns)}"
+            f"{display_path(uri)}: no line has the columns {_format_column_names(expected.names)}; the first has {_format_column_names(layout.columns)}"
         )
     return layout
 
 
 def _describe_missing_columns(
-    groups: Mapping[_FileDialect, _FileGroup], names: list[str], expected: ExpectedColumns
+    groups: Mapping[_FileDialect, _FilesWithSameDialect], names: list[str], expected: ExpectedColumns
 ) -> tuple[str, ...]:
     """Return notes about the files that lack a mapped column that other files have."""
     return tuple(
@@ -180,7 +200,7 @@ def _describe_missing_columns(
     )
 
 
-def _format_names(names: Iterable[str]) -> str:
+def _format_column_names(names: Iterable[str]) -> str:
     return ", ".join(sorted(names) if isinstance(names, frozenset) else names)[:300]
 
 
@@ -191,96 +211,116 @@ def _read_lines(
     value = F.col("value")
     if fraction is not None:
         sample = sample_lines(spark, uris, fraction, source.encoding)
-        return None if sample is None else sample.withColumns({RAW: value, "_encoding": F.lit(False)})
+        return (
+            None
+            if sample is None
+            else sample.withColumns({RAW_TEXT_COLUMN: value, "_encoding": F.lit(False)})
+        )
     if source.encoding == UTF_8:
         text, has_invalid_bytes = F.make_valid_utf8(value), ~F.is_valid_utf8(value)
     else:
         text = F.decode(value.cast("binary"), source.encoding)
         has_invalid_bytes = text.contains(REPLACEMENT_CHARACTER)
-    return read_text_lines(spark, uris, text.alias(RAW), has_invalid_bytes.alias("_encoding"))
+    return read_text_lines(spark, uris, text.alias(RAW_TEXT_COLUMN), has_invalid_bytes.alias("_encoding"))
 
 
 def _parse_lines(
     frame: DataFrame, source: MappingSource, columns: tuple[str, ...], preamble: list[str], names: list[str]
 ) -> DataFrame:
-    line = F.col(RAW)
+    line = F.col(RAW_TEXT_COLUMN)
     if source.delimiter == WHITESPACE_DELIMITER:
         line, source = F.btrim(F.regexp_replace(line, "[ \t]+", " ")), replace(source, delimiter=" ")
     frame = frame.withColumn(
         "_cells", F.from_csv(line, _build_csv_schema(columns), _build_csv_options(source))
     )
-    fault = _diagnose_line(source, line, F.col("_cells").getField(_CORRUPT_RECORD_COLUMN), len(columns))
-    fault = F.when(F.col("_encoding"), RejectionReason.BAD_ENCODING.value).otherwise(fault)
-    row = _arrange_cells(source, F.col("_cells"), columns, names)
-    is_preamble = F.col(RAW).isin(preamble) if preamble else F.lit(False)
+    fault = _find_line_rejection_reason(
+        source, line, F.col("_cells").getField(_CORRUPT_RECORD_COLUMN), len(columns)
+    )
+    fault = F.when(F.col("_encoding"), RowRejectionReason.BAD_ENCODING.value).otherwise(fault)
+    row = _order_cells_by_column_names(source, F.col("_cells"), columns, names)
+    is_preamble = F.col(RAW_TEXT_COLUMN).isin(preamble) if preamble else F.lit(False)
     return frame.select(
-        row.alias(ROW),
-        FILE,
-        BLOCK,
-        ROW_INDEX,
-        RAW,
-        fault.alias(FAULT),
+        row.alias(PARSED_ROW_COLUMN),
+        FILE_URI_COLUMN,
+        FILE_SPLIT_OFFSET_COLUMN,
+        ROW_INDEX_COLUMN,
+        RAW_TEXT_COLUMN,
+        fault.alias(PARSE_ERROR_COLUMN),
         is_preamble.alias(_IS_PREAMBLE_COLUMN),
     )
 
 
-def _diagnose_line(source: MappingSource, raw: Column, corrupt_record: Column, column_count: int) -> Column:
+def _find_line_rejection_reason(
+    source: MappingSource, raw: Column, corrupt_record: Column, column_count: int
+) -> Column:
     """Return the reason why a line is not a valid row (bad quotes, too many or too few cells), or null."""
     unquoted, has_bad_quotes = raw, F.lit(False)
     if source.quote:
         quote, delimiter = re.escape(source.quote), re.escape(source.delimiter)
         # Replace each properly quoted text. A field that still starts with a quote is unclosed, and a field that
         # continues after its closing quote is invalid.
-        unquoted = F.regexp_replace(raw, f"{quote}[^{quote}]*+{quote}", _SENTINEL)
-        bad_quotes_pattern = f"(?:^|{delimiter})(?:{quote}|{_SENTINEL}+[^{delimiter}{_SENTINEL}])"
+        unquoted = F.regexp_replace(raw, f"{quote}[^{quote}]*+{quote}", _SENTINEL_CHARACTER)
+        bad_quotes_pattern = (
+            f"(?:^|{delimiter})(?:{quote}|{_SENTINEL_CHARACTER}+[^{delimiter}{_SENTINEL_CHARACTER}])"
+        )
         has_bad_quotes = raw.contains(source.quote) & unquoted.rlike(bad_quotes_pattern)
     delimiter_chars = F.length(unquoted) - F.length(F.replace(unquoted, F.lit(source.delimiter), F.lit("")))
     cell_count = delimiter_chars / F.lit(len(source.delimiter)) + 1
     return (
-        F.when(has_bad_quotes, RejectionReason.BAD_LINE.value)
+        F.when(has_bad_quotes, RowRejectionReason.BAD_LINE.value)
         .when(corrupt_record.isNull(), F.lit(None).cast("string"))
-        .when(cell_count > column_count, RejectionReason.TOO_MANY_COLUMNS.value)
-        .when(cell_count < column_count, RejectionReason.TOO_FEW_COLUMNS.value)
-        .otherwise(RejectionReason.BAD_LINE.value)
+        .when(cell_count > column_count, RowRejectionReason.TOO_MANY_COLUMNS.value)
+        .when(cell_count < column_count, RowRejectionReason.TOO_FEW_COLUMNS.value)
+        .otherwise(RowRejectionReason.BAD_LINE.value)
     )
 
 
-def _read_multiline_files(
-    spark: SparkSession, source: MappingSource, files: _FileGroup, columns: tuple[str, ...], names: list[str]
+def _read_files_with_multiline_cells(
+    spark: SparkSession,
+    source: MappingSource,
+    files: _FilesWithSameDialect,
+    columns: tuple[str, ...],
+    names: list[str],
 ) -> DataFrame:
     options = {**_build_csv_options(source), "multiLine": "true", "encoding": source.encoding}
-    parsed = spark.read.schema(_build_csv_schema(columns)).options(**options).csv(to_reader_paths(files.uris))
+    parsed = (
+        spark.read.schema(_build_csv_schema(columns))
+        .options(**options)
+        .csv(to_spark_reader_paths(files.uris))
+    )
     cells = F.struct(*[F.col(f"`{_escape_backticks(name)}`") for name in (*columns, _CORRUPT_RECORD_COLUMN)])
     frame = parsed.select(
         cells.alias("_cells"),
-        F.col("_metadata.file_path").alias(FILE),
-        F.lit(0).cast("bigint").alias(BLOCK),
-        F.monotonically_increasing_id().alias(ROW_INDEX),
+        F.col("_metadata.file_path").alias(FILE_URI_COLUMN),
+        F.lit(0).cast("bigint").alias(FILE_SPLIT_OFFSET_COLUMN),
+        F.monotonically_increasing_id().alias(ROW_INDEX_COLUMN),
     )
     corrupt_record = F.col("_cells").getField(_CORRUPT_RECORD_COLUMN)
-    frame = frame.withColumn(RAW, F.coalesce(corrupt_record, F.to_csv("_cells", {"sep": source.delimiter})))
-    fault = _diagnose_line(source, F.col(RAW), corrupt_record, len(columns))
-    fault = F.when(F.col(RAW).contains(REPLACEMENT_CHARACTER), RejectionReason.BAD_ENCODING.value).otherwise(
-        fault
+    frame = frame.withColumn(
+        RAW_TEXT_COLUMN, F.coalesce(corrupt_record, F.to_csv("_cells", {"sep": source.delimiter}))
     )
-    row = _arrange_cells(source, F.col("_cells"), columns, names)
+    fault = _find_line_rejection_reason(source, F.col(RAW_TEXT_COLUMN), corrupt_record, len(columns))
+    fault = F.when(
+        F.col(RAW_TEXT_COLUMN).contains(REPLACEMENT_CHARACTER), RowRejectionReason.BAD_ENCODING.value
+    ).otherwise(fault)
+    row = _order_cells_by_column_names(source, F.col("_cells"), columns, names)
     texts = [F.coalesce(F.col("_cells").getField(name), F.lit("")) for name in columns]
-    joined = F.regexp_replace(F.concat_ws(_SENTINEL, *texts), _WHITESPACE_CLASS, "")
-    is_preamble = joined.isin(list(files.preamble)) if files.preamble else F.lit(False)
+    joined = F.regexp_replace(F.concat_ws(_SENTINEL_CHARACTER, *texts), _WHITESPACE_REGEX_CLASS, "")
+    is_preamble = joined.isin(list(files.preamble_lines)) if files.preamble_lines else F.lit(False)
     return frame.select(
-        row.alias(ROW),
-        FILE,
-        BLOCK,
-        ROW_INDEX,
-        RAW,
-        fault.alias(FAULT),
+        row.alias(PARSED_ROW_COLUMN),
+        FILE_URI_COLUMN,
+        FILE_SPLIT_OFFSET_COLUMN,
+        ROW_INDEX_COLUMN,
+        RAW_TEXT_COLUMN,
+        fault.alias(PARSE_ERROR_COLUMN),
         is_preamble.alias(_IS_PREAMBLE_COLUMN),
     )
 
 
 def _join_preamble_cells(cells: Sequence[str], count: int) -> str:
     """Join the cells of a preamble line in the same way as Spark does when it reads the line with the table's columns."""
-    return re.sub(_WHITESPACE_CLASS, "", _SENTINEL.join([*cells, *[""] * count][:count]))
+    return re.sub(_WHITESPACE_REGEX_CLASS, "", _SENTINEL_CHARACTER.join([*cells, *[""] * count][:count]))
 
 
 def _build_csv_schema(columns: tuple[str, ...]) -> str:
@@ -304,7 +344,7 @@ def _build_csv_options(source: MappingSource) -> dict[str, str]:
     }
 
 
-def _arrange_cells(
+def _order_cells_by_column_names(
     source: MappingSource, cells: Column, columns: Collection[str], names: list[str]
 ) -> Column:
     """Return a struct of the cells in the order of `names`. Spark reads an empty cell as null, which is undone if needed."""
@@ -314,11 +354,11 @@ def _arrange_cells(
     return F.struct(*[cell.alias(name) for cell, name in zip(ordered, names, strict=True)])
 
 
-def _count_row_lines(names: list[str]) -> Column:
+def _count_lines_spanned_by_row(names: list[str]) -> Column:
     """Return the number of lines that a row spans."""
     line_feed_counts = [
         F.coalesce(F.length(cell) - F.length(F.replace(cell, F.lit("\n"), F.lit(""))), F.lit(0))
-        for cell in (F.col(ROW).getField(name) for name in names)
+        for cell in (F.col(PARSED_ROW_COLUMN).getField(name) for name in names)
     ]
     return reduce(lambda left, right: left + right, line_feed_counts, F.lit(1))
 

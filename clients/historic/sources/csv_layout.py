@@ -16,29 +16,29 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.clients.historic.plan import (
-    Expression,
+    MappingExpression,
     MappingPlan,
     MappingSource,
-    Reference,
+    SourceFieldReference,
     TermMap,
     TimeFormat,
     ValueFormat,
-    list_references,
+    list_field_references,
 )
 
 if TYPE_CHECKING:
     from _csv import Reader
 
 
-DELIMITERS: Final = (",", ";", "\t", "|")
+CANDIDATE_DELIMITERS: Final = (",", ";", "\t", "|")
 WHITESPACE_DELIMITER: Final = "whitespace"
 """The delimiter value for aligned columns, which are separated by any run of spaces and tabs."""
 _MAX_PREAMBLE_LINES: Final = 200
-_MAX_UNIT_ROWS: Final = 5
-_DIGIT: Final = re.compile(r"[0-9]")
+_MAX_UNIT_ROWS_BELOW_HEADER: Final = 5
+_DIGIT_REGEX: Final = re.compile(r"[0-9]")
 # A column's width and type, such as `20d` below a time column in files of the US Geological Survey.
-_COLUMN_FORMAT_CODE: Final = re.compile(r"[0-9]+[a-z]")
-_NUMERIC_CELL: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9]+)?\s*")
+_COLUMN_WIDTH_TYPE_CODE_REGEX: Final = re.compile(r"[0-9]+[a-z]")
+_NUMERIC_CELL_REGEX: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9]+)?\s*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class ExpectedColumns:
     """The columns that a mapping uses, and those among them that must hold times."""
 
     names: frozenset[str] = frozenset()
-    times: frozenset[str] = frozenset()
+    time_column_names: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ def detect_layout(
     """Detect the layout from the start of a file. `text` must end with a complete line."""
     lines = re.split(r"\r\n?|\n", text, maxsplit=_MAX_PREAMBLE_LINES)[:_MAX_PREAMBLE_LINES]
     candidates = []
-    for delimiter in dict.fromkeys((source.delimiter, *DELIMITERS)):
+    for delimiter in dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS)):
         records = list(_parse_records(lines, delimiter, source.quote))
         best = max(
             records, key=lambda record: _count_header_matches(record.cells, expected.names), default=None
@@ -87,11 +87,11 @@ def detect_layout(
     if not _count_header_matches(header.cells, expected.names):
         delimiter, records, _ = candidates[0]
         header = next((record for record in records if any(map(str.strip, record.cells))), records[0])
-    columns = name_columns(header.cells, expected.names)
+    columns = make_unique_column_names(header.cells, expected.names)
     below = [record for record in records if record.last_line_number > header.last_line_number]
     last_preamble_record = header
-    for record in below[:_MAX_UNIT_ROWS]:
-        if not _is_unit_row(record.cells, columns, expected):
+    for record in below[:_MAX_UNIT_ROWS_BELOW_HEADER]:
+        if not _is_unit_row_below_header(record.cells, columns, expected):
             break
         last_preamble_record = record
     preamble = tuple(
@@ -132,7 +132,7 @@ def _normalize_whitespace(name: str) -> str:
     return " ".join(name.replace("\ufeff", "").split())
 
 
-def _normalize_loosely(name: str) -> str:
+def _normalize_case_and_separators(name: str) -> str:
     """Normalize case and separators, so that `Temp Max` matches `temp_max`."""
     return re.sub(r"[ _-]+", " ", _normalize_whitespace(name)).casefold()
 
@@ -140,7 +140,7 @@ def _normalize_loosely(name: str) -> str:
 def _match_column_names(cells: Iterable[str], names: Collection[str]) -> dict[str, int]:
     """Return the index of each name that occurs once in the header, by exact match or else by loose match."""
     index_by_name: dict[str, int] = {}
-    for normalize in (_normalize_whitespace, _normalize_loosely):
+    for normalize in (_normalize_whitespace, _normalize_case_and_separators):
         indexes_by_name: dict[str, list[int]] = {}
         for index, cell in enumerate(cells):
             indexes_by_name.setdefault(normalize(cell), []).append(index)
@@ -151,7 +151,7 @@ def _match_column_names(cells: Iterable[str], names: Collection[str]) -> dict[st
     return index_by_name
 
 
-def name_columns(cells: tuple[str, ...], names: Collection[str] = ()) -> tuple[str, ...]:
+def make_unique_column_names(cells: tuple[str, ...], names: Collection[str] = ()) -> tuple[str, ...]:
     """Return a unique name for each header cell: `column 5` for an empty cell, and `t (1)` and `t (2)` for duplicates."""
     name_by_index = {index: name for name, index in _match_column_names(cells, names).items()}
     base_names = [
@@ -170,28 +170,30 @@ def _count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int
     """Count the `names` that a line would provide as a header, including `t (2)`. Empty cells do not count."""
     return sum(
         name in names
-        for cell, name in zip(cells, name_columns(cells, names), strict=True)
+        for cell, name in zip(cells, make_unique_column_names(cells, names), strict=True)
         if _normalize_whitespace(cell)
     )
 
 
-def _is_unit_row(cells: tuple[str, ...], columns: tuple[str, ...], expected: ExpectedColumns) -> bool:
+def _is_unit_row_below_header(
+    cells: tuple[str, ...], columns: tuple[str, ...], expected: ExpectedColumns
+) -> bool:
     """Return whether a line below the header has neither a time in a time column nor a number in another mapped column."""
     row = dict(zip(columns, cells, strict=False))
-    times = [row[name] for name in expected.times if name in row]
-    others = [row[name] for name in expected.names - expected.times if name in row]
+    times = [row[name] for name in expected.time_column_names if name in row]
+    others = [row[name] for name in expected.names - expected.time_column_names if name in row]
     is_data_row = any(
-        _DIGIT.search(time) and not _COLUMN_FORMAT_CODE.fullmatch(time) for time in times
-    ) or any(map(_NUMERIC_CELL.fullmatch, others))
-    return bool(expected.times & set(columns)) and not is_data_row
+        _DIGIT_REGEX.search(time) and not _COLUMN_WIDTH_TYPE_CODE_REGEX.fullmatch(time) for time in times
+    ) or any(map(_NUMERIC_CELL_REGEX.fullmatch, others))
+    return bool(expected.time_column_names & set(columns)) and not is_data_row
 
 
-def find_expected_columns(mapping: MappingPlan, source: str) -> ExpectedColumns:
+def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedColumns:
     """Return the columns of a source that a mapping uses, and those that must hold times."""
     names: set[str] = set()
     times: set[str] = set()
-    for expression, value_format in _iter_source_expressions(mapping, source):
-        for reference in list_references(expression):
+    for expression, value_format in _iter_mapping_expressions(mapping, source):
+        for reference in list_field_references(expression):
             names.update(_list_referenced_columns(reference))
             term_format = value_format if reference is expression else None
             if isinstance(term_format or reference.value_format, TimeFormat):
@@ -199,28 +201,28 @@ def find_expected_columns(mapping: MappingPlan, source: str) -> ExpectedColumns:
     return ExpectedColumns(frozenset(names), frozenset(times))
 
 
-def _iter_source_expressions(
+def _iter_mapping_expressions(
     mapping: MappingPlan, source: str
-) -> Iterator[tuple[Expression | str | None, ValueFormat | None]]:
+) -> Iterator[tuple[MappingExpression | str | None, ValueFormat | None]]:
     """Yield every expression that the rules evaluate on a source, with the value format of its term map."""
     terms: list[TermMap | None] = []
     for rule in mapping.rules:
-        if rule.source == source:
+        if rule.source_name == source:
             terms += [rule.subject, rule.predicate, rule.graph, None if rule.join else rule.object]
-            yield from ((child, None) for child, _ in (rule.join.key_pairs if rule.join else ()))
-        if rule.join is not None and rule.join.parent == source:
+            yield from ((child, None) for child, _ in (rule.join.child_parent_key_pairs if rule.join else ()))
+        if rule.join is not None and rule.join.parent_source_name == source:
             terms.append(rule.object)
-            yield from ((parent, None) for _, parent in rule.join.key_pairs)
+            yield from ((parent, None) for _, parent in rule.join.child_parent_key_pairs)
     for term in filter(None, terms):
         yield from ((term.expression, term.value_format), (term.language, None), (term.datatype, None))
 
 
-def _list_referenced_columns(reference: Reference) -> list[str]:
-    if not reference.joined_parts:
+def _list_referenced_columns(reference: SourceFieldReference) -> list[str]:
+    if not reference.concatenated_parts:
         return [reference.name]
     return [
         name
-        for part in reference.joined_parts
-        if isinstance(part, Reference)
+        for part in reference.concatenated_parts
+        if isinstance(part, SourceFieldReference)
         for name in _list_referenced_columns(part)
     ]

@@ -17,19 +17,23 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.spark.internals import create_lines_frame, get_hadoop_configuration, get_jvm
+from triplewire.clients.historic.spark.internals import (
+    create_dataframe_from_lines,
+    get_hadoop_configuration,
+    get_jvm,
+)
 
-from .table import BLOCK, FILE, ROW_INDEX
+from .table import FILE_SPLIT_OFFSET_COLUMN, FILE_URI_COLUMN, ROW_INDEX_COLUMN
 
 MAX_FIRST_LINE_BYTES: Final = 1 << 20
 _FILE_HEAD_BYTES: Final = 64 << 10
 _ASSUMED_COMPRESSION_RATIO: Final = 6
-_WILDCARD: Final = re.compile(r"[\[{*?]")
-_URI_SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]+:")
-_GLOB_CHARACTER: Final = re.compile(r"[\[\]{}*?\\]")
-_SAMPLE_RANGE_COUNT: Final = 32
+_GLOB_WILDCARD_REGEX: Final = re.compile(r"[\[{*?]")
+_URI_SCHEME_REGEX: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]+:")
+_GLOB_SPECIAL_CHARACTER_REGEX: Final = re.compile(r"[\[\]{}*?\\]")
+_SAMPLED_BYTE_RANGE_COUNT: Final = 32
 # Extra bytes to read, because a line that starts in a sampled range may end after it.
-_SAMPLE_OVERRUN_BYTES: Final = 4 << 10
+_EXTRA_BYTES_TO_FINISH_LINE: Final = 4 << 10
 
 
 def list_files(spark: SparkSession, path: str) -> list[str]:
@@ -56,32 +60,32 @@ def _to_absolute_path(spark: SparkSession, path: str) -> str:
     """
     if (
         path.startswith("{")
-        or _URI_SCHEME.match(path)
+        or _URI_SCHEME_REGEX.match(path)
         or not get_hadoop_configuration(spark).get("fs.defaultFS").startswith("file:")
     ):
         return path
     absolute = Path.cwd() / path
     return (
-        _GLOB_CHARACTER.sub(r"\\\g<0>", str(absolute))
-        if _WILDCARD.search(path) and absolute.exists()
+        _GLOB_SPECIAL_CHARACTER_REGEX.sub(r"\\\g<0>", str(absolute))
+        if _GLOB_WILDCARD_REGEX.search(path) and absolute.exists()
         else str(absolute)
     )
 
 
 def _is_hidden(uri: str, path: str) -> bool:
     """Return whether a glob matched a name that starts with `_` or `.`. Spark skips those elsewhere, as leftovers of jobs."""
-    fixed_prefix = _WILDCARD.split(path)[0].rpartition("/")[0]
-    if not fixed_prefix or _WILDCARD.search(path) is None:
+    fixed_prefix = _GLOB_WILDCARD_REGEX.split(path)[0].rpartition("/")[0]
+    if not fixed_prefix or _GLOB_WILDCARD_REGEX.search(path) is None:
         return False
     matched_part = unquote(uri).partition(f"{fixed_prefix}/")[2]
     return any(name.startswith((".", "_")) and "=" not in name for name in matched_part.split("/"))
 
 
-def find_base_path(spark: SparkSession, path: str) -> str:
+def find_common_path_prefix(spark: SparkSession, path: str) -> str:
     """Return the part of a source's path that all its files share, without the scheme."""
-    fixed_prefix = _WILDCARD.split(_to_absolute_path(spark, path))[0]
-    base = unquote(urlsplit(fixed_prefix).path) if _URI_SCHEME.match(fixed_prefix) else fixed_prefix
-    return base.rpartition("/")[0] if _WILDCARD.search(path) else base.rstrip("/")
+    fixed_prefix = _GLOB_WILDCARD_REGEX.split(_to_absolute_path(spark, path))[0]
+    base = unquote(urlsplit(fixed_prefix).path) if _URI_SCHEME_REGEX.match(fixed_prefix) else fixed_prefix
+    return base.rpartition("/")[0] if _GLOB_WILDCARD_REGEX.search(path) else base.rstrip("/")
 
 
 def relative_file_path(base: str, uri: str) -> str:
@@ -90,18 +94,18 @@ def relative_file_path(base: str, uri: str) -> str:
     return path.removeprefix(f"{base}/") if path.startswith(f"{base}/") else path.rpartition("/")[2]
 
 
-def to_reader_paths(uris: list[str]) -> list[str]:
+def to_spark_reader_paths(uris: list[str]) -> list[str]:
     """Convert file URIs to the paths that Spark's readers take: decoded, and with glob characters escaped."""
-    return [_GLOB_CHARACTER.sub(r"\\\g<0>", unquote(uri)) for uri in uris]
+    return [_GLOB_SPECIAL_CHARACTER_REGEX.sub(r"\\\g<0>", unquote(uri)) for uri in uris]
 
 
 def read_text_lines(spark: SparkSession, uris: list[str], *columns: Column) -> DataFrame:
     """Read the lines (`value`) of the files, and select `columns` and each line's location."""
-    return spark.read.text(to_reader_paths(uris)).select(
+    return spark.read.text(to_spark_reader_paths(uris)).select(
         *columns,
-        F.col("_metadata.file_path").alias(FILE),
-        F.col("_metadata.file_block_start").alias(BLOCK),
-        F.monotonically_increasing_id().alias(ROW_INDEX),
+        F.col("_metadata.file_path").alias(FILE_URI_COLUMN),
+        F.col("_metadata.file_block_start").alias(FILE_SPLIT_OFFSET_COLUMN),
+        F.monotonically_increasing_id().alias(ROW_INDEX_COLUMN),
     )
 
 
@@ -181,9 +185,9 @@ def sample_lines(spark: SparkSession, uris: Sequence[str], fraction: float, char
     if any(_is_compressed(uri) for uri in uris):
         return None
     ends = list(accumulate(_get_file_length(spark, uri) for uri in uris))
-    distance = ends[-1] / _SAMPLE_RANGE_COUNT
+    distance = ends[-1] / _SAMPLED_BYTE_RANGE_COUNT
     ranges = []
-    for number in range(_SAMPLE_RANGE_COUNT):
+    for number in range(_SAMPLED_BYTE_RANGE_COUNT):
         start = int(distance * (number + (1 - fraction) / 2))
         file_index = bisect_right(ends, start)
         if file_index < len(ends):
@@ -196,12 +200,16 @@ def sample_lines(spark: SparkSession, uris: Sequence[str], fraction: float, char
     lines = [
         line.decode(charset, "replace")
         for (_, start), chunk in zip(ranges, chunks, strict=True)
-        for line in _extract_lines_in_range(chunk, length, is_first=start == 0)
+        for line in _extract_lines_in_byte_range(chunk, length, is_first=start == 0)
     ]
     if not lines:
         return None
-    dummy_location = [F.lit(0).cast("bigint").alias(name) for name in (BLOCK, ROW_INDEX)]
-    return create_lines_frame(spark, lines).select("value", F.lit("").alias(FILE), *dummy_location)
+    dummy_location = [
+        F.lit(0).cast("bigint").alias(name) for name in (FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
+    ]
+    return create_dataframe_from_lines(spark, lines).select(
+        "value", F.lit("").alias(FILE_URI_COLUMN), *dummy_location
+    )
 
 
 def _read_byte_ranges(spark: SparkSession, ranges: Sequence[tuple[str, int]], length: int) -> list[bytes]:
@@ -214,13 +222,13 @@ def _read_byte_ranges(spark: SparkSession, ranges: Sequence[tuple[str, int]], le
         file_system, path = _open_hadoop_path(spark, uri)
         with closing(file_system.open(path)) as stream:
             stream.seek(max(0, start - 1))
-            copy(stream, buffer, 0, length + 1 + _SAMPLE_OVERRUN_BYTES)
+            copy(stream, buffer, 0, length + 1 + _EXTRA_BYTES_TO_FINISH_LINE)
         ends.append(buffer.size())
     data = bytes(buffer.toByteArray())
     return [data[start:end] for start, end in pairwise(ends)]
 
 
-def _extract_lines_in_range(chunk: bytes, length: int, *, is_first: bool) -> list[bytes]:
+def _extract_lines_in_byte_range(chunk: bytes, length: int, *, is_first: bool) -> list[bytes]:
     """Return the complete lines that start in a range. The range starts at the chunk's second byte, unless `is_first`."""
     # The text before the first line end belongs to a line that started before the range.
     line_start = 0 if is_first else chunk.find(b"\n") + 1

@@ -17,20 +17,20 @@ from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import Item, ItemError
-from triplewire.clients.historic.plan import MappingSource, RejectionReason
+from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
 from triplewire.clients.historic.spark.session import map_in_arrow
 
-from .files import estimate_total_bytes, list_files, to_reader_paths
+from .files import estimate_total_bytes, list_files, to_spark_reader_paths
 from .table import (
-    BLOCK,
-    FAULT,
-    FILE,
-    RAW,
-    ROW,
-    ROW_INDEX,
+    FILE_SPLIT_OFFSET_COLUMN,
+    FILE_URI_COLUMN,
+    PARSE_ERROR_COLUMN,
+    PARSED_ROW_COLUMN,
+    RAW_TEXT_COLUMN,
+    ROW_INDEX_COLUMN,
     SourceTable,
-    parse_json_with_marker,
-    unwrap_marked_json,
+    parse_json_with_end_marker,
+    strip_json_end_marker,
 )
 
 EVENT_COLUMNS: Final = (
@@ -43,13 +43,17 @@ EVENT_COLUMNS: Final = (
     "aggregator_ids",
     "body",
 )
-_STRING_COLUMNS: Final = (RAW, FAULT, *EVENT_COLUMNS)
+_STRING_COLUMNS: Final = (RAW_TEXT_COLUMN, PARSE_ERROR_COLUMN, *EVENT_COLUMNS)
 _SPARK_SCHEMA: Final = f"file string, place bigint, {', '.join(f'{name} string' for name in _STRING_COLUMNS)}"
 _ARROW_SCHEMA: Final = pa.schema(
-    [(FILE, pa.string()), (ROW_INDEX, pa.int64()), *[(name, pa.string()) for name in _STRING_COLUMNS]]
+    [
+        (FILE_URI_COLUMN, pa.string()),
+        (ROW_INDEX_COLUMN, pa.int64()),
+        *[(name, pa.string()) for name in _STRING_COLUMNS],
+    ]
 )
-_CHUNK_BYTES: Final = 1 << 20
-_EVENT_NUMBER_IN_ERROR: Final = re.compile("item ([0-9]+) ")
+_PARSE_CHUNK_BYTES: Final = 1 << 20
+_EVENT_NUMBER_IN_ERROR_REGEX: Final = re.compile("item ([0-9]+) ")
 _ROWS_PER_BATCH: Final = 1000
 
 
@@ -60,17 +64,29 @@ def read_events_table(spark: SparkSession, source: MappingSource) -> SourceTable
         SourceError: There are no files.
     """
     files = list_files(spark, source.path)
-    binary_files = spark.read.format("binaryFile").load(to_reader_paths(files))
+    binary_files = spark.read.format("binaryFile").load(to_spark_reader_paths(files))
     contents = binary_files.select(F.col("_metadata.file_path").alias("path"), "content")
-    events = map_in_arrow(contents, _parse_file_batches, _SPARK_SCHEMA)
-    row = F.struct(*EVENT_COLUMNS, unwrap_marked_json(parse_json_with_marker(F.col("body"))).alias("json"))
-    rows = events.select(row.alias(ROW), FILE, F.lit(0).cast("bigint").alias(BLOCK), ROW_INDEX, RAW, FAULT)
+    events = map_in_arrow(contents, _parse_event_files_to_batches, _SPARK_SCHEMA)
+    row = F.struct(
+        *EVENT_COLUMNS, strip_json_end_marker(parse_json_with_end_marker(F.col("body"))).alias("json")
+    )
+    rows = events.select(
+        row.alias(PARSED_ROW_COLUMN),
+        FILE_URI_COLUMN,
+        F.lit(0).cast("bigint").alias(FILE_SPLIT_OFFSET_COLUMN),
+        ROW_INDEX_COLUMN,
+        RAW_TEXT_COLUMN,
+        PARSE_ERROR_COLUMN,
+    )
     return SourceTable(
-        source, rows, rows.select(FILE, BLOCK, ROW_INDEX), estimated_bytes=estimate_total_bytes(spark, files)
+        source,
+        rows,
+        rows.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN),
+        estimated_bytes=estimate_total_bytes(spark, files),
     )
 
 
-def _parse_file_batches(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+def _parse_event_files_to_batches(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     for batch in batches:
         for path, content in zip(batch["path"].to_pylist(), batch["content"], strict=True):
             rows: list[dict[str, Any]] = []
@@ -87,28 +103,30 @@ def _parse_events(content: memoryview) -> Iterator[dict[str, Any]]:
     errors: list[ItemError] = []
     reader = EventReader(on_invalid=errors.append)
     number = 1
-    for start in (*range(0, len(content), _CHUNK_BYTES), None):
+    for start in (*range(0, len(content), _PARSE_CHUNK_BYTES), None):
         try:
             events = (
                 reader.finish()
                 if start is None
-                else reader.feed(bytes(content[start : start + _CHUNK_BYTES]))
+                else reader.feed(bytes(content[start : start + _PARSE_CHUNK_BYTES]))
             )
         except ItemError as error:
-            yield from _merge_in_file_order([], errors, number)
+            yield from _merge_events_and_errors([], errors, number)
             yield _error_to_row(error)
             return
-        yield from _merge_in_file_order(events, errors, number)
+        yield from _merge_events_and_errors(events, errors, number)
         number += len(events) + len(errors)
         errors.clear()
 
 
-def _merge_in_file_order(
+def _merge_events_and_errors(
     events: list[Item], errors: list[ItemError], first_number: int
 ) -> Iterator[dict[str, Any]]:
     """Yield the rows of valid and invalid events in file order. Each error's message gives its event number."""
     errors_by_number = {
-        int(match[1]): error for error in errors if (match := _EVENT_NUMBER_IN_ERROR.match(error.location))
+        int(match[1]): error
+        for error in errors
+        if (match := _EVENT_NUMBER_IN_ERROR_REGEX.match(error.location))
     }
     remaining = iter(events)
     for position in range(first_number, first_number + len(events) + len(errors_by_number)):
@@ -128,9 +146,9 @@ def _event_to_row(event: Item) -> dict[str, Any]:
     try:
         row["body"] = event.body.decode()
     except UnicodeDecodeError:
-        row["fault"] = RejectionReason.BAD_ENCODING.value
+        row["fault"] = RowRejectionReason.BAD_ENCODING.value
     return row
 
 
 def _error_to_row(error: ItemError) -> dict[str, Any]:
-    return {"fault": RejectionReason.BAD_LINE.value, "raw": str(error)}
+    return {"fault": RowRejectionReason.BAD_LINE.value, "raw": str(error)}

@@ -13,26 +13,26 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 from pyspark.sql import types as T  # noqa: N812
 
-from triplewire.clients.historic.plan import MappingSource, RejectionReason
+from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
 from triplewire.clients.historic.references import parse_json_path
 
-from .charsets import UTF_8, prepare_charset
-from .files import estimate_total_bytes, list_files, read_text_lines, sample_lines, to_reader_paths
+from .charsets import UTF_8, configure_source_charset
+from .files import estimate_total_bytes, list_files, read_text_lines, sample_lines, to_spark_reader_paths
 from .table import (
-    BLOCK,
-    FAULT,
-    FILE,
+    FILE_SPLIT_OFFSET_COLUMN,
+    FILE_URI_COLUMN,
     JSON_END_MARKER,
-    RAW,
-    ROW,
-    ROW_INDEX,
+    PARSE_ERROR_COLUMN,
+    PARSED_ROW_COLUMN,
+    RAW_TEXT_COLUMN,
+    ROW_INDEX_COLUMN,
     SourceTable,
+    apply_json_path_step_to_each,
     expand_json_children,
     get_json_at_path,
-    get_json_step_of_each,
-    parse_json_with_marker,
-    steps_before_wildcard,
-    unwrap_marked_json,
+    parse_json_with_end_marker,
+    path_steps_before_wildcard,
+    strip_json_end_marker,
 )
 
 _BOM: Final = "\ufeff"
@@ -45,7 +45,7 @@ def read_json_lines_table(spark: SparkSession, source: MappingSource) -> SourceT
     Raises:
         SourceError: There are no files.
     """
-    charset = prepare_charset(spark, source)
+    charset = configure_source_charset(spark, source)
     files = list_files(spark, source.path)
     value = F.col("value")
     if charset != UTF_8:  # Spark's text reader returns the raw bytes of each line.
@@ -60,7 +60,7 @@ def read_json_lines_table(spark: SparkSession, source: MappingSource) -> SourceT
     return SourceTable(
         source,
         _parse_json_lines(frame),
-        frame.select(FILE, BLOCK, ROW_INDEX),
+        frame.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN),
         estimated_bytes=size,
         read_sample=sample_rows,
     )
@@ -70,18 +70,25 @@ def _parse_json_lines(lines: DataFrame) -> DataFrame:
     """Parse the column `value` of each line into a row."""
     value = F.col("value")
     frame = lines.select(
-        parse_json_with_marker(value).alias("_wrapped"),
-        FILE,
-        BLOCK,
-        ROW_INDEX,
-        F.make_valid_utf8(value).alias(RAW),
+        parse_json_with_end_marker(value).alias("_wrapped"),
+        FILE_URI_COLUMN,
+        FILE_SPLIT_OFFSET_COLUMN,
+        ROW_INDEX_COLUMN,
+        F.make_valid_utf8(value).alias(RAW_TEXT_COLUMN),
         F.is_valid_utf8(value).alias("_valid"),
     )
-    frame = frame.withColumn(ROW, unwrap_marked_json(F.col("_wrapped")))
-    fault = F.when(~F.col("_valid"), RejectionReason.BAD_ENCODING.value).when(
-        F.col(ROW).isNull(), RejectionReason.BAD_LINE.value
+    frame = frame.withColumn(PARSED_ROW_COLUMN, strip_json_end_marker(F.col("_wrapped")))
+    fault = F.when(~F.col("_valid"), RowRejectionReason.BAD_ENCODING.value).when(
+        F.col(PARSED_ROW_COLUMN).isNull(), RowRejectionReason.BAD_LINE.value
     )
-    return frame.where(F.btrim(F.col(RAW)) != "").select(ROW, FILE, BLOCK, ROW_INDEX, RAW, fault.alias(FAULT))
+    return frame.where(F.btrim(F.col(RAW_TEXT_COLUMN)) != "").select(
+        PARSED_ROW_COLUMN,
+        FILE_URI_COLUMN,
+        FILE_SPLIT_OFFSET_COLUMN,
+        ROW_INDEX_COLUMN,
+        RAW_TEXT_COLUMN,
+        fault.alias(PARSE_ERROR_COLUMN),
+    )
 
 
 def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
@@ -91,67 +98,76 @@ def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
         SourceError: There are no files.
     """
     files = list_files(spark, source.path)
-    documents = _read_documents(spark, files, prepare_charset(spark, replace(source, multiline=True)))
+    documents = _read_documents(
+        spark, files, configure_source_charset(spark, replace(source, multiline=True))
+    )
     # Spark removes a byte order mark when it reads lines, but not when it reads whole files.
     text = F.when(F.col("value").startswith(_BOM), F.substring("value", 2, _MAX_SUBSTRING_LENGTH)).otherwise(
         F.col("value")
     )
-    values, is_invalid = _select_document_rows(text, parse_json_path(source.iterator or "$"))
-    fault = F.when(~F.is_valid_utf8("value"), RejectionReason.BAD_ENCODING.value).when(
-        is_invalid, RejectionReason.BAD_LINE.value
+    values, is_invalid = _select_rows_by_json_path(text, parse_json_path(source.iterator or "$"))
+    fault = F.when(~F.is_valid_utf8("value"), RowRejectionReason.BAD_ENCODING.value).when(
+        is_invalid, RowRejectionReason.BAD_LINE.value
     )
     frame = documents.where(F.btrim("value") != "").select(
         values.alias("_values"),
-        fault.alias(FAULT),
+        fault.alias(PARSE_ERROR_COLUMN),
         F.substring(F.make_valid_utf8("value"), 1, 1000).alias("_start"),
-        FILE,
+        FILE_URI_COLUMN,
     )
     # An unparsable document gives one faulty row.
     single_null_row = F.array(F.lit(None).cast("variant"))
     exploded = frame.select(
-        F.posexplode(F.when(F.col(FAULT).isNotNull(), single_null_row).otherwise(F.col("_values"))).alias(
-            "_place", ROW
-        ),
-        FAULT,
+        F.posexplode(
+            F.when(F.col(PARSE_ERROR_COLUMN).isNotNull(), single_null_row).otherwise(F.col("_values"))
+        ).alias("_place", PARSED_ROW_COLUMN),
+        PARSE_ERROR_COLUMN,
         "_start",
-        FILE,
+        FILE_URI_COLUMN,
     )
     rows = exploded.select(
-        ROW,
-        FILE,
-        F.lit(0).cast("bigint").alias(BLOCK),
-        F.col("_place").cast("bigint").alias(ROW_INDEX),
-        F.when(F.col(FAULT).isNotNull(), F.col("_start")).otherwise(F.to_json(ROW)).alias(RAW),
-        FAULT,
+        PARSED_ROW_COLUMN,
+        FILE_URI_COLUMN,
+        F.lit(0).cast("bigint").alias(FILE_SPLIT_OFFSET_COLUMN),
+        F.col("_place").cast("bigint").alias(ROW_INDEX_COLUMN),
+        F.when(F.col(PARSE_ERROR_COLUMN).isNotNull(), F.col("_start"))
+        .otherwise(F.to_json(PARSED_ROW_COLUMN))
+        .alias(RAW_TEXT_COLUMN),
+        PARSE_ERROR_COLUMN,
     )
     return SourceTable(
-        source, rows, rows.select(FILE, BLOCK, ROW_INDEX), estimated_bytes=estimate_total_bytes(spark, files)
+        source,
+        rows,
+        rows.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN),
+        estimated_bytes=estimate_total_bytes(spark, files),
     )
 
 
 def _read_documents(spark: SparkSession, files: list[str], charset: str) -> DataFrame:
     """Read each file as one string in the column `value`."""
-    name = F.col("_metadata.file_path").alias(FILE)
+    name = F.col("_metadata.file_path").alias(FILE_URI_COLUMN)
     if charset == UTF_8:
-        return spark.read.text(to_reader_paths(files), wholetext=True).select("value", name)
-    binary_files = spark.read.format("binaryFile").load(to_reader_paths(files))
+        return spark.read.text(to_spark_reader_paths(files), wholetext=True).select("value", name)
+    binary_files = spark.read.format("binaryFile").load(to_spark_reader_paths(files))
     return binary_files.select(F.decode("content", charset).alias("value"), name)
 
 
-def _select_document_rows(text: Column, path: tuple[str | int | None, ...]) -> tuple[Column, Column]:
+def _select_rows_by_json_path(text: Column, path: tuple[str | int | None, ...]) -> tuple[Column, Column]:
     """Return the rows of a document as an array of variants, and whether the document is invalid JSON.
 
     Up to the first `[*]`, only the members on the path are parsed, so the document may exceed the size limit
     of a variant.
     """
-    prefix = steps_before_wildcard(path)
+    prefix = path_steps_before_wildcard(path)
     if None not in path or any(isinstance(step, int) for step in prefix):
-        value = unwrap_marked_json(parse_json_with_marker(text))
+        value = strip_json_end_marker(parse_json_with_end_marker(text))
         values = F.array_compact(F.array(get_json_at_path(value, prefix, "variant")))
         is_invalid = value.isNull()
     else:
-        elements, parsed_as_array = _parse_at_path(text, prefix, T.ArrayType(T.VariantType()))
-        members, parsed_as_object = _parse_at_path(text, prefix, T.MapType(T.StringType(), T.VariantType()))
+        elements, parsed_as_array = _parse_json_at_path(text, prefix, T.ArrayType(T.VariantType()))
+        members, parsed_as_object = _parse_json_at_path(
+            text, prefix, T.MapType(T.StringType(), T.VariantType())
+        )
         # A scalar at the path gives no rows, but does not make the document invalid.
         values = F.coalesce(elements, F.map_values(members), F.array().cast("array<variant>"))
         is_invalid = ~(parsed_as_array | parsed_as_object)
@@ -159,12 +175,16 @@ def _select_document_rows(text: Column, path: tuple[str | int | None, ...]) -> t
         prefix = ()
     for next_step in path[len(prefix) :]:
         values = (
-            expand_json_children(values) if next_step is None else get_json_step_of_each(values, next_step)
+            expand_json_children(values)
+            if next_step is None
+            else apply_json_path_step_to_each(values, next_step)
         )
     return F.filter(values, lambda value: value.isNotNull()), is_invalid
 
 
-def _parse_at_path(text: Column, path: tuple[str | int, ...], type_: T.DataType) -> tuple[Column, Column]:
+def _parse_json_at_path(
+    text: Column, path: tuple[str | int, ...], type_: T.DataType
+) -> tuple[Column, Column]:
     """Return the value at `path` (null if it is not of `type_`), and whether the whole document was parsed.
 
     The document is wrapped in an object before an end marker. The marker is found only if the document is complete.

@@ -6,14 +6,14 @@ import re
 from collections.abc import Iterable
 from decimal import Decimal, InvalidOperation
 
-DEFAULT_MISSING_MARKERS = (
+DEFAULT_MISSING_VALUE_MARKERS = (
     *("", "-", "--", "---", "?", "NaN", "NA", "N/A", "#N/A", "<NA>", "null", "(null)", "none", "nil"),
     *("unknown", "unavailable", "missing", "no data"),
 )
 """The texts that loggers and spreadsheets commonly write in place of a number."""
 
 
-def build_missing_pattern(markers: Iterable[str]) -> str:
+def build_missing_value_pattern(markers: Iterable[str]) -> str:
     """Return a regular expression for the markers. The marker `-999` also matches ` -999.0` and `-999,00`."""
     alternatives = []
     for text in markers:

@@ -11,7 +11,7 @@ from pyspark.sql import SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.journal.source import JOURNAL_FORMAT, register_sources
+from triplewire.clients.historic.journal.source import JOURNAL_SPARK_FORMAT_NAME, register_spark_data_sources
 from triplewire.clients.historic.plan import MappingSource
 
 from .csv_files import read_csv_table
@@ -19,10 +19,18 @@ from .csv_layout import ExpectedColumns
 from .files import estimate_total_bytes
 from .items import read_events_table
 from .json_files import read_json_lines_table, read_json_table
-from .table import BLOCK, FAULT, FILE, RAW, ROW, ROW_INDEX, SourceTable
+from .table import (
+    FILE_SPLIT_OFFSET_COLUMN,
+    FILE_URI_COLUMN,
+    PARSE_ERROR_COLUMN,
+    PARSED_ROW_COLUMN,
+    RAW_TEXT_COLUMN,
+    ROW_INDEX_COLUMN,
+    SourceTable,
+)
 
 
-def read_columnar_table(spark: SparkSession, source: MappingSource) -> SourceTable:
+def read_parquet_or_orc_table(spark: SparkSession, source: MappingSource) -> SourceTable:
     """Read Parquet or ORC files. The line number of a row is its number within its file.
 
     Raises:
@@ -43,13 +51,18 @@ def read_columnar_table(spark: SparkSession, source: MappingSource) -> SourceTab
     else:
         index, block = F.monotonically_increasing_id(), F.col("_metadata.file_block_start")
     frame = loaded.select(
-        row.alias(ROW), F.col("_metadata.file_path").alias(FILE), block.alias(BLOCK), index.alias(ROW_INDEX)
+        row.alias(PARSED_ROW_COLUMN),
+        F.col("_metadata.file_path").alias(FILE_URI_COLUMN),
+        block.alias(FILE_SPLIT_OFFSET_COLUMN),
+        index.alias(ROW_INDEX_COLUMN),
     )
-    rows = frame.withColumns({RAW: F.to_json(ROW), FAULT: F.lit(None).cast("string")})
+    rows = frame.withColumns(
+        {RAW_TEXT_COLUMN: F.to_json(PARSED_ROW_COLUMN), PARSE_ERROR_COLUMN: F.lit(None).cast("string")}
+    )
     return SourceTable(
         source,
         rows,
-        frame.select(FILE, BLOCK, ROW_INDEX),
+        frame.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN),
         estimated_bytes=estimate_total_bytes(spark, list(files)) * 3,
     )
 
@@ -64,30 +77,34 @@ def read_journal_table(spark: SparkSession, source: MappingSource) -> SourceTabl
     Raises:
         JournalReadError: There is no journal.
     """
-    register_sources(spark)
-    changes = spark.read.format(JOURNAL_FORMAT).option("data", source.path).load()
+    register_spark_data_sources(spark)
+    changes = spark.read.format(JOURNAL_SPARK_FORMAT_NAME).option("data", source.path).load()
     row = F.struct("*")
     frame = changes.select(
-        row.alias(ROW),
-        F.lit(source.path).alias(FILE),
-        F.lit(0).cast("bigint").alias(BLOCK),
-        (F.col("sequence") - 1).alias(ROW_INDEX),
+        row.alias(PARSED_ROW_COLUMN),
+        F.lit(source.path).alias(FILE_URI_COLUMN),
+        F.lit(0).cast("bigint").alias(FILE_SPLIT_OFFSET_COLUMN),
+        (F.col("sequence") - 1).alias(ROW_INDEX_COLUMN),
     )
-    rows = frame.withColumns({RAW: F.to_json(ROW), FAULT: F.lit(None).cast("string")})
-    return SourceTable(source, rows, frame.select(FILE, BLOCK, ROW_INDEX))
+    rows = frame.withColumns(
+        {RAW_TEXT_COLUMN: F.to_json(PARSED_ROW_COLUMN), PARSE_ERROR_COLUMN: F.lit(None).cast("string")}
+    )
+    return SourceTable(
+        source, rows, frame.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
+    )
 
 
 READERS_BY_FORMAT: Final[dict[str, Callable[[SparkSession, MappingSource], SourceTable]]] = {
     "json": read_json_table,
     "jsonl": read_json_lines_table,
-    "parquet": read_columnar_table,
-    "orc": read_columnar_table,
+    "parquet": read_parquet_or_orc_table,
+    "orc": read_parquet_or_orc_table,
     "items": read_events_table,
     "journal": read_journal_table,
 }
 
 
-def open_table(
+def open_source_table(
     spark: SparkSession,
     source: MappingSource,
     expected: ExpectedColumns = ExpectedColumns(),  # noqa: B008 - the default is immutable
@@ -102,13 +119,13 @@ def open_table(
         raise SourceError(
             f"{source.name}: the format {source.format!r} is not one of csv, {', '.join(READERS_BY_FORMAT)}"
         )
-    pin_file_splits(spark)
+    make_file_splits_deterministic(spark)
     # Column names are case-sensitive, because a file may have both `Time` and `time`.
     spark.conf.set("spark.sql.caseSensitive", "true")
     return read_csv_table(spark, source, expected) if reader is None else reader(spark, source)
 
 
-def pin_file_splits(spark: SparkSession) -> None:
+def make_file_splits_deterministic(spark: SparkSession) -> None:
     """Make Spark split files at the same offsets on every read, even if the number of executors changes."""
     setting = "spark.sql.files.minPartitionNum"
     if spark.conf.get(setting, None) is None:

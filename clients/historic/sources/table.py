@@ -11,28 +11,28 @@ from pyspark.sql import functions as F  # noqa: N812
 from pyspark.sql import types as T  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import MappingSource, Reference
+from triplewire.clients.historic.plan import MappingSource, SourceFieldReference
 
-from .missing import build_missing_pattern, parse_finite_number
+from .missing import build_missing_value_pattern, parse_finite_number
 
-ROW: Final = "row"
-FILE: Final = "file"
-BLOCK: Final = "block"
-ROW_INDEX: Final = "place"
-RAW: Final = "raw"
-FAULT: Final = "fault"
-HEIGHT: Final = "height"
+PARSED_ROW_COLUMN: Final = "row"
+FILE_URI_COLUMN: Final = "file"
+FILE_SPLIT_OFFSET_COLUMN: Final = "block"
+ROW_INDEX_COLUMN: Final = "place"
+RAW_TEXT_COLUMN: Final = "raw"
+PARSE_ERROR_COLUMN: Final = "fault"
+LINES_PER_ROW_COLUMN: Final = "height"
 
-_MAX_LISTED_COLUMNS: Final = 30
+_MAX_COLUMNS_IN_ERROR_MESSAGE: Final = 30
 JSON_END_MARKER: Final = "\u2404 end"
-_NON_FINITE_JSON_NUMBER: Final = r"([:,\[]\s*)(?:NaN|-?Infinity)(?=\s*[,}\]])"
+_NON_FINITE_JSON_NUMBER_PATTERN: Final = r"([:,\[]\s*)(?:NaN|-?Infinity)(?=\s*[,}\]])"
 
 
 @dataclass(frozen=True, slots=True)
 class SourceTable:
     """The rows of a source as a Spark frame, with the location of each row.
 
-    `frame` has these columns:
+    `dataframe` has these columns:
 
     - `row`: a struct, or a JSON value (variant).
     - `file`, `block` and `place`: the file's URI, the byte offset of Spark's split, and a consecutive index
@@ -42,53 +42,59 @@ class SourceTable:
     - `fault`: the reason why the text is not a valid row, or null.
 
     Attributes:
-        lines: The location of everything that counts for line numbers. For text files, this includes lines
+        line_locations: The location of everything that counts for line numbers. For text files, this includes lines
             that are not rows. A column `height` gives the number of lines of a multiline row.
         estimated_bytes: Approximate uncompressed size of the source.
         read_sample: Function that reads a fraction of the rows cheaply, or returns None if it cannot.
-        notes: Remarks for the report.
-        is_second_hour: Whether a row's time is in the second occurrence of a repeated hour (see
+        report_notes: Remarks for the report.
+        is_in_repeated_dst_hour: Whether a row's time is in the second occurrence of a repeated hour (see
             `execution/repeated_hours.py`).
     """
 
-    source: MappingSource
-    frame: DataFrame
-    lines: DataFrame
+    mapping_source: MappingSource
+    dataframe: DataFrame
+    line_locations: DataFrame
     estimated_bytes: int = 0
     read_sample: Callable[[float], DataFrame | None] | None = None
-    notes: tuple[str, ...] = ()
-    is_second_hour: Column | None = None
+    report_notes: tuple[str, ...] = ()
+    is_in_repeated_dst_hour: Column | None = None
 
     def sample(self, fraction: float) -> SourceTable:
         """Return a table with about `fraction` of the rows, chosen before they are parsed. It uses `read_sample` if possible."""
         frame = self.read_sample(fraction) if self.read_sample is not None else None
-        return replace(self, frame=self.frame.sample(fraction=fraction, seed=7) if frame is None else frame)
+        return replace(
+            self, dataframe=self.dataframe.sample(fraction=fraction, seed=7) if frame is None else frame
+        )
 
     def limit(self, rows: int) -> SourceTable:
         """Return a table with only the first `rows` rows."""
-        return replace(self, frame=self.frame.limit(rows))
+        return replace(self, dataframe=self.dataframe.limit(rows))
 
-    def resolve_reference(self, reference: Reference) -> tuple[Column, T.DataType]:
+    def resolve_field_reference(self, reference: SourceFieldReference) -> tuple[Column, T.DataType]:
         """Return the column and the type that a reference selects, up to its first `[*]`.
 
         Raises:
             SourceError: The source has no such column.
         """
-        row_type = self.frame.schema[ROW].dataType
+        row_type = self.dataframe.schema[PARSED_ROW_COLUMN].dataType
         cell: Column
         type_: T.DataType
         if isinstance(row_type, T.VariantType):
-            steps = steps_before_wildcard(reference.path or (reference.name,))
-            cell, type_ = get_json_at_path(F.col(ROW), steps, "variant"), row_type
+            steps = path_steps_before_wildcard(reference.json_path_steps or (reference.name,))
+            cell, type_ = get_json_at_path(F.col(PARSED_ROW_COLUMN), steps, "variant"), row_type
         else:
-            cell, type_ = self._resolve_in_struct(row_type, reference)
+            cell, type_ = self._resolve_field_in_struct_row(row_type, reference)
         return (
-            _null_if_missing(cell, type_, reference.missing_markers) if reference.missing_markers else cell
+            _null_if_missing_value_marker(cell, type_, reference.missing_value_markers)
+            if reference.missing_value_markers
+            else cell
         ), type_
 
-    def _resolve_in_struct(self, row_type: T.DataType, reference: Reference) -> tuple[Column, T.DataType]:
-        column, type_ = F.col(ROW), row_type
-        for step in steps_before_wildcard(reference.path) or (reference.name,):
+    def _resolve_field_in_struct_row(
+        self, row_type: T.DataType, reference: SourceFieldReference
+    ) -> tuple[Column, T.DataType]:
+        column, type_ = F.col(PARSED_ROW_COLUMN), row_type
+        for step in path_steps_before_wildcard(reference.json_path_steps) or (reference.name,):
             if isinstance(type_, T.StructType) and step in type_.names:
                 column, type_ = column.getField(str(step)), type_[str(step)].dataType
             elif isinstance(type_, T.ArrayType) and isinstance(step, int):
@@ -97,21 +103,21 @@ class SourceTable:
                 column = get_json_at_path(column, (step,), "variant")
             else:
                 raise self._missing_column_error(reference, row_type)
-        if isinstance(type_, T.StringType) and type_ == T.StringType() and self.source.nulls:
-            return F.when(~column.isin(list(self.source.nulls)), column), type_
+        if isinstance(type_, T.StringType) and type_ == T.StringType() and self.mapping_source.nulls:
+            return F.when(~column.isin(list(self.mapping_source.nulls)), column), type_
         return column, type_
 
-    def _missing_column_error(self, reference: Reference, row_type: T.DataType) -> SourceError:
+    def _missing_column_error(self, reference: SourceFieldReference, row_type: T.DataType) -> SourceError:
         names = row_type.names if isinstance(row_type, T.StructType) else []
-        available = ", ".join(names[:_MAX_LISTED_COLUMNS]) + (
-            ", ..." if len(names) > _MAX_LISTED_COLUMNS else ""
+        available = ", ".join(names[:_MAX_COLUMNS_IN_ERROR_MESSAGE]) + (
+            ", ..." if len(names) > _MAX_COLUMNS_IN_ERROR_MESSAGE else ""
         )
         return SourceError(
-            f"{self.source.name}: there is no column {reference.name!r}; there are {available}"
+            f"{self.mapping_source.name}: there is no column {reference.name!r}; there are {available}"
         )
 
 
-def _null_if_missing(value: Column, type_: T.DataType, markers: Sequence[str]) -> Column:
+def _null_if_missing_value_marker(value: Column, type_: T.DataType, markers: Sequence[str]) -> Column:
     """Return the value, or null if it equals one of the markers for a missing value."""
     if isinstance(type_, T.NumericType):
         numbers = [
@@ -125,10 +131,10 @@ def _null_if_missing(value: Column, type_: T.DataType, markers: Sequence[str]) -
     if not isinstance(type_, T.StringType | T.VariantType):
         return value
     text = F.try_variant_get(value, "$", "string") if isinstance(type_, T.VariantType) else value
-    return F.when(~F.coalesce(text.rlike(build_missing_pattern(markers)), F.lit(False)), value)
+    return F.when(~F.coalesce(text.rlike(build_missing_value_pattern(markers)), F.lit(False)), value)
 
 
-def steps_before_wildcard(path: tuple[str | int | None, ...]) -> tuple[str | int, ...]:
+def path_steps_before_wildcard(path: tuple[str | int | None, ...]) -> tuple[str | int, ...]:
     """Return the steps of a path up to the first `[*]`."""
     steps: list[str | int] = []
     for step in path:
@@ -138,7 +144,7 @@ def steps_before_wildcard(path: tuple[str | int | None, ...]) -> tuple[str | int
     return tuple(steps)
 
 
-def parse_json_with_marker(text: Column) -> Column:
+def parse_json_with_end_marker(text: Column) -> Column:
     """Parse a text as the first element of a JSON array that ends with `JSON_END_MARKER`. Invalid JSON gives null.
 
     Spark stops parsing after one value and ignores the rest, so the marker proves that the whole text was
@@ -150,20 +156,20 @@ def parse_json_with_marker(text: Column) -> Column:
         F.try_parse_json(wrapped_text),
         F.when(
             has_non_finite,
-            F.try_parse_json(F.regexp_replace(wrapped_text, _NON_FINITE_JSON_NUMBER, "$1null")),
+            F.try_parse_json(F.regexp_replace(wrapped_text, _NON_FINITE_JSON_NUMBER_PATTERN, "$1null")),
         ),
     )
 
 
-def unwrap_marked_json(value: Column) -> Column:
-    """Return the value that `parse_json_with_marker` parsed, or null if the text had more than one value."""
+def strip_json_end_marker(value: Column) -> Column:
+    """Return the value that `parse_json_with_end_marker` parsed, or null if the text had more than one value."""
     is_single_value = F.try_variant_get(value, "$[1]", "string") == JSON_END_MARKER
     return F.when(is_single_value, F.try_variant_get(value, "$[0]", "variant"))
 
 
 def get_json_at_path(value: Column, steps: tuple[str | int, ...], type_: str) -> Column:
     """Return the value at a path in a JSON value, or null if it is missing or not of `type_`."""
-    path = "".join(f"[{step}]" if isinstance(step, int) else _format_member_step(step) for step in steps)
+    path = "".join(f"[{step}]" if isinstance(step, int) else _format_json_path_member(step) for step in steps)
     return F.try_variant_get(value, f"${path}", type_)
 
 
@@ -180,12 +186,12 @@ def expand_json_children(values: Column) -> Column:
     return F.flatten(F.transform(values, list_children))
 
 
-def get_json_step_of_each(values: Column, step: str | int) -> Column:
+def apply_json_path_step_to_each(values: Column, step: str | int) -> Column:
     """Apply one path step to each value in an array of JSON values. A missing member gives null."""
     return F.transform(values, lambda value: get_json_at_path(value, (step,), "variant"))
 
 
-def _format_member_step(name: str) -> str:
+def _format_json_path_member(name: str) -> str:
     """Format a member name as a step of a Spark JSON path. These paths have no escapes, so the other kind of quote is used."""
     if name.isidentifier() and name.isascii():
         return f".{name}"

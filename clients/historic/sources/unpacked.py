@@ -23,12 +23,12 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.plan import MappingPlan, MappingSource
 
-_PACKED_SUFFIXES: Final = (".zip", ".xlsx", ".xlsm", ".gz")
-_WORKBOOK_MEMBER: Final = "xl/workbook.xml"
-_BUILTIN_DATE_FORMATS: Final = frozenset((*range(14, 23), *range(45, 48)))
+_COMPRESSED_FILE_SUFFIXES: Final = (".zip", ".xlsx", ".xlsm", ".gz")
+_XLSX_WORKBOOK_MEMBER: Final = "xl/workbook.xml"
+_EXCEL_DATE_FORMAT_IDS: Final = frozenset((*range(14, 23), *range(45, 48)))
 """The IDs of the built-in number formats that show a date or a time (ECMA-376 part 1, 18.8.30)."""
-_FORMAT_LITERAL: Final = re.compile(r'"[^"]*"|\\.|\[[^\]]*\]')
-_CELL_REFERENCE: Final = re.compile(r"([A-Z]{1,3})[0-9]+")
+_EXCEL_FORMAT_LITERAL_REGEX: Final = re.compile(r'"[^"]*"|\\.|\[[^\]]*\]')
+_EXCEL_CELL_ADDRESS_REGEX: Final = re.compile(r"([A-Z]{1,3})[0-9]+")
 
 
 @contextmanager
@@ -52,7 +52,7 @@ def unpack_sources(mapping: MappingPlan) -> Iterator[MappingPlan]:
 
 def _needs_unpacking(path: Path) -> bool:
     """Return whether a file is packed in a way that Spark cannot read. Spark itself handles the lowercase suffix .gz."""
-    return path.suffix.lower() in _PACKED_SUFFIXES and path.suffix != ".gz" and path.is_file()
+    return path.suffix.lower() in _COMPRESSED_FILE_SUFFIXES and path.suffix != ".gz" and path.is_file()
 
 
 def _unpack_source(source: MappingSource, path: Path, folder: Path) -> MappingSource:
@@ -63,7 +63,7 @@ def _unpack_source(source: MappingSource, path: Path, folder: Path) -> MappingSo
                 shutil.copyfileobj(packed, out)
             return replace(source, path=str(folder))
         with ZipFile(path) as archive:
-            if _WORKBOOK_MEMBER in archive.namelist():
+            if _XLSX_WORKBOOK_MEMBER in archive.namelist():
                 with (folder / f"{path.stem}.csv").open("w", encoding="utf-8", newline="") as table:
                     _write_sheet_as_csv(archive, table)
                 csv_source = replace(source, delimiter=",", quote='"', encoding="UTF-8", multiline=True)
@@ -101,14 +101,14 @@ def _iter_sheet_rows(archive: ZipFile) -> Iterator[list[str]]:
     """
     try:
         strings = [
-            _read_rich_text(item) for item in _iter_xml_elements(archive, "xl/sharedStrings.xml", "si")
+            _read_excel_rich_text(item) for item in _iter_xml_elements(archive, "xl/sharedStrings.xml", "si")
         ]
-        date_styles = _find_date_styles(archive)
-        epoch = _read_date_epoch(archive)
+        date_styles = _find_excel_date_styles(archive)
+        epoch = _read_excel_date_epoch(archive)
         for row in _iter_xml_elements(archive, _find_first_sheet(archive), "row"):
             cells: list[str] = []
             for cell in row:
-                match = _CELL_REFERENCE.fullmatch(cell.get("r", ""))
+                match = _EXCEL_CELL_ADDRESS_REGEX.fullmatch(cell.get("r", ""))
                 index = _column_letters_to_index(match[1]) if match else len(cells)
                 cells += [""] * (index - len(cells)) + [_read_cell_value(cell, strings, date_styles, epoch)]
             yield cells
@@ -138,7 +138,7 @@ def _local_tag_name(element: Element) -> str:
     return element.tag.rpartition("}")[2]
 
 
-def _read_rich_text(element: Element) -> str:
+def _read_excel_rich_text(element: Element) -> str:
     """Concatenate the runs of a rich text, without its phonetic annotations."""
     return "".join(
         text.text or ""
@@ -151,7 +151,7 @@ def _read_rich_text(element: Element) -> str:
 
 def _find_first_sheet(archive: ZipFile) -> str:
     """Return the zip member name of the workbook's first sheet."""
-    first_sheet = next(_iter_xml_elements(archive, _WORKBOOK_MEMBER, "sheet"))
+    first_sheet = next(_iter_xml_elements(archive, _XLSX_WORKBOOK_MEMBER, "sheet"))
     relation_id = next(value for key, value in first_sheet.attrib.items() if key.endswith("}id"))
     for relationship in _iter_xml_elements(archive, "xl/_rels/workbook.xml.rels", "Relationship"):
         if relationship.get("Id") == relation_id:
@@ -160,11 +160,11 @@ def _find_first_sheet(archive: ZipFile) -> str:
     raise KeyError(relation_id)
 
 
-def _find_date_styles(archive: ZipFile) -> set[str]:
+def _find_excel_date_styles(archive: ZipFile) -> set[str]:
     """Return the indexes of the cell styles that display dates."""
     name = "xl/styles.xml"
     formats = {
-        element.get("numFmtId"): _FORMAT_LITERAL.sub("", element.get("formatCode", ""))
+        element.get("numFmtId"): _EXCEL_FORMAT_LITERAL_REGEX.sub("", element.get("formatCode", ""))
         for element in _iter_xml_elements(archive, name, "numFmt")
     }
     format_ids = [
@@ -175,14 +175,14 @@ def _find_date_styles(archive: ZipFile) -> set[str]:
     return {
         str(style)
         for style, number in enumerate(format_ids)
-        if int(number) in _BUILTIN_DATE_FORMATS
+        if int(number) in _EXCEL_DATE_FORMAT_IDS
         or re.search("[ymdhs]", formats.get(number, ""), re.IGNORECASE)
     }
 
 
-def _read_date_epoch(archive: ZipFile) -> datetime:
+def _read_excel_date_epoch(archive: ZipFile) -> datetime:
     """Return day 0 of the workbook's dates. Excel treats 1900 as a leap year, and old Mac files count from 1904."""
-    properties = next(_iter_xml_elements(archive, _WORKBOOK_MEMBER, "workbookPr"), None)
+    properties = next(_iter_xml_elements(archive, _XLSX_WORKBOOK_MEMBER, "workbookPr"), None)
     is_1904 = properties is not None and properties.get("date1904") in ("1", "true")
     return datetime(1904, 1, 1) if is_1904 else datetime(1899, 12, 30)  # noqa: DTZ001 - wall-clock time
 
@@ -190,7 +190,7 @@ def _read_date_epoch(archive: ZipFile) -> datetime:
 def _read_cell_value(cell: Element, strings: list[str], date_styles: set[str], epoch: datetime) -> str:
     cell_type = cell.get("t", "n")
     if cell_type == "inlineStr":
-        return "".join(map(_read_rich_text, (part for part in cell if _local_tag_name(part) == "is")))
+        return "".join(map(_read_excel_rich_text, (part for part in cell if _local_tag_name(part) == "is")))
     raw = next((part.text or "" for part in cell if _local_tag_name(part) == "v"), "")
     if not raw or cell_type in ("str", "e", "d"):
         return raw

@@ -20,7 +20,7 @@ class HadoopFolder:
     def __init__(self, spark: SparkSession, path: str) -> None:
         self._jvm = get_jvm(spark)
         self.path = path.rstrip("/") or "/"
-        with self._translate_errors("opened"):
+        with self._translate_java_errors("opened"):
             self._hadoop_path: Any = self._jvm.org.apache.hadoop.fs.Path(self.path)
             self._file_system = self._hadoop_path.getFileSystem(get_hadoop_configuration(spark))
 
@@ -35,14 +35,14 @@ class HadoopFolder:
 
     def exists(self, name: str) -> bool:
         """Return whether the folder has a file or directory with this name."""
-        with self._translate_errors("read"):
+        with self._translate_java_errors("read"):
             return bool(self._file_system.exists(self._child_path(name)))
 
     def list_names(self, folder: str = ".", prefix: str = "") -> list[str]:
         """Return the sorted names with `prefix` in this folder or a subfolder. A missing folder has no names."""
         if not self.exists(folder):
             return []
-        with self._translate_errors("read"):
+        with self._translate_java_errors("read"):
             names = [
                 str(status.getPath().getName())
                 for status in self._file_system.listStatus(self._child_path(folder))
@@ -51,12 +51,12 @@ class HadoopFolder:
 
     def remove(self, name: str) -> None:
         """Remove a file, or a directory with its content. A missing name is ignored."""
-        with self._translate_errors("removed"):
+        with self._translate_java_errors("removed"):
             self._file_system.delete(self._child_path(name), True)
 
     def write(self, name: str, data: bytes) -> None:
         """Create or replace a file through a rename, so that it is never partially written if the file system allows that."""
-        with self._translate_errors("written"):
+        with self._translate_java_errors("written"):
             temporary_path = self._child_path(f".{name}.unfinished")
             with closing(self._file_system.create(temporary_path, True)) as stream:
                 stream.write(data)
@@ -75,18 +75,18 @@ class HadoopFolder:
             HistoryError: The file cannot be read.
         """
         with (
-            self._translate_errors("read"),
+            self._translate_java_errors("read"),
             closing(self._file_system.open(self._child_path(name))) as stream,
         ):
             return str(self._jvm.org.apache.commons.io.IOUtils.toString(stream, "UTF-8"))
 
-    def write_new(self, name: str, text: str) -> bool:
+    def write_if_absent(self, name: str, text: str) -> bool:
         """Create a file atomically. If the name already exists, leave that file unchanged and return False.
 
         Raises:
             HistoryError: The file cannot be written.
         """
-        with self._translate_errors("written"):
+        with self._translate_java_errors("written"):
             path, draft = self._child_path(name), self._child_path(f"{name}.draft")
             with closing(self._file_system.create(draft, True)) as stream:
                 stream.write(bytearray(text.encode()))
@@ -98,7 +98,7 @@ class HadoopFolder:
         return self._jvm.org.apache.hadoop.fs.Path(self._hadoop_path, name)
 
     @contextmanager
-    def _translate_errors(self, action: str) -> Iterator[None]:
+    def _translate_java_errors(self, action: str) -> Iterator[None]:
         try:
             yield
         except Py4JJavaError as error:

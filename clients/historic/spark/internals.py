@@ -14,7 +14,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 # ruff: noqa: SLF001
 
-_FUNCTIONS_CLASS: Final = "org.apache.spark.sql.functions"
+_SPARK_SQL_FUNCTIONS_CLASS: Final = "org.apache.spark.sql.functions"
 
 
 def is_spark_running() -> bool:
@@ -37,7 +37,7 @@ def get_hadoop_configuration(spark: SparkSession) -> Any:
     return spark._jsc.hadoopConfiguration()
 
 
-def create_lines_frame(spark: SparkSession, lines: list[str]) -> DataFrame:
+def create_dataframe_from_lines(spark: SparkSession, lines: list[str]) -> DataFrame:
     """Create a data frame of `lines`, in the column `value`, that Spark can evaluate without running a task.
 
     `createDataFrame` would need a task, because its rows come from Python. No line may contain a line feed.
@@ -49,14 +49,14 @@ def create_lines_frame(spark: SparkSession, lines: list[str]) -> DataFrame:
     return DataFrame(dataset.toDF(), spark)
 
 
-def cache_function_lookups(spark: SparkSession) -> None:
+def cache_java_function_lookups(spark: SparkSession) -> None:
     """Cache the Java methods behind `pyspark.sql.functions`.
 
     PySpark looks up the class and the method at every call, which is half of all calls to Java while a plan is built.
     """
     jvm = get_jvm(spark)
-    if jvm is not None and _FUNCTIONS_CLASS not in vars(jvm):
-        setattr(jvm, _FUNCTIONS_CLASS, _CachedJavaClass(getattr(jvm, _FUNCTIONS_CLASS)))
+    if jvm is not None and _SPARK_SQL_FUNCTIONS_CLASS not in vars(jvm):
+        setattr(jvm, _SPARK_SQL_FUNCTIONS_CLASS, _CachedJavaClass(getattr(jvm, _SPARK_SQL_FUNCTIONS_CLASS)))
 
 
 class _CachedJavaClass:

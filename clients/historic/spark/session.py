@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from pyspark.sql import DataFrame, SparkSession
 
-from .internals import cache_function_lookups, is_jvm_running
+from .internals import cache_java_function_lookups, is_jvm_running
 from .java import find_java_home
 
 if TYPE_CHECKING:
@@ -38,20 +38,20 @@ _DEFAULT_SETTINGS: Final = {
     # Recording the call site of each expression takes two thirds of the time to build it.
     "spark.python.sql.dataFrameDebugging.enabled": "false",
 }
-_LOCAL_SETTINGS: Final = {
+_LOCAL_MODE_SETTINGS: Final = {
     "spark.driver.memory": "2g",
     "spark.driver.bindAddress": "127.0.0.1",
     "spark.driver.host": "127.0.0.1",
 }
-_DRIVER_JAVA_OPTIONS: Final = "spark.driver.extraJavaOptions"
-_EXECUTOR_JAVA_OPTIONS: Final = "spark.executor.extraJavaOptions"
+_DRIVER_JAVA_OPTIONS_KEY: Final = "spark.driver.extraJavaOptions"
+_EXECUTOR_JAVA_OPTIONS_KEY: Final = "spark.executor.extraJavaOptions"
 # A mapping with many rules becomes one long method, and by default Java never compiles a method of over 8,000
 # bytes.
-_COMPILE_HUGE_METHODS: Final = "-XX:-DontCompileHugeMethods"
+_JIT_HUGE_METHODS_JVM_OPTION: Final = "-XX:-DontCompileHugeMethods"
 # The default collector keeps pauses short, which a batch job does not need, and is a tenth slower.
-_THROUGHPUT_COLLECTOR: Final = "-XX:+UseParallelGC"
+_THROUGHPUT_GC_JVM_OPTION: Final = "-XX:+UseParallelGC"
 # In a run of a few seconds, code generation and compilation cost more than they save.
-_SHORT_RUN_SETTINGS: Final = {
+_SMALL_JOB_SETTINGS: Final = {
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.codegen.factoryMode": "NO_CODEGEN",
     "spark.sql.shuffle.partitions": "1",
@@ -69,14 +69,14 @@ _SHORT_RUN_SETTINGS: Final = {
 }
 # Skipping bytecode verification speeds up the loading of Spark's classes. A large initial metaspace avoids a full
 # garbage collection each time that it grows.
-_SHORT_RUN_JAVA_OPTIONS: Final = (
+_SMALL_JOB_JVM_OPTIONS: Final = (
     "-XX:TieredStopAtLevel=1 -XX:+IgnoreUnrecognizedVMOptions -XX:+UnlockDiagnosticVMOptions"
     " -XX:-BytecodeVerificationRemote -XX:MetaspaceSize=256m"
 )
-_SHORT_RUN_COLLECTOR: Final = "-XX:+UseSerialGC"
-_COLLECTOR_OPTION: Final = re.compile(r"-XX:\+Use\w+GC")
+_SMALL_JOB_GC_JVM_OPTION: Final = "-XX:+UseSerialGC"
+_GC_JVM_OPTION_REGEX: Final = re.compile(r"-XX:\+Use\w+GC")
 # Before Java 18, the default charset depends on the locale.
-_UTF_8_OPTION: Final = "-Dfile.encoding=UTF-8"
+_UTF_8_JVM_OPTION: Final = "-Dfile.encoding=UTF-8"
 
 
 def spark_session(
@@ -107,7 +107,7 @@ def spark_session(
         warnings.simplefilter("ignore", FutureWarning)
         executor.submit(import_module, "pyspark.testing.utils")
         session = builder.getOrCreate()
-    cache_function_lookups(session)
+    cache_java_function_lookups(session)
     return session
 
 
@@ -119,20 +119,22 @@ def build_session_settings(
     is_short = is_short and is_local
     merged = {
         **_DEFAULT_SETTINGS,
-        **(_LOCAL_SETTINGS if is_local else {}),
-        **(_SHORT_RUN_SETTINGS if is_short else {}),
+        **(_LOCAL_MODE_SETTINGS if is_local else {}),
+        **(_SMALL_JOB_SETTINGS if is_short else {}),
         **settings,
         **_REQUIRED_SETTINGS,
     }
     if is_local:
-        user_options = merged.get(_DRIVER_JAVA_OPTIONS, "")
-        default_collector = _SHORT_RUN_COLLECTOR if is_short else _THROUGHPUT_COLLECTOR
-        collector = () if _COLLECTOR_OPTION.search(user_options) else (default_collector,)
-        compiler_options = _SHORT_RUN_JAVA_OPTIONS if is_short else _COMPILE_HUGE_METHODS
-        default_options = " ".join((_UTF_8_OPTION, compiler_options, *collector, *_quiet_startup_options()))
-        merged[_DRIVER_JAVA_OPTIONS] = f"{default_options} {user_options}".strip()
-    merged[_EXECUTOR_JAVA_OPTIONS] = (
-        f"{_COMPILE_HUGE_METHODS} {merged.get(_EXECUTOR_JAVA_OPTIONS, '')}".strip()
+        user_options = merged.get(_DRIVER_JAVA_OPTIONS_KEY, "")
+        default_collector = _SMALL_JOB_GC_JVM_OPTION if is_short else _THROUGHPUT_GC_JVM_OPTION
+        collector = () if _GC_JVM_OPTION_REGEX.search(user_options) else (default_collector,)
+        compiler_options = _SMALL_JOB_JVM_OPTIONS if is_short else _JIT_HUGE_METHODS_JVM_OPTION
+        default_options = " ".join(
+            (_UTF_8_JVM_OPTION, compiler_options, *collector, *_quiet_startup_jvm_options())
+        )
+        merged[_DRIVER_JAVA_OPTIONS_KEY] = f"{default_options} {user_options}".strip()
+    merged[_EXECUTOR_JAVA_OPTIONS_KEY] = (
+        f"{_JIT_HUGE_METHODS_JVM_OPTION} {merged.get(_EXECUTOR_JAVA_OPTIONS_KEY, '')}".strip()
     )
     return merged
 
@@ -144,10 +146,10 @@ def _set_launcher_environment(master: str) -> None:
     if master.startswith("local"):
         os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
         # Otherwise Spark resolves the machine's host name and warns about the result.
-        os.environ.setdefault("SPARK_LOCAL_IP", _LOCAL_SETTINGS["spark.driver.bindAddress"])
+        os.environ.setdefault("SPARK_LOCAL_IP", _LOCAL_MODE_SETTINGS["spark.driver.bindAddress"])
 
 
-def _quiet_startup_options() -> list[str]:
+def _quiet_startup_jvm_options() -> list[str]:
     """Return the Java options that silence Spark before its log level is set, or none if the file's path is unusable."""
     config_file = resources.files("triplewire.conf") / "spark-logging.conf"
     if not isinstance(config_file, Path) or not config_file.is_file() or " " in str(config_file):

@@ -14,19 +14,19 @@ from operator import attrgetter
 from triplewire.gates.relay.protocol.signed_batches import SignedBatch
 
 
-def _get_first(entry: _CacheEntry) -> int:
-    return entry.batch.first
+def _get_first_event_number(entry: _CachedBatch) -> int:
+    return entry.batch.first_event_number
 
 
-def _get_last(entry: _CacheEntry) -> int:
-    return entry.batch.last
+def _get_last_event_number(entry: _CachedBatch) -> int:
+    return entry.batch.last_event_number
 
 
 _get_added_at = attrgetter("added_at")
 
 
 @dataclass(slots=True, eq=False)
-class _CacheEntry:
+class _CachedBatch:
     """A cached batch with its arrival time."""
 
     batch: SignedBatch
@@ -34,34 +34,41 @@ class _CacheEntry:
     is_removed: bool = False
 
 
-class _ChainCache:
+class _ChainBatchCache:
     """One chain's cached batches, sorted and without overlaps. Evicted entries at the front are deleted lazily."""
 
     __slots__ = ("entries", "start_index")
 
     def __init__(self) -> None:
-        self.entries: list[_CacheEntry] = []
+        self.entries: list[_CachedBatch] = []
         self.start_index = 0
 
     def __len__(self) -> int:
         return len(self.entries) - self.start_index
 
-    def insert(self, entry: _CacheEntry) -> bool:
+    def insert(self, entry: _CachedBatch) -> bool:
         """Insert an entry and return True, or return False if it overlaps a cached batch."""
         batch, entries = entry.batch, self.entries
-        if not len(self) or entries[-1].batch.last < batch.first:
+        if not len(self) or entries[-1].batch.last_event_number < batch.first_event_number:
             entries.append(entry)
             return True
-        index = bisect_left(entries, batch.first, lo=self.start_index, key=_get_last)
-        if entries[index].batch.first <= batch.last:
+        index = bisect_left(
+            entries, batch.first_event_number, lo=self.start_index, key=_get_last_event_number
+        )
+        if entries[index].batch.first_event_number <= batch.last_event_number:
             return False
         entries.insert(index, entry)
         return True
 
-    def remove(self, entry: _CacheEntry) -> None:
+    def remove(self, entry: _CachedBatch) -> None:
         if self.entries[self.start_index] is not entry:
             del self.entries[
-                bisect_left(self.entries, entry.batch.first, lo=self.start_index, key=_get_first)
+                bisect_left(
+                    self.entries,
+                    entry.batch.first_event_number,
+                    lo=self.start_index,
+                    key=_get_first_event_number,
+                )
             ]
             return
         self.start_index += 1
@@ -70,11 +77,11 @@ class _ChainCache:
             self.start_index = 0
 
     def find_batches(self, first: int, last: int) -> list[SignedBatch]:
-        first_index = bisect_left(self.entries, first, lo=self.start_index, key=_get_last)
-        end_index = bisect_right(self.entries, last, lo=first_index, key=_get_first)
+        first_index = bisect_left(self.entries, first, lo=self.start_index, key=_get_last_event_number)
+        end_index = bisect_right(self.entries, last, lo=first_index, key=_get_first_event_number)
         return [entry.batch for entry in self.entries[first_index:end_index]]
 
-    def get_range(self, since: float | None) -> tuple[int, int] | None:
+    def get_event_number_range(self, since: float | None) -> tuple[int, int] | None:
         first_index = self.start_index
         if since is not None:
             # The entries are sorted by number. Except for late batches that is also their order in time, which is
@@ -82,7 +89,7 @@ class _ChainCache:
             first_index = bisect_left(self.entries, since, lo=first_index, key=_get_added_at)
             if first_index == len(self.entries):
                 return None
-        return self.entries[first_index].batch.first, self.entries[-1].batch.last
+        return self.entries[first_index].batch.first_event_number, self.entries[-1].batch.last_event_number
 
 
 class BatchCache:
@@ -94,16 +101,16 @@ class BatchCache:
     def __init__(self, max_bytes: int, max_age_s: float) -> None:
         self._max_bytes = max_bytes
         self._max_age_s = max_age_s
-        self._entries: deque[_CacheEntry] = deque()  # in order of arrival
-        self._chain_caches: dict[bytes, _ChainCache] = {}
+        self._entries: deque[_CachedBatch] = deque()  # in order of arrival
+        self._caches_by_chain_id: dict[bytes, _ChainBatchCache] = {}
         # Each chain's newest batch, once it is past the age limit. These stay while there is room.
-        self._expired_newest: dict[bytes, _CacheEntry] = {}
-        self._local_chains: set[bytes] = set()
+        self._expired_newest_batch_by_chain: dict[bytes, _CachedBatch] = {}
+        self._locally_published_chain_ids: set[bytes] = set()
         self.size_bytes = 0
-        self._removed_count = 0  # Removed entries stay in `_entries` until they expire or are many.
+        self._removed_entry_count = 0  # Removed entries stay in `_entries` until they expire or are many.
 
     def __len__(self) -> int:
-        return len(self._entries) - self._removed_count + len(self._expired_newest)
+        return len(self._entries) - self._removed_entry_count + len(self._expired_newest_batch_by_chain)
 
     def add(self, batch: SignedBatch, now: float, *, is_local: bool = False) -> None:
         """Cache a batch, evicting the oldest ones to make room.
@@ -112,102 +119,114 @@ class BatchCache:
         published by this node.
         """
         if is_local:
-            self._local_chains.add(batch.chain)
-        if is_local or len(batch.data) <= self._max_bytes:
-            self._insert(_CacheEntry(batch, now))
-        self.expire(now)
+            self._locally_published_chain_ids.add(batch.chain_id)
+        if is_local or len(batch.wire_bytes) <= self._max_bytes:
+            self._insert(_CachedBatch(batch, now))
+        self.evict_over_limits(now)
 
     def find_batches(self, chain: bytes, first: int, last: int) -> list[SignedBatch]:
         """Return the cached batches that overlap the range, in order."""
-        chain_cache = self._chain_caches.get(chain)
+        chain_cache = self._caches_by_chain_id.get(chain)
         return chain_cache.find_batches(first, last) if chain_cache is not None else []
 
-    def get_range(self, chain: bytes, since: float | None = None) -> tuple[int, int] | None:
+    def get_event_number_range(self, chain: bytes, since: float | None = None) -> tuple[int, int] | None:
         """Return the first and last cached sequence number of a chain, or None. The range may have holes.
 
         With `since`, only batches that arrived at or after that time count.
         """
-        chain_cache = self._chain_caches.get(chain)
-        return chain_cache.get_range(since) if chain_cache is not None else None
+        chain_cache = self._caches_by_chain_id.get(chain)
+        return chain_cache.get_event_number_range(since) if chain_cache is not None else None
 
-    def get_backfill_start(self, chain: bytes, since: float) -> int | None:
-        """Return the first sequence number cached at or after `since`, ignoring an expired newest batch, or None."""
-        cached_range, expired_entry = self.get_range(chain, since), self._expired_newest.get(chain)
+    def get_first_recent_event_number(self, chain: bytes, since: float) -> int | None:
+        """Return the number of a chain's first event that was cached at or after the time `since`, or None.
+
+        A batch that is past the age limit, and stays cached only because it is the chain's newest, does not count.
+        """
+        cached_range, expired_entry = (
+            self.get_event_number_range(chain, since),
+            self._expired_newest_batch_by_chain.get(chain),
+        )
         return (
             cached_range[0]
             if cached_range is not None
-            and (expired_entry is None or expired_entry.batch.first != cached_range[0])
+            and (expired_entry is None or expired_entry.batch.first_event_number != cached_range[0])
             else None
         )
 
-    def remove_chain(self, chain: bytes) -> None:
+    def remove_batches_of_chain(self, chain: bytes) -> None:
         """Remove all batches of a chain."""
-        chain_cache = self._chain_caches.pop(chain, None)
+        chain_cache = self._caches_by_chain_id.pop(chain, None)
         if chain_cache is None:
             return
-        self._local_chains.discard(chain)
-        expired_entry = self._expired_newest.pop(chain, None)
+        self._locally_published_chain_ids.discard(chain)
+        expired_entry = self._expired_newest_batch_by_chain.pop(chain, None)
         for entry in chain_cache.entries[chain_cache.start_index :]:
-            self.size_bytes -= len(entry.batch.data)
+            self.size_bytes -= len(entry.batch.wire_bytes)
             if entry is not expired_entry:
                 entry.is_removed = True
-                self._removed_count += 1
-        if self._removed_count > len(self._entries) // 2:
+                self._removed_entry_count += 1
+        if self._removed_entry_count > len(self._entries) // 2:
             self._entries = deque(entry for entry in self._entries if not entry.is_removed)
-            self._removed_count = 0
+            self._removed_entry_count = 0
 
-    def expire(self, now: float) -> None:
+    def evict_over_limits(self, now: float) -> None:
         """Evict the batches that exceed the age or size limit. `add` also does this."""
         cutoff = now - self._max_age_s
         while self._entries and self._entries[0].added_at < cutoff:
             entry = self._entries.popleft()
             if entry.is_removed:
-                self._removed_count -= 1
-            elif self._is_newest_of_chain(entry):
-                self._expired_newest[entry.batch.chain] = entry
+                self._removed_entry_count -= 1
+            elif self._is_newest_batch_of_chain(entry):
+                self._expired_newest_batch_by_chain[entry.batch.chain_id] = entry
             else:
                 self._evict(entry)
         while self.size_bytes > self._max_bytes and (victim := self._pop_eviction_candidate()) is not None:
             self._evict(victim)
 
-    def _pop_eviction_candidate(self) -> _CacheEntry | None:
-        """Remove and return the next entry to evict for lack of space, or None if only protected entries remain."""
-        for chain in self._expired_newest:
-            if chain not in self._local_chains:
-                return self._expired_newest.pop(chain)
+    def _pop_eviction_candidate(self) -> _CachedBatch | None:
+        """Remove and return the next cached batch to evict for lack of space, or None if none may be evicted.
+
+        The newest batch that this node has published is never evicted.
+        """
+        for chain in self._expired_newest_batch_by_chain:
+            if chain not in self._locally_published_chain_ids:
+                return self._expired_newest_batch_by_chain.pop(chain)
         while self._entries:
             entry = self._entries.popleft()
             if entry.is_removed:
-                self._removed_count -= 1
-            elif entry.batch.chain not in self._local_chains or not self._is_newest_of_chain(entry):
+                self._removed_entry_count -= 1
+            elif (
+                entry.batch.chain_id not in self._locally_published_chain_ids
+                or not self._is_newest_batch_of_chain(entry)
+            ):
                 return entry
             else:
-                self._expired_newest[entry.batch.chain] = entry
+                self._expired_newest_batch_by_chain[entry.batch.chain_id] = entry
         return None
 
-    def _is_newest_of_chain(self, entry: _CacheEntry) -> bool:
-        return self._chain_caches[entry.batch.chain].entries[-1] is entry
+    def _is_newest_batch_of_chain(self, entry: _CachedBatch) -> bool:
+        return self._caches_by_chain_id[entry.batch.chain_id].entries[-1] is entry
 
-    def _evict(self, entry: _CacheEntry) -> None:
-        self.size_bytes -= len(entry.batch.data)
-        chain_cache = self._chain_caches[entry.batch.chain]
+    def _evict(self, entry: _CachedBatch) -> None:
+        self.size_bytes -= len(entry.batch.wire_bytes)
+        chain_cache = self._caches_by_chain_id[entry.batch.chain_id]
         chain_cache.remove(entry)
         if not len(chain_cache):
-            del self._chain_caches[entry.batch.chain]
+            del self._caches_by_chain_id[entry.batch.chain_id]
 
-    def _insert(self, entry: _CacheEntry) -> None:
-        chain_cache = self._chain_caches.get(entry.batch.chain)
+    def _insert(self, entry: _CachedBatch) -> None:
+        chain_cache = self._caches_by_chain_id.get(entry.batch.chain_id)
         if chain_cache is None:
-            chain_cache = self._chain_caches[entry.batch.chain] = _ChainCache()
+            chain_cache = self._caches_by_chain_id[entry.batch.chain_id] = _ChainBatchCache()
         if chain_cache.insert(entry):
             self._entries.append(entry)
-            self.size_bytes += len(entry.batch.data)
-            expired_entry = self._expired_newest.get(entry.batch.chain)
-            if expired_entry is not None and not self._is_newest_of_chain(expired_entry):
-                self._evict(self._expired_newest.pop(entry.batch.chain))
+            self.size_bytes += len(entry.batch.wire_bytes)
+            expired_entry = self._expired_newest_batch_by_chain.get(entry.batch.chain_id)
+            if expired_entry is not None and not self._is_newest_batch_of_chain(expired_entry):
+                self._evict(self._expired_newest_batch_by_chain.pop(entry.batch.chain_id))
 
 
-class UnreplicatedEvents:
+class UnreplicatedEventTracker:
     """Tracks this node's own events that no other node may have, in order to hand them to the next neighbor.
 
     Events are unreplicated if they were published without a neighbor, or within `detection_delay_s` seconds
@@ -216,46 +235,51 @@ class UnreplicatedEvents:
     """
 
     def __init__(self, cache: BatchCache, max_age_s: float, detection_delay_s: float) -> None:
-        self._cache = cache
-        self._max_age_s = max_age_s
-        self._detection_delay_s = detection_delay_s
-        self._start: tuple[bytes, int] | None = None
-        self._last_handover: tuple[bytes, int] | None = None  # chain and first number, like `_start`
-        self._last_handover_at = 0.0
+        self._batch_cache = cache
+        self._max_batch_age_s = max_age_s
+        self._link_loss_detection_delay_s = detection_delay_s
+        self._first_unreplicated_position: tuple[bytes, int] | None = None
+        self._last_resend_start_position: tuple[bytes, int] | None = (
+            None  # chain and first number, like `_start`
+        )
+        self._last_resent_at = 0.0
 
     def __bool__(self) -> bool:
         """Return whether any events are unreplicated."""
-        return self._start is not None
+        return self._first_unreplicated_position is not None
 
-    def add(self, batch: SignedBatch) -> None:
+    def record_unreplicated_batch(self, batch: SignedBatch) -> None:
         """Record a batch that was published while the node had no neighbor."""
-        if self._start is None:
-            self._start = batch.chain, batch.first
+        if self._first_unreplicated_position is None:
+            self._first_unreplicated_position = batch.chain_id, batch.first_event_number
 
-    def pop_batches(self, now: float) -> list[SignedBatch]:
+    def pop_unreplicated_batches(self, now: float) -> list[SignedBatch]:
         """Return the unreplicated batches for a new neighbor, and consider them replicated."""
-        if self._start is None:
+        if self._first_unreplicated_position is None:
             return []
-        chain, first = self._last_handover = self._start
-        self._start, self._last_handover_at = None, now
-        oldest, newest = self._cache.get_range(chain, now - self._max_age_s) or (1, 0)
-        return self._cache.find_batches(chain, max(first, oldest), newest)
+        chain, first = self._last_resend_start_position = self._first_unreplicated_position
+        self._first_unreplicated_position, self._last_resent_at = None, now
+        oldest, newest = self._batch_cache.get_event_number_range(chain, now - self._max_batch_age_s) or (
+            1,
+            0,
+        )
+        return self._batch_cache.find_batches(chain, max(first, oldest), newest)
 
     def handle_last_neighbor_lost(self, local_chain: bytes | None, now: float) -> None:
         """Mark the newest events of `local_chain` as unreplicated, because the lost neighbor may not have received them."""
-        since = now - self._detection_delay_s
-        if self._start is not None or local_chain is None:
+        since = now - self._link_loss_detection_delay_s
+        if self._first_unreplicated_position is not None or local_chain is None:
             return
         if (
-            self._last_handover is not None
-            and self._last_handover[0] == local_chain
-            and self._last_handover_at >= since
+            self._last_resend_start_position is not None
+            and self._last_resend_start_position[0] == local_chain
+            and self._last_resent_at >= since
         ):
-            self._start = self._last_handover
-        elif (cached_range := self._cache.get_range(local_chain, since)) is not None:
-            self._start = local_chain, cached_range[0]
+            self._first_unreplicated_position = self._last_resend_start_position
+        elif (cached_range := self._batch_cache.get_event_number_range(local_chain, since)) is not None:
+            self._first_unreplicated_position = local_chain, cached_range[0]
 
-    def remove_chain(self, chain: bytes) -> None:
+    def stop_tracking_chain(self, chain: bytes) -> None:
         """Stop tracking a chain that has been removed."""
-        if self._start is not None and self._start[0] == chain:
-            self._start = None
+        if self._first_unreplicated_position is not None and self._first_unreplicated_position[0] == chain:
+            self._first_unreplicated_position = None

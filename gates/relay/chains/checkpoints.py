@@ -1,6 +1,6 @@
 """Catching up after downtime: a persistent stream recovers the events that it missed, or reports their loss.
 
-Each chain resumes at its stored position (`ChainCheckpoints`), so as soon as one batch arrives, the missed
+Each chain resumes at its stored position (`PublisherChainCheckpoints`), so as soon as one batch arrives, the missed
 events are an ordinary gap. Neighbors cache each chain's newest batch for a long time (batch_cache.py), and its
 signature proves that the earlier events exist. If no neighbor has it, the publishing node is asked. If that fails
 too, only the neighbors' unsigned claims say that something was missed. A marker then reports the loss, but the
@@ -26,25 +26,27 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.gates.relay.protocol.signed_batches import CHAIN_ID_BYTES
 
-from .gaps import GapMarker
+from .gaps import LostEventsMarker
 
 _log = logging.getLogger("triplewire.gates.relay")
 
-_MAGIC: Final = b"TWSp"
-_NEW_STREAM_MAGIC: Final = b"TWSn"
-_HEADER_FORMAT: Final = struct.Struct("<4sQdI")
-_POSITION_FORMAT: Final = struct.Struct(f"<{CHAIN_ID_BYTES}sQd")
-_CHECKSUM_FORMAT: Final = struct.Struct("<I")
+_FILE_MAGIC: Final = b"TWSp"
+_NEW_STREAM_FILE_MAGIC: Final = b"TWSn"
+_FILE_HEADER_STRUCT: Final = struct.Struct("<4sQdI")
+_CHAIN_POSITION_STRUCT: Final = struct.Struct(f"<{CHAIN_ID_BYTES}sQd")
+_CHECKSUM_STRUCT: Final = struct.Struct("<I")
 _MIN_WRITE_INTERVAL_S: Final = 1.0
 _IDLE_WRITE_INTERVAL_S: Final = 30.0  # while no events arrive
-_LOCAL_CHAIN_POSITION: Final = 0
-COLLECT_HEADS_S: Final = 3.0  # time for neighbors to announce their chains
-_MAX_CHAIN_MARKERS: Final = 100  # Further chains share one marker for the whole stream.
+_LOCALLY_PUBLISHED_SENTINEL: Final = 0
+NEIGHBOR_ANNOUNCEMENT_WAIT_S: Final = 3.0  # time for neighbors to announce their chains
+_MAX_GAP_MARKERS_PER_CATCH_UP: Final = 100  # Further chains share one marker for the whole stream.
 _CHAIN_EXPIRY_MARGIN_S: Final = 30.0  # Nodes do not all forget a chain at the same time.
 
 
-class ChainCheckpoints:
-    """A persistent stream's position in each chain, stored in a small file so that a restart can catch up.
+class PublisherChainCheckpoints:
+    """A file that records how far a persistent stream has stored each publishing relay's events.
+
+    After a restart, the stream uses these positions to request the events that it missed.
 
     ::
 
@@ -68,10 +70,10 @@ class ChainCheckpoints:
         clock: Source of the Unix time.
 
     Attributes:
-        is_new: The stream has not yet learned which chains existed before it. It has missed nothing of an
+        is_stream_new: The stream has not yet learned which chains existed before it. It has missed nothing of an
             unknown chain.
-        is_trusted: False if the file was damaged or ahead of the stream.
-        last_connected_at: When the node last had neighbors, or None if that is unknown.
+        is_file_valid: False if the file was damaged or ahead of the stream.
+        last_had_neighbors_at: When the node last had neighbors, or None if that is unknown.
 
     Raises:
         StoreError: The file cannot be read.
@@ -81,85 +83,87 @@ class ChainCheckpoints:
         self, path: Path, source_id: str, last: int, max_chains: int, clock: Callable[[], float] = time.time
     ) -> None:
         self._path = path
-        self._source_id = source_id.encode("utf-8", "surrogatepass")
+        self._stream_source_id = source_id.encode("utf-8", "surrogatepass")
         self._max_chains = max_chains
-        self.clock = clock
-        self._positions: dict[bytes, tuple[int, float]] = {}  # least recently active first
+        self.wall_clock = clock
+        self._positions_by_chain_id: dict[bytes, tuple[int, float]] = {}  # least recently active first
         self._last_event_number = last
-        self._is_dirty = self._is_frozen = self._last_write_failed = False
+        self._is_dirty = self._has_stopped_updating = self._last_write_failed = False
         self._written_at = clock()
-        self.last_connected_at: float | None = None
-        self.is_new, self.is_trusted = False, True
+        self.last_had_neighbors_at: float | None = None
+        self.is_stream_new, self.is_file_valid = False, True
         try:
             data = path.read_bytes()
         except FileNotFoundError:
-            self.is_new = True
+            self.is_stream_new = True
         except OSError as error:
             raise StoreError(f"cannot read the stream's checkpoints: {error.strerror} ({path})") from error
         else:
-            self.is_trusted = self._load(data, last)
-            if not self.is_trusted:
+            self.is_file_valid = self._load(data, last)
+            if not self.is_file_valid:
                 _log.warning("%s is damaged or ahead of its stream; requesting all events again", path)
 
     def __len__(self) -> int:
-        return len(self._positions)
+        return len(self._positions_by_chain_id)
 
-    def get_resume_point(self, chain: bytes) -> int | None:
-        """Return the sequence number after which a chain resumes, or None if the neighbors' claims decide.
+    def get_last_stored_event_number(self, chain: bytes) -> int | None:
+        """Return the number of the last stored event of a publisher's chain, or None if there is no position.
+
+        With None, the ranges that neighbors announce decide where the chain starts.
 
         An unknown chain is needed from its beginning, because it started during the downtime, unless the
         stream itself is new.
         """
-        position = self._positions.get(chain)
+        position = self._positions_by_chain_id.get(chain)
         if position is None:
-            return None if self.is_new else 0
-        return None if position[0] == _LOCAL_CHAIN_POSITION else position[0] - 1
+            return None if self.is_stream_new else 0
+        return None if position[0] == _LOCALLY_PUBLISHED_SENTINEL else position[0] - 1
 
-    def find_forgotten_chains(self, known_chains: Container[bytes], idle_s: float) -> list[bytes]:
+    def find_active_unknown_chain_ids(self, known_chains: Container[bytes], idle_s: float) -> list[bytes]:
         """Return the remote chains that were active in the last `idle_s` seconds but are not in `known_chains`."""
-        since = self.clock() - idle_s
+        since = self.wall_clock() - idle_s
         return [
             chain
-            for chain, (next_number, active_at) in self._positions.items()
-            if next_number != _LOCAL_CHAIN_POSITION and active_at > since and chain not in known_chains
+            for chain, (next_number, active_at) in self._positions_by_chain_id.items()
+            if next_number != _LOCALLY_PUBLISHED_SENTINEL and active_at > since and chain not in known_chains
         ]
 
-    def set_position(self, chain: bytes, next_number: int) -> None:
+    def set_next_event_number(self, chain: bytes, next_number: int) -> None:
         """Record that all of a chain's events before `next_number` are stored."""
-        if self._is_frozen:
+        if self._has_stopped_updating:
             return
-        self._positions.pop(chain, None)
-        self._positions[chain] = next_number, self.clock()
-        if len(self._positions) > self._max_chains:
-            del self._positions[next(iter(self._positions))]
+        self._positions_by_chain_id.pop(chain, None)
+        self._positions_by_chain_id[chain] = next_number, self.wall_clock()
+        if len(self._positions_by_chain_id) > self._max_chains:
+            del self._positions_by_chain_id[next(iter(self._positions_by_chain_id))]
         self._is_dirty = True
 
-    def mark_local(self, chain: bytes) -> None:
+    def mark_locally_published(self, chain: bytes) -> None:
         """Record that this node publishes the chain, so that none of its events are ever requested."""
-        self.set_position(chain, _LOCAL_CHAIN_POSITION)
+        self.set_next_event_number(chain, _LOCALLY_PUBLISHED_SENTINEL)
 
-    def set_last_event(self, number: int) -> None:
+    def set_last_stream_event_number(self, number: int) -> None:
         """Record the number of the stream's newest stored event."""
         self._last_event_number = number
 
-    def freeze(self) -> None:
+    def stop_updating(self) -> None:
         """Stop updating the positions, because the stream may no longer store what it receives."""
-        self._is_frozen = True
+        self._has_stopped_updating = True
 
-    def finish_catch_up(self) -> None:
+    def mark_caught_up(self) -> None:
         """Record that catching up is complete. From now on, an unknown chain is one that has just started."""
-        self.is_trusted = True
-        if self.is_new:
-            self.is_new = False
+        self.is_file_valid = True
+        if self.is_stream_new:
+            self.is_stream_new = False
             self._is_dirty = True
 
     def write_if_due(self, *, has_neighbors: bool) -> None:
         """Write the file if positions have changed or its connection time is stale, at most once a second."""
-        if self._is_frozen:
+        if self._has_stopped_updating:
             return
-        now = self.clock()
+        now = self.wall_clock()
         if has_neighbors:
-            self.last_connected_at = now
+            self.last_had_neighbors_at = now
         elapsed_s = abs(now - self._written_at)  # The clock may have been set back.
         if elapsed_s >= _MIN_WRITE_INTERVAL_S and (
             self._is_dirty or (has_neighbors and elapsed_s >= _IDLE_WRITE_INTERVAL_S)
@@ -168,15 +172,22 @@ class ChainCheckpoints:
 
     def write(self) -> None:
         """Write the checkpoint file. A failure is logged, and the next write tries again."""
-        self._written_at = self.clock()
-        connected_at = self.last_connected_at if self.last_connected_at is not None else 0.0
-        magic = _NEW_STREAM_MAGIC if self.is_new else _MAGIC
-        parts = [_HEADER_FORMAT.pack(magic, self._last_event_number, connected_at, len(self._positions))]
-        parts += [_POSITION_FORMAT.pack(chain, *position) for chain, position in self._positions.items()]
+        self._written_at = self.wall_clock()
+        connected_at = self.last_had_neighbors_at if self.last_had_neighbors_at is not None else 0.0
+        magic = _NEW_STREAM_FILE_MAGIC if self.is_stream_new else _FILE_MAGIC
+        parts = [
+            _FILE_HEADER_STRUCT.pack(
+                magic, self._last_event_number, connected_at, len(self._positions_by_chain_id)
+            )
+        ]
+        parts += [
+            _CHAIN_POSITION_STRUCT.pack(chain, *position)
+            for chain, position in self._positions_by_chain_id.items()
+        ]
         data = b"".join(parts)
         try:
             write_atomically(
-                self._path, data + _CHECKSUM_FORMAT.pack(self._compute_checksum(data)), sync=False
+                self._path, data + _CHECKSUM_STRUCT.pack(self._compute_checksum(data)), sync=False
             )
         except OSError as error:
             if not self._last_write_failed:
@@ -187,141 +198,163 @@ class ChainCheckpoints:
 
     def _load(self, data: bytes, last: int) -> bool:
         """Load the file's content, and return whether it is intact and not ahead of the stream."""
-        body, checksum = data[: -_CHECKSUM_FORMAT.size], data[-_CHECKSUM_FORMAT.size :]
-        if len(body) < _HEADER_FORMAT.size or checksum != _CHECKSUM_FORMAT.pack(self._compute_checksum(body)):
-            return False
-        magic, number, connected_at, chain_count = _HEADER_FORMAT.unpack_from(body)
-        if (
-            magic not in {_MAGIC, _NEW_STREAM_MAGIC}
-            or len(body) != _HEADER_FORMAT.size + chain_count * _POSITION_FORMAT.size
+        body, checksum = data[: -_CHECKSUM_STRUCT.size], data[-_CHECKSUM_STRUCT.size :]
+        if len(body) < _FILE_HEADER_STRUCT.size or checksum != _CHECKSUM_STRUCT.pack(
+            self._compute_checksum(body)
         ):
             return False
-        self.last_connected_at = connected_at or None
+        magic, number, connected_at, chain_count = _FILE_HEADER_STRUCT.unpack_from(body)
+        if (
+            magic not in {_FILE_MAGIC, _NEW_STREAM_FILE_MAGIC}
+            or len(body) != _FILE_HEADER_STRUCT.size + chain_count * _CHAIN_POSITION_STRUCT.size
+        ):
+            return False
+        self.last_had_neighbors_at = connected_at or None
         if number > last:
             return False
-        self.is_new = magic == _NEW_STREAM_MAGIC
-        for chain, next_number, active_at in _POSITION_FORMAT.iter_unpack(body[_HEADER_FORMAT.size :]):
-            self._positions[chain] = next_number, active_at
+        self.is_stream_new = magic == _NEW_STREAM_FILE_MAGIC
+        for chain, next_number, active_at in _CHAIN_POSITION_STRUCT.iter_unpack(
+            body[_FILE_HEADER_STRUCT.size :]
+        ):
+            self._positions_by_chain_id[chain] = next_number, active_at
         return True
 
     def _compute_checksum(self, data: bytes) -> int:
-        return zlib.crc32(self._source_id, zlib.crc32(data))
+        return zlib.crc32(self._stream_source_id, zlib.crc32(data))
 
 
-class MissedRange(NamedTuple):
+class MissedEventRange(NamedTuple):
     """Events of a chain that neighbors claim to exist, and that this node has not received."""
 
-    chain: bytes
-    first: int
-    last: int
+    chain_id: bytes
+    first_event_number: int
+    last_event_number: int
 
 
 @dataclass(slots=True)
-class _ClaimedHeads:
+class _AnnouncedNewestEventNumbers:
     """The highest and the lowest number that neighbors have claimed as a chain's newest event."""
 
-    highest: int
-    lowest: int
+    highest_event_number: int
+    lowest_event_number: int
 
 
-class CatchUp:
-    """Finds the events that a persistent stream missed, from the neighbors' first claims after each reconnection.
+class MissedEventRecovery:
+    """A search for the events that a persistent stream missed while its relay had no neighbors.
+
+    After each reconnection, it compares the stored positions with the newest events that the neighbors announce.
 
     `get_newest_received` returns the number of a chain's newest event at this node. Other nodes remember a
     chain for `idle_s` seconds after its last event.
     """
 
     def __init__(
-        self, checkpoints: ChainCheckpoints, idle_s: float, get_newest_received: Callable[[bytes], int]
+        self,
+        checkpoints: PublisherChainCheckpoints,
+        idle_s: float,
+        get_newest_received: Callable[[bytes], int],
     ) -> None:
         self._checkpoints = checkpoints
-        self._min_chain_memory_s = idle_s - _CHAIN_EXPIRY_MARGIN_S
-        self._get_newest_received = get_newest_received
-        self._claimed_heads: dict[bytes, _ClaimedHeads] = {}
-        self._disconnected_since = checkpoints.last_connected_at
+        self._min_chain_retention_s = idle_s - _CHAIN_EXPIRY_MARGIN_S
+        self._get_newest_received_number = get_newest_received
+        self._announced_numbers_by_chain_id: dict[bytes, _AnnouncedNewestEventNumbers] = {}
+        self._disconnected_since = checkpoints.last_had_neighbors_at
         self._reconnected_at: float | None = None
         self._is_finished = False
 
-    def record_claim(self, chain: bytes, newest: int) -> None:
-        """Record a neighbor's claim about the newest event of a chain."""
+    def record_announced_newest_event(self, chain: bytes, newest: int) -> None:
+        """Record the number that a neighbor announced as the newest event of a publisher's chain."""
         if self._is_finished:
             return
-        claimed = self._claimed_heads.get(chain)
+        claimed = self._announced_numbers_by_chain_id.get(chain)
         if claimed is None:
-            claimed = self._claimed_heads[chain] = _ClaimedHeads(newest, newest)
-        claimed.highest, claimed.lowest = max(claimed.highest, newest), min(claimed.lowest, newest)
+            claimed = self._announced_numbers_by_chain_id[chain] = _AnnouncedNewestEventNumbers(
+                newest, newest
+            )
+        claimed.highest_event_number, claimed.lowest_event_number = (
+            max(claimed.highest_event_number, newest),
+            min(claimed.lowest_event_number, newest),
+        )
 
-    def advance(
+    def poll_requests_and_gap_markers(
         self, now: float, max_gap_wait_s: float, known_chains: Container[bytes], *, has_neighbors: bool
-    ) -> tuple[list[MissedRange], list[GapMarker]]:
-        """Return the ranges to request from their publishing nodes, and markers for what is finally lost.
+    ) -> tuple[list[MissedEventRange], list[LostEventsMarker]]:
+        """Return the missed event ranges to request from their publishers, and gap markers for those given up.
 
         This is called periodically. `max_gap_wait_s` is how long missing events are requested, and
         `known_chains` are the chains that this node has a certificate for.
         """
         self._checkpoints.write_if_due(has_neighbors=has_neighbors)
         if self._is_finished and not has_neighbors:
-            self._claimed_heads, self._disconnected_since = {}, self._checkpoints.last_connected_at
+            self._announced_numbers_by_chain_id, self._disconnected_since = (
+                {},
+                self._checkpoints.last_had_neighbors_at,
+            )
             self._reconnected_at, self._is_finished = None, False
         if self._is_finished or (self._reconnected_at is None and not has_neighbors):
             return [], []
         if self._reconnected_at is None:
             self._reconnected_at = now
         elapsed_s = now - self._reconnected_at
-        if elapsed_s < COLLECT_HEADS_S:
+        if elapsed_s < NEIGHBOR_ANNOUNCEMENT_WAIT_S:
             return [], []
         missed_ranges = [
-            missed_range for missed_range in self._find_missed_ranges() if missed_range.chain in known_chains
+            missed_range
+            for missed_range in self._find_missed_ranges()
+            if missed_range.chain_id in known_chains
         ]
-        if elapsed_s < COLLECT_HEADS_S + max_gap_wait_s:
+        if elapsed_s < NEIGHBOR_ANNOUNCEMENT_WAIT_S + max_gap_wait_s:
             shuffle(missed_ranges)  # Only a few publishing nodes are asked at a time.
             return missed_ranges, []
-        markers = self._build_markers(missed_ranges, known_chains)
+        markers = self._build_gap_markers(missed_ranges, known_chains)
         self._finish()
         return [], markers
 
-    def _find_missed_ranges(self) -> Iterator[MissedRange]:
+    def _find_missed_ranges(self) -> Iterator[MissedEventRange]:
         """Yield the claimed events that have neither arrived nor been recognized as a gap."""
-        for chain, claimed in self._claimed_heads.items():
-            next_number = self._get_next_needed(chain)
-            if next_number is not None and next_number <= claimed.highest:
-                yield MissedRange(chain, next_number, claimed.highest)
+        for chain, claimed in self._announced_numbers_by_chain_id.items():
+            next_number = self._get_next_needed_event_number(chain)
+            if next_number is not None and next_number <= claimed.highest_event_number:
+                yield MissedEventRange(chain, next_number, claimed.highest_event_number)
 
-    def _build_markers(
-        self, missed_ranges: list[MissedRange], known_chains: Container[bytes]
-    ) -> list[GapMarker]:
+    def _build_gap_markers(
+        self, missed_ranges: list[MissedEventRange], known_chains: Container[bytes]
+    ) -> list[LostEventsMarker]:
         markers = [
-            GapMarker(*missed_range, is_certain=False) for missed_range in missed_ranges[:_MAX_CHAIN_MARKERS]
+            LostEventsMarker(*missed_range, is_loss_certain=False)
+            for missed_range in missed_ranges[:_MAX_GAP_MARKERS_PER_CATCH_UP]
         ]
-        if len(missed_ranges) > _MAX_CHAIN_MARKERS or self._may_have_been_forgotten(known_chains):
+        if len(missed_ranges) > _MAX_GAP_MARKERS_PER_CATCH_UP or self._may_have_missed_expired_chains(
+            known_chains
+        ):
             since = max(1, int(self._disconnected_since or 1))
-            until = max(since, int(self._checkpoints.clock()))
-            markers.append(GapMarker(b"", since, until, is_certain=False))
+            until = max(since, int(self._checkpoints.wall_clock()))
+            markers.append(LostEventsMarker(b"", since, until, is_loss_certain=False))
         return markers
 
-    def _may_have_been_forgotten(self, known_chains: Container[bytes]) -> bool:
+    def _may_have_missed_expired_chains(self, known_chains: Container[bytes]) -> bool:
         """Return whether the stream may have missed chains that no node remembers any more."""
-        if self._checkpoints.is_new:
+        if self._checkpoints.is_stream_new:
             return False
-        if not self._checkpoints.is_trusted:
+        if not self._checkpoints.is_file_valid:
             return True
         if self._disconnected_since is None:  # The node has never had neighbors.
             return False
-        away_s = self._checkpoints.clock() - self._disconnected_since
-        return away_s >= self._min_chain_memory_s or bool(
-            self._checkpoints.find_forgotten_chains(known_chains, self._min_chain_memory_s)
+        away_s = self._checkpoints.wall_clock() - self._disconnected_since
+        return away_s >= self._min_chain_retention_s or bool(
+            self._checkpoints.find_active_unknown_chain_ids(known_chains, self._min_chain_retention_s)
         )
 
     def _finish(self) -> None:
-        """End the catch-up. A new stream takes its initial position in each chain from the neighbors' claims."""
-        if self._checkpoints.is_new:
-            for chain, claimed in self._claimed_heads.items():
-                if self._checkpoints.get_resume_point(chain) is None:
-                    self._checkpoints.set_position(chain, claimed.lowest + 1)
-        self._checkpoints.finish_catch_up()
-        self._claimed_heads.clear()
+        """End the recovery. A new stream takes its initial positions from the numbers that neighbors announced."""
+        if self._checkpoints.is_stream_new:
+            for chain, claimed in self._announced_numbers_by_chain_id.items():
+                if self._checkpoints.get_last_stored_event_number(chain) is None:
+                    self._checkpoints.set_next_event_number(chain, claimed.lowest_event_number + 1)
+        self._checkpoints.mark_caught_up()
+        self._announced_numbers_by_chain_id.clear()
         self._is_finished = True
 
-    def _get_next_needed(self, chain: bytes) -> int | None:
-        after = self._checkpoints.get_resume_point(chain)
-        return None if after is None else max(after, self._get_newest_received(chain)) + 1
+    def _get_next_needed_event_number(self, chain: bytes) -> int | None:
+        after = self._checkpoints.get_last_stored_event_number(chain)
+        return None if after is None else max(after, self._get_newest_received_number(chain)) + 1

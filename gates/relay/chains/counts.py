@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 
 @dataclass(slots=True)
-class NodeCounts:
+class RelayNodeCounters:
     """A node's counters, summed over all streams and links. The field names are keys of `/health`.
 
     `data` counts signed batches, and `control` all other messages. Byte counts exclude WebSocket, TLS and TCP

@@ -14,11 +14,11 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from triplewire.broker.errors import BrokerError, ProtocolError
-from triplewire.broker.wire.gap_markers import ANY_CHAIN
+from triplewire.broker.wire.gap_markers import ANY_PUBLISHER_CHAIN_ID
 from triplewire.gates.relay.protocol.signed_batches import unpack_events
 
-from .counts import NodeCounts
-from .gaps import BatchSlice, Delivery, EventSink, GapMarker
+from .counts import RelayNodeCounters
+from .gaps import BatchSlice, BatchSliceOrGapMarker, EventSink, LostEventsMarker
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -26,7 +26,7 @@ _SINK_RETRY_DELAY_S: Final = 0.5
 _CLOSE_TIMEOUT_S: Final = 2.0  # for deliveries that are still queued at shutdown
 
 
-class DeliveryQueue:
+class EventDeliveryQueue:
     """Bounded queue that passes batches and gap markers to a sink in order."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - one argument for each collaborator
@@ -35,7 +35,7 @@ class DeliveryQueue:
         max_size: int,
         get_publisher: Callable[[bytes], str],
         on_capacity: Callable[[], None],
-        counters: NodeCounts,
+        counters: RelayNodeCounters,
         on_delivered: Callable[[bytes, int], None] | None = None,
     ) -> None:
         """Create an empty queue.
@@ -48,17 +48,19 @@ class DeliveryQueue:
             counters: The node's counters.
             on_delivered: Called with a chain and its next sequence number after each delivery.
         """
-        self._sink = sink
+        self._event_sink = sink
         self._max_size = max_size
-        self._get_publisher = get_publisher
-        self._on_capacity = on_capacity
+        self._get_publisher_client_id = get_publisher
+        self._on_space_available = on_capacity
         self._counters = counters
         self._on_delivered = on_delivered
-        self._queue: deque[Delivery] = deque()
-        self._wakeup = asyncio.Event()
-        self._task: asyncio.Task[None] | None = None
+        self._queue: deque[BatchSliceOrGapMarker] = deque()
+        self._wakeup_event = asyncio.Event()
+        self._delivery_task: asyncio.Task[None] | None = None
         self._is_closed = False
-        self._drained: asyncio.Future[None] | None = None  # resolved when the queue empties during `close`
+        self._drained_future: asyncio.Future[None] | None = (
+            None  # resolved when the queue empties during `close`
+        )
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -68,33 +70,33 @@ class DeliveryQueue:
         """Whether the queue has reached its limit, so that the caller should add nothing more."""
         return len(self._queue) >= self._max_size
 
-    def put(self, deliveries: Iterable[Delivery]) -> None:
+    def put(self, deliveries: Iterable[BatchSliceOrGapMarker]) -> None:
         """Append deliveries to the queue."""
         self._queue.extend(deliveries)
         if self._queue:
-            if self._task is None and not self._is_closed:
-                self._task = asyncio.create_task(self._run_deliveries())
-            self._wakeup.set()
+            if self._delivery_task is None and not self._is_closed:
+                self._delivery_task = asyncio.create_task(self._run_deliveries())
+            self._wakeup_event.set()
 
     async def _run_deliveries(self) -> None:
         while True:
-            await self._wakeup.wait()
-            self._wakeup.clear()
+            await self._wakeup_event.wait()
+            self._wakeup_event.clear()
             while self._queue:
                 await self._deliver_with_retry(self._queue[0])
                 self._queue.popleft()
-                if not self._queue and self._drained is not None and not self._drained.done():
-                    self._drained.set_result(None)
+                if not self._queue and self._drained_future is not None and not self._drained_future.done():
+                    self._drained_future.set_result(None)
                 if len(self._queue) <= self._max_size // 2:
-                    self._notify_capacity()
+                    self._notify_space_available()
 
-    def _notify_capacity(self) -> None:
+    def _notify_space_available(self) -> None:
         try:
-            self._on_capacity()
+            self._on_space_available()
         except Exception:  # The queued deliveries must continue.
             log.exception("failed to resume deferred batches")
 
-    async def _deliver_with_retry(self, delivery: Delivery) -> None:
+    async def _deliver_with_retry(self, delivery: BatchSliceOrGapMarker) -> None:
         while True:
             try:
                 await self._deliver(delivery)
@@ -105,46 +107,52 @@ class DeliveryQueue:
                 log.exception("the stream failed on a delivery")  # A retry would fail too, so skip it.
                 if isinstance(delivery, BatchSlice):
                     batch = delivery.batch
-                    await self._deliver_with_retry(GapMarker(batch.chain, delivery.first, batch.last))
+                    await self._deliver_with_retry(
+                        LostEventsMarker(batch.chain_id, delivery.first_event_number, batch.last_event_number)
+                    )
                 return
             else:
-                self._report_position(delivery)
+                self._report_next_event_number(delivery)
                 return
 
-    def _report_position(self, delivery: Delivery) -> None:
+    def _report_next_event_number(self, delivery: BatchSliceOrGapMarker) -> None:
         if self._on_delivered is None:
             return
         if isinstance(delivery, BatchSlice):
-            self._on_delivered(delivery.batch.chain, delivery.batch.last + 1)
-        elif delivery.is_certain:
-            self._on_delivered(delivery.chain, delivery.last + 1)
+            self._on_delivered(delivery.batch.chain_id, delivery.batch.last_event_number + 1)
+        elif delivery.is_loss_certain:
+            self._on_delivered(delivery.chain_id, delivery.last_event_number + 1)
 
-    async def _deliver(self, delivery: Delivery) -> None:
-        if isinstance(delivery, GapMarker):
-            await self._deliver_gap(delivery)
+    async def _deliver(self, delivery: BatchSliceOrGapMarker) -> None:
+        if isinstance(delivery, LostEventsMarker):
+            await self._deliver_gap_marker(delivery)
             return
         batch = delivery.batch
         try:
-            events = delivery.select_events(unpack_events(batch))
+            events = delivery.select_undelivered_events(unpack_events(batch))
         except ProtocolError as error:
             # The publisher has signed malformed events.
-            log.warning("chain %s contains malformed events: %s", batch.chain.hex(), error)
-            await self._deliver_gap(GapMarker(batch.chain, delivery.first, batch.last))
+            log.warning("chain %s contains malformed events: %s", batch.chain_id.hex(), error)
+            await self._deliver_gap_marker(
+                LostEventsMarker(batch.chain_id, delivery.first_event_number, batch.last_event_number)
+            )
             return
-        await self._sink.accept_events(events, self._get_publisher(batch.chain))
+        await self._event_sink.accept_events(events, self._get_publisher_client_id(batch.chain_id))
 
-    async def _deliver_gap(self, gap: GapMarker) -> None:
+    async def _deliver_gap_marker(self, gap: LostEventsMarker) -> None:
         self._counters.gaps += 1
-        chain = gap.chain.hex() or ANY_CHAIN
-        await self._sink.report_gap(chain, self._get_publisher(gap.chain), gap.first, gap.last)
+        chain = gap.chain_id.hex() or ANY_PUBLISHER_CHAIN_ID
+        await self._event_sink.report_lost_events(
+            chain, self._get_publisher_client_id(gap.chain_id), gap.first_event_number, gap.last_event_number
+        )
 
     async def close(self) -> None:
         """Deliver what is queued, waiting a short time at most, and stop."""
         self._is_closed = True
-        if self._task is None:
+        if self._delivery_task is None:
             return
         if self._queue:
-            self._drained = asyncio.get_running_loop().create_future()
-            await asyncio.wait([self._drained], timeout=_CLOSE_TIMEOUT_S)
-        self._task.cancel()
-        await asyncio.gather(self._task, return_exceptions=True)
+            self._drained_future = asyncio.get_running_loop().create_future()
+            await asyncio.wait([self._drained_future], timeout=_CLOSE_TIMEOUT_S)
+        self._delivery_task.cancel()
+        await asyncio.gather(self._delivery_task, return_exceptions=True)

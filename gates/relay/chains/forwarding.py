@@ -26,31 +26,33 @@ from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError
 from triplewire.gates.relay.protocol.messages import (
     MAX_CERTIFICATES_PER_REQUEST,
-    AbsentMessage,
-    ChainHead,
-    HeadsMessage,
+    AnnouncedEventRange,
+    CachedEventRangesMessage,
+    EventsUnavailableReply,
     ResendRequest,
     encode_message,
 )
 from triplewire.gates.relay.protocol.signed_batches import SignedBatch, verify_batch
-from triplewire.gates.relay.protocol.tickets import MAX_CLOCK_SKEW_S, ChainCertificate
+from triplewire.gates.relay.protocol.tickets import MAX_CLOCK_SKEW_S, PublisherChainCertificate
 
-from .batch_cache import BatchCache, UnreplicatedEvents
-from .checkpoints import CatchUp, ChainCheckpoints
-from .counts import NodeCounts
-from .delivery import DeliveryQueue
-from .duplicates import DuplicateFilter
-from .gaps import EventSink, GapRequest
-from .neighbors import CertifiedChain, HeadsAnnouncer, PeerLink, RequestResponder
-from .sequencer import ChainSequencer, SequencerLimits
+from .batch_cache import BatchCache, UnreplicatedEventTracker
+from .checkpoints import MissedEventRecovery, PublisherChainCheckpoints
+from .counts import RelayNodeCounters
+from .delivery import EventDeliveryQueue
+from .duplicates import DuplicateEventFilter
+from .gaps import EventSink, MissingEventsRequest
+from .neighbors import CachedRangeAnnouncer, PeerLink, ResendRequestResponder, VerifiedPublisherChain
+from .sequencer import EventSequencer, EventSequencerLimits
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_ATTEMPTS_BEFORE_ORIGIN: Final = 3  # All of the neighbors may be unresponsive.
-_MAX_TRACKED_REQUESTS: Final = 100  # resend requests remembered for each neighbor
-_CHAIN_EXPIRY_INTERVAL_S: Final = 5.0
-_IMMINENT_BATCH_S: Final = 1.0  # A chain's first batch is expected this soon after its certificate.
-_LOCAL_CHAIN_IDLE_FRACTION: Final = (
+_ATTEMPTS_BEFORE_ASKING_PUBLISHER: Final = 3  # All of the neighbors may be unresponsive.
+_MAX_RESEND_REQUESTS_PER_NEIGHBOR: Final = 100  # resend requests remembered for each neighbor
+_IDLE_CHAIN_EVICTION_INTERVAL_S: Final = 5.0
+_FIRST_BATCH_EXPECTED_WITHIN_S: Final = (
+    1.0  # A chain's first batch is expected this soon after its certificate.
+)
+_OWN_CHAIN_IDLE_TIMEOUT_FRACTION: Final = (
     0.75  # A publisher starts a new chain before other nodes forget its old one.
 )
 
@@ -60,22 +62,25 @@ class _NeighborState:
     """A link that shares the stream, with the ranges that the peer claims and the ranges requested from it."""
 
     link: PeerLink
-    claims: dict[bytes, ChainHead] = field(default_factory=dict)
-    requested_ranges: dict[tuple[bytes, int, int], None] = field(default_factory=dict)
+    announced_ranges_by_chain_id: dict[bytes, AnnouncedEventRange] = field(default_factory=dict)
+    requested_event_ranges: dict[tuple[bytes, int, int], None] = field(default_factory=dict)
 
 
 class StreamForwarder:
-    """Floods, orders and recovers the signed batches of one stream at one node. Times are those of the event loop."""
+    """The part of a relay that forwards one stream's event batches to neighbors and delivers them in order.
+
+    It also requests missing events. Times are those of the event loop.
+    """
 
     def __init__(  # noqa: PLR0913, PLR0917 - one argument for each collaborator
         self,
         sink: EventSink,
         config: RelayConfig,
-        counters: NodeCounts,
-        request_from_origin: Callable[[ChainCertificate, GapRequest], None],
+        counters: RelayNodeCounters,
+        request_from_origin: Callable[[PublisherChainCertificate, MissingEventsRequest], None],
         on_chain_removed: Callable[[bytes], None],
         are_certificates_renewed: Callable[[], bool],
-        checkpoints: ChainCheckpoints | None = None,
+        checkpoints: PublisherChainCheckpoints | None = None,
     ) -> None:
         """Create a forwarder without neighbors.
 
@@ -91,41 +96,51 @@ class StreamForwarder:
         """
         self._config = config
         self._counters = counters
-        self._request_from_origin = request_from_origin
-        self._on_chain_removed = on_chain_removed
-        self._are_certificates_renewed = are_certificates_renewed
+        self._request_resend_from_publisher = request_from_origin
+        self._on_publisher_chain_removed = on_chain_removed
+        self._is_tracker_renewing_certificates = are_certificates_renewed
         self._loop = asyncio.get_running_loop()
-        self._chains: dict[bytes, CertifiedChain] = {}  # roughly the longest idle first
+        self._publisher_chains_by_id: dict[
+            bytes, VerifiedPublisherChain
+        ] = {}  # roughly the longest idle first
         self._neighbors: dict[str, _NeighborState] = {}
-        self._duplicates = DuplicateFilter(config.chains, config.gaps, config.chain_idle_s)
-        self._cache = BatchCache(config.kept_bytes, config.kept_s)
-        self._responder = RequestResponder(self._cache, config, counters)
-        self._unreplicated = UnreplicatedEvents(self._cache, config.kept_s, config.silent_s + config.ping_s)
-        limits = SequencerLimits(
-            max_attempts=config.gap_tries, max_chains=config.chains, chain_idle_s=config.chain_idle_s
+        self._duplicate_filter = DuplicateEventFilter(config.chains, config.gaps, config.chain_idle_s)
+        self._batch_cache = BatchCache(config.kept_bytes, config.kept_s)
+        self._resend_responder = ResendRequestResponder(self._batch_cache, config, counters)
+        self._unreplicated_events = UnreplicatedEventTracker(
+            self._batch_cache, config.kept_s, config.silent_s + config.ping_s
         )
-        self._sequencer = ChainSequencer(random.Random(), limits, counters=counters)  # noqa: S311 - only for jitter
+        limits = EventSequencerLimits(
+            max_resend_attempts=config.gap_tries,
+            max_publisher_chains=config.chains,
+            chain_idle_timeout_s=config.chain_idle_s,
+        )
+        self._event_sequencer = EventSequencer(random.Random(), limits, counters=counters)  # noqa: S311 - only for jitter
         self._checkpoints = checkpoints
-        self._catch_up_state = (
-            CatchUp(checkpoints, config.chain_idle_s, self._get_newest_received)
+        self._missed_event_recovery = (
+            MissedEventRecovery(checkpoints, config.chain_idle_s, self._get_newest_received_number)
             if checkpoints is not None
             else None
         )
-        self._delivery_queue = DeliveryQueue(
+        self._delivery_queue = EventDeliveryQueue(
             sink,
             config.sink_parcels,
-            self._get_publisher,
-            self._resume_deferred,
+            self._get_publisher_client_id,
+            self._deliver_deferred_batches,
             counters,
-            checkpoints.set_position if checkpoints is not None else None,
+            checkpoints.set_next_event_number if checkpoints is not None else None,
         )
         # Chains whose start is not known yet, each with the peers that already have its certificate.
-        self._unannounced_chains: dict[bytes, set[str]] = {}
-        self._deferred_from: dict[bytes, int] = {}  # by chain, the first number that the sink had no room for
-        self._announcer = HeadsAnnouncer(self._cache, self._sequencer, self._deferred_from, config.backfill_s)
-        self._first_linked_at: float | None = None
-        self._next_expiry_at = 0.0
-        self._timer: asyncio.TimerHandle | None = None
+        self._informed_peers_by_new_chain_id: dict[bytes, set[str]] = {}
+        self._first_deferred_number_by_chain: dict[
+            bytes, int
+        ] = {}  # by chain, the first number that the sink had no room for
+        self._cached_range_announcer = CachedRangeAnnouncer(
+            self._batch_cache, self._event_sequencer, self._first_deferred_number_by_chain, config.backfill_s
+        )
+        self._first_neighbor_added_at: float | None = None
+        self._next_idle_eviction_at = 0.0
+        self._gap_deadline_timer: asyncio.TimerHandle | None = None
 
     def __contains__(self, peer: str) -> bool:
         return peer in self._neighbors
@@ -134,66 +149,71 @@ class StreamForwarder:
         return len(self._neighbors)
 
     @property
-    def neighbors(self) -> dict[str, PeerLink]:
+    def neighbor_links(self) -> dict[str, PeerLink]:
         """The links that share the stream, by peer ID."""
         return {peer: neighbor.link for peer, neighbor in self._neighbors.items()}
 
     @property
-    def is_congested(self) -> bool:
+    def are_all_links_congested(self) -> bool:
         """Whether the send queue of every neighbor is more than half full."""
         return bool(self._neighbors) and all(
-            self._responder.is_congested(neighbor.link) for neighbor in self._neighbors.values()
+            self._resend_responder.is_link_congested(neighbor.link) for neighbor in self._neighbors.values()
         )
 
     @property
     def has_unreplicated_events(self) -> bool:
         """Whether this node has published events that no other node has, for lack of neighbors."""
-        return bool(self._unreplicated)
+        return bool(self._unreplicated_events)
 
-    def set_expected_delay(self, p99_ms: float) -> None:
+    def set_delivery_delay_p99(self, p99_ms: float) -> None:
         """Set the 99th percentile of the delivery delay, which determines how long to wait for a missing batch."""
-        self._sequencer.p99_ms = p99_ms
+        self._event_sequencer.delivery_delay_p99_ms = p99_ms
 
     def add_neighbor(self, link: PeerLink) -> None:
-        """Start sharing the stream over a link, and send the peer the heads and urgent certificates."""
+        """Start sharing the stream with a peer, and tell the peer which events this relay has cached.
+
+        The certificates of chains whose batches are about to arrive are sent too.
+        """
         now = self._loop.time()
-        if self._first_linked_at is None:
-            self._first_linked_at = now
-        self._neighbors[link.peer] = _NeighborState(link)
+        if self._first_neighbor_added_at is None:
+            self._first_neighbor_added_at = now
+        self._neighbors[link.peer_id] = _NeighborState(link)
         # Send the certificates of these chains unasked, because their batches would arrive before a request was
         # answered.
-        local_chains = [chain for chain in self._chains.values() if chain.is_local]
+        local_chains = [
+            chain for chain in self._publisher_chains_by_id.values() if chain.is_published_locally
+        ]
         starting_chains = [
             chain
-            for chain in self._chains.values()
+            for chain in self._publisher_chains_by_id.values()
             if chain.awaits_first_event
             or (
-                not chain.newest
-                and chain.start_number is not None
-                and now - chain.last_active_at < _IMMINENT_BATCH_S
+                not chain.newest_event_number
+                and chain.first_expected_event_number is not None
+                and now - chain.last_active_at < _FIRST_BATCH_EXPECTED_WITHIN_S
             )
         ]
-        chains = self._chains.copy()
+        chains = self._publisher_chains_by_id.copy()
         for chain in dict.fromkeys(
             (
                 *local_chains,
                 *starting_chains[-MAX_CERTIFICATES_PER_REQUEST:],
-                *self._announcer.active_chains[-MAX_CERTIFICATES_PER_REQUEST:],
+                *self._cached_range_announcer.chains_with_unannounced_events[-MAX_CERTIFICATES_PER_REQUEST:],
             )
         ):
-            if not chain.is_expired:
-                chain_id = chain.certificate.chain
+            if not chain.is_certificate_expired:
+                chain_id = chain.certificate.chain_id
                 for message in (
                     chain.certificate_message,
-                    *self._announcer.build_messages({chain_id: chains.pop(chain_id)}, now),
+                    *self._cached_range_announcer.build_announcements({chain_id: chains.pop(chain_id)}, now),
                 ):
-                    link.send(message)
-        for message in self._announcer.build_messages(chains, now):
-            link.send(message)
-        for batch in self._unreplicated.pop_batches(now):
-            link.send_batch(batch.data)
-        self._sequencer.add_peer(link.peer, now)
-        self._process_gaps()
+                    link.send_control_message(message)
+        for message in self._cached_range_announcer.build_announcements(chains, now):
+            link.send_control_message(message)
+        for batch in self._unreplicated_events.pop_unreplicated_batches(now):
+            link.send_batch(batch.wire_bytes)
+        self._event_sequencer.add_peer(link.peer_id, now)
+        self._request_or_give_up_due_gaps()
 
     def remove_neighbor(self, peer: str) -> None:
         """Stop sharing the stream with a peer, and redirect its unanswered resend requests to other neighbors."""
@@ -201,30 +221,35 @@ class StreamForwarder:
         if neighbor is None:
             return
         now = self._loop.time()
-        for chain, first, last in neighbor.requested_ranges:
-            self._sequencer.record_absent(chain, first, last, peer, now)
-        self._sequencer.remove_peer(peer, now)
+        for chain, first, last in neighbor.requested_event_ranges:
+            self._event_sequencer.record_peer_lacks_events(chain, first, last, peer, now)
+        self._event_sequencer.remove_peer(peer, now)
         if not self._neighbors:
             local_chain_id = next(
-                (chain_id for chain_id, certified in self._chains.items() if certified.is_local), None
+                (
+                    chain_id
+                    for chain_id, certified in self._publisher_chains_by_id.items()
+                    if certified.is_published_locally
+                ),
+                None,
             )
-            self._unreplicated.handle_last_neighbor_lost(local_chain_id, now)
-        self._process_gaps()
+            self._unreplicated_events.handle_last_neighbor_lost(local_chain_id, now)
+        self._request_or_give_up_due_gaps()
 
-    def leave(self) -> None:
+    def leave_stream(self) -> None:
         """Leave the stream. After rejoining, the node behaves like a new one, except that it remembers its positions."""
-        self._first_linked_at = None
+        self._first_neighbor_added_at = None
         if self._checkpoints is None:
-            self._sequencer.suspend()
+            self._event_sequencer.reset_keeping_positions()
 
-    def add_certificate(
+    def add_publisher_certificate(
         self,
-        certificate: ChainCertificate,
+        certificate: PublisherChainCertificate,
         token: str,
         sender: str = "",
         *,
         has_events: bool = False,
-        earlier_claims: Mapping[PeerLink, ChainHead] | None = None,
+        earlier_claims: Mapping[PeerLink, AnnouncedEventRange] | None = None,
     ) -> bool:
         """Add or renew a chain's certificate, and flood it if it is new. Return False if there are too many chains.
 
@@ -232,10 +257,10 @@ class StreamForwarder:
         is taken from the neighbors' claims, including `earlier_claims` that arrived before the certificate.
         """
         now = self._loop.time()
-        chain_id = certificate.chain
-        chain = self._chains.get(chain_id)
-        if chain is not None and certificate.expires > chain.certificate.expires:
-            chain.certificate, chain.token = certificate, token
+        chain_id = certificate.chain_id
+        chain = self._publisher_chains_by_id.get(chain_id)
+        if chain is not None and certificate.expires_at > chain.certificate.expires_at:
+            chain.certificate, chain.certificate_jwt = certificate, token
             if sender:
                 chain.last_active_at = now  # A renewal shows that the publisher is alive.
             self._broadcast({sender}, chain.certificate_message)
@@ -243,110 +268,127 @@ class StreamForwarder:
             # This neighbor learned of the chain before its first event.
             if (
                 not has_events
-                and chain_id in self._unannounced_chains
-                and not self._get_resume_point(chain_id)
+                and chain_id in self._informed_peers_by_new_chain_id
+                and not self._get_checkpoint_event_number(chain_id)
             ):
-                chain.is_seen_from_start, chain.start_number = True, 1
-                self._announce_chain(chain_id, now)
+                chain.is_known_before_first_event, chain.first_expected_event_number = True, 1
+                self._broadcast_new_certificate(chain_id, now)
         else:
-            if len(self._chains) >= self._config.chains and not self._evict_idle_chains(now):
+            if len(
+                self._publisher_chains_by_id
+            ) >= self._config.chains and not self._evict_idle_publisher_chains(now):
                 return False
             # A long-standing member of the stream joined before any cached event was published, so it needs them
             # all.
             needs_full_history = (
-                self._first_linked_at is not None
-                and now - self._first_linked_at > self._config.kept_s - self._config.backfill_s
+                self._first_neighbor_added_at is not None
+                and now - self._first_neighbor_added_at > self._config.kept_s - self._config.backfill_s
             )
             start_number = None if has_events else 1
-            self._chains[chain_id] = CertifiedChain(
+            self._publisher_chains_by_id[chain_id] = VerifiedPublisherChain(
                 certificate,
                 token,
                 not has_events,
                 needs_full_history,
                 now,
-                is_local=not sender,
-                start_number=start_number,
+                is_published_locally=not sender,
+                first_expected_event_number=start_number,
             )
             if sender:
                 self._resume_from_checkpoint(chain_id, now)
             heads = earlier_claims or {}
-            self._unannounced_chains[chain_id] = {sender, *(link.peer for link in heads)}
+            self._informed_peers_by_new_chain_id[chain_id] = {sender, *(link.peer_id for link in heads)}
             if not has_events:
-                self._announce_chain(chain_id, now)
+                self._broadcast_new_certificate(chain_id, now)
             for link, head in heads.items():
-                self.handle_heads(HeadsMessage({chain_id: head[:2]}, {chain_id: head.backfill_start}), link)
+                self.handle_cached_ranges(
+                    CachedEventRangesMessage({chain_id: head[:2]}, {chain_id: head.backfill_start_number}),
+                    link,
+                )
         return True
 
-    def _announce_chain(self, chain_id: bytes, now: float) -> None:
+    def _broadcast_new_certificate(self, chain_id: bytes, now: float) -> None:
         """Send neighbors a chain's certificate and start, before any of its batches are forwarded to them."""
-        excluded_peers = self._unannounced_chains.pop(chain_id, None)
+        excluded_peers = self._informed_peers_by_new_chain_id.pop(chain_id, None)
         if excluded_peers is None:
             return
-        chain = self._chains[chain_id]
+        chain = self._publisher_chains_by_id[chain_id]
         if chain.awaits_first_event:
             self._broadcast(excluded_peers, chain.certificate_message)
             return
         # This is not urgent, so skip congested neighbors. They learn of the chain from a later HEADS message.
         excluded_peers |= {
-            peer for peer, neighbor in self._neighbors.items() if self._responder.is_congested(neighbor.link)
+            peer
+            for peer, neighbor in self._neighbors.items()
+            if self._resend_responder.is_link_congested(neighbor.link)
         }
         self._broadcast(
-            excluded_peers, chain.certificate_message, *self._announcer.build_messages({chain_id: chain}, now)
+            excluded_peers,
+            chain.certificate_message,
+            *self._cached_range_announcer.build_announcements({chain_id: chain}, now),
         )
 
     def _broadcast(self, excluded_peers: Container[str], *messages: bytes) -> None:
         for peer, neighbor in self._neighbors.items():
             if peer not in excluded_peers:
                 for message in messages:
-                    neighbor.link.send(message)
+                    neighbor.link.send_control_message(message)
 
     def _resume_from_checkpoint(self, chain_id: bytes, now: float) -> None:
         """Start a chain at its stored position, if the stream is persistent."""
-        after = self._get_resume_point(chain_id)
+        after = self._get_checkpoint_event_number(chain_id)
         if after is not None:
             if after:
-                chain = self._chains[chain_id]
-                chain.is_seen_from_start, chain.start_number = False, None
-            self._start_chain_after(chain_id, after, now)
+                chain = self._publisher_chains_by_id[chain_id]
+                chain.is_known_before_first_event, chain.first_expected_event_number = False, None
+            self._start_after_event_number(chain_id, after, now)
 
-    def _get_resume_point(self, chain_id: bytes) -> int | None:
+    def _get_checkpoint_event_number(self, chain_id: bytes) -> int | None:
         """Return the stored sequence number after which the chain resumes, or None if there is none."""
-        return self._checkpoints.get_resume_point(chain_id) if self._checkpoints is not None else None
+        return (
+            self._checkpoints.get_last_stored_event_number(chain_id)
+            if self._checkpoints is not None
+            else None
+        )
 
-    def _start_chain_after(self, chain_id: bytes, after: int, now: float) -> None:
-        self._duplicates.start_after(chain_id, after, now)
-        self._sequencer.start_after(chain_id, after, now)
+    def _start_after_event_number(self, chain_id: bytes, after: int, now: float) -> None:
+        self._duplicate_filter.start_after_event_number(chain_id, after, now)
+        self._event_sequencer.start_after_event_number(chain_id, after, now)
 
-    def needs_new_certificate(self, chain_id: bytes) -> bool:
+    def is_certificate_expiring(self, chain_id: bytes) -> bool:
         """Return whether the chain's certificate has expired or will soon, so that its renewal may have been missed."""
-        return time.time() > self._chains[chain_id].certificate.expires - MAX_CLOCK_SKEW_S
+        return time.time() > self._publisher_chains_by_id[chain_id].certificate.expires_at - MAX_CLOCK_SKEW_S
 
     def handle_certificate_request(self, chain_id: bytes, link: PeerLink) -> None:
         """Send a chain's certificate to a neighbor. Other peers get only the certificate of this node's own chain."""
-        chain = self._chains[chain_id]
-        if link.peer in self._neighbors:
-            heads = self._announcer.build_messages({chain_id: chain}, self._loop.time())
-            self._responder.send_certificate(chain, link, heads)
-        elif chain.is_local:
-            self._responder.send_certificate(chain, link)
+        chain = self._publisher_chains_by_id[chain_id]
+        if link.peer_id in self._neighbors:
+            heads = self._cached_range_announcer.build_announcements({chain_id: chain}, self._loop.time())
+            self._resend_responder.send_certificate(chain, link, heads)
+        elif chain.is_published_locally:
+            self._resend_responder.send_certificate(chain, link)
 
-    def handle_batch(self, batch: SignedBatch, link: PeerLink) -> bool:
-        """Verify, forward and sequence a flooded batch. Return False if the chain's certificate has expired.
+    def handle_received_batch(self, batch: SignedBatch, link: PeerLink) -> bool:
+        """Verify a neighbor's batch, forward it to the other neighbors, and queue it for ordered delivery.
+
+        Return False if the certificate of the batch's publisher has expired.
 
         Raises:
             ProtocolError: The batch is forged. The sender is to blame, because honest nodes verify before
                 they forward.
         """
         counters = self._counters
-        if self._duplicates.is_duplicate(batch.chain, batch.first, batch.last):
+        if self._duplicate_filter.is_duplicate(
+            batch.chain_id, batch.first_event_number, batch.last_event_number
+        ):
             counters.duplicates += 1
-            counters.duplicate_items += batch.count
+            counters.duplicate_items += batch.event_count
             return True
-        if not self._verify(batch):
+        if not self._verify_batch_signature(batch):
             return False
-        self._start_chain_if_unannounced(batch)
-        self._flood(batch, link)
-        self._cache_and_sequence(batch)
+        self._start_at_batch_if_start_unknown(batch)
+        self._send_batch_to_neighbors(batch, link)
+        self._cache_and_order_batch(batch)
         return True
 
     def handle_resent_batch(self, batch: SignedBatch, link: PeerLink) -> None:
@@ -357,271 +399,338 @@ class StreamForwarder:
         Raises:
             ProtocolError: The batch is forged.
         """
-        chain_id = batch.chain
-        if not self._is_needed(batch) or not self._verify(batch):
+        chain_id = batch.chain_id
+        if not self._is_batch_needed(batch) or not self._verify_batch_signature(batch):
             return
-        self._start_chain_if_unannounced(batch)
-        if batch.last > self._chains[chain_id].newest:
+        self._start_at_batch_if_start_unknown(batch)
+        if batch.last_event_number > self._publisher_chains_by_id[chain_id].newest_event_number:
             for neighbor in self._neighbors.values():
                 if neighbor.link is not link and (
-                    chain_id not in neighbor.claims or neighbor.claims[chain_id].newest < batch.last
+                    chain_id not in neighbor.announced_ranges_by_chain_id
+                    or neighbor.announced_ranges_by_chain_id[chain_id].newest_event_number
+                    < batch.last_event_number
                 ):
-                    neighbor.link.send_batch(batch.data)
-        self._cache_and_sequence(batch)
+                    neighbor.link.send_batch(batch.wire_bytes)
+        self._cache_and_order_batch(batch)
 
-    def _is_needed(self, batch: SignedBatch) -> bool:
+    def _is_batch_needed(self, batch: SignedBatch) -> bool:
         """Return whether a batch is new, or was seen but evicted from the cache before the sink had room for it."""
-        numbers = batch.chain, batch.first, batch.last
-        if not self._duplicates.is_duplicate(*numbers):
+        numbers = batch.chain_id, batch.first_event_number, batch.last_event_number
+        if not self._duplicate_filter.is_duplicate(*numbers):
             return True
-        return self._sequencer.is_missing(*numbers) and not self._cache.find_batches(*numbers)
+        return self._event_sequencer.has_missing_events(*numbers) and not self._batch_cache.find_batches(
+            *numbers
+        )
 
-    def publish(self, batch: SignedBatch) -> None:
+    def publish_local_batch(self, batch: SignedBatch) -> None:
         """Cache and flood a batch of this node's own chain. It is not delivered to the sink."""
         now = self._loop.time()
-        chain = self._chains[batch.chain]
-        self._duplicates.mark_seen(batch.chain, batch.first, batch.last, now)
-        self._cache.add(batch, now, is_local=True)
+        chain = self._publisher_chains_by_id[batch.chain_id]
+        self._duplicate_filter.mark_seen(
+            batch.chain_id, batch.first_event_number, batch.last_event_number, now
+        )
+        self._batch_cache.add(batch, now, is_local=True)
         chain.last_active_at = now
-        if not chain.newest and self._checkpoints is not None:
-            self._checkpoints.mark_local(batch.chain)
-        chain.newest = batch.last
-        self._announcer.mark_active(batch.chain, chain)
+        if not chain.newest_event_number and self._checkpoints is not None:
+            self._checkpoints.mark_locally_published(batch.chain_id)
+        chain.newest_event_number = batch.last_event_number
+        self._cached_range_announcer.mark_unannounced_events(batch.chain_id, chain)
         if not self._neighbors:
-            self._unreplicated.add(batch)
-        self._flood(batch, None)
+            self._unreplicated_events.record_unreplicated_batch(batch)
+        self._send_batch_to_neighbors(batch, None)
 
-    def _verify(self, batch: SignedBatch) -> bool:
-        chain = self._chains[batch.chain]
+    def _verify_batch_signature(self, batch: SignedBatch) -> bool:
+        chain = self._publisher_chains_by_id[batch.chain_id]
         certificate = chain.certificate
-        if time.time() > certificate.expires + MAX_CLOCK_SKEW_S and self._are_certificates_renewed():
+        if (
+            time.time() > certificate.expires_at + MAX_CLOCK_SKEW_S
+            and self._is_tracker_renewing_certificates()
+        ):
             self._counters.uncertified += 1
             return False
-        if verify_batch(batch, certificate.key):
+        if verify_batch(batch, certificate.public_key):
             return True
         self._counters.forged += 1
-        raise ProtocolError(f"a batch of chain {batch.chain.hex()} is not signed by its publisher")
+        raise ProtocolError(f"a batch of chain {batch.chain_id.hex()} is not signed by its publisher")
 
-    def _start_chain_if_unannounced(self, batch: SignedBatch) -> None:
-        """Start the chain at this batch if no neighbor has said where the chain starts."""
-        if batch.chain in self._unannounced_chains:
+    def _start_at_batch_if_start_unknown(self, batch: SignedBatch) -> None:
+        """Deliver a publisher's events from this batch on, unless a neighbor has named the first event already."""
+        if batch.chain_id in self._informed_peers_by_new_chain_id:
             now = self._loop.time()
-            self._chains[batch.chain].start_number = batch.first
-            self._start_chain_after(batch.chain, batch.first - 1, now)
-            self._announce_chain(batch.chain, now)
+            self._publisher_chains_by_id[
+                batch.chain_id
+            ].first_expected_event_number = batch.first_event_number
+            self._start_after_event_number(batch.chain_id, batch.first_event_number - 1, now)
+            self._broadcast_new_certificate(batch.chain_id, now)
 
-    def _flood(self, batch: SignedBatch, incoming_link: PeerLink | None) -> None:
+    def _send_batch_to_neighbors(self, batch: SignedBatch, incoming_link: PeerLink | None) -> None:
         for neighbor in self._neighbors.values():
             if neighbor.link is not incoming_link:
-                neighbor.link.send_batch(batch.data)
+                neighbor.link.send_batch(batch.wire_bytes)
 
-    def _cache_and_sequence(self, batch: SignedBatch) -> None:
+    def _cache_and_order_batch(self, batch: SignedBatch) -> None:
         now = self._loop.time()
-        chain_id = batch.chain
-        chain = self._chains[chain_id]
+        chain_id = batch.chain_id
+        chain = self._publisher_chains_by_id[chain_id]
         if chain.awaits_first_event:
-            self._start_chain_after(chain_id, 0, now)
-        if self._duplicates.mark_seen(chain_id, batch.first, batch.last, now):
+            self._start_after_event_number(chain_id, 0, now)
+        if self._duplicate_filter.mark_seen(chain_id, batch.first_event_number, batch.last_event_number, now):
             self._counters.parcels += 1
-            self._counters.items += batch.count
-        self._cache.add(batch, now)
+            self._counters.items += batch.event_count
+        self._batch_cache.add(batch, now)
         chain.last_active_at = now
-        chain.newest = max(chain.newest, batch.last)
-        self._announcer.mark_active(chain_id, chain)
-        if chain_id in self._deferred_from or self._delivery_queue.is_full:
+        chain.newest_event_number = max(chain.newest_event_number, batch.last_event_number)
+        self._cached_range_announcer.mark_unannounced_events(chain_id, chain)
+        if chain_id in self._first_deferred_number_by_chain or self._delivery_queue.is_full:
             self._counters.withheld += 1
-            self._deferred_from[chain_id] = min(self._deferred_from.get(chain_id, batch.first), batch.first)
+            self._first_deferred_number_by_chain[chain_id] = min(
+                self._first_deferred_number_by_chain.get(chain_id, batch.first_event_number),
+                batch.first_event_number,
+            )
             return
-        self._delivery_queue.put(self._sequencer.add_batch(batch, now))
-        self._process_gaps()
+        self._delivery_queue.put(self._event_sequencer.add_batch(batch, now))
+        self._request_or_give_up_due_gaps()
 
-    def _resume_deferred(self) -> None:
-        """Sequence the batches that were deferred while the delivery queue was full."""
-        if not self._deferred_from:
+    def _deliver_deferred_batches(self) -> None:
+        """Order and deliver the batches that were deferred while the delivery queue was full."""
+        if not self._first_deferred_number_by_chain:
             return
         now = self._loop.time()
-        for chain_id in list(self._deferred_from):
-            first, newest = self._deferred_from.pop(chain_id), self._chains[chain_id].newest
-            for batch in self._cache.find_batches(chain_id, first, newest):
+        for chain_id in list(self._first_deferred_number_by_chain):
+            first, newest = (
+                self._first_deferred_number_by_chain.pop(chain_id),
+                self._publisher_chains_by_id[chain_id].newest_event_number,
+            )
+            for batch in self._batch_cache.find_batches(chain_id, first, newest):
                 if self._delivery_queue.is_full:
-                    self._deferred_from[chain_id] = batch.first
+                    self._first_deferred_number_by_chain[chain_id] = batch.first_event_number
                     return
-                self._delivery_queue.put(self._sequencer.add_batch(batch, now))
-            self._sequencer.mark_published(chain_id, first, newest, now)
+                self._delivery_queue.put(self._event_sequencer.add_batch(batch, now))
+            self._event_sequencer.mark_events_known_to_exist(chain_id, first, newest, now)
             for peer, neighbor in self._neighbors.items():
-                if chain_id in neighbor.claims:
-                    self._record_claim(chain_id, neighbor.claims[chain_id], peer, now)
-        self._process_gaps()
+                if chain_id in neighbor.announced_ranges_by_chain_id:
+                    self._record_peer_event_range(
+                        chain_id, neighbor.announced_ranges_by_chain_id[chain_id], peer, now
+                    )
+        self._request_or_give_up_due_gaps()
 
-    def handle_heads(self, message: HeadsMessage, link: PeerLink) -> None:
+    def handle_cached_ranges(self, message: CachedEventRangesMessage, link: PeerLink) -> None:
         """Record which events a neighbor has of this stream's chains, and request the missing ones."""
         now = self._loop.time()
-        neighbor = self._neighbors.get(link.peer)
-        for chain_id, (oldest, newest) in message.cached_ranges.items():
-            chain = self._chains[chain_id]
-            if chain.is_local:
+        neighbor = self._neighbors.get(link.peer_id)
+        for chain_id, (oldest, newest) in message.ranges_by_chain_id.items():
+            chain = self._publisher_chains_by_id[chain_id]
+            if chain.is_published_locally:
                 continue
-            head = ChainHead(
+            head = AnnouncedEventRange(
                 oldest,
                 newest,
-                oldest if chain.needs_full_history else message.backfill_starts.get(chain_id, oldest),
+                oldest
+                if chain.needs_all_cached_events
+                else message.backfill_start_numbers_by_chain.get(chain_id, oldest),
             )
             if neighbor is not None:
-                neighbor.claims[chain_id] = head
+                neighbor.announced_ranges_by_chain_id[chain_id] = head
             if chain.awaits_first_event:
-                self._start_chain_after(chain_id, 0, now)
-            elif not chain.newest:
-                chain.start_number = min(chain.start_number or head.backfill_start, head.backfill_start)
-                self._duplicates.start_after(chain_id, head.backfill_start - 1, now)
-            if chain_id not in self._deferred_from:
-                self._record_claim(chain_id, head, link.peer, now)
-            self._announce_chain(chain_id, now)
-            if neighbor is not None and self._catch_up_state is not None:
-                self._catch_up_state.record_claim(chain_id, newest)
-        self._process_gaps()
+                self._start_after_event_number(chain_id, 0, now)
+            elif not chain.newest_event_number:
+                chain.first_expected_event_number = min(
+                    chain.first_expected_event_number or head.backfill_start_number,
+                    head.backfill_start_number,
+                )
+                self._duplicate_filter.start_after_event_number(chain_id, head.backfill_start_number - 1, now)
+            if chain_id not in self._first_deferred_number_by_chain:
+                self._record_peer_event_range(chain_id, head, link.peer_id, now)
+            self._broadcast_new_certificate(chain_id, now)
+            if neighbor is not None and self._missed_event_recovery is not None:
+                self._missed_event_recovery.record_announced_newest_event(chain_id, newest)
+        self._request_or_give_up_due_gaps()
 
-    def _record_claim(self, chain_id: bytes, head: ChainHead, peer: str, now: float) -> None:
-        self._sequencer.record_claim(chain_id, head.oldest, head.newest, peer, now, head.backfill_start)
+    def _record_peer_event_range(
+        self, chain_id: bytes, head: AnnouncedEventRange, peer: str, now: float
+    ) -> None:
+        self._event_sequencer.record_peer_event_range(
+            chain_id,
+            head.oldest_event_number,
+            head.newest_event_number,
+            peer,
+            now,
+            head.backfill_start_number,
+        )
 
     def handle_resend_request(self, request: ResendRequest, link: PeerLink) -> None:
         """Resend the requested events that are cached. If some are not, say so, and send the chain's cached range.
 
         A peer that is not a neighbor is served only this node's own chain.
         """
-        chain = self._chains[request.chain]
-        if link.peer not in self._neighbors and not chain.is_local:
+        chain = self._publisher_chains_by_id[request.chain_id]
+        if link.peer_id not in self._neighbors and not chain.is_published_locally:
             self._counters.resent_refused += 1
-        elif self._responder.resend_batches(request, link):
-            for message in self._announcer.build_messages(
-                {request.chain: chain}, self._loop.time(), include_awaited=False
+        elif self._resend_responder.resend_batches(request, link):
+            for message in self._cached_range_announcer.build_announcements(
+                {request.chain_id: chain}, self._loop.time(), include_awaited=False
             ):
-                link.send(message)
+                link.send_control_message(message)
 
-    def handle_absent(self, message: AbsentMessage, link: PeerLink) -> None:
+    def handle_events_unavailable(self, message: EventsUnavailableReply, link: PeerLink) -> None:
         """Handle a neighbor's reply that it lacks requested events, by asking the next neighbor."""
         self._counters.absent += 1
-        self._sequencer.record_absent(
-            message.chain, message.first, message.last, link.peer, self._loop.time()
+        self._event_sequencer.record_peer_lacks_events(
+            message.chain_id,
+            message.first_event_number,
+            message.last_event_number,
+            link.peer_id,
+            self._loop.time(),
         )
-        self._process_gaps()
+        self._request_or_give_up_due_gaps()
 
-    def _process_gaps(self) -> None:
+    def _request_or_give_up_due_gaps(self) -> None:
         """Send the resend requests that are due, give up expired gaps, and set the timer for the next deadline."""
-        due = self._sequencer.next_deadline()
+        due = self._event_sequencer.next_deadline()
         if due is None:
             return
         now = self._loop.time()
         if due <= now:
-            self._delivery_queue.put(self._sequencer.pop_deliveries(now))
-            for request in self._sequencer.pop_requests(now):
-                self._request_missing(request, now)
-            due = self._sequencer.next_deadline()
+            self._delivery_queue.put(self._event_sequencer.pop_ready_deliveries(now))
+            for request in self._event_sequencer.pop_due_resend_requests(now):
+                self._request_missing_events(request, now)
+            due = self._event_sequencer.next_deadline()
             if due is None:
                 return
-        if self._timer is None or self._timer.cancelled() or due < self._timer.when():
-            if self._timer is not None:
-                self._timer.cancel()
-            self._timer = self._loop.call_at(max(due, now + 0.001), self._on_gap_timer)
+        if (
+            self._gap_deadline_timer is None
+            or self._gap_deadline_timer.cancelled()
+            or due < self._gap_deadline_timer.when()
+        ):
+            if self._gap_deadline_timer is not None:
+                self._gap_deadline_timer.cancel()
+            self._gap_deadline_timer = self._loop.call_at(max(due, now + 0.001), self._on_gap_deadline)
 
-    def _on_gap_timer(self) -> None:
-        self._timer = None
-        self._process_gaps()
+    def _on_gap_deadline(self) -> None:
+        self._gap_deadline_timer = None
+        self._request_or_give_up_due_gaps()
 
-    def _request_missing(self, request: GapRequest, now: float) -> None:
-        cached_batches = self._cache.find_batches(request.chain, request.first, request.last)
+    def _request_missing_events(self, request: MissingEventsRequest, now: float) -> None:
+        cached_batches = self._batch_cache.find_batches(
+            request.chain_id, request.first_event_number, request.last_event_number
+        )
         if cached_batches:  # The batches were deferred, or arrived over another path.
             for batch in cached_batches:
-                self._delivery_queue.put(self._sequencer.add_batch(batch, now))
+                self._delivery_queue.put(self._event_sequencer.add_batch(batch, now))
             return
-        candidates = [peer for peer in self._neighbors if peer not in request.absent_peers]
-        peers = [peer for peer in candidates if peer in request.holders]
+        candidates = [peer for peer in self._neighbors if peer not in request.peers_without_events]
+        peers = [peer for peer in candidates if peer in request.peers_with_events]
         if (
-            request.is_proven
+            request.are_events_known_to_exist
         ):  # Also try the others, because a neighbor that claims everything may never answer.
-            peers += [peer for peer in candidates if peer not in request.holders]
+            peers += [peer for peer in candidates if peer not in request.peers_with_events]
         if peers:
-            neighbor = self._neighbors[peers[request.failed_attempts % len(peers)]]
+            neighbor = self._neighbors[peers[request.failed_attempt_count % len(peers)]]
             self._counters.wants += 1
-            if len(neighbor.requested_ranges) >= _MAX_TRACKED_REQUESTS:
-                del neighbor.requested_ranges[next(iter(neighbor.requested_ranges))]
-            neighbor.requested_ranges[request.chain, request.first, request.last] = None
-            neighbor.link.send(encode_message(ResendRequest(request.chain, request.first, request.last)))
+            if len(neighbor.requested_event_ranges) >= _MAX_RESEND_REQUESTS_PER_NEIGHBOR:
+                del neighbor.requested_event_ranges[next(iter(neighbor.requested_event_ranges))]
+            neighbor.requested_event_ranges[
+                request.chain_id, request.first_event_number, request.last_event_number
+            ] = None
+            neighbor.link.send_control_message(
+                encode_message(
+                    ResendRequest(request.chain_id, request.first_event_number, request.last_event_number)
+                )
+            )
         neighbors_failed = (
-            request.is_proven if not peers else request.failed_attempts >= _ATTEMPTS_BEFORE_ORIGIN
+            request.are_events_known_to_exist
+            if not peers
+            else request.failed_attempt_count >= _ATTEMPTS_BEFORE_ASKING_PUBLISHER
         )
-        if neighbors_failed and request.chain in self._chains:
-            self._request_from_origin(self._chains[request.chain].certificate, request)
-        elif not peers and request.holders:
-            self._sequencer.postpone_tail(request.chain, now)
+        if neighbors_failed and request.chain_id in self._publisher_chains_by_id:
+            self._request_resend_from_publisher(
+                self._publisher_chains_by_id[request.chain_id].certificate, request
+            )
+        elif not peers and request.peers_with_events:
+            self._event_sequencer.postpone_announced_event_request(request.chain_id, now)
 
-    def tick(self) -> None:
-        """Do the periodic work: announce the heads of quiet chains, catch up, and evict old batches and chains."""
+    def run_periodic_work(self) -> None:
+        """Announce the cached events of publishers that have paused, recover missed events, and evict old data."""
         now = self._loop.time()
-        for message in self._announcer.build_messages(self._announcer.pop_quiet_chains(now), now):
+        for message in self._cached_range_announcer.build_announcements(
+            self._cached_range_announcer.pop_chains_due_for_announcement(now), now
+        ):
             for neighbor in self._neighbors.values():
-                neighbor.link.send(message)
-        self._cache.expire(now)
-        self._advance_catch_up(now)
-        if now >= self._next_expiry_at:
-            self._next_expiry_at = now + _CHAIN_EXPIRY_INTERVAL_S
-            self._evict_idle_chains(now)
+                neighbor.link.send_control_message(message)
+        self._batch_cache.evict_over_limits(now)
+        self._recover_missed_events(now)
+        if now >= self._next_idle_eviction_at:
+            self._next_idle_eviction_at = now + _IDLE_CHAIN_EVICTION_INTERVAL_S
+            self._evict_idle_publisher_chains(now)
 
-    def _advance_catch_up(self, now: float) -> None:
+    def _recover_missed_events(self, now: float) -> None:
         """Request the events that a persistent stream missed while disconnected, or finally report them as lost."""
-        if self._catch_up_state is None:
+        if self._missed_event_recovery is None:
             return
-        max_gap_wait_s = self._sequencer.max_gap_wait_s
-        missed_ranges, markers = self._catch_up_state.advance(
-            now, max_gap_wait_s, self._chains, has_neighbors=bool(self._neighbors)
+        max_gap_wait_s = self._event_sequencer.max_wait_for_missing_events_s
+        missed_ranges, markers = self._missed_event_recovery.poll_requests_and_gap_markers(
+            now, max_gap_wait_s, self._publisher_chains_by_id, has_neighbors=bool(self._neighbors)
         )
         for neighbor in missed_ranges:
-            request = GapRequest(
-                neighbor.chain, neighbor.last, neighbor.last, 0, frozenset(), frozenset(), is_proven=False
+            request = MissingEventsRequest(
+                neighbor.chain_id,
+                neighbor.last_event_number,
+                neighbor.last_event_number,
+                0,
+                frozenset(),
+                frozenset(),
+                are_events_known_to_exist=False,
             )
-            self._request_from_origin(self._chains[neighbor.chain].certificate, request)
+            self._request_resend_from_publisher(
+                self._publisher_chains_by_id[neighbor.chain_id].certificate, request
+            )
         self._delivery_queue.put(markers)
 
-    def _evict_idle_chains(self, now: float) -> int:
+    def _evict_idle_publisher_chains(self, now: float) -> int:
         """Remove the chains that have been idle for too long, and return how many there were."""
         idle_s = self._config.chain_idle_s
         idle_chains = [
             chain_id
-            for chain_id, chain in self._chains.items()
+            for chain_id, chain in self._publisher_chains_by_id.items()
             if now - chain.last_active_at
-            > (idle_s * _LOCAL_CHAIN_IDLE_FRACTION if chain.is_local else idle_s)
-            and chain_id not in self._deferred_from
+            > (idle_s * _OWN_CHAIN_IDLE_TIMEOUT_FRACTION if chain.is_published_locally else idle_s)
+            and chain_id not in self._first_deferred_number_by_chain
         ]
         for chain_id in idle_chains:
-            self.remove_chain(chain_id)
+            self.remove_publisher_chain(chain_id)
         return len(idle_chains)
 
-    def remove_chain(self, chain_id: bytes) -> None:
+    def remove_publisher_chain(self, chain_id: bytes) -> None:
         """Remove a chain with its cached batches and claims."""
-        del self._chains[chain_id]
-        self._announcer.remove_chain(chain_id)
-        self._deferred_from.pop(chain_id, None)
-        self._unannounced_chains.pop(chain_id, None)
+        del self._publisher_chains_by_id[chain_id]
+        self._cached_range_announcer.stop_announcing_chain(chain_id)
+        self._first_deferred_number_by_chain.pop(chain_id, None)
+        self._informed_peers_by_new_chain_id.pop(chain_id, None)
         for neighbor in self._neighbors.values():
-            neighbor.claims.pop(chain_id, None)
-        self._cache.remove_chain(chain_id)
-        self._unreplicated.remove_chain(chain_id)
-        self._on_chain_removed(chain_id)
+            neighbor.announced_ranges_by_chain_id.pop(chain_id, None)
+        self._batch_cache.remove_batches_of_chain(chain_id)
+        self._unreplicated_events.stop_tracking_chain(chain_id)
+        self._on_publisher_chain_removed(chain_id)
 
-    def _get_newest_received(self, chain: bytes) -> int:
-        return self._chains[chain].newest if chain in self._chains else 0
+    def _get_newest_received_number(self, chain: bytes) -> int:
+        return (
+            self._publisher_chains_by_id[chain].newest_event_number
+            if chain in self._publisher_chains_by_id
+            else 0
+        )
 
-    def _get_publisher(self, chain: bytes) -> str:
-        certified = self._chains.get(chain)
-        return certified.certificate.publisher if certified is not None else ""
+    def _get_publisher_client_id(self, chain: bytes) -> str:
+        certified = self._publisher_chains_by_id.get(chain)
+        return certified.certificate.publisher_client_id if certified is not None else ""
 
-    def list_chains(self) -> Iterable[bytes]:
+    def list_publisher_chain_ids(self) -> Iterable[bytes]:
         """Return the IDs of the stream's certified chains."""
-        return tuple(self._chains)
+        return tuple(self._publisher_chains_by_id)
 
     async def close(self) -> None:
         """Stop recovering gaps, deliver what is queued, and write the checkpoints."""
-        if self._timer is not None:
-            self._timer.cancel()
+        if self._gap_deadline_timer is not None:
+            self._gap_deadline_timer.cancel()
         self._neighbors.clear()
         await self._delivery_queue.close()
         if self._checkpoints is not None:

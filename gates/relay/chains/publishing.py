@@ -16,27 +16,27 @@ from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import EngineError
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.gates.relay.protocol.signed_batches import (
-    BATCH_LIMITS,
+    DEFAULT_BATCH_LIMITS,
     SignedBatch,
-    create_key_proof,
+    create_key_possession_proof,
     derive_chain_id,
     sign_batch,
 )
 from triplewire.gates.relay.protocol.tickets import encode_base64url
 
-from .counts import NodeCounts
+from .counts import RelayNodeCounters
 
 log = logging.getLogger("triplewire.gates.relay")
 
 
-class PublishingChain:
+class LocalPublisherChain:
     """This node's own chain in a stream, which signs events with a new key and passes each batch to `send_batch`.
 
     Attributes:
         public_key: The chain's Ed25519 public key, in base64url.
-        key_proof: Proof for the tracker that this node holds the private key, in base64url.
+        key_possession_proof: Proof for the tracker that this node holds the private key, in base64url.
         certificate_token: The newest certificate; empty until the tracker has issued one.
-        certificate_expires: Unix time at which that certificate expires.
+        certificate_expires_at: Unix time at which that certificate expires.
     """
 
     def __init__(
@@ -44,28 +44,32 @@ class PublishingChain:
         stream: str,
         node: str,
         config: RelayConfig,
-        counters: NodeCounts,
+        counters: RelayNodeCounters,
         send_batch: Callable[[SignedBatch], None],
     ) -> None:
         self._private_key = Ed25519PrivateKey.generate()
         raw_public_key = self._private_key.public_key().public_bytes_raw()
         self.public_key = encode_base64url(raw_public_key)
         self.chain_id = derive_chain_id(stream, node, raw_public_key)
-        self.key_proof = encode_base64url(create_key_proof(stream, node, self._private_key))
+        self.key_possession_proof = encode_base64url(
+            create_key_possession_proof(stream, node, self._private_key)
+        )
         self.certificate_token = ""
-        self.certificate_expires = 0.0
+        self.certificate_expires_at = 0.0
         self._config = config
         self._counters = counters
         self._send_batch = send_batch
         self._loop = asyncio.get_running_loop()
-        self._next_number = 1
+        self._next_event_number = 1
         self._pending_events: list[Item] = []
         self._pending_bytes = 0
-        self._pending_sent: asyncio.Future[None] | None = None  # resolved when the pending events are sent
+        self._pending_events_sent_future: asyncio.Future[None] | None = (
+            None  # resolved when the pending events are sent
+        )
         self._last_sent_at = 0.0
         self._flush_timer: asyncio.TimerHandle | None = None
 
-    def append(self, events: Sequence[Item]) -> list[asyncio.Future[None]]:
+    def append_events(self, events: Sequence[Item]) -> list[asyncio.Future[None]]:
         """Queue events for the next batches, and return futures that resolve when those batches have been sent."""
         sent_futures: list[asyncio.Future[None]] = []
         for event in events:
@@ -74,11 +78,11 @@ class PublishingChain:
                 self.flush()
             self._pending_events.append(event)
             self._pending_bytes += size
-            if self._pending_sent is None:
-                self._pending_sent = self._loop.create_future()
-            if not sent_futures or sent_futures[-1] is not self._pending_sent:
-                sent_futures.append(self._pending_sent)
-            if len(self._pending_events) >= BATCH_LIMITS.max_events:
+            if self._pending_events_sent_future is None:
+                self._pending_events_sent_future = self._loop.create_future()
+            if not sent_futures or sent_futures[-1] is not self._pending_events_sent_future:
+                sent_futures.append(self._pending_events_sent_future)
+            if len(self._pending_events) >= DEFAULT_BATCH_LIMITS.max_events:
                 self.flush()
         if self._pending_events and self._flush_timer is None:
             wait_s = self._last_sent_at + self._config.parcel_s - self._loop.time()
@@ -93,20 +97,20 @@ class PublishingChain:
         if self._flush_timer is not None:
             self._flush_timer.cancel()
             self._flush_timer = None
-        events, sent = self._pending_events, self._pending_sent
+        events, sent = self._pending_events, self._pending_events_sent_future
         if not events or sent is None:
             return
-        self._pending_events, self._pending_bytes, self._pending_sent = [], 0, None
+        self._pending_events, self._pending_bytes, self._pending_events_sent_future = [], 0, None
         self._last_sent_at = self._loop.time()
         try:
-            batch = sign_batch(self.chain_id, self._next_number, events, self._private_key)
+            batch = sign_batch(self.chain_id, self._next_event_number, events, self._private_key)
         except ValueError as error:  # An event exceeds the maximum size for publishing.
             sent.set_exception(EngineError(f"cannot send {len(events)} events: {error}"))
             sent.exception()  # Mark it as retrieved, because the publisher may have stopped waiting.
             return
-        self._next_number = batch.last + 1
+        self._next_event_number = batch.last_event_number + 1
         self._counters.published += 1
-        self._counters.published_items += batch.count
+        self._counters.published_items += batch.event_count
         try:
             self._send_batch(batch)
         except Exception as error:
@@ -118,7 +122,7 @@ class PublishingChain:
 
 
 async def wait_until_sent(sent_futures: Sequence[asyncio.Future[None]]) -> None:
-    """Wait for the futures from `PublishingChain.append`. Cancellation does not affect other callers that wait.
+    """Wait for the futures from `LocalPublisherChain.append`. Cancellation does not affect other callers that wait.
 
     Raises:
         BrokerError: A batch could not be sent.

@@ -24,99 +24,111 @@ from typing import Final
 
 from triplewire.gates.relay.protocol.signed_batches import SignedBatch
 
-from .counts import NodeCounts
-from .gaps import BatchSlice, ChainGap, ChainState, Delivery, GapMarker, GapRequest, GapSchedule
+from .counts import RelayNodeCounters
+from .gaps import (
+    BatchSlice,
+    BatchSliceOrGapMarker,
+    EventGap,
+    LostEventsMarker,
+    MissingEventsRequest,
+    PublisherChainState,
+    ResendRequestSchedule,
+)
 
-_MAX_PEERS_PER_CHAIN: Final = 32  # Claims of further peers are ignored.
-_UNLINKED_CLAIM_LIFETIME_S: Final = 10.0  # for claims of a peer that cannot be asked yet
+_MAX_ANNOUNCING_PEERS_PER_CHAIN: Final = 32  # Claims of further peers are ignored.
+_UNLINKED_PEER_ANNOUNCEMENT_TTL_S: Final = 10.0  # for claims of a peer that cannot be asked yet
 
 
 @dataclass(frozen=True, slots=True)
-class SequencerLimits:
+class EventSequencerLimits:
     """Limits on a sequencer's resend requests, on the batches buffered behind gaps, and on the number of chains."""
 
-    max_attempts: int = 5
+    max_resend_attempts: int = 5
     max_events_per_request: int = 1_000
     max_buffered_batches: int = 10_000
     max_buffered_bytes: int = 16 * 1024 * 1024
-    max_chains: int = 10_000
-    chain_idle_s: float = 600.0
+    max_publisher_chains: int = 10_000
+    chain_idle_timeout_s: float = 600.0
 
 
-SEQUENCER_LIMITS: Final = SequencerLimits()
+DEFAULT_SEQUENCER_LIMITS: Final = EventSequencerLimits()
 
 
-class ChainSequencer:
-    """Orders the batches of one stream within their chains, and decides which missing events to request.
+class EventSequencer:
+    """A reorder buffer for one stream, which puts each publisher's events in order and finds missing ones.
 
     Adding a chain evicts those that have been idle for too long, or the least recently used one if there are
     too many. An evicted chain's gaps become markers, and its position is remembered for up to `max_chains` evicted
     chains. If too much is buffered, the chain with the largest buffer gives up its oldest gap early.
 
-    `p99_ms` is the 99th percentile of the delay from a publisher to this node; it is clamped to between 50
+    `delivery_delay_p99_ms` is the 99th percentile of the delay from a publisher to this node; it is clamped to between 50
     and 3,000. Times are seconds on a monotonic clock.
     """
 
     def __init__(
         self,
         rng: Random,
-        limits: SequencerLimits = SEQUENCER_LIMITS,
+        limits: EventSequencerLimits = DEFAULT_SEQUENCER_LIMITS,
         *,
         p99_ms: float = 200.0,
-        counters: NodeCounts | None = None,
+        counters: RelayNodeCounters | None = None,
     ) -> None:
-        self.request_count = 0
+        self.resend_request_count = 0
         self.gap_count = 0
-        self.counters = counters if counters is not None else NodeCounts()
+        self.counters = counters if counters is not None else RelayNodeCounters()
         self._limits = limits
-        self._schedule = GapSchedule(rng, limits.max_attempts, p99_ms)
-        self._chains: OrderedDict[bytes, ChainState] = OrderedDict()  # least recently used first
-        self._evicted_positions: OrderedDict[bytes, int] = OrderedDict()  # next number, by chain
-        self._positions_before_leave: dict[bytes, int] = {}  # next number, by chain
-        self._stalled_chains: dict[bytes, ChainState] = {}  # chains with buffered batches
-        self.buffered_batches = 0
+        self._resend_schedule = ResendRequestSchedule(rng, limits.max_resend_attempts, p99_ms)
+        self._publisher_chains_by_id: OrderedDict[bytes, PublisherChainState] = (
+            OrderedDict()
+        )  # least recently used first
+        self._next_number_by_evicted_chain: OrderedDict[bytes, int] = OrderedDict()  # next number, by chain
+        self._next_numbers_when_stream_left: dict[bytes, int] = {}  # next number, by chain
+        self._chains_with_buffered_batches: dict[
+            bytes, PublisherChainState
+        ] = {}  # chains with buffered batches
+        self.buffered_batch_count = 0
         self.buffered_bytes = 0
-        self._gaps_to_request: dict[ChainGap, None] = {}  # an ordered set
-        self._ready_deliveries: list[Delivery] = []
-        self._now = 0.0
+        self._gaps_to_request: dict[EventGap, None] = {}  # an ordered set
+        self._ready_deliveries: list[BatchSliceOrGapMarker] = []
+        self._last_call_at = 0.0
 
     def __len__(self) -> int:
-        return len(self._chains)
+        return len(self._publisher_chains_by_id)
 
     @property
-    def p99_ms(self) -> float:
+    def delivery_delay_p99_ms(self) -> float:
         """Current estimate of the 99th percentile of the delivery delay, in ms."""
-        return self._schedule.p99_ms
+        return self._resend_schedule.delivery_delay_p99_ms
 
-    @p99_ms.setter
-    def p99_ms(self, value: float) -> None:
-        self._schedule.p99_ms = value
+    @delivery_delay_p99_ms.setter
+    def delivery_delay_p99_ms(self, value: float) -> None:
+        self._resend_schedule.delivery_delay_p99_ms = value
 
     @property
-    def max_gap_wait_s(self) -> float:
+    def max_wait_for_missing_events_s(self) -> float:
         """Maximum time that a gap blocks later events, if none of its own events arrive."""
-        return self._schedule.max_gap_wait_s
+        return self._resend_schedule.max_wait_before_giving_up_s
 
-    def get_position(self, chain: bytes) -> int | None:
+    def get_next_event_number(self, chain: bytes) -> int | None:
         """Return the sequence number of the chain's next event to deliver, or None before its first batch."""
-        state = self._chains.get(chain)
+        state = self._publisher_chains_by_id.get(chain)
         if state is not None:
-            return state.next_number if state.has_started else None
-        return self._evicted_positions.get(chain)
+            return state.next_number_to_deliver if state.has_started_delivery else None
+        return self._next_number_by_evicted_chain.get(chain)
 
-    def start_after(self, chain: bytes, after: int, now: float) -> None:
+    def start_after_event_number(self, chain: bytes, after: int, now: float) -> None:
         """Set a chain to start after the sequence number `after`, unless a batch of it has already arrived.
 
         By default a chain starts where neighbors' claims start, or else with its first batch. If the first
         batch has an even lower number, it is still delivered, because it is signed.
         """
-        self._now = now
-        state = self._chains.get(chain) or self._create_chain(chain, now)
-        if not state.has_started:
-            state.set_start_after(after)
-            self._update_tail(state, now)
+        self._last_call_at = now
+        state = self._publisher_chains_by_id.get(chain) or self._create_publisher_chain_state(chain, now)
+        if not state.has_started_delivery:
+            state.set_start_after_event_number(after)
+            self._update_announced_unreceived_range(state, now)
 
-    def record_claim(  # noqa: PLR0913, PLR0917 - the fields of a claim, its sender and the time
+    def record_peer_event_range(  # noqa: PLR0913, PLR0917 - the fields of a claim, its sender and the time
         self, chain: bytes, oldest: int, newest: int, peer: str, now: float, backfill_start: int = 1
     ) -> None:
         """Record a neighbor's claim to have the chain's events from `oldest` to `newest`, possibly with holes.
@@ -124,350 +136,405 @@ class ChainSequencer:
         If the neighbor has none, `oldest` is `newest + 1`. For a chain that is new to this node, events
         before `backfill_start` are not requested.
         """
-        self._now = now
-        state = self._chains.get(chain)
+        self._last_call_at = now
+        state = self._publisher_chains_by_id.get(chain)
         if state is None:
-            if newest < self._evicted_positions.get(chain, 0):
+            if newest < self._next_number_by_evicted_chain.get(chain, 0):
                 return
-            state = self._create_chain(chain, now)
-        if state.has_started and newest < state.next_number:
-            state.claims.pop(peer, None)
-        elif peer in state.claims or len(state.claims) < _MAX_PEERS_PER_CHAIN:
-            oldest = state.get_first_wanted(oldest, max(oldest, backfill_start))
-            state.claims[peer] = (oldest, newest)
-            self._split_gap(state, oldest, now)
-            for gap in state.find_gaps(oldest, newest):
-                if gap.is_open and not gap.requested_until:
-                    self._reschedule_earlier(gap, self._schedule.pick_prompt_time(now))
-        self._update_tail(state, now)
+            state = self._create_publisher_chain_state(chain, now)
+        if state.has_started_delivery and newest < state.next_number_to_deliver:
+            state.announced_ranges_by_peer.pop(peer, None)
+        elif (
+            peer in state.announced_ranges_by_peer
+            or len(state.announced_ranges_by_peer) < _MAX_ANNOUNCING_PEERS_PER_CHAIN
+        ):
+            oldest = state.get_first_number_to_request(oldest, max(oldest, backfill_start))
+            state.announced_ranges_by_peer[peer] = (oldest, newest)
+            self._split_gap_at_event_number(state, oldest, now)
+            for gap in state.find_overlapping_gaps(oldest, newest):
+                if gap.has_events_to_request and not gap.last_requested_event_number:
+                    self._move_resend_request_earlier(
+                        gap, self._resend_schedule.pick_immediate_request_time(now)
+                    )
+        self._update_announced_unreceived_range(state, now)
 
-    def record_absent(self, chain: bytes, first: int, last: int, peer: str, now: float) -> None:
+    def record_peer_lacks_events(self, chain: bytes, first: int, last: int, peer: str, now: float) -> None:
         """Record that a neighbor cannot supply the requested events, so that the next neighbor is asked at once."""
-        self._now = now
-        state = self._chains.get(chain)
+        self._last_call_at = now
+        state = self._publisher_chains_by_id.get(chain)
         if state is None:
             return
-        for gap in state.find_gaps(first, last):
+        for gap in state.find_overlapping_gaps(first, last):
             if (
-                gap.is_open
-                and gap.requested_until
-                and peer not in gap.absent_peers
-                and len(gap.absent_peers) < _MAX_PEERS_PER_CHAIN
+                gap.has_events_to_request
+                and gap.last_requested_event_number
+                and peer not in gap.peers_without_events
+                and len(gap.peers_without_events) < _MAX_ANNOUNCING_PEERS_PER_CHAIN
             ):
-                gap.absent_peers.add(peer)
+                gap.peers_without_events.add(peer)
                 self._gaps_to_request[gap] = None
-        tail = state.tail
-        if tail is None or tail.first > last or tail.last < first:
+        tail = state.announced_unreceived_range
+        if tail is None or tail.first_event_number > last or tail.last_event_number < first:
             return
-        if state.shrink_claim(peer, first, last):
-            self._update_tail(state, now)
-            if tail.is_open:
+        if state.shrink_announced_range(peer, first, last):
+            self._update_announced_unreceived_range(state, now)
+            if tail.has_events_to_request:
                 # This counts as an attempt. Otherwise a neighbor with false claims could be asked forever.
-                self._reschedule_earlier(tail, now)
+                self._move_resend_request_earlier(tail, now)
 
-    def postpone_tail(self, chain: bytes, now: float) -> None:
-        """Keep a chain's claimed events pending for a while, because none of the claiming peers can be asked yet."""
-        state = self._chains.get(chain)
-        if state is not None and state.tail is not None:
-            state.tail.attempts, state.tail.due_at = (
-                self._schedule.max_attempts,
-                now + _UNLINKED_CLAIM_LIFETIME_S,
+    def postpone_announced_event_request(self, chain: bytes, now: float) -> None:
+        """Delay the request for events that peers have only announced, because none of those peers is linked yet."""
+        state = self._publisher_chains_by_id.get(chain)
+        if state is not None and state.announced_unreceived_range is not None:
+            (
+                state.announced_unreceived_range.resend_request_count,
+                state.announced_unreceived_range.next_attempt_at,
+            ) = (
+                self._resend_schedule.max_attempts,
+                now + _UNLINKED_PEER_ANNOUNCEMENT_TTL_S,
             )
 
     def add_peer(self, peer: str, now: float) -> None:
         """Record that a neighbor can now be asked, and soon request the events that it claimed earlier."""
-        self._now = now
-        for chain in self._chains.values():
-            if chain.tail is not None and peer in chain.claims:
-                chain.tail.attempts = 0
-                self._reschedule_earlier(chain.tail, self._schedule.pick_prompt_time(now))
+        self._last_call_at = now
+        for chain in self._publisher_chains_by_id.values():
+            if chain.announced_unreceived_range is not None and peer in chain.announced_ranges_by_peer:
+                chain.announced_unreceived_range.resend_request_count = 0
+                self._move_resend_request_earlier(
+                    chain.announced_unreceived_range, self._resend_schedule.pick_immediate_request_time(now)
+                )
 
     def remove_peer(self, peer: str, now: float) -> None:
-        """Drop a disconnected neighbor's claims, except those that determine where a chain starts."""
-        self._now = now
-        for chain in self._chains.values():
-            if chain.has_started and chain.claims.pop(peer, None) is not None:
-                self._update_tail(chain, now)
+        """Forget which events a disconnected neighbor announced, except in chains whose delivery has not started."""
+        self._last_call_at = now
+        for chain in self._publisher_chains_by_id.values():
+            if chain.has_started_delivery and chain.announced_ranges_by_peer.pop(peer, None) is not None:
+                self._update_announced_unreceived_range(chain, now)
 
-    def add_batch(self, batch: SignedBatch, now: float) -> list[Delivery]:
+    def add_batch(self, batch: SignedBatch, now: float) -> list[BatchSliceOrGapMarker]:
         """Add a batch, and return what can now be delivered. A full buffer may also release events of other chains."""
-        self._now = now
-        chain = self._chains.get(batch.chain)
+        self._last_call_at = now
+        chain = self._publisher_chains_by_id.get(batch.chain_id)
         if chain is None:
-            chain = self._create_chain(batch.chain, now)
+            chain = self._create_publisher_chain_state(batch.chain_id, now)
         else:
-            chain.used_at = now
-            self._chains.move_to_end(batch.chain)
-        if not chain.has_started:
-            self._start_chain(chain, batch.first)
-        if batch.last < chain.next_number:
-            self.counters.late += batch.count
+            chain.last_used_at = now
+            self._publisher_chains_by_id.move_to_end(batch.chain_id)
+        if not chain.has_started_delivery:
+            self._start_chain_delivery(chain, batch.first_event_number)
+        if batch.last_event_number < chain.next_number_to_deliver:
+            self.counters.late += batch.event_count
         else:
-            self._deliver_or_buffer(chain, batch, now)
+            self._deliver_or_buffer_batch(chain, batch, now)
         return self._take_ready_deliveries()
 
-    def is_missing(self, chain: bytes, first: int, last: int) -> bool:
+    def has_missing_events(self, chain: bytes, first: int, last: int) -> bool:
         """Return whether any event in the range is in a gap, or beyond the newest event of a started chain."""
-        state = self._chains.get(chain)
+        state = self._publisher_chains_by_id.get(chain)
         return (
             state is not None
-            and state.has_started
-            and (last > state.newest or bool(state.find_gaps(first, last)))
+            and state.has_started_delivery
+            and (last > state.newest_event_number or bool(state.find_overlapping_gaps(first, last)))
         )
 
-    def mark_published(self, chain: bytes, first: int, last: int, now: float) -> None:
+    def mark_events_known_to_exist(self, chain: bytes, first: int, last: int, now: float) -> None:
         """Record that these events provably exist, so that any of them that have not been added become a gap."""
-        self._now = now
-        state = self._chains.get(chain) or self._create_chain(chain, now)
-        if not state.has_started:
-            self._start_chain(state, first)
-        if last > state.newest:
-            state.gaps.append(self._create_gap(state, state.newest + 1, last, now))
-            state.newest = last
+        self._last_call_at = now
+        state = self._publisher_chains_by_id.get(chain) or self._create_publisher_chain_state(chain, now)
+        if not state.has_started_delivery:
+            self._start_chain_delivery(state, first)
+        if last > state.newest_event_number:
+            state.missing_event_ranges.append(
+                self._create_gap(state, state.newest_event_number + 1, last, now)
+            )
+            state.newest_event_number = last
             self.gap_count += 1
-            self._update_tail(state, now)
+            self._update_announced_unreceived_range(state, now)
 
-    def pop_deliveries(self, now: float) -> list[Delivery]:
+    def pop_ready_deliveries(self, now: float) -> list[BatchSliceOrGapMarker]:
         """Give up the gaps whose time has run out, and return the markers and batches that this releases."""
-        self._process_due_gaps(now)
+        self._retry_or_give_up_due_gaps(now)
         return self._take_ready_deliveries()
 
-    def pop_requests(self, now: float) -> list[GapRequest]:
+    def pop_due_resend_requests(self, now: float) -> list[MissingEventsRequest]:
         """Return the resend requests that are due. A gap is returned again only when its next attempt is due."""
-        self._process_due_gaps(now)
+        self._retry_or_give_up_due_gaps(now)
         gaps, self._gaps_to_request = self._gaps_to_request, {}
-        requests = [gap.build_request(self._limits.max_events_per_request) for gap in gaps if gap.is_open]
-        self.request_count += len(requests)
+        requests = [
+            gap.build_resend_request(self._limits.max_events_per_request)
+            for gap in gaps
+            if gap.has_events_to_request
+        ]
+        self.resend_request_count += len(requests)
         return requests
 
     def next_deadline(self) -> float | None:
-        """Return when `pop_requests` or `pop_deliveries` next has work, or None if nothing is missing."""
+        """Return when `pop_due_resend_requests` or `pop_ready_deliveries` next has work, or None if nothing is missing."""
         if self._ready_deliveries or self._gaps_to_request:
-            return self._now
-        return self._schedule.next_deadline()
+            return self._last_call_at
+        return self._resend_schedule.next_deadline()
 
-    def suspend(self) -> None:
+    def reset_keeping_positions(self) -> None:
         """Drop all gaps and buffers because the node leaves the stream, but remember each chain's position.
 
         After rejoining, each chain continues with what the neighbors still have, and a marker reports the rest.
         """
-        for chain in list(self._chains.values()):
-            for gap in chain.gaps:
-                gap.close()
-            if chain.tail is not None:
-                chain.tail.close()
-            self.buffered_batches -= len(chain.buffered)
+        for chain in list(self._publisher_chains_by_id.values()):
+            for gap in chain.missing_event_ranges:
+                gap.mark_empty()
+            if chain.announced_unreceived_range is not None:
+                chain.announced_unreceived_range.mark_empty()
+            self.buffered_batch_count -= len(chain.buffered_batches)
             self.buffered_bytes -= chain.buffered_bytes
-            if chain.has_started or chain.position_before_leave is not None:
-                self._positions_before_leave[chain.chain_id] = (
-                    chain.next_number if chain.has_started else chain.position_before_leave or 1
+            if chain.has_started_delivery or chain.next_number_when_stream_left is not None:
+                self._next_numbers_when_stream_left[chain.chain_id] = (
+                    chain.next_number_to_deliver
+                    if chain.has_started_delivery
+                    else chain.next_number_when_stream_left or 1
                 )
-        self._positions_before_leave |= self._evicted_positions
-        self._chains.clear()
-        self._evicted_positions.clear()
-        self._stalled_chains.clear()
+        self._next_numbers_when_stream_left |= self._next_number_by_evicted_chain
+        self._publisher_chains_by_id.clear()
+        self._next_number_by_evicted_chain.clear()
+        self._chains_with_buffered_batches.clear()
         self._gaps_to_request.clear()
-        while len(self._positions_before_leave) > self._limits.max_chains:
-            del self._positions_before_leave[next(iter(self._positions_before_leave))]
+        while len(self._next_numbers_when_stream_left) > self._limits.max_publisher_chains:
+            del self._next_numbers_when_stream_left[next(iter(self._next_numbers_when_stream_left))]
 
-    def _start_chain(self, chain: ChainState, first: int) -> None:
-        chain.start(first)
-        if chain.position_before_leave is not None and chain.position_before_leave < chain.next_number:
+    def _start_chain_delivery(self, chain: PublisherChainState, first: int) -> None:
+        chain.start_delivery(first)
+        if (
+            chain.next_number_when_stream_left is not None
+            and chain.next_number_when_stream_left < chain.next_number_to_deliver
+        ):
             self._ready_deliveries.append(
-                self._count_marker(
-                    GapMarker(chain.chain_id, chain.position_before_leave, chain.next_number - 1)
+                self._count_lost_events(
+                    LostEventsMarker(
+                        chain.chain_id, chain.next_number_when_stream_left, chain.next_number_to_deliver - 1
+                    )
                 )
             )
 
-    def _count_marker(self, marker: GapMarker) -> GapMarker:
+    def _count_lost_events(self, marker: LostEventsMarker) -> LostEventsMarker:
         self.counters.markers += 1
-        self.counters.lost += marker.last - marker.first + 1
+        self.counters.lost += marker.last_event_number - marker.first_event_number + 1
         return marker
 
-    def _deliver_or_buffer(self, chain: ChainState, batch: SignedBatch, now: float) -> None:
-        has_new_events = self._extend_chain(chain, batch, now)
-        if chain.gaps:
-            has_new_events = self._fill_gaps(chain, batch, now) or has_new_events
-        if chain.claims:
-            self._update_tail(chain, now, after_batch=True)
+    def _deliver_or_buffer_batch(self, chain: PublisherChainState, batch: SignedBatch, now: float) -> None:
+        has_new_events = self._advance_newest_event_number(chain, batch, now)
+        if chain.missing_event_ranges:
+            has_new_events = self._fill_gaps_from_batch(chain, batch, now) or has_new_events
+        if chain.announced_ranges_by_peer:
+            self._update_announced_unreceived_range(chain, now, after_batch=True)
         if not has_new_events:
             return
-        if batch.first <= chain.next_number:
-            self._ready_deliveries.append(BatchSlice(batch, chain.next_number))
-            chain.next_number = batch.last + 1
-            self._release_buffered(chain)
+        if batch.first_event_number <= chain.next_number_to_deliver:
+            self._ready_deliveries.append(BatchSlice(batch, chain.next_number_to_deliver))
+            chain.next_number_to_deliver = batch.last_event_number + 1
+            self._release_buffered_batches(chain)
         else:
             chain.buffer_batch(batch)
-            self._stalled_chains[chain.chain_id] = chain
-            self.buffered_batches += 1
-            self.buffered_bytes += len(batch.data)
+            self._chains_with_buffered_batches[chain.chain_id] = chain
+            self.buffered_batch_count += 1
+            self.buffered_bytes += len(batch.wire_bytes)
             self._enforce_buffer_limits()
 
-    def _extend_chain(self, chain: ChainState, batch: SignedBatch, now: float) -> bool:
+    def _advance_newest_event_number(
+        self, chain: PublisherChainState, batch: SignedBatch, now: float
+    ) -> bool:
         """Advance the chain's newest number, opening gaps for skipped events. Return whether the batch went beyond it."""
-        first, last = chain.newest + 1, batch.first - 1
-        if batch.last < first:
+        first, last = chain.newest_event_number + 1, batch.first_event_number - 1
+        if batch.last_event_number < first:
             return False
-        chain.newest = batch.last
+        chain.newest_event_number = batch.last_event_number
         if last < first:
             return True
         # Split the gap where each neighbor's claim starts. Requests for the part before that will fail, but the
         # rest can be recovered.
-        split_points = {oldest for oldest, _ in chain.claims.values() if first < oldest <= last}
+        split_points = {
+            oldest for oldest, _ in chain.announced_ranges_by_peer.values() if first < oldest <= last
+        }
         for gap_first, gap_end in pairwise((first, *sorted(split_points), last + 1)):
-            chain.gaps.append(self._create_gap(chain, gap_first, gap_end - 1, now))
+            chain.missing_event_ranges.append(self._create_gap(chain, gap_first, gap_end - 1, now))
             self.gap_count += 1
         return True
 
-    def _create_gap(self, chain: ChainState, first: int, last: int, now: float) -> ChainGap:
-        gap = ChainGap(chain, first, last, now + self._schedule.initial_wait_s, is_proven=True)
-        tail = chain.tail
-        if tail is not None and tail.first <= first <= tail.requested_until:
+    def _create_gap(self, chain: PublisherChainState, first: int, last: int, now: float) -> EventGap:
+        gap = EventGap(
+            chain,
+            first,
+            last,
+            now + self._resend_schedule.first_request_delay_s,
+            are_events_known_to_exist=True,
+        )
+        tail = chain.announced_unreceived_range
+        if tail is not None and tail.first_event_number <= first <= tail.last_requested_event_number:
             # These events were already requested as part of the tail, so wait for that reply.
-            gap.requested_until = min(tail.requested_until, last)
-            gap.due_at = min(gap.due_at, tail.due_at)
-        elif chain.find_holders(first, last):
-            gap.due_at = self._schedule.pick_prompt_time(now)
-        self._schedule.put(gap)
+            gap.last_requested_event_number = min(tail.last_requested_event_number, last)
+            gap.next_attempt_at = min(gap.next_attempt_at, tail.next_attempt_at)
+        elif chain.find_peers_with_events(first, last):
+            gap.next_attempt_at = self._resend_schedule.pick_immediate_request_time(now)
+        self._resend_schedule.schedule_gap(gap)
         return gap
 
-    def _fill_gaps(self, chain: ChainState, batch: SignedBatch, now: float) -> bool:
-        has_new_events, remainder = chain.fill(batch.first, batch.last)
+    def _fill_gaps_from_batch(self, chain: PublisherChainState, batch: SignedBatch, now: float) -> bool:
+        has_new_events, remainder = chain.mark_events_received(
+            batch.first_event_number, batch.last_event_number
+        )
         if remainder is not None:
-            self._schedule.put(remainder)
+            self._resend_schedule.schedule_gap(remainder)
         if has_new_events:
-            for gap in chain.find_gaps(batch.last + 1, batch.last + 1):
-                self._reschedule_after_progress(gap, now)
+            for gap in chain.find_overlapping_gaps(batch.last_event_number + 1, batch.last_event_number + 1):
+                self._reschedule_partly_filled_gap(gap, now)
         return has_new_events
 
-    def _split_gap(self, chain: ChainState, number: int, now: float) -> None:
-        """Split the gap that contains `number`, because a neighbor's claim starts there."""
+    def _split_gap_at_event_number(self, chain: PublisherChainState, number: int, now: float) -> None:
+        """Split the range of missing events at `number`, because a neighbor has only the events from there on."""
         if (
-            len(chain.gaps) < len(chain.buffered) + _MAX_PEERS_PER_CHAIN
-            and (remainder := chain.split_gap(number)) is not None
+            len(chain.missing_event_ranges) < len(chain.buffered_batches) + _MAX_ANNOUNCING_PEERS_PER_CHAIN
+            and (remainder := chain.split_gap_at_event_number(number)) is not None
         ):
-            self._schedule.put(remainder)
-            if remainder.first > remainder.requested_until:
-                self._reschedule_after_progress(remainder, now)
+            self._resend_schedule.schedule_gap(remainder)
+            if remainder.first_event_number > remainder.last_requested_event_number:
+                self._reschedule_partly_filled_gap(remainder, now)
 
-    def _reschedule_after_progress(self, gap: ChainGap, now: float) -> None:
+    def _reschedule_partly_filled_gap(self, gap: EventGap, now: float) -> None:
         """Reschedule a gap whose first events have arrived: wait for the rest of the reply, or request the next part."""
-        if not gap.requested_until or not gap.is_open:
+        if not gap.last_requested_event_number or not gap.has_events_to_request:
             return
-        if gap.first > gap.requested_until:
-            gap.attempts = gap.requested_until = 0
-            gap.absent_peers.clear()
-            gap.due_at = now
-            self._schedule.put(gap)
+        if gap.first_event_number > gap.last_requested_event_number:
+            gap.resend_request_count = gap.last_requested_event_number = 0
+            gap.peers_without_events.clear()
+            gap.next_attempt_at = now
+            self._resend_schedule.schedule_gap(gap)
         else:
-            gap.due_at = max(gap.due_at, self._schedule.pick_retry_time(max(gap.attempts, 1), now))
+            gap.next_attempt_at = max(
+                gap.next_attempt_at,
+                self._resend_schedule.pick_retry_time(max(gap.resend_request_count, 1), now),
+            )
 
-    def _reschedule_earlier(self, gap: ChainGap, due: float) -> None:
-        if due < gap.due_at:
-            gap.due_at = due
-            self._schedule.put(gap)
+    def _move_resend_request_earlier(self, gap: EventGap, due: float) -> None:
+        if due < gap.next_attempt_at:
+            gap.next_attempt_at = due
+            self._resend_schedule.schedule_gap(gap)
 
-    def _update_tail(self, chain: ChainState, now: float, *, after_batch: bool = False) -> None:
-        """Recompute the range that neighbors claim beyond the newest event. With `after_batch`, no claim has changed."""
-        if chain.has_started:
-            chain.claims = {
-                peer: claim for peer, claim in chain.claims.items() if claim[1] >= chain.next_number
+    def _update_announced_unreceived_range(
+        self, chain: PublisherChainState, now: float, *, after_batch: bool = False
+    ) -> None:
+        """Recompute the range of events that neighbors have announced beyond the newest received one.
+
+        `after_batch` means that a batch has arrived and no announcement has changed.
+        """
+        if chain.has_started_delivery:
+            chain.announced_ranges_by_peer = {
+                peer: claim
+                for peer, claim in chain.announced_ranges_by_peer.items()
+                if claim[1] >= chain.next_number_to_deliver
             }
-        claimed_range, tail = chain.get_claimed_tail(), chain.tail
+        claimed_range, tail = chain.get_announced_unreceived_range(), chain.announced_unreceived_range
         if claimed_range is None:
             if tail is not None:
-                tail.close()
-                chain.tail = None
+                tail.mark_empty()
+                chain.announced_unreceived_range = None
         elif tail is None:
-            chain.tail = ChainGap(
-                chain, *claimed_range, self._schedule.pick_prompt_time(now), is_proven=False
+            chain.announced_unreceived_range = EventGap(
+                chain,
+                *claimed_range,
+                self._resend_schedule.pick_immediate_request_time(now),
+                are_events_known_to_exist=False,
             )
-            self._schedule.put(chain.tail)
+            self._resend_schedule.schedule_gap(chain.announced_unreceived_range)
         else:
-            previous_first, (tail.first, tail.last) = tail.first, claimed_range
+            previous_first, (tail.first_event_number, tail.last_event_number) = (
+                tail.first_event_number,
+                claimed_range,
+            )
             if after_batch:
-                if tail.first > previous_first:
-                    self._reschedule_after_progress(tail, now)
-            elif tail.first != previous_first:
-                self._reschedule_earlier(tail, self._schedule.pick_prompt_time(now))
+                if tail.first_event_number > previous_first:
+                    self._reschedule_partly_filled_gap(tail, now)
+            elif tail.first_event_number != previous_first:
+                self._move_resend_request_earlier(
+                    tail, self._resend_schedule.pick_immediate_request_time(now)
+                )
 
-    def _process_due_gaps(self, now: float) -> None:
-        self._now = now
-        while (gap := self._schedule.pop_due(now)) is not None:
-            chain = gap.chain
-            if gap.attempts < self._schedule.max_attempts:
-                gap.attempts += 1
-                gap.absent_peers.clear()
-                gap.due_at = self._schedule.pick_retry_time(gap.attempts, now)
-                self._schedule.put(gap)
+    def _retry_or_give_up_due_gaps(self, now: float) -> None:
+        self._last_call_at = now
+        while (gap := self._resend_schedule.pop_due_gap(now)) is not None:
+            chain = gap.chain_state
+            if gap.resend_request_count < self._resend_schedule.max_attempts:
+                gap.resend_request_count += 1
+                gap.peers_without_events.clear()
+                gap.next_attempt_at = self._resend_schedule.pick_retry_time(gap.resend_request_count, now)
+                self._resend_schedule.schedule_gap(gap)
                 self._gaps_to_request[gap] = None
-            elif gap.is_proven:
-                gap.is_lost = True
-                self._release_buffered(chain)
+            elif gap.are_events_known_to_exist:
+                gap.is_given_up = True
+                self._release_buffered_batches(chain)
             else:
                 self.counters.forgotten += 1
-                chain.claims = {
-                    peer: claim for peer, claim in chain.claims.items() if claim[1] <= chain.newest
+                chain.announced_ranges_by_peer = {
+                    peer: claim
+                    for peer, claim in chain.announced_ranges_by_peer.items()
+                    if claim[1] <= chain.newest_event_number
                 }
-                self._update_tail(chain, now)
+                self._update_announced_unreceived_range(chain, now)
 
-    def _release_buffered(self, chain: ChainState) -> None:
-        if not chain.gaps and not chain.buffered:
+    def _release_buffered_batches(self, chain: PublisherChainState) -> None:
+        if not chain.missing_event_ranges and not chain.buffered_batches:
             return
-        batch_count, size = len(chain.buffered), chain.buffered_bytes
-        for delivery in chain.pop_deliverable():
+        batch_count, size = len(chain.buffered_batches), chain.buffered_bytes
+        for delivery in chain.pop_in_order_deliveries():
             self._ready_deliveries.append(
-                self._count_marker(delivery) if isinstance(delivery, GapMarker) else delivery
+                self._count_lost_events(delivery) if isinstance(delivery, LostEventsMarker) else delivery
             )
-        self.buffered_batches -= batch_count - len(chain.buffered)
+        self.buffered_batch_count -= batch_count - len(chain.buffered_batches)
         self.buffered_bytes -= size - chain.buffered_bytes
-        if not chain.buffered:
-            self._stalled_chains.pop(chain.chain_id, None)
+        if not chain.buffered_batches:
+            self._chains_with_buffered_batches.pop(chain.chain_id, None)
 
     def _enforce_buffer_limits(self) -> None:
         while (
-            self.buffered_batches > self._limits.max_buffered_batches
+            self.buffered_batch_count > self._limits.max_buffered_batches
             or self.buffered_bytes > self._limits.max_buffered_bytes
         ):
-            chain = max(self._stalled_chains.values(), key=self._get_buffer_share)
-            chain.gaps[0].is_lost = True
+            chain = max(self._chains_with_buffered_batches.values(), key=self._get_buffer_usage_fraction)
+            chain.missing_event_ranges[0].is_given_up = True
             self.counters.early += 1
-            self._release_buffered(chain)
+            self._release_buffered_batches(chain)
 
-    def _get_buffer_share(self, chain: ChainState) -> float:
+    def _get_buffer_usage_fraction(self, chain: PublisherChainState) -> float:
         return (
-            len(chain.buffered) / self._limits.max_buffered_batches
+            len(chain.buffered_batches) / self._limits.max_buffered_batches
             + chain.buffered_bytes / self._limits.max_buffered_bytes
         )
 
-    def _take_ready_deliveries(self) -> list[Delivery]:
+    def _take_ready_deliveries(self) -> list[BatchSliceOrGapMarker]:
         deliveries, self._ready_deliveries = self._ready_deliveries, []
         return deliveries
 
-    def _create_chain(self, chain_id: bytes, now: float) -> ChainState:
-        chain = self._chains[chain_id] = ChainState(chain_id, now)
-        position = self._evicted_positions.pop(chain_id, None)
+    def _create_publisher_chain_state(self, chain_id: bytes, now: float) -> PublisherChainState:
+        chain = self._publisher_chains_by_id[chain_id] = PublisherChainState(chain_id, now)
+        position = self._next_number_by_evicted_chain.pop(chain_id, None)
         if position is not None:
-            chain.resume_at(position)
+            chain.resume_at_event_number(position)
         else:
-            chain.position_before_leave = self._positions_before_leave.pop(chain_id, None)
-        while (oldest := next(iter(self._chains.values()))) is not chain:
+            chain.next_number_when_stream_left = self._next_numbers_when_stream_left.pop(chain_id, None)
+        while (oldest := next(iter(self._publisher_chains_by_id.values()))) is not chain:
             if (
-                len(self._chains) <= self._limits.max_chains
-                and oldest.used_at + self._limits.chain_idle_s > now
+                len(self._publisher_chains_by_id) <= self._limits.max_publisher_chains
+                and oldest.last_used_at + self._limits.chain_idle_timeout_s > now
             ):
                 break
-            self._evict_chain(oldest)
+            self._evict_publisher_chain(oldest)
         return chain
 
-    def _evict_chain(self, chain: ChainState) -> None:
-        for gap in chain.gaps:
-            gap.is_lost = True
-        self._release_buffered(chain)
-        if chain.tail is not None:
-            chain.tail.close()
-        del self._chains[chain.chain_id]
-        if chain.has_started:
-            self._evicted_positions[chain.chain_id] = chain.next_number
-            if len(self._evicted_positions) > self._limits.max_chains:
-                self._evicted_positions.popitem(last=False)
+    def _evict_publisher_chain(self, chain: PublisherChainState) -> None:
+        for gap in chain.missing_event_ranges:
+            gap.is_given_up = True
+        self._release_buffered_batches(chain)
+        if chain.announced_unreceived_range is not None:
+            chain.announced_unreceived_range.mark_empty()
+        del self._publisher_chains_by_id[chain.chain_id]
+        if chain.has_started_delivery:
+            self._next_number_by_evicted_chain[chain.chain_id] = chain.next_number_to_deliver
+            if len(self._next_number_by_evicted_chain) > self._limits.max_publisher_chains:
+                self._next_number_by_evicted_chain.popitem(last=False)

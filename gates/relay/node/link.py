@@ -27,17 +27,17 @@ from websockets.protocol import State
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError
-from triplewire.gates.relay.chains.counts import NodeCounts
-from triplewire.gates.relay.protocol.messages import LINK_LIMITS, coalesce_messages
+from triplewire.gates.relay.chains.counts import RelayNodeCounters
+from triplewire.gates.relay.protocol.messages import DEFAULT_LINK_FRAME_LIMITS, coalesce_messages
 
 log = logging.getLogger("triplewire.gates.relay")
 
 CLOSE_PROTOCOL_ERROR: Final = 1002  # RFC 6455, section 7.4.1
 CLOSE_INTERNAL_ERROR: Final = 1011
-DRAIN_TIMEOUT_S: Final = 5.0  # for the send queue when a link is closed
+SEND_QUEUE_DRAIN_TIMEOUT_S: Final = 5.0  # for the send queue when a link is closed
 # Received before the link starts, including the handshake.
-_MAX_EARLY_BYTES: Final = 4 * LINK_LIMITS.max_coalesced_bytes
-_MAX_WRITE_BUFFER_BYTES: Final = 2 * LINK_LIMITS.max_frame_bytes
+_MAX_BYTES_BEFORE_LINK_START: Final = 4 * DEFAULT_LINK_FRAME_LIMITS.max_coalesced_bytes
+_MAX_WRITE_BUFFER_BYTES: Final = 2 * DEFAULT_LINK_FRAME_LIMITS.max_frame_bytes
 _RTT_SAMPLE_COUNT: Final = 5  # The minimum of these is reported, because queueing delay is not distance.
 
 
@@ -47,16 +47,16 @@ class LinkConnection(Connection):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.link: RelayLink | None = None
-        self.early_frames: list[bytes] = []
-        self._early_bytes = 0
+        self.frames_before_link_start: list[bytes] = []
+        self._byte_count_before_link_start = 0
         self.last_received_at = self.loop.time()
 
     def data_received(self, data: bytes) -> None:
         """Record that the peer is alive, and abort if it sends too much too early or does not read."""
         self.last_received_at = self.loop.time()
         if self.link is None:
-            self._early_bytes += len(data)
-            if self._early_bytes > _MAX_EARLY_BYTES:
+            self._byte_count_before_link_start += len(data)
+            if self._byte_count_before_link_start > _MAX_BYTES_BEFORE_LINK_START:
                 self.transport.abort()
                 return
         super().data_received(data)
@@ -69,13 +69,13 @@ class LinkConnection(Connection):
         if not isinstance(event, Frame) or event.opcode not in DATA_OPCODES:
             super().process_event(event)
         elif event.opcode is not Opcode.BINARY or not event.fin:
-            self.fail(CLOSE_PROTOCOL_ERROR, "messages are single binary frames")
+            self.close_with_error(CLOSE_PROTOCOL_ERROR, "messages are single binary frames")
         elif self.link is not None:
             self.link.handle_frame(bytes(event.data))
         elif self.protocol.state is State.CONNECTING:
             self.transport.abort()  # The handshake has not been accepted yet.
         else:
-            self.early_frames.append(bytes(event.data))
+            self.frames_before_link_start.append(bytes(event.data))
 
     def resume_writing(self) -> None:
         """Flush the link's send queue, now that the peer is reading again."""
@@ -83,7 +83,7 @@ class LinkConnection(Connection):
         if self.link is not None:
             self.link.flush()
 
-    def fail(self, code: int, reason: str) -> None:
+    def close_with_error(self, code: int, reason: str) -> None:
         """Send a close frame without waiting for the peer's reply."""
         if self.protocol.state is State.OPEN:
             self.protocol.fail(code, reason)
@@ -97,25 +97,25 @@ class OutgoingLinkConnection(LinkConnection, ClientConnection):
 class IncomingLinkConnection(LinkConnection, ServerConnection):
     """A connection to the node's link port, which becomes a link once the peer has shown a ticket.
 
-    `unauthenticated` holds the port's connections that have not been admitted yet, oldest first. If there are
-    more than `max_unauthenticated`, the oldest is aborted.
+    `unauthenticated_connections` holds the port's connections that have not been admitted yet, oldest first. If there are
+    more than `max_unauthenticated_connections`, the oldest is aborted.
     """
 
-    unauthenticated: dict[IncomingLinkConnection, None]
-    max_unauthenticated: int
+    unauthenticated_connections: dict[IncomingLinkConnection, None]
+    max_unauthenticated_connections: int
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Register the connection as unauthenticated, and abort the oldest one if there are too many."""
         super().connection_made(transport)
-        self.unauthenticated[self] = None
-        if len(self.unauthenticated) > self.max_unauthenticated:
-            oldest = next(iter(self.unauthenticated))
-            del self.unauthenticated[oldest]
+        self.unauthenticated_connections[self] = None
+        if len(self.unauthenticated_connections) > self.max_unauthenticated_connections:
+            oldest = next(iter(self.unauthenticated_connections))
+            del self.unauthenticated_connections[oldest]
             oldest.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Remove the connection from the unauthenticated ones."""
-        self.unauthenticated.pop(self, None)
+        self.unauthenticated_connections.pop(self, None)
         super().connection_lost(exc)
 
 
@@ -127,10 +127,10 @@ class RelayLink:
         peer: str,
         connection: OutgoingLinkConnection | IncomingLinkConnection,
         config: RelayConfig,
-        counters: NodeCounts,
+        counters: RelayNodeCounters,
         on_frame: Callable[[RelayLink, bytes], None],
     ) -> None:
-        self.peer = peer
+        self.peer_id = peer
         self.is_outgoing = isinstance(connection, OutgoingLinkConnection)
         self._connection = connection
         self._config = config
@@ -139,7 +139,7 @@ class RelayLink:
         self._send_queue: deque[tuple[bytes, bool]] = deque()  # each message, and whether it is a batch
         self.queued_bytes = 0
         self._is_flush_scheduled = False
-        self._drained = asyncio.Event()  # awaited while closing
+        self._send_queue_drained_event = asyncio.Event()  # awaited while closing
         self._rtt_samples_s: deque[float] = deque(maxlen=_RTT_SAMPLE_COUNT)
         self._is_aborted = False
         self._close_task: asyncio.Task[None] | None = None
@@ -149,7 +149,7 @@ class RelayLink:
         """Round-trip time in ms, or 0 if it has not been measured yet."""
         return 1000 * min(self._rtt_samples_s, default=0.0)
 
-    def send(self, message: bytes) -> None:
+    def send_control_message(self, message: bytes) -> None:
         """Queue a control message, which is never dropped."""
         self._counters.control_out += 1
         self._counters.control_out_bytes += len(message)
@@ -186,7 +186,7 @@ class RelayLink:
         remaining.append(newest)
         self._send_queue = remaining
         if self.queued_bytes > self._config.link_bytes and not newest[1]:
-            log.warning("%s is not reading; aborting the link", self.peer)
+            log.warning("%s is not reading; aborting the link", self.peer_id)
             self.abort()
 
     def _run_scheduled_flush(self) -> None:
@@ -200,20 +200,20 @@ class RelayLink:
         while self._send_queue and not connection.paused:
             if protocol.state is not State.OPEN:
                 return
-            for frame in coalesce_messages(self._pop_messages()):
+            for frame in coalesce_messages(self._pop_messages_for_frame()):
                 protocol.send_binary(frame)
             connection.transport.write(b"".join(protocol.data_to_send()))
-        if self._is_drained:
-            self._drained.set()
+        if self._is_send_queue_empty:
+            self._send_queue_drained_event.set()
 
     @property
-    def _is_drained(self) -> bool:
+    def _is_send_queue_empty(self) -> bool:
         return not self._send_queue
 
-    def _pop_messages(self) -> Iterator[bytes]:
+    def _pop_messages_for_frame(self) -> Iterator[bytes]:
         """Remove and yield about one frame's worth of messages from the send queue."""
         size = 0
-        while self._send_queue and size < LINK_LIMITS.max_coalesced_bytes:
+        while self._send_queue and size < DEFAULT_LINK_FRAME_LIMITS.max_coalesced_bytes:
             message, _ = self._send_queue.popleft()
             self.queued_bytes -= len(message)
             size += len(message)
@@ -221,26 +221,26 @@ class RelayLink:
 
     def handle_frame(self, frame: bytes) -> None:
         """Process one WebSocket message from the peer. An error closes only this link."""
-        self.run_guarded(partial(self._on_frame, self, frame))
+        self.run_or_close_on_error(partial(self._on_frame, self, frame))
 
-    def run_guarded(self, action: Callable[[], None]) -> None:
+    def run_or_close_on_error(self, action: Callable[[], None]) -> None:
         """Run `action` on behalf of the peer. If it raises, log the error and close this link."""
         try:
             action()
         except ProtocolError as error:
-            log.warning("protocol error from %s: %s", self.peer, error)
+            log.warning("protocol error from %s: %s", self.peer_id, error)
             self._counters.misfit += 1
-            self._connection.fail(CLOSE_PROTOCOL_ERROR, str(error)[:100])
+            self._connection.close_with_error(CLOSE_PROTOCOL_ERROR, str(error)[:100])
         except Exception:
-            log.exception("failed to handle a message from %s", self.peer)
-            self._connection.fail(CLOSE_INTERNAL_ERROR, "")
+            log.exception("failed to handle a message from %s", self.peer_id)
+            self._connection.close_with_error(CLOSE_INTERNAL_ERROR, "")
 
     async def run(self) -> None:
         """Process incoming messages and measure the round-trip time until the connection closes."""
         connection = self._connection
         connection.link = self
         connection.last_received_at = connection.loop.time()  # The handshake may have taken long.
-        early_frames, connection.early_frames = connection.early_frames, []
+        early_frames, connection.frames_before_link_start = connection.frames_before_link_start, []
         for frame in early_frames:
             self.handle_frame(frame)
         ping_task = asyncio.create_task(self._run_pings())
@@ -273,7 +273,7 @@ class RelayLink:
                 )
         except ConnectionClosed:
             return
-        log.warning("%s was silent for %g s; aborting the link", self.peer, self._config.silent_s)
+        log.warning("%s was silent for %g s; aborting the link", self.peer_id, self._config.silent_s)
         connection.transport.abort()
 
     def _record_round_trip(self, sent_at: float, pong: asyncio.Future[float]) -> None:
@@ -287,12 +287,12 @@ class RelayLink:
             self._close_task = asyncio.create_task(self._drain_and_close(code, reason))
 
     async def _drain_and_close(self, code: int, reason: str) -> None:
-        if not self._is_drained:
-            self._drained.clear()
+        if not self._is_send_queue_empty:
+            self._send_queue_drained_event.clear()
             closed = asyncio.ensure_future(self._connection.wait_closed())
-            drained = asyncio.ensure_future(self._drained.wait())
+            drained = asyncio.ensure_future(self._send_queue_drained_event.wait())
             await asyncio.wait(
-                {closed, drained}, timeout=DRAIN_TIMEOUT_S, return_when=asyncio.FIRST_COMPLETED
+                {closed, drained}, timeout=SEND_QUEUE_DRAIN_TIMEOUT_S, return_when=asyncio.FIRST_COMPLETED
             )
             closed.cancel()
             drained.cancel()

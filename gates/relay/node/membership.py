@@ -29,14 +29,18 @@ from typing import Final
 
 from triplewire.gates.relay.chains.forwarding import StreamForwarder
 from triplewire.gates.relay.chains.neighbors import PeerLink
-from triplewire.gates.relay.chains.publishing import PublishingChain
-from triplewire.gates.relay.protocol.messages import JoinMessage, LeaveMessage, encode_message
-from triplewire.gates.relay.protocol.statuses import Neighbor, StreamInstructions, StreamStatus
+from triplewire.gates.relay.chains.publishing import LocalPublisherChain
+from triplewire.gates.relay.protocol.messages import JoinStreamMessage, LeaveStreamMessage, encode_message
+from triplewire.gates.relay.protocol.statuses import NeighborContact, NodeStreamStatus, StreamInstructions
 
-_UNASSIGNED_JOIN_TIMEOUT_S: Final = 2.0  # how long a peer's JOIN waits for this node's own instructions
-_MIN_JOIN_INTERVAL_S: Final = 1.0  # to one peer, because each JOIN is followed by certificates and heads
-_HANDOVER_POLL_S: Final = 0.01
-_REPLACEMENT_TIMEOUT_S: Final = 1.0  # how long old neighbors are kept while their replacements connect
+_UNASSIGNED_PEER_JOIN_TIMEOUT_S: Final = 2.0  # how long a peer's JOIN waits for this node's own instructions
+_MIN_JOIN_MESSAGE_INTERVAL_S: Final = (
+    1.0  # to one peer, because each JOIN is followed by certificates and heads
+)
+_REPLICATION_POLL_INTERVAL_S: Final = 0.01
+_NEIGHBOR_REPLACEMENT_TIMEOUT_S: Final = (
+    1.0  # how long old neighbors are kept while their replacements connect
+)
 
 
 class StreamMembership:
@@ -51,35 +55,37 @@ class StreamMembership:
     ) -> None:
         """Start outside the stream. `on_status_changed` is called when the tracker needs a new status for it."""
         self._dial_timeout_s = dial_timeout_s
-        self._join_sent_at: dict[str, float] = {}  # by peer; only recent JOINs
-        self._postponed_joins: dict[str, PeerLink] = {}  # delayed by _MIN_JOIN_INTERVAL_S
-        self._missing_since: dict[str, float] = {}  # assigned neighbors that have not joined yet
-        self.stream = stream
-        self.forwarder = forwarder
+        self._join_sent_at_by_peer: dict[str, float] = {}  # by peer; only recent JOINs
+        self._links_with_postponed_join: dict[str, PeerLink] = {}  # delayed by _MIN_JOIN_INTERVAL_S
+        self._unjoined_since_by_neighbor: dict[str, float] = {}  # assigned neighbors that have not joined yet
+        self.stream_name = stream
+        self.event_forwarder = forwarder
         self.consumer_count = 0
         self.last_used_at = 0.0  # last change of consumers, or last publication
         self.is_joined = False
-        self.refusal_reason = ""  # why the tracker keeps this node out of the stream
-        self.local_chain: PublishingChain | None = None
+        self.join_refusal_reason = ""  # why the tracker keeps this node out of the stream
+        self.local_publisher_chain: LocalPublisherChain | None = None
         self.publish_refusal_reason = ""  # why the tracker does not let it publish
-        self.publish_decided = asyncio.Event()  # set once publishing is allowed or refused
-        self.assigned_neighbors: dict[str, Neighbor] = {}
+        self.publish_permission_decided_event = asyncio.Event()  # set once publishing is allowed or refused
+        self.assigned_neighbors: dict[str, NeighborContact] = {}
         self.unreachable_neighbors: set[str] = set()
         self._on_status_changed = on_status_changed
         self._loop = asyncio.get_running_loop()
-        self._joins_sent: dict[str, PeerLink] = {}  # by peer
-        self._joins_received: dict[str, tuple[PeerLink, float]] = {}  # by peer, with the time of arrival
-        self._epoch = ""
-        self._counter = 0
-        self._instructed_at = 0.0
-        self._overlay_size = 0  # number of nodes in the stream, according to the tracker
+        self._joins_sent_by_peer: dict[str, PeerLink] = {}  # by peer
+        self._joins_received_by_peer: dict[
+            str, tuple[PeerLink, float]
+        ] = {}  # by peer, with the time of arrival
+        self._tracker_epoch = ""
+        self._last_instruction_number = 0
+        self._instructions_changed_at = 0.0
+        self._stream_node_count = 0  # number of nodes in the stream, according to the tracker
         self._last_connected_at = 0.0
 
-    def needs_link(self, peer: str) -> bool:
+    def needs_link_to(self, peer: str) -> bool:
         """Return whether this stream uses, or is about to use, the link to `peer`."""
         return (
-            peer in self._joins_sent
-            or peer in self._joins_received
+            peer in self._joins_sent_by_peer
+            or peer in self._joins_received_by_peer
             or (self.is_joined and peer in self.assigned_neighbors)
         )
 
@@ -93,13 +99,17 @@ class StreamMembership:
 
     @property
     def _is_connected_now(self) -> bool:
-        is_only_node = bool(self._epoch) and not self.assigned_neighbors and self._overlay_size <= 1
-        return not self.refusal_reason and (is_only_node or len(self.forwarder) > 0)
+        is_only_node = (
+            bool(self._tracker_epoch) and not self.assigned_neighbors and self._stream_node_count <= 1
+        )
+        return not self.join_refusal_reason and (is_only_node or len(self.event_forwarder) > 0)
 
     @property
-    def awaits_handover(self) -> bool:
+    def has_events_awaiting_neighbor(self) -> bool:
         """Whether events published without a neighbor are waiting for a neighbor that is still expected."""
-        return self.forwarder.has_unreplicated_events and (bool(self.assigned_neighbors) or not self._epoch)
+        return self.event_forwarder.has_unreplicated_events and (
+            bool(self.assigned_neighbors) or not self._tracker_epoch
+        )
 
     def is_idle(self, linger_s: float, cache_age_s: float) -> bool:
         """Return whether the stream has been without consumers and publishers for long enough to leave it."""
@@ -108,165 +118,176 @@ class StreamMembership:
         return (
             not self.consumer_count
             and idle_s > linger_s
-            and not (self.awaits_handover and idle_s < cache_age_s)
+            and not (self.has_events_awaiting_neighbor and idle_s < cache_age_s)
         )
 
-    async def wait_for_handover(self) -> None:
+    async def wait_until_events_replicated(self) -> None:
         """Send the pending local events, and wait up to `relay.dial_s` for a neighbor to pass them to."""
-        if self.local_chain is not None:
-            self.local_chain.flush()
+        if self.local_publisher_chain is not None:
+            self.local_publisher_chain.flush()
         with suppress(TimeoutError):
             async with asyncio.timeout(self._dial_timeout_s):
-                while self.is_joined and self.awaits_handover:  # noqa: ASYNC110 - many different changes can end the wait
-                    await asyncio.sleep(_HANDOVER_POLL_S)
+                while self.is_joined and self.has_events_awaiting_neighbor:  # noqa: ASYNC110 - many different changes can end the wait
+                    await asyncio.sleep(_REPLICATION_POLL_INTERVAL_S)
 
-    def build_status(self) -> StreamStatus:
+    def build_status_report(self) -> NodeStreamStatus:
         """Build this stream's part of the status for the tracker."""
         rtt_by_peer: dict[str, float | None] = dict.fromkeys(self.unreachable_neighbors)
-        rtt_by_peer |= {peer: link.rtt_ms for peer, link in self.forwarder.neighbors.items()}
-        return StreamStatus(
-            epoch=self._epoch,
-            counter=self._counter,
+        rtt_by_peer |= {peer: link.rtt_ms for peer, link in self.event_forwarder.neighbor_links.items()}
+        return NodeStreamStatus(
+            epoch=self._tracker_epoch,
+            counter=self._last_instruction_number,
             neighbours=rtt_by_peer,
             consumers=self.consumer_count,
-            publishes=self.local_chain is not None,
-            key=self.local_chain.public_key if self.local_chain is not None else "",
-            proof=self.local_chain.key_proof if self.local_chain is not None else "",
+            publishes=self.local_publisher_chain is not None,
+            key=self.local_publisher_chain.public_key if self.local_publisher_chain is not None else "",
+            proof=self.local_publisher_chain.key_possession_proof
+            if self.local_publisher_chain is not None
+            else "",
         )
 
-    def apply_instructions(self, epoch: str, instructions: StreamInstructions) -> bool:
+    def apply_stream_instructions(self, epoch: str, instructions: StreamInstructions) -> bool:
         """Store the tracker's instructions and return True, or return False if they are out of date.
 
-        The caller must then call `offer_stream` for each link to an assigned neighbor.
+        The caller must then call `offer_stream_to_peer` for each link to an assigned neighbor.
         """
-        if epoch == self._epoch and instructions.counter < self._counter:
+        if epoch == self._tracker_epoch and instructions.counter < self._last_instruction_number:
             return False
-        if (epoch, instructions.counter) != (self._epoch, self._counter):
-            self._instructed_at = self._loop.time()
+        if (epoch, instructions.counter) != (self._tracker_epoch, self._last_instruction_number):
+            self._instructions_changed_at = self._loop.time()
             self.unreachable_neighbors.clear()
-        self._epoch, self._counter = epoch, instructions.counter
-        self.refusal_reason = instructions.refused
-        self._overlay_size = instructions.nodes
+        self._tracker_epoch, self._last_instruction_number = epoch, instructions.counter
+        self.join_refusal_reason = instructions.refused
+        self._stream_node_count = instructions.nodes
         self.assigned_neighbors = {neighbor.node: neighbor for neighbor in instructions.neighbours}
         if instructions.p99_ms:
-            self.forwarder.set_expected_delay(instructions.p99_ms)
+            self.event_forwarder.set_delivery_delay_p99(instructions.p99_ms)
         return True
 
-    def offer_stream(self, link: PeerLink) -> None:
+    def offer_stream_to_peer(self, link: PeerLink) -> None:
         """Send JOIN to an assigned neighbor, unless one was sent recently, and share the stream if the peer agrees."""
-        if link.peer not in self._joins_sent:
+        if link.peer_id not in self._joins_sent_by_peer:
             now = self._loop.time()
-            if now - self._join_sent_at.get(link.peer, -_MIN_JOIN_INTERVAL_S) < _MIN_JOIN_INTERVAL_S:
-                self._postponed_joins[link.peer] = link
+            if (
+                now - self._join_sent_at_by_peer.get(link.peer_id, -_MIN_JOIN_MESSAGE_INTERVAL_S)
+                < _MIN_JOIN_MESSAGE_INTERVAL_S
+            ):
+                self._links_with_postponed_join[link.peer_id] = link
                 return
-            self._join_sent_at[link.peer] = now
-            self._joins_sent[link.peer] = link
-            link.send(encode_message(JoinMessage(self.stream, self.assigned_neighbors[link.peer].ticket)))
-        self._share_if_agreed(link)
+            self._join_sent_at_by_peer[link.peer_id] = now
+            self._joins_sent_by_peer[link.peer_id] = link
+            link.send_control_message(
+                encode_message(
+                    JoinStreamMessage(self.stream_name, self.assigned_neighbors[link.peer_id].ticket)
+                )
+            )
+        self._add_neighbor_if_both_joined(link)
 
-    def handle_join(self, link: PeerLink) -> None:
+    def handle_join_message(self, link: PeerLink) -> None:
         """Record a peer's verified JOIN, and reply with JOIN if the peer is an assigned neighbor."""
-        self._joins_received[link.peer] = (link, self._loop.time())
-        if self.is_joined and link.peer in self.assigned_neighbors:
-            self.offer_stream(link)
+        self._joins_received_by_peer[link.peer_id] = (link, self._loop.time())
+        if self.is_joined and link.peer_id in self.assigned_neighbors:
+            self.offer_stream_to_peer(link)
 
-    def has_ticket_from(self, link: PeerLink) -> bool:
+    def is_peer_authorized(self, link: PeerLink) -> bool:
         """Return whether the peer has shown a ticket for this stream, which entitles it to make requests."""
-        return link.peer in self._joins_received
+        return link.peer_id in self._joins_received_by_peer
 
-    def _share_if_agreed(self, link: PeerLink) -> None:
-        if link.peer in self._joins_received and link.peer not in self.forwarder:
-            self.unreachable_neighbors.discard(link.peer)
-            self.forwarder.add_neighbor(link)
-            self._on_status_changed(self.stream)
-            self.reconcile()
+    def _add_neighbor_if_both_joined(self, link: PeerLink) -> None:
+        if link.peer_id in self._joins_received_by_peer and link.peer_id not in self.event_forwarder:
+            self.unreachable_neighbors.discard(link.peer_id)
+            self.event_forwarder.add_neighbor(link)
+            self._on_status_changed(self.stream_name)
+            self.reconcile_neighbors()
 
-    def reconcile(self) -> None:
+    def reconcile_neighbors(self) -> None:
         """Send postponed JOINs, detect unreachable neighbors, and leave the peers that are not assigned."""
         now = self._loop.time()
         for peer in [
-            peer for peer, sent_at in self._join_sent_at.items() if now - sent_at >= _MIN_JOIN_INTERVAL_S
+            peer
+            for peer, sent_at in self._join_sent_at_by_peer.items()
+            if now - sent_at >= _MIN_JOIN_MESSAGE_INTERVAL_S
         ]:
-            del self._join_sent_at[peer]
-        postponed, self._postponed_joins = self._postponed_joins, {}
+            del self._join_sent_at_by_peer[peer]
+        postponed, self._links_with_postponed_join = self._links_with_postponed_join, {}
         for link in postponed.values():
-            if link.peer in self.assigned_neighbors:
-                self.offer_stream(link)
-        self._mark_unreachable(now)
-        self._leave_unassigned(now)
+            if link.peer_id in self.assigned_neighbors:
+                self.offer_stream_to_peer(link)
+        self._mark_unreachable_neighbors(now)
+        self._leave_unassigned_peers(now)
         if self._is_connected_now:
             self._last_connected_at = now
-        for link, received_at in [*self._joins_received.values()]:
+        for link, received_at in [*self._joins_received_by_peer.values()]:
             if (
-                link.peer not in self.assigned_neighbors
-                and link.peer not in self._joins_sent
-                and now - received_at > _UNASSIGNED_JOIN_TIMEOUT_S
+                link.peer_id not in self.assigned_neighbors
+                and link.peer_id not in self._joins_sent_by_peer
+                and now - received_at > _UNASSIGNED_PEER_JOIN_TIMEOUT_S
             ):
-                self._send_leave(link)
+                self._send_leave_message(link)
 
-    def _mark_unreachable(self, now: float) -> None:
+    def _mark_unreachable_neighbors(self, now: float) -> None:
         """Report assigned neighbors as unreachable if they have not joined within the dial timeout."""
-        self._missing_since = {
-            peer: self._missing_since.get(peer, now)
+        self._unjoined_since_by_neighbor = {
+            peer: self._unjoined_since_by_neighbor.get(peer, now)
             for peer in self.assigned_neighbors
-            if peer not in self.forwarder
+            if peer not in self.event_forwarder
         }
-        for peer, since in self._missing_since.items():
+        for peer, since in self._unjoined_since_by_neighbor.items():
             if peer not in self.unreachable_neighbors and now - since > self._dial_timeout_s:
                 self.unreachable_neighbors.add(peer)
-                self._on_status_changed(self.stream)
+                self._on_status_changed(self.stream_name)
 
-    def _leave_unassigned(self, now: float) -> None:
+    def _leave_unassigned_peers(self, now: float) -> None:
         """Leave former neighbors. While replacements are still connecting, leave only as many as have been replaced."""
-        unassigned = [peer for peer in self._joins_sent if peer not in self.assigned_neighbors]
+        unassigned = [peer for peer in self._joins_sent_by_peer if peer not in self.assigned_neighbors]
         if not unassigned:
             return
-        joined_count = sum(peer in self.forwarder for peer in self.assigned_neighbors)
+        joined_count = sum(peer in self.event_forwarder for peer in self.assigned_neighbors)
         are_all_resolved = joined_count + len(self.unreachable_neighbors) >= len(self.assigned_neighbors)
-        if not are_all_resolved and now - self._instructed_at < _REPLACEMENT_TIMEOUT_S:
-            unassigned = unassigned[: max(0, len(self.forwarder) - len(self.assigned_neighbors))]
+        if not are_all_resolved and now - self._instructions_changed_at < _NEIGHBOR_REPLACEMENT_TIMEOUT_S:
+            unassigned = unassigned[: max(0, len(self.event_forwarder) - len(self.assigned_neighbors))]
         for peer in unassigned:
-            self._send_leave(self._joins_sent[peer])
+            self._send_leave_message(self._joins_sent_by_peer[peer])
 
-    def _send_leave(self, link: PeerLink) -> None:
-        link.send(encode_message(LeaveMessage(self.stream)))
+    def _send_leave_message(self, link: PeerLink) -> None:
+        link.send_control_message(encode_message(LeaveStreamMessage(self.stream_name)))
         self.remove_link(link)
 
     def remove_link(self, link: PeerLink) -> None:
         """Stop sharing the stream over a link, after a LEAVE or because the link has closed."""
-        self._joins_sent.pop(link.peer, None)
-        self._joins_received.pop(link.peer, None)
-        self._postponed_joins.pop(link.peer, None)
-        if link.peer in self.forwarder:
-            self.forwarder.remove_neighbor(link.peer)
-            self._on_status_changed(self.stream)
+        self._joins_sent_by_peer.pop(link.peer_id, None)
+        self._joins_received_by_peer.pop(link.peer_id, None)
+        self._links_with_postponed_join.pop(link.peer_id, None)
+        if link.peer_id in self.event_forwarder:
+            self.event_forwarder.remove_neighbor(link.peer_id)
+            self._on_status_changed(self.stream_name)
 
     def handle_dial_failure(self, peer: str) -> None:
         """Report an assigned neighbor as unreachable, because dialing it has failed."""
-        if peer not in self.unreachable_neighbors and peer not in self.forwarder:
+        if peer not in self.unreachable_neighbors and peer not in self.event_forwarder:
             self.unreachable_neighbors.add(peer)
-            self._on_status_changed(self.stream)
-            self.reconcile()
+            self._on_status_changed(self.stream_name)
+            self.reconcile_neighbors()
 
     def leave_all_neighbors(self) -> None:
         """Drop all assignments, and send LEAVE to every peer that has sent or received a JOIN."""
         self.assigned_neighbors = {}
         self.unreachable_neighbors.clear()
         for link in {
-            **self._joins_sent,
-            **{peer: link for peer, (link, _) in self._joins_received.items()},
+            **self._joins_sent_by_peer,
+            **{peer: link for peer, (link, _) in self._joins_received_by_peer.items()},
         }.values():
-            self._send_leave(link)
+            self._send_leave_message(link)
 
     def join_stream(self) -> None:
         """Become a member of the stream, and wait for the tracker's first instructions."""
         self.is_joined = True
-        self._epoch, self._counter = "", 0
+        self._tracker_epoch, self._last_instruction_number = "", 0
         self._last_connected_at = self._loop.time()
 
     def leave_stream(self) -> None:
         """Stop being a member of the stream, and leave all neighbors."""
         self.is_joined = False
         self.leave_all_neighbors()
-        self.forwarder.leave()
-        self.refusal_reason = ""
+        self.event_forwarder.leave_stream()
+        self.join_refusal_reason = ""

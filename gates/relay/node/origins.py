@@ -1,6 +1,6 @@
 """Requests to a chain's origin, the node that publishes it, for events that no neighbor has.
 
-The tracker issues a ticket for a temporary link to the origin. The link is kept for `_REPLY_WAIT_S` after the
+The tracker issues a ticket for a temporary link to the origin. The link is kept for `_RESEND_REPLY_WAIT_S` after the
 request, and then closes like any other idle link.
 """
 
@@ -10,23 +10,23 @@ import asyncio
 import logging
 from typing import Final
 
-from triplewire.broker.telemetry.logs import FAILURE
-from triplewire.gates.relay.chains.counts import NodeCounts
-from triplewire.gates.relay.chains.gaps import GapRequest
-from triplewire.gates.relay.protocol.messages import JoinMessage, ResendRequest, encode_message
-from triplewire.gates.relay.protocol.statuses import Neighbor
-from triplewire.gates.relay.protocol.tickets import ChainCertificate
+from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
+from triplewire.gates.relay.chains.counts import RelayNodeCounters
+from triplewire.gates.relay.chains.gaps import MissingEventsRequest
+from triplewire.gates.relay.protocol.messages import JoinStreamMessage, ResendRequest, encode_message
+from triplewire.gates.relay.protocol.statuses import NeighborContact
+from triplewire.gates.relay.protocol.tickets import PublisherChainCertificate
 
 from .links import LinkManager
 from .trackers import TrackerSessions
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_MAX_CONCURRENT_ORIGINS: Final = 4
-_REPLY_WAIT_S: Final = 2.0  # also the minimum time between two requests to one origin
+_MAX_CONCURRENT_PUBLISHER_REQUESTS: Final = 4
+_RESEND_REPLY_WAIT_S: Final = 2.0  # also the minimum time between two requests to one origin
 
 
-class OriginRequester:
+class PublisherResendRequester:
     """Requests missing events from the nodes that published them.
 
     Each request also costs a request to the tracker, so only a few run at a time, however many gaps a
@@ -39,67 +39,85 @@ class OriginRequester:
         dial_timeout_s: float,
         trackers: TrackerSessions,
         links: LinkManager,
-        counters: NodeCounts,
+        counters: RelayNodeCounters,
     ) -> None:
-        self._node = node
+        self._node_id = node
         self._dial_timeout_s = dial_timeout_s
-        self._trackers = trackers
-        self._links = links
+        self._tracker_sessions = trackers
+        self._link_manager = links
         self._counters = counters
         self._request_tasks: dict[str, asyncio.Task[None]] = {}  # by origin
-        self._dial_targets: dict[str, tuple[Neighbor, asyncio.Event]] = {}
+        self._publishers_being_contacted: dict[str, tuple[NeighborContact, asyncio.Event]] = {}
         self._is_closed = False
 
     def __contains__(self, peer: str) -> bool:
-        return peer in self._dial_targets
+        return peer in self._publishers_being_contacted
 
-    def get_dial_target(self, peer: str) -> Neighbor | None:
-        """Return the URL and ticket of an origin that is being asked, or None for any other peer."""
-        return self._dial_targets[peer][0] if peer in self._dial_targets else None
+    def get_publisher_url_and_ticket(self, peer: str) -> NeighborContact | None:
+        """Return the URL and link ticket of a publishing relay that is being asked for events, or else None."""
+        return self._publishers_being_contacted[peer][0] if peer in self._publishers_being_contacted else None
 
     def on_link_opened(self, peer: str) -> None:
         """Wake up the request that is waiting for a link to `peer`, if there is one."""
-        if peer in self._dial_targets:
-            self._dial_targets[peer][1].set()
+        if peer in self._publishers_being_contacted:
+            self._publishers_being_contacted[peer][1].set()
 
-    def request_events(self, certificate: ChainCertificate, gap_request: GapRequest) -> None:
-        """Ask a chain's origin to resend events, unless it is being asked already. It replies like a neighbor."""
-        peer = certificate.node
+    def request_missing_events(
+        self, certificate: PublisherChainCertificate, gap_request: MissingEventsRequest
+    ) -> None:
+        """Ask the relay that published some missing events to resend them, unless it is being asked already.
+
+        The publishing relay replies like a neighbor.
+        """
+        peer = certificate.node_id
         if (
             self._is_closed
-            or peer == self._node
+            or peer == self._node_id
             or peer in self._request_tasks
-            or len(self._request_tasks) >= _MAX_CONCURRENT_ORIGINS
+            or len(self._request_tasks) >= _MAX_CONCURRENT_PUBLISHER_REQUESTS
         ):
             return
-        message = ResendRequest(gap_request.chain, gap_request.first, gap_request.last)
+        message = ResendRequest(
+            gap_request.chain_id, gap_request.first_event_number, gap_request.last_event_number
+        )
         self._request_tasks[peer] = asyncio.create_task(self._run_request(certificate, message))
 
-    async def _run_request(self, certificate: ChainCertificate, message: ResendRequest) -> None:
-        peer = certificate.node
+    async def _run_request(self, certificate: PublisherChainCertificate, message: ResendRequest) -> None:
+        peer = certificate.node_id
         try:
-            target = await self._trackers.find_origin(certificate.stream, certificate.chain.hex())
+            target = await self._tracker_sessions.find_publishing_node(
+                certificate.stream_name, certificate.chain_id.hex()
+            )
             if target is not None and target.node == peer:
-                await self._connect_and_send(target, JoinMessage(certificate.stream, target.ticket), message)
-            await asyncio.sleep(_REPLY_WAIT_S)
+                await self._connect_and_send(
+                    target, JoinStreamMessage(certificate.stream_name, target.ticket), message
+                )
+            await asyncio.sleep(_RESEND_REPLY_WAIT_S)
         except TimeoutError:
-            log.info("cannot reach %s, the origin of a chain of %s", peer, certificate.stream, extra=FAILURE)
+            log.info(
+                "cannot reach %s, the origin of a chain of %s",
+                peer,
+                certificate.stream_name,
+                extra=FAILED_REQUEST_LOG_EXTRA,
+            )
         finally:
-            self._dial_targets.pop(peer, None)
+            self._publishers_being_contacted.pop(peer, None)
             del self._request_tasks[peer]
 
-    async def _connect_and_send(self, target: Neighbor, join: JoinMessage, message: ResendRequest) -> None:
+    async def _connect_and_send(
+        self, target: NeighborContact, join: JoinStreamMessage, message: ResendRequest
+    ) -> None:
         link_opened = asyncio.Event()
-        self._dial_targets[target.node] = (target, link_opened)
-        if self._links.get(target.node) is None:
-            self._links.dial(target.node)
+        self._publishers_being_contacted[target.node] = (target, link_opened)
+        if self._link_manager.get(target.node) is None:
+            self._link_manager.dial(target.node)
             async with asyncio.timeout(self._dial_timeout_s):
                 await link_opened.wait()
-        link = self._links.get(target.node)
+        link = self._link_manager.get(target.node)
         if link is not None:
             self._counters.origins += 1
-            link.send(encode_message(join))
-            link.send(encode_message(message))
+            link.send_control_message(encode_message(join))
+            link.send_control_message(encode_message(message))
 
     async def close(self) -> None:
         """Cancel the running requests, and accept no new ones."""

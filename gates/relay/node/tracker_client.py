@@ -13,23 +13,23 @@ import httpx
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ProtocolError
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.telemetry.logs import FAILURE
-from triplewire.gates.relay.protocol.documents import expect_url, parse_document
+from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
+from triplewire.gates.relay.protocol.documents import build_url_validator, parse_json_into_dataclass
 from triplewire.gates.relay.protocol.statuses import (
-    Neighbor,
+    NeighborContact,
     NodeStatus,
-    StatusLimits,
     TrackerInstructions,
+    TrackerMessageLimits,
 )
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_MIN_STATUS_INTERVAL_S: Final = 0.11  # A tracker accepts ten statuses a second.
+_MIN_STATUS_REPORT_INTERVAL_S: Final = 0.11  # A tracker accepts ten statuses a second.
 _FIRST_RETRY_DELAY_S: Final = 0.25
 _MAX_RETRY_DELAY_S: Final = 1.0
-_REFUSAL_STATUS_CODES: Final = frozenset({401, 403})
+_AUTH_FAILURE_STATUS_CODES: Final = frozenset({401, 403})
 # Errors that show that the tracker itself works.
-_ALIVE_STATUS_CODES: Final = frozenset({400, 409, 413, 429}) | _REFUSAL_STATUS_CODES
+_TRACKER_ALIVE_ERROR_STATUSES: Final = frozenset({400, 409, 413, 429}) | _AUTH_FAILURE_STATUS_CODES
 _HTTP_TIMEOUT_S: Final = 2.0
 _RESPONSE_DEADLINE_S: Final = 5.0  # for the complete response
 _EVENT_STREAM_TIMEOUT_S: Final = 60.0  # An idle tracker sends a comment every 15 s.
@@ -39,27 +39,30 @@ _MAX_RESPONSE_BYTES: Final = 4 * 1024 * 1024  # also the limit for one server-se
 
 
 @dataclass(frozen=True, slots=True)
-class _RegistryEntry:
+class _StreamTrackersResponse:
     """The part of a tracker's response to `GET /streams/{stream}` that a node uses."""
 
-    trackers: list[Annotated[str, expect_url("http", "https")]]
+    trackers: list[Annotated[str, build_url_validator("http", "https")]]
 
 
-class TrackerHandler(Protocol):
-    """The owner of a node's tracker clients. Each call names the tracker by its URL."""
+class TrackerClientCallbacks(Protocol):
+    """Callbacks through which a tracker client gets the relay's status and passes on the tracker's replies.
 
-    def build_status_for(self, url: str) -> NodeStatus | None:
+    The `url` argument of each callback identifies the tracker.
+    """
+
+    def build_status_for_tracker(self, url: str) -> NodeStatus | None:
         """Build the status to send, or return None if the same tracker is served under another URL."""
 
-    def apply_instructions(
+    def apply_tracker_instructions(
         self, url: str, instructions: TrackerInstructions, status: NodeStatus | None
     ) -> None:
         """Apply a tracker's instructions; `status` is the report that they answer, if any."""
 
-    def store_keys(self, url: str, jwks: bytes) -> None:
+    def store_tracker_public_keys(self, url: str, jwks: bytes) -> None:
         """Store a tracker's public keys. Raise ProtocolError if `jwks` is invalid."""
 
-    def on_status_failed(self, url: str) -> None:
+    def on_status_report_failed(self, url: str) -> None:
         """Handle a status that the tracker did not answer, or refused."""
 
 
@@ -67,24 +70,24 @@ class TrackerClient:
     """A node's session with the tracker at `url`. Nothing is sent before `start`."""
 
     def __init__(
-        self, url: str, http: httpx.AsyncClient, handler: TrackerHandler, limits: StatusLimits
+        self, url: str, http: httpx.AsyncClient, handler: TrackerClientCallbacks, limits: TrackerMessageLimits
     ) -> None:
         self.url = url.rstrip("/")
         self.last_error = ""  # empty if the last status was accepted
-        self.is_refused = False  # The last error was a 401 or 403 response.
-        self.has_answered = False
+        self.is_access_denied = False  # The last error was a 401 or 403 response.
+        self.has_ever_answered = False
         self.answering_since: float | None = None  # start of the current run of successes
-        self.keys_failed_at: float | None = None
+        self.key_fetch_failed_at: float | None = None
         self._failing_since: float | None = None
-        self._http = http
-        self._handler = handler
-        self._limits = limits
-        self._status_requested = asyncio.Event()
-        self._heartbeat_s = 3.0
+        self._http_client = http
+        self._callbacks = handler
+        self._message_limits = limits
+        self._status_report_due_event = asyncio.Event()
+        self._heartbeat_interval_s = 3.0
         self._tasks: list[asyncio.Task[None]] = []
-        self._registered_as: tuple[str, str] | None = None  # node ID and instance
-        self._epoch = ""
-        self._has_keys = False
+        self._registered_node_and_instance: tuple[str, str] | None = None  # node ID and instance
+        self._tracker_epoch = ""
+        self._has_fetched_public_keys = False
         self._is_stopping = False
 
     @property
@@ -97,12 +100,12 @@ class TrackerClient:
         if not self._tasks:
             self._tasks = [
                 asyncio.create_task(self._run_status_loop()),
-                asyncio.create_task(self._run_listen_loop()),
+                asyncio.create_task(self._run_instruction_stream_loop()),
             ]
 
-    def request_status(self) -> None:
+    def schedule_status_report(self) -> None:
         """Send the next status as soon as the rate limit allows, because something has changed."""
-        self._status_requested.set()
+        self._status_report_due_event.set()
 
     def get_downtime_s(self) -> float:
         """Return for how many seconds the tracker has been failing to answer, or 0."""
@@ -112,34 +115,36 @@ class TrackerClient:
     async def stop(self) -> None:
         """End the session, and deregister the node from the tracker."""
         self._is_stopping = True
-        self._status_requested.set()
+        self._status_report_due_event.set()
         # Let a status in flight finish. If it arrived after the DELETE, it would register the node again.
         await asyncio.wait(self._tasks[:1], timeout=_DEREGISTER_TIMEOUT_S)
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._tasks = []
-        if self._registered_as is not None:
-            node, instance = self._registered_as
+        if self._registered_node_and_instance is not None:
+            node, instance = self._registered_node_and_instance
             with suppress(httpx.HTTPError, ClientError):
                 url = f"{self.url}/nodes/{node}"
-                await self._http.delete(url, params={"instance": instance}, timeout=_DEREGISTER_TIMEOUT_S)
+                await self._http_client.delete(
+                    url, params={"instance": instance}, timeout=_DEREGISTER_TIMEOUT_S
+                )
 
     async def _run_status_loop(self) -> None:
         backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
         while not self._is_stopping:
-            self._status_requested.clear()
+            self._status_report_due_event.clear()
             if await self._try_send_status():
                 backoff.reset()
-                interval_s = self._heartbeat_s
+                interval_s = self._heartbeat_interval_s
             else:
-                self._handler.on_status_failed(self.url)
-                interval_s = backoff.next_s()
+                self._callbacks.on_status_report_failed(self.url)
+                interval_s = backoff.next_delay_s()
             with suppress(TimeoutError):
-                async with asyncio.timeout(interval_s - _MIN_STATUS_INTERVAL_S):
-                    await self._status_requested.wait()
+                async with asyncio.timeout(interval_s - _MIN_STATUS_REPORT_INTERVAL_S):
+                    await self._status_report_due_event.wait()
             if not self._is_stopping:
-                await asyncio.sleep(_MIN_STATUS_INTERVAL_S)
+                await asyncio.sleep(_MIN_STATUS_REPORT_INTERVAL_S)
 
     async def _try_send_status(self) -> bool:
         try:
@@ -153,12 +158,12 @@ class TrackerClient:
         """Send the node's status and apply the reply. Return True if it was accepted, or if there was none to send."""
         started_at = asyncio.get_running_loop().time()
         try:
-            if not self._has_keys:
+            if not self._has_fetched_public_keys:
                 # The keys reveal whether this tracker already has a session under another URL. Two sessions would
                 # overwrite each other's statuses.
-                self._handler.store_keys(self.url, await self.fetch_keys())
-                self._has_keys = True
-            status = self._handler.build_status_for(self.url)
+                self._callbacks.store_tracker_public_keys(self.url, await self.fetch_public_keys())
+                self._has_fetched_public_keys = True
+            status = self._callbacks.build_status_for_tracker(self.url)
             if status is None:
                 return True
             status_code, response = await self._send_request(
@@ -172,7 +177,7 @@ class TrackerClient:
                     f"{status_code} {response[:300].decode(errors='replace')}", started_at, status_code
                 )
                 return False
-            instructions = TrackerInstructions.parse(response, self._limits)
+            instructions = TrackerInstructions.parse(response, self._message_limits)
             await self._handle_instructions(instructions, status)
         except (httpx.HTTPError, ClientError, ProtocolError) as error:
             self._record_failure(
@@ -183,17 +188,22 @@ class TrackerClient:
             self.answering_since = started_at
         if self.last_error:
             log.info("tracker %s is answering again", self.url)
-        self.last_error, self.is_refused, self.has_answered, self._failing_since = "", False, True, None
-        self._registered_as = (status.node, status.instance)
+        self.last_error, self.is_access_denied, self.has_ever_answered, self._failing_since = (
+            "",
+            False,
+            True,
+            None,
+        )
+        self._registered_node_and_instance = (status.node, status.instance)
         return True
 
     def _record_failure(self, error_text: str, started_at: float, status_code: int) -> None:
         if error_text != self.last_error:
             log.warning("tracker %s: %s", self.url, error_text)
         self.last_error = error_text
-        self.is_refused = status_code in _REFUSAL_STATUS_CODES
+        self.is_access_denied = status_code in _AUTH_FAILURE_STATUS_CODES
         self.answering_since = None
-        if status_code in _ALIVE_STATUS_CODES:
+        if status_code in _TRACKER_ALIVE_ERROR_STATUSES:
             self._failing_since = None
         elif self._failing_since is None:
             self._failing_since = started_at
@@ -201,22 +211,27 @@ class TrackerClient:
     async def _handle_instructions(
         self, instructions: TrackerInstructions, status: NodeStatus | None = None
     ) -> None:
-        if instructions.epoch != self._epoch:  # A restarted tracker may have new keys.
-            self._handler.store_keys(self.url, await self.fetch_keys())
-            self._epoch = instructions.epoch
-        self._heartbeat_s = max(0.5, instructions.heartbeat_s)
-        self._handler.apply_instructions(self.url, instructions, status)
+        if instructions.epoch != self._tracker_epoch:  # A restarted tracker may have new keys.
+            self._callbacks.store_tracker_public_keys(self.url, await self.fetch_public_keys())
+            self._tracker_epoch = instructions.epoch
+        self._heartbeat_interval_s = max(0.5, instructions.heartbeat_s)
+        self._callbacks.apply_tracker_instructions(self.url, instructions, status)
 
-    async def _run_listen_loop(self) -> None:
+    async def _run_instruction_stream_loop(self) -> None:
         """Receive the instructions that the tracker pushes between statuses, once the node is registered."""
         while True:
             try:
-                if self._registered_as is not None and not self.last_error:
-                    await self._read_instruction_stream(*self._registered_as)
-                    self.request_status()
+                if self._registered_node_and_instance is not None and not self.last_error:
+                    await self._read_instruction_stream(*self._registered_node_and_instance)
+                    self.schedule_status_report()
             except (httpx.HTTPError, ClientError, ProtocolError) as error:
-                log.info("tracker %s: the instruction stream failed: %.200r", self.url, error, extra=FAILURE)
-                self.request_status()
+                log.info(
+                    "tracker %s: the instruction stream failed: %.200r",
+                    self.url,
+                    error,
+                    extra=FAILED_REQUEST_LOG_EXTRA,
+                )
+                self.schedule_status_report()
             except Exception:
                 log.exception("tracker %s: the instruction stream failed", self.url)
             await asyncio.sleep(_FIRST_RETRY_DELAY_S)
@@ -225,7 +240,7 @@ class TrackerClient:
         url = f"{self.url}/nodes/{node}/instructions"
         headers = {"Accept": "text/event-stream"}
         timeout = httpx.Timeout(_HTTP_TIMEOUT_S, read=_EVENT_STREAM_TIMEOUT_S)
-        async with self._http.stream(
+        async with self._http_client.stream(
             "GET", url, params={"instance": instance}, headers=headers, timeout=timeout
         ) as response:
             if not response.is_success:
@@ -240,7 +255,7 @@ class TrackerClient:
                         raise ProtocolError(f"an event of more than {_MAX_RESPONSE_BYTES} bytes")
                 elif not line and data_lines:
                     await self._handle_instructions(
-                        TrackerInstructions.parse("\n".join(data_lines), self._limits)
+                        TrackerInstructions.parse("\n".join(data_lines), self._message_limits)
                     )
                     data_lines, size = [], 0
 
@@ -255,7 +270,7 @@ class TrackerClient:
         try:
             async with (
                 asyncio.timeout(_RESPONSE_DEADLINE_S),
-                self._http.stream(
+                self._http_client.stream(
                     method, f"{self.url}{path}", timeout=_HTTP_TIMEOUT_S, **options
                 ) as response,
             ):
@@ -275,7 +290,7 @@ class TrackerClient:
             raise ProtocolError(f"{path}: {status} {body[:200].decode(errors='replace')}")
         return body
 
-    async def fetch_keys(self) -> bytes:
+    async def fetch_public_keys(self) -> bytes:
         """Fetch the tracker's public keys as a JWK Set.
 
         Raises:
@@ -284,26 +299,28 @@ class TrackerClient:
         try:
             return await self._fetch("/keys")
         except (httpx.HTTPError, ClientError, ProtocolError):
-            self.keys_failed_at = asyncio.get_running_loop().time()
+            self.key_fetch_failed_at = asyncio.get_running_loop().time()
             raise
 
-    async def fetch_stream_trackers(self, stream: str) -> list[str]:
+    async def fetch_tracker_urls_for_stream(self, stream: str) -> list[str]:
         """Fetch the ordered URLs of the trackers that the registry names for a stream. The list may be empty.
 
         Raises:
             httpx.HTTPError, ClientError, ProtocolError: The request failed.
         """
-        return parse_document(_RegistryEntry, await self._fetch(f"/streams/{stream}")).trackers[
-            :_MAX_TRACKERS_PER_STREAM
-        ]
+        return parse_json_into_dataclass(
+            _StreamTrackersResponse, await self._fetch(f"/streams/{stream}")
+        ).trackers[:_MAX_TRACKERS_PER_STREAM]
 
-    async def fetch_origin(self, node: str, stream: str, chain: str) -> Neighbor:
+    async def fetch_publisher_url_and_ticket(self, node: str, stream: str, chain: str) -> NeighborContact:
         """Fetch the address of the node that publishes a chain, with a ticket for a link to it.
 
         Raises:
             httpx.HTTPError, ClientError, ProtocolError: The request failed.
         """
-        return Neighbor.parse(await self._fetch(f"/nodes/{node}/origin", {"stream": stream, "chain": chain}))
+        return NeighborContact.parse(
+            await self._fetch(f"/nodes/{node}/origin", {"stream": stream, "chain": chain})
+        )
 
 
 async def _iter_lines(response: httpx.Response) -> AsyncIterator[str]:

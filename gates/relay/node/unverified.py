@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
-from triplewire.broker.telemetry.logs import FAILURE
+from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 from triplewire.gates.relay.protocol.messages import LinkMessage
 
 from .link import RelayLink
@@ -30,10 +30,10 @@ class UnverifiedMessageQueue:
         refresh_keys: Callable[[], Awaitable[None]],
         handle_message: Callable[[RelayLink, LinkMessage], None],
     ) -> None:
-        self._refresh_keys = refresh_keys
+        self._refresh_tracker_keys = refresh_keys
         self._handle_message = handle_message
         self._queue: list[tuple[RelayLink, LinkMessage]] = []
-        self._refresh_task: asyncio.Task[None] | None = None
+        self._key_refresh_task: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -47,28 +47,28 @@ class UnverifiedMessageQueue:
         if len(self._queue) >= _MAX_QUEUED_MESSAGES:
             log.info(
                 "too many messages await unknown tracker keys; aborting the link to %s",
-                link.peer,
-                extra=FAILURE,
+                link.peer_id,
+                extra=FAILED_REQUEST_LOG_EXTRA,
             )
             link.abort()
             return
         self._queue.append((link, message))
-        if self._refresh_task is None:
-            self._refresh_task = asyncio.create_task(self._refresh_and_replay())
+        if self._key_refresh_task is None:
+            self._key_refresh_task = asyncio.create_task(self._refresh_keys_and_replay_messages())
 
-    async def _refresh_and_replay(self) -> None:
+    async def _refresh_keys_and_replay_messages(self) -> None:
         try:
-            await self._refresh_keys()
+            await self._refresh_tracker_keys()
         except Exception:  # Tokens whose keys stay unknown are refused.
             log.exception("cannot fetch the trackers' keys")
-        self._refresh_task = None
+        self._key_refresh_task = None
         messages, self._queue = self._queue, []
         for link, message in messages:
-            link.run_guarded(partial(self._handle_message, link, message))
+            link.run_or_close_on_error(partial(self._handle_message, link, message))
 
     async def close(self) -> None:
         """Discard the queued messages, and cancel the key refresh."""
         self._queue.clear()
-        if self._refresh_task is not None:
-            self._refresh_task.cancel()
-            await asyncio.gather(self._refresh_task, return_exceptions=True)
+        if self._key_refresh_task is not None:
+            self._key_refresh_task.cancel()
+            await asyncio.gather(self._key_refresh_task, return_exceptions=True)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 
 @dataclass(slots=True)
-class TrackerCounts:
+class TrackerCounters:
     """A tracker's counters since its start. The field names are keys of `/health`; tracker/metrics.py describes them."""
 
     statuses: int = 0

@@ -31,19 +31,19 @@ import math
 from statistics import median
 
 # A median of fewer links would say more about the nodes than about their regions.
-MIN_LINKS_FOR_MEDIAN = 3
+MIN_LINKS_FOR_REGION_MEDIAN = 3
 # The oldest samples are evicted first.
 MAX_SAMPLES_PER_REGION_PAIR = 24
 # Enough for all pairs of 140 regions.
 MAX_REGION_PAIRS = 10_000
 # Both ends of a link should measure about the same, apart from a relative error and a moment in which one was busy.
-RTT_TOLERANCE_FACTOR = 1.25
-RTT_TOLERANCE_MS = 2.0
+RTT_MISMATCH_TOLERANCE_FACTOR = 1.25
+RTT_MISMATCH_TOLERANCE_MS = 2.0
 # A region pair's median is recomputed when this fraction of its samples has changed.
-MEDIAN_REFRESH_FRACTION = 0.25
+MEDIAN_RECOMPUTE_SAMPLE_FRACTION = 0.25
 
 
-class _RegionPairSamples:
+class _RegionPairDelaySamples:
     """The latest delay measurements of links between two regions, and their median."""
 
     __slots__ = ("changes_since_median", "median_ms", "samples_ms")
@@ -60,7 +60,7 @@ class _RegionPairSamples:
         if len(self.samples_ms) > MAX_SAMPLES_PER_REGION_PAIR:
             del self.samples_ms[next(iter(self.samples_ms))]
         self.changes_since_median += 1
-        if self.changes_since_median >= MEDIAN_REFRESH_FRACTION * len(self.samples_ms):
+        if self.changes_since_median >= MEDIAN_RECOMPUTE_SAMPLE_FRACTION * len(self.samples_ms):
             self.changes_since_median = 0
             self.median_ms = self._compute_median()
 
@@ -71,33 +71,35 @@ class _RegionPairSamples:
             if used_nodes.isdisjoint(link):
                 used_nodes.update(link)
                 independent_samples.append(measured_ms)
-        return median(independent_samples) if len(independent_samples) >= MIN_LINKS_FOR_MEDIAN else None
+        return (
+            median(independent_samples) if len(independent_samples) >= MIN_LINKS_FOR_REGION_MEDIAN else None
+        )
 
 
-class DelayEstimator:
+class NodeDelayEstimator:
     """Estimates the one-way delay between any two nodes from their reports. A lookup takes about a microsecond."""
 
     def __init__(self, *, same_region_ms: float = 0.1, other_region_ms: float = 70.0) -> None:
         if not 0 < same_region_ms <= other_region_ms < math.inf:
             raise ValueError("expected 0 < same_region_ms <= other_region_ms, both finite")
-        self._same_region_ms = same_region_ms
-        self._other_region_ms = other_region_ms
-        self._regions: dict[str, str] = {}
+        self._same_region_delay_ms = same_region_ms
+        self._cross_region_delay_ms = other_region_ms
+        self._region_by_node: dict[str, str] = {}
         # Each link is stored under both of its nodes. None means that this end has not reported yet.
         self._reported_rtts: dict[str, dict[str, float | None]] = {}
-        self._region_pairs: dict[tuple[str, str], _RegionPairSamples] = {}
+        self._samples_by_region_pair: dict[tuple[str, str], _RegionPairDelaySamples] = {}
 
     def set_region(self, node: str, region: str) -> None:
         """Add a node or change its region. An empty region is unknown."""
         self._reported_rtts.setdefault(node, {})
-        self._regions[node] = region
+        self._region_by_node[node] = region
 
     def remove_node(self, node: str) -> None:
         """Remove a node with all reports by it and about it."""
         for peer in list(self._reported_rtts.get(node, ())):
             self.remove_link(node, peer)
         self._reported_rtts.pop(node, None)
-        self._regions.pop(node, None)
+        self._region_by_node.pop(node, None)
 
     def report_rtt(self, node: str, peer: str, rtt_ms: float) -> None:
         """Record a node's round-trip time to a neighbor. The report is ignored unless both nodes have been added.
@@ -118,19 +120,22 @@ class DelayEstimator:
         if b in self._reported_rtts.get(a, ()):
             del self._reported_rtts[a][b], self._reported_rtts[b][a]
 
-    def get_measured_ms(self, a: str, b: str) -> float | None:
+    def get_measured_delay_ms(self, a: str, b: str) -> float | None:
         """Return a link's one-way delay from the larger of its reported round trips, or None if neither end has reported."""
         rtt_at_a, rtt_at_b = self._get_reported_rtts(a, b)
         if rtt_at_a is None and rtt_at_b is None:
             return None
-        return max(rtt_at_a or 0.0, rtt_at_b or 0.0, 2 * self._same_region_ms) / 2
+        return max(rtt_at_a or 0.0, rtt_at_b or 0.0, 2 * self._same_region_delay_ms) / 2
 
-    def is_inflating(self, node: str, peer: str) -> bool:
+    def is_overstating_rtt(self, node: str, peer: str) -> bool:
         """Return whether `node` reports a clearly longer round trip for the link than `peer` does."""
         node_rtt, peer_rtt = self._get_reported_rtts(node, peer)
-        return node_rtt is not None and node_rtt > RTT_TOLERANCE_FACTOR * (peer_rtt or 0.0) + RTT_TOLERANCE_MS
+        return (
+            node_rtt is not None
+            and node_rtt > RTT_MISMATCH_TOLERANCE_FACTOR * (peer_rtt or 0.0) + RTT_MISMATCH_TOLERANCE_MS
+        )
 
-    def estimate_ms(self, a: str, b: str) -> float:
+    def estimate_delay_ms(self, a: str, b: str) -> float:
         """Return the best estimate of the one-way delay between two nodes."""
         links = self._reported_rtts.get(a)
         if links is None or b not in links:
@@ -138,34 +143,34 @@ class DelayEstimator:
         rtt_at_a, rtt_at_b = links[b], self._reported_rtts[b][a]
         if rtt_at_a is None or rtt_at_b is None:
             return max((rtt_at_a or rtt_at_b or 0.0) / 2, self._estimate_from_regions(a, b))
-        return max(rtt_at_a, rtt_at_b, 2 * self._same_region_ms) / 2
+        return max(rtt_at_a, rtt_at_b, 2 * self._same_region_delay_ms) / 2
 
     def _estimate_from_regions(self, a: str, b: str) -> float:
-        region_a, region_b = self._regions.get(a, ""), self._regions.get(b, "")
+        region_a, region_b = self._region_by_node.get(a, ""), self._region_by_node.get(b, "")
         if not region_a or not region_b:
-            return self._other_region_ms
-        samples = self._region_pairs.get(
+            return self._cross_region_delay_ms
+        samples = self._samples_by_region_pair.get(
             (region_a, region_b) if region_a < region_b else (region_b, region_a)
         )
         if samples is not None:
             sample_ms = samples.samples_ms.get((a, b) if a < b else (b, a), samples.median_ms)
             if sample_ms is not None:
                 return sample_ms
-        return self._same_region_ms if region_a == region_b else self._other_region_ms
+        return self._same_region_delay_ms if region_a == region_b else self._cross_region_delay_ms
 
     def _get_reported_rtts(self, a: str, b: str) -> tuple[float | None, float | None]:
         return self._reported_rtts.get(a, {}).get(b), self._reported_rtts.get(b, {}).get(a)
 
     def _add_region_sample(self, a: str, b: str) -> None:
         """Use a link that both ends have measured as a sample of the delay between their regions."""
-        region_a, region_b = self._regions[a], self._regions[b]
+        region_a, region_b = self._region_by_node[a], self._region_by_node[b]
         if not region_a or not region_b or None in self._get_reported_rtts(a, b):
             return
-        measured_ms = self.get_measured_ms(a, b)
+        measured_ms = self.get_measured_delay_ms(a, b)
         assert measured_ms is not None  # Both ends have reported.
         key = (region_a, region_b) if region_a < region_b else (region_b, region_a)
-        samples = self._region_pairs.pop(key, None) or _RegionPairSamples()
-        self._region_pairs[key] = samples
-        if len(self._region_pairs) > MAX_REGION_PAIRS:
-            del self._region_pairs[next(iter(self._region_pairs))]
+        samples = self._samples_by_region_pair.pop(key, None) or _RegionPairDelaySamples()
+        self._samples_by_region_pair[key] = samples
+        if len(self._samples_by_region_pair) > MAX_REGION_PAIRS:
+            del self._samples_by_region_pair[next(iter(self._samples_by_region_pair))]
         samples.add_sample((a, b) if a < b else (b, a), measured_ms)

@@ -23,88 +23,92 @@ from .paths import GetDelay
 WeightedAdjacency = dict[str, list[tuple[str, float]]]
 
 # An exchange must reduce the total delay by this fraction, so that noisy measurements do not move links.
-MIN_RELATIVE_GAIN = 0.001
+MIN_RELATIVE_DELAY_REDUCTION = 0.001
 # An overlay with more than twice this many nodes is evaluated from a sample of this size, a smaller one from all
 # nodes.
-SAMPLED_SOURCE_COUNT = 32
+SAMPLED_SOURCE_NODE_COUNT = 32
 # Proposals that may fail in a row before the search gives up. Some involve nodes that may not take part.
-MAX_PROPOSALS = 8
+MAX_FAILED_LINK_SWAP_PROPOSALS = 8
 
 
-class SearchBudget(NamedTuple):
+class LinkSwapBudget(NamedTuple):
     """Limits for one round of link exchanges: on the attempts, and on the shortest-path searches before the last attempt."""
 
     max_attempts: int
-    max_searches: float = math.inf
+    max_shortest_path_searches: float = math.inf
 
 
-SINGLE_ATTEMPT = SearchBudget(1)
+SINGLE_LINK_SWAP_BUDGET = LinkSwapBudget(1)
 
 
-class ExchangeResult(NamedTuple):
+class LinkSwapResult(NamedTuple):
     """The nodes that got new neighbors in a round of link exchanges, and the attempts and searches that it took."""
 
-    changed_nodes: frozenset[str]
-    attempts: int
-    searches: int
+    nodes_with_new_neighbors: frozenset[str]
+    attempt_count: int
+    shortest_path_search_count: int
 
 
-def sample_sources(nodes: Sequence[str], rng: Random) -> Sequence[str]:
+def sample_source_nodes(nodes: Sequence[str], rng: Random) -> Sequence[str]:
     """Return the nodes from which the shortest paths are computed to evaluate an exchange."""
-    return nodes if len(nodes) <= 2 * SAMPLED_SOURCE_COUNT else rng.sample(nodes, SAMPLED_SOURCE_COUNT)
+    return (
+        nodes if len(nodes) <= 2 * SAMPLED_SOURCE_NODE_COUNT else rng.sample(nodes, SAMPLED_SOURCE_NODE_COUNT)
+    )
 
 
-def try_exchanges(  # noqa: PLR0913 - the graph, its weights and the search's parameters
+def try_link_swaps(  # noqa: PLR0913 - the graph, its weights and the search's parameters
     graph: OverlayGraph,
     get_delay_ms: GetDelay,
     sources: Sequence[str],
     propose: Callable[[], tuple[str, str, str, str] | None],
     *,
     hop_ms: float,
-    budget: SearchBudget = SINGLE_ATTEMPT,
-) -> ExchangeResult:
-    """Try proposed exchanges (a-b and c-e become a-c and b-e), and keep the first that gains `MIN_RELATIVE_GAIN`.
+    budget: LinkSwapBudget = SINGLE_LINK_SWAP_BUDGET,
+) -> LinkSwapResult:
+    """Try swapping the ends of two links, and keep the first swap that lowers the total delay enough.
+
+    The links a-b and c-e become a-c and b-e. The delay must fall by the fraction `MIN_RELATIVE_DELAY_REDUCTION`.
 
     The measure is the sum of the delays from `sources` to all nodes. An exchange that disconnects the graph
     is never kept.
     """
 
     def get_weighted_links(node: str) -> list[tuple[str, float]]:
-        return [(peer, get_delay_ms(node, peer) + hop_ms) for peer in graph.peers[node]]
+        return [(peer, get_delay_ms(node, peer) + hop_ms) for peer in graph.neighbors_by_node[node]]
 
     links = {node: get_weighted_links(node) for node in graph.nodes}
-    totals_before = {source: _sum_delays_ms(links, source) for source in sources}
-    target_ms = (1 - MIN_RELATIVE_GAIN) * sum(totals_before.values())
+    totals_before = {source: _sum_shortest_path_delays_ms(links, source) for source in sources}
+    target_ms = (1 - MIN_RELATIVE_DELAY_REDUCTION) * sum(totals_before.values())
     searches = len(sources)
     attempts = 0
-    while attempts < budget.max_attempts and (searches < budget.max_searches or not attempts):
-        proposed = next(filter(None, (propose() for _ in range(MAX_PROPOSALS))), None)
+    while attempts < budget.max_attempts and (searches < budget.max_shortest_path_searches or not attempts):
+        proposed = next(filter(None, (propose() for _ in range(MAX_FAILED_LINK_SWAP_PROPOSALS))), None)
         if proposed is None:
             break
         attempts += 1
         for node in proposed:
             if node not in totals_before:
-                totals_before[node] = _sum_delays_ms(links, node)
+                totals_before[node] = _sum_shortest_path_delays_ms(links, node)
                 searches += 1
         a, b, c, e = proposed
         previous_links = {node: links[node] for node in proposed}
-        graph.exchange_links(a, b, c, e)
+        graph.swap_link_ends(a, b, c, e)
         links |= {node: get_weighted_links(node) for node in proposed}
-        totals_after = {node: _sum_delays_ms(links, node) for node in proposed}
+        totals_after = {node: _sum_shortest_path_delays_ms(links, node) for node in proposed}
         searches += len(totals_after)
         if attempts == 1 or sum(totals_after.values()) < sum(totals_before[node] for node in proposed):
             for source in sources:
                 if source not in totals_after:
-                    totals_after[source] = _sum_delays_ms(links, source)
+                    totals_after[source] = _sum_shortest_path_delays_ms(links, source)
                     searches += 1
             if sum(totals_after[source] for source in sources) < target_ms:
                 break
-        graph.exchange_links(a, c, b, e)
+        graph.swap_link_ends(a, c, b, e)
         links |= previous_links
-    return ExchangeResult(graph.pop_changed_nodes(), attempts, searches)
+    return LinkSwapResult(graph.pop_nodes_with_new_neighbors(), attempts, searches)
 
 
-def _sum_delays_ms(links: WeightedAdjacency, source: str) -> float:
+def _sum_shortest_path_delays_ms(links: WeightedAdjacency, source: str) -> float:
     """Sum the shortest delays from `source` to all nodes, or return infinity if a node is unreachable.
 
     This is `find_shortest_routes` without the routes, which takes half the time.

@@ -9,80 +9,82 @@ from collections.abc import Sequence
 
 
 class OverlayGraph:
-    """An undirected graph in which each node has at most `degree` neighbors.
+    """An undirected graph in which each node has at most `max_degree` neighbors.
 
-    Callers may read `nodes`, `peers` (each node's neighbors) and `open_nodes` (the nodes with a free slot).
+    Callers may read `nodes`, `neighbors_by_node` (each node's neighbors) and `nodes_below_max_degree` (the nodes with a free slot).
     """
 
     def __init__(self, degree: int) -> None:
-        self.degree = degree
+        self.max_degree = degree
         self.nodes: list[str] = []
-        self.peers: dict[str, list[str]] = {}
-        self.open_nodes: dict[str, None] = {}
-        self._node_indexes: dict[str, int] = {}  # position of each node in `nodes`
-        self._previous_peers: dict[str, list[str]] = {}  # of the nodes changed since `pop_changed_nodes`
+        self.neighbors_by_node: dict[str, list[str]] = {}
+        self.nodes_below_max_degree: dict[str, None] = {}
+        self._list_index_by_node: dict[str, int] = {}  # position of each node in `nodes`
+        self._previous_neighbors_by_node: dict[
+            str, list[str]
+        ] = {}  # of the nodes changed since `pop_nodes_with_new_neighbors`
 
-    def count_free_slots(self, node: str) -> int:
+    def count_missing_neighbors(self, node: str) -> int:
         """Return how many more neighbors the node can have."""
-        return self.degree - len(self.peers[node])
+        return self.max_degree - len(self.neighbors_by_node[node])
 
-    def add(self, node: str) -> None:
+    def add_node(self, node: str) -> None:
         """Add a node without neighbors."""
-        self._node_indexes[node] = len(self.nodes)
+        self._list_index_by_node[node] = len(self.nodes)
         self.nodes.append(node)
-        self.peers[node] = []
-        self.open_nodes[node] = None
+        self.neighbors_by_node[node] = []
+        self.nodes_below_max_degree[node] = None
 
-    def remove(self, node: str) -> list[str]:
+    def remove_node(self, node: str) -> list[str]:
         """Remove a node and its links in constant time, and return its former neighbors."""
-        peers = list(self.peers[node])
+        peers = list(self.neighbors_by_node[node])
         for peer in peers:
-            self.unlink(node, peer)
-        del self.peers[node], self.open_nodes[node]
-        last_node, index = self.nodes.pop(), self._node_indexes.pop(node)
+            self.remove_link(node, peer)
+        del self.neighbors_by_node[node], self.nodes_below_max_degree[node]
+        last_node, index = self.nodes.pop(), self._list_index_by_node.pop(node)
         if last_node != node:
             self.nodes[index] = last_node
-            self._node_indexes[last_node] = index
+            self._list_index_by_node[last_node] = index
         return peers
 
-    def link(self, a: str, b: str) -> None:
-        """Link two distinct nodes that each have a free slot and are not linked yet."""
+    def add_link(self, a: str, b: str) -> None:
+        """Link two distinct nodes that are not linked yet and are both below the maximum number of neighbors."""
         for node, peer in ((a, b), (b, a)):
-            peers = self.peers[node]
-            self._previous_peers.setdefault(node, peers.copy())
+            peers = self.neighbors_by_node[node]
+            self._previous_neighbors_by_node.setdefault(node, peers.copy())
             peers.append(peer)
-            if len(peers) == self.degree:
-                del self.open_nodes[node]
+            if len(peers) == self.max_degree:
+                del self.nodes_below_max_degree[node]
 
-    def unlink(self, a: str, b: str) -> None:
+    def remove_link(self, a: str, b: str) -> None:
         """Remove the link between two neighbors."""
         for node, peer in ((a, b), (b, a)):
-            peers = self.peers[node]
-            self._previous_peers.setdefault(node, peers.copy())
+            peers = self.neighbors_by_node[node]
+            self._previous_neighbors_by_node.setdefault(node, peers.copy())
             peers.remove(peer)
-            self.open_nodes[node] = None
+            self.nodes_below_max_degree[node] = None
 
-    def exchange_links(self, a: str, b: str, c: str, e: str) -> None:
+    def swap_link_ends(self, a: str, b: str, c: str, e: str) -> None:
         """Replace the links a-b and c-e with a-c and b-e. Calling it again with b and c swapped undoes that."""
-        self.unlink(a, b)
-        self.unlink(c, e)
-        self.link(a, c)
-        self.link(b, e)
+        self.remove_link(a, b)
+        self.remove_link(c, e)
+        self.add_link(a, c)
+        self.add_link(b, e)
 
-    def set_baseline(self, reported: dict[str, list[str]]) -> None:
-        """Make the next `pop_changed_nodes` compare these nodes with the `reported` neighbors, not their previous ones."""
-        self._previous_peers |= reported
+    def set_previous_neighbors(self, reported: dict[str, list[str]]) -> None:
+        """Make the next `pop_nodes_with_new_neighbors` compare these nodes with the `reported` neighbors, not their previous ones."""
+        self._previous_neighbors_by_node |= reported
 
-    def pop_changed_nodes(self) -> frozenset[str]:
+    def pop_nodes_with_new_neighbors(self) -> frozenset[str]:
         """Return the nodes whose neighbors have changed since the last call."""
-        previous_peers, self._previous_peers = self._previous_peers, {}
+        previous_peers, self._previous_neighbors_by_node = self._previous_neighbors_by_node, {}
         return frozenset(
             node
             for node, peers in previous_peers.items()
-            if node in self.peers and set(peers) != set(self.peers[node])
+            if node in self.neighbors_by_node and set(peers) != set(self.neighbors_by_node[node])
         )
 
-    def find_components(self, roots: Sequence[str]) -> list[list[str]]:
+    def find_connected_components(self, roots: Sequence[str]) -> list[list[str]]:
         """Group `roots` by connected component, and return the nodes visited in each component.
 
         A breadth-first search runs from every root in lockstep, until all have met or at most one can
@@ -108,7 +110,7 @@ class OverlayGraph:
             for search, frontier in enumerate(frontiers):
                 reached: list[str] = []
                 for node in frontier:
-                    for peer in self.peers[node]:
+                    for peer in self.neighbors_by_node[node]:
                         if peer not in search_by_node:
                             search_by_node[peer] = search
                             reached.append(peer)

@@ -19,17 +19,17 @@ from dataclasses import dataclass
 
 from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
 
-_MIN_MISSING_REPORTS = 2  # statuses without the link before the pair is blocked
-_ALLOWANCE_INTERVAL_S = 30.0  # A node may have one more pair blocked after this time.
+_MIN_MISSING_LINK_REPORTS = 2  # statuses without the link before the pair is blocked
+_PAIR_BLOCK_RATE_INTERVAL_S = 30.0  # A node may have one more pair blocked after this time.
 
 
 @dataclass(slots=True)
 class _MissingLink:
     """A node's reports that it has no link to an assigned neighbor: since when, and in how many statuses."""
 
-    since: float
+    missing_since: float
     report_count: int = 0
-    is_unreachable: bool = False
+    is_peer_unreachable: bool = False
 
 
 class LinkFailureDetector:
@@ -37,27 +37,30 @@ class LinkFailureDetector:
 
     def __init__(self, timeout_s: float, block_s: float, burst: int) -> None:
         """Block a pair for `block_s` once its link has been missing for `timeout_s`, up to `burst` pairs of a node at once."""
-        self._timeout_s = timeout_s
-        self._block_s = block_s
-        self._block_limiter = KeyedRateLimiter(_ALLOWANCE_INTERVAL_S, burst)
+        self._missing_link_timeout_s = timeout_s
+        self._pair_block_duration_s = block_s
+        self._pair_block_rate_limiter = KeyedRateLimiter(_PAIR_BLOCK_RATE_INTERVAL_S, burst)
         self._missing_links: dict[str, dict[str, _MissingLink]] = {}
-        self._blocked_pairs: deque[tuple[float, str, str]] = deque()
+        self._blocked_node_pairs: deque[tuple[float, str, str]] = deque()
 
-    def handle_status(
+    def block_peers_with_failed_links(
         self,
         node: str,
         assigned_neighbors: Iterable[str],
         reported_rtts: Mapping[str, float | None],
         now: float,
     ) -> list[str]:
-        """Compare a node's reported links with its assigned neighbors, and return the peers that are now blocked."""
+        """Return the assigned neighbors to which a node has reported no link for too long, and block those pairs.
+
+        The tracker does not assign the nodes of a blocked pair to each other until the block expires.
+        """
         previous = self._missing_links.get(node, {})
         missing_links: dict[str, _MissingLink] = {}
         for peer in assigned_neighbors:
             if reported_rtts.get(peer) is None:
                 missing_link = missing_links[peer] = previous.get(peer) or _MissingLink(now)
                 missing_link.report_count += 1
-                missing_link.is_unreachable = peer in reported_rtts
+                missing_link.is_peer_unreachable = peer in reported_rtts
         if missing_links:
             self._missing_links[node] = missing_links
         else:
@@ -65,10 +68,10 @@ class LinkFailureDetector:
         blocked_peers = [
             peer
             for peer, missing_link in missing_links.items()
-            if self._should_block(node, peer, missing_link, now)
+            if self._should_block_node_pair(node, peer, missing_link, now)
         ]
         for peer in blocked_peers:
-            self._block_pair(node, peer, now)
+            self._block_node_pair(node, peer, now)
         return blocked_peers
 
     def remove_node(self, node: str) -> None:
@@ -77,35 +80,39 @@ class LinkFailureDetector:
         for missing_links in self._missing_links.values():
             missing_links.pop(node, None)
 
-    def pop_unblocked(self, now: float) -> list[tuple[str, str]]:
+    def pop_unblocked_node_pairs(self, now: float) -> list[tuple[str, str]]:
         """Remove and return the pairs whose block has expired."""
         pairs: list[tuple[str, str]] = []
-        while self._blocked_pairs and self._blocked_pairs[0][0] <= now:
-            _, node, peer = self._blocked_pairs.popleft()
+        while self._blocked_node_pairs and self._blocked_node_pairs[0][0] <= now:
+            _, node, peer = self._blocked_node_pairs.popleft()
             pairs.append((node, peer))
         return pairs
 
-    def _should_block(self, node: str, peer: str, missing_link: _MissingLink, now: float) -> bool:
-        if missing_link.report_count < _MIN_MISSING_REPORTS:
+    def _should_block_node_pair(self, node: str, peer: str, missing_link: _MissingLink, now: float) -> bool:
+        if missing_link.report_count < _MIN_MISSING_LINK_REPORTS:
             return False
         is_agreed = node in self._missing_links.get(peer, ())
         if is_agreed:
-            wait_s = 0.0 if missing_link.is_unreachable else self._timeout_s
+            wait_s = 0.0 if missing_link.is_peer_unreachable else self._missing_link_timeout_s
         else:
-            wait_s = self._timeout_s if missing_link.is_unreachable else 2 * self._timeout_s
+            wait_s = (
+                self._missing_link_timeout_s
+                if missing_link.is_peer_unreachable
+                else 2 * self._missing_link_timeout_s
+            )
         charged_nodes = (node, peer) if is_agreed else (node,)
-        if now - missing_link.since < wait_s or any(
-            self._block_limiter.is_exhausted(charged_node, now) for charged_node in charged_nodes
+        if now - missing_link.missing_since < wait_s or any(
+            self._pair_block_rate_limiter.is_exhausted(charged_node, now) for charged_node in charged_nodes
         ):
             return False
         for charged_node in charged_nodes:
-            self._block_limiter.charge(charged_node, 1.0, now)
+            self._pair_block_rate_limiter.consume_allowance(charged_node, 1.0, now)
         return True
 
-    def _block_pair(self, node: str, peer: str, now: float) -> None:
+    def _block_node_pair(self, node: str, peer: str, now: float) -> None:
         for end, other_end in ((node, peer), (peer, node)):
             missing_links = self._missing_links.get(end, {})
             missing_links.pop(other_end, None)
             if not missing_links:
                 self._missing_links.pop(end, None)
-        self._blocked_pairs.append((now + self._block_s, node, peer))
+        self._blocked_node_pairs.append((now + self._pair_block_duration_s, node, peer))

@@ -13,33 +13,35 @@ from typing import Any, Final
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import NotFound
-from triplewire.gates.relay.protocol.statuses import StreamStatus
-from triplewire.gates.relay.protocol.tickets import TrackerKey
+from triplewire.gates.relay.protocol.statuses import NodeStreamStatus
+from triplewire.gates.relay.protocol.tickets import TrackerSigningKey
 
-from .counts import TrackerCounts
-from .delays import DelayEstimator
-from .exchanges import SAMPLED_SOURCE_COUNT, ExchangeResult, SearchBudget
-from .overlay import GracePeriod, LinkedPairs, StreamOverlay, arrives_with_links
+from .counts import TrackerCounters
+from .delays import NodeDelayEstimator
+from .exchanges import SAMPLED_SOURCE_NODE_COUNT, LinkSwapBudget, LinkSwapResult
+from .overlay import LinkedNodePairs, LinkReportingGracePeriod, StreamOverlay, has_previously_assigned_links
 from .token_issuer import StreamTokenIssuer
 
-_SEED_BITS = 64
+_RANDOM_SEED_BITS = 64
 
-# Parameters of `ExchangeScheduler`.
-_ROUND_BUDGET_S: Final = 0.01
-_SEARCH_COST_PER_NODE_S: Final = 0.8e-6  # for each node that a shortest-path search reaches
-_PROPOSAL_COST_S: Final = 80e-6
-_PAUSE_FACTOR: Final = 10  # The pause after a round is this many times its cost.
-_MIN_ROUND_INTERVAL_S: Final = 0.05
-_MAX_ATTEMPTS_PER_ROUND: Final = 64
+# Parameters of `LinkSwapScheduler`.
+_LINK_SWAP_ROUND_BUDGET_S: Final = 0.01
+_PATH_SEARCH_COST_PER_NODE_S: Final = 0.8e-6  # for each node that a shortest-path search reaches
+_LINK_SWAP_PROPOSAL_COST_S: Final = 80e-6
+_PAUSE_TO_SWAP_WORK_RATIO: Final = 10  # The pause after a round is this many times its cost.
+_MIN_LINK_SWAP_ROUND_INTERVAL_S: Final = 0.05
+_MAX_LINK_SWAP_ATTEMPTS_PER_ROUND: Final = 64
 # In a large overlay, half of these go into measuring the starting point.
-_MIN_SEARCHES_PER_ROUND: Final = 2 * SAMPLED_SOURCE_COUNT
-_IDLE_CHECK_INTERVAL_S: Final = 0.25
-_FAILED_ATTEMPTS_PER_NODE: Final = 4  # After this many, a better exchange is unlikely to exist.
-_CONVERGED_PAUSE_S: Final = 300.0
+_MIN_PATH_SEARCHES_PER_SWAP_ROUND: Final = 2 * SAMPLED_SOURCE_NODE_COUNT
+_LINK_SWAP_IDLE_POLL_INTERVAL_S: Final = 0.25
+_MAX_FAILED_LINK_SWAPS_PER_NODE: Final = 4  # After this many, a better exchange is unlikely to exist.
+_PAUSE_AFTER_FAILED_LINK_SWAPS_S: Final = 300.0
 
 
-class ExchangeScheduler:
-    """Decides which overlay gets the next round of link exchanges, and how much work the round may do.
+class LinkSwapScheduler:
+    """A scheduler that picks the stream whose relay links are optimized next, and limits the work spent.
+
+    The optimization runs in rounds, each of which tries to exchange the ends of two links to lower the delay.
 
     Only overlays without recent changes take part. A round keeps at most one exchange and blocks the event
     loop for about 10 ms, and all
@@ -50,204 +52,236 @@ class ExchangeScheduler:
 
     def __init__(self, config: TrackerConfig) -> None:
         self._config = config
-        self._next_round_at = 0.0
-        self._queued_streams: list[str] = []
-        self._has_work = False
+        self._next_swap_round_at = 0.0
+        self._streams_to_optimize: list[str] = []
+        self._has_pending_work = False
 
     @property
-    def is_busy(self) -> bool:
+    def has_pending_work(self) -> bool:
         """Whether another round of exchanges is due soon."""
-        return self._has_work
+        return self._has_pending_work
 
-    def pick_overlay(self, overlays: Mapping[str, StreamOverlay], now: float) -> StreamOverlay | None:
+    def pick_overlay_to_optimize(
+        self, overlays: Mapping[str, StreamOverlay], now: float
+    ) -> StreamOverlay | None:
         """Return the overlay in which to try exchanges now, or None."""
-        if not self._config.improve_s or now < self._next_round_at:
+        if not self._config.improve_s or now < self._next_swap_round_at:
             return None
-        if not self._queued_streams:
-            self._queued_streams = [
-                stream for stream, overlay in overlays.items() if self._is_ready(overlay, now)
+        if not self._streams_to_optimize:
+            self._streams_to_optimize = [
+                stream
+                for stream, overlay in overlays.items()
+                if self._is_overlay_ready_for_swaps(overlay, now)
             ]
-            self._has_work = bool(self._queued_streams)
-            if not self._queued_streams:
-                self._next_round_at = now + _IDLE_CHECK_INTERVAL_S
-        while self._queued_streams:
-            overlay = overlays.get(self._queued_streams.pop())
-            if overlay is not None and self._is_ready(overlay, now):
+            self._has_pending_work = bool(self._streams_to_optimize)
+            if not self._streams_to_optimize:
+                self._next_swap_round_at = now + _LINK_SWAP_IDLE_POLL_INTERVAL_S
+        while self._streams_to_optimize:
+            overlay = overlays.get(self._streams_to_optimize.pop())
+            if overlay is not None and self._is_overlay_ready_for_swaps(overlay, now):
                 return overlay
         return None
 
     @staticmethod
-    def compute_budget(overlay: StreamOverlay) -> SearchBudget:
+    def compute_swap_budget(overlay: StreamOverlay) -> LinkSwapBudget:
         """Return the limits for one round of exchanges in `overlay`."""
-        node_count = len(overlay.members)
+        node_count = len(overlay.members_by_node_id)
         attempts = min(
-            _FAILED_ATTEMPTS_PER_NODE * node_count - overlay.search_backoff.failed_attempts,
-            _MAX_ATTEMPTS_PER_ROUND,
+            _MAX_FAILED_LINK_SWAPS_PER_NODE * node_count - overlay.link_swap_backoff.failed_attempt_count,
+            _MAX_LINK_SWAP_ATTEMPTS_PER_ROUND,
         )
-        return SearchBudget(
-            attempts, max(_ROUND_BUDGET_S / (_SEARCH_COST_PER_NODE_S * node_count), _MIN_SEARCHES_PER_ROUND)
+        return LinkSwapBudget(
+            attempts,
+            max(
+                _LINK_SWAP_ROUND_BUDGET_S / (_PATH_SEARCH_COST_PER_NODE_S * node_count),
+                _MIN_PATH_SEARCHES_PER_SWAP_ROUND,
+            ),
         )
 
-    def record_round(self, overlay: StreamOverlay, result: ExchangeResult, now: float) -> None:
+    def record_swap_result(self, overlay: StreamOverlay, result: LinkSwapResult, now: float) -> None:
         """Schedule the next round by the cost of this one, and pause the overlay after too many failed attempts."""
-        node_count = len(overlay.members)
-        spent_s = result.searches * node_count * _SEARCH_COST_PER_NODE_S + result.attempts * _PROPOSAL_COST_S
-        self._next_round_at = now + max(_PAUSE_FACTOR * spent_s, _MIN_ROUND_INTERVAL_S)
-        backoff = overlay.search_backoff
-        backoff.failed_attempts = (
-            0 if result.changed_nodes else backoff.failed_attempts + max(result.attempts, 1)
+        node_count = len(overlay.members_by_node_id)
+        spent_s = (
+            result.shortest_path_search_count * node_count * _PATH_SEARCH_COST_PER_NODE_S
+            + result.attempt_count * _LINK_SWAP_PROPOSAL_COST_S
         )
-        if backoff.failed_attempts >= _FAILED_ATTEMPTS_PER_NODE * node_count:
-            backoff.failed_attempts = 0
-            backoff.paused_until = now + _CONVERGED_PAUSE_S
+        self._next_swap_round_at = now + max(
+            _PAUSE_TO_SWAP_WORK_RATIO * spent_s, _MIN_LINK_SWAP_ROUND_INTERVAL_S
+        )
+        backoff = overlay.link_swap_backoff
+        backoff.failed_attempt_count = (
+            0
+            if result.nodes_with_new_neighbors
+            else backoff.failed_attempt_count + max(result.attempt_count, 1)
+        )
+        if backoff.failed_attempt_count >= _MAX_FAILED_LINK_SWAPS_PER_NODE * node_count:
+            backoff.failed_attempt_count = 0
+            backoff.paused_until = now + _PAUSE_AFTER_FAILED_LINK_SWAPS_S
 
-    def _is_ready(self, overlay: StreamOverlay, now: float) -> bool:
+    def _is_overlay_ready_for_swaps(self, overlay: StreamOverlay, now: float) -> bool:
         return (
-            overlay.grace_period is None
-            and overlay.degree + 1 < len(overlay.members) <= self._config.improve_nodes
-            and now >= overlay.search_backoff.paused_until
-            and not overlay.is_measuring(now)
-            and now - overlay.disturbed_at >= self._config.improve_s
+            overlay.link_reporting_grace_period is None
+            and overlay.neighbors_per_node + 1 < len(overlay.members_by_node_id) <= self._config.improve_nodes
+            and now >= overlay.link_swap_backoff.paused_until
+            and not overlay.is_awaiting_rtt_measurements(now)
+            and now - overlay.last_non_swap_link_change_at >= self._config.improve_s
         )
 
 
-class StreamOverlays:
-    """All overlays of a tracker, by stream name. They share one delay estimator."""
+class StreamOverlayManager:
+    """The relay networks (overlays) that a tracker arranges, one for each stream, by stream name.
+
+    They share one estimator of the network delay between relays.
+    """
 
     def __init__(  # noqa: PLR0913 - keyword-only collaborators
         self,
         config: TrackerConfig,
-        key: TrackerKey,
+        key: TrackerSigningKey,
         *,
-        counts: TrackerCounts,
+        counts: TrackerCounters,
         rng: random.Random,
         get_degree: Callable[[str], int],
         wall_clock: Callable[[], float],
         now: float,
     ) -> None:
-        self.epoch = f"{rng.getrandbits(_SEED_BITS):016x}"
-        self.delays = DelayEstimator(
+        self.tracker_epoch = f"{rng.getrandbits(_RANDOM_SEED_BITS):016x}"
+        self.delay_estimator = NodeDelayEstimator(
             same_region_ms=config.same_region_ms, other_region_ms=config.other_region_ms
         )
         self._config = config
-        self._key = key
-        self._counts = counts
+        self._signing_key = key
+        self._counters = counts
         self._rng = rng
-        self._get_degree = get_degree
+        self._get_neighbors_per_node = get_degree
         self._wall_clock = wall_clock
         self._started_at = now
-        self._pairs = LinkedPairs(self.delays)
-        self._instruction_numbers = itertools.count(1)
-        self._exchange_scheduler = ExchangeScheduler(config)
-        self._overlays: dict[str, StreamOverlay] = {}
+        self._linked_node_pairs = LinkedNodePairs(self.delay_estimator)
+        self._instruction_number_generator = itertools.count(1)
+        self._link_swap_scheduler = LinkSwapScheduler(config)
+        self._overlays_by_stream: dict[str, StreamOverlay] = {}
 
     @property
-    def is_full(self) -> bool:
+    def is_at_stream_limit(self) -> bool:
         """Whether the number of streams has reached `tracker.streams`."""
-        return len(self._overlays) >= self._config.streams
+        return len(self._overlays_by_stream) >= self._config.streams
 
     @property
-    def is_busy(self) -> bool:
-        """Whether `tick` should be called again soon, because link exchanges are in progress."""
-        return self._exchange_scheduler.is_busy
+    def has_pending_link_swaps(self) -> bool:
+        """Whether `run_periodic_work` should be called again soon, because link exchanges are in progress."""
+        return self._link_swap_scheduler.has_pending_work
 
     def next_instruction_number(self) -> int:
         """Return the next number of the tracker-wide sequence that orders instructions."""
-        return next(self._instruction_numbers)
+        return next(self._instruction_number_generator)
 
     def list_streams(self) -> list[str]:
         """Return the sorted names of the streams that have at least one node."""
-        return sorted(self._overlays)
+        return sorted(self._overlays_by_stream)
 
-    def get(self, stream: str) -> StreamOverlay | None:
+    def get_overlay(self, stream: str) -> StreamOverlay | None:
         """Return a stream's overlay, or None if the stream has no nodes."""
-        return self._overlays.get(stream)
+        return self._overlays_by_stream.get(stream)
 
-    def require(self, stream: str) -> StreamOverlay:
+    def get_overlay_or_raise(self, stream: str) -> StreamOverlay:
         """Return a stream's overlay. Raise NotFound if the stream has no nodes."""
-        overlay = self._overlays.get(stream)
+        overlay = self._overlays_by_stream.get(stream)
         if overlay is None:
             raise NotFound(f"there is no node in the stream {stream!r:.200}")
         return overlay
 
-    def list_members(self, stream: str) -> list[str]:
+    def list_node_ids_in_stream(self, stream: str) -> list[str]:
         """Return the IDs of the nodes in a stream."""
-        overlay = self._overlays.get(stream)
-        return [*overlay.members] if overlay is not None else []
+        overlay = self._overlays_by_stream.get(stream)
+        return [*overlay.members_by_node_id] if overlay is not None else []
 
-    def handle_status(self, node: str, stream: str, status: StreamStatus, now: float) -> Collection[str]:
+    def handle_node_status(
+        self, node: str, stream: str, status: NodeStreamStatus, now: float
+    ) -> Collection[str]:
         """Process a node's status for a stream, creating the overlay if this is its first node."""
-        overlay = self._overlays.get(stream)
+        overlay = self._overlays_by_stream.get(stream)
         if overlay is None:
-            overlay = self._overlays[stream] = self._create_overlay(stream, status, now)
-        return overlay.handle_status(node, status, self.epoch, now)
+            overlay = self._overlays_by_stream[stream] = self._create_overlay(stream, status, now)
+        return overlay.handle_node_status(node, status, self.tracker_epoch, now)
 
-    def leave(self, node: str, stream: str, now: float) -> Collection[str]:
+    def remove_node_from_stream(self, node: str, stream: str, now: float) -> Collection[str]:
         """Remove a node from a stream, and remove the overlay if that was its last node."""
-        overlay = self._overlays[stream]
-        changed_nodes = overlay.leave(node, now)
-        if not overlay.members:
-            del self._overlays[stream]
+        overlay = self._overlays_by_stream[stream]
+        changed_nodes = overlay.remove_node(node, now)
+        if not overlay.members_by_node_id:
+            del self._overlays_by_stream[stream]
         return changed_nodes
 
-    def tick(self, now: float) -> list[str]:
+    def run_periodic_work(self, now: float) -> list[str]:
         """Do the periodic work of all overlays, and run a round of link exchanges if one is due."""
-        changed_nodes = [node for overlay in self._overlays.values() for node in overlay.tick(now)]
-        if (overlay := self._exchange_scheduler.pick_overlay(self._overlays, now)) is not None:
-            result = overlay.improve(self._exchange_scheduler.compute_budget(overlay), now)
-            self._exchange_scheduler.record_round(overlay, result, now)
-            self._counts.improvements += bool(result.changed_nodes)
-            changed_nodes.extend(result.changed_nodes)
+        changed_nodes = [
+            node for overlay in self._overlays_by_stream.values() for node in overlay.apply_timeouts(now)
+        ]
+        if (
+            overlay := self._link_swap_scheduler.pick_overlay_to_optimize(self._overlays_by_stream, now)
+        ) is not None:
+            result = overlay.swap_links_to_reduce_delay(
+                self._link_swap_scheduler.compute_swap_budget(overlay), now
+            )
+            self._link_swap_scheduler.record_swap_result(overlay, result, now)
+            self._counters.improvements += bool(result.nodes_with_new_neighbors)
+            changed_nodes.extend(result.nodes_with_new_neighbors)
         return changed_nodes
 
     def restart_grace_period(self, now: float) -> None:
         """Put all overlays into the grace period of a fresh start, because the registry has not been read yet."""
         self._started_at = now
-        for overlay in self._overlays.values():
-            overlay.grace_period = self._get_startup_grace_period()
+        for overlay in self._overlays_by_stream.values():
+            overlay.link_reporting_grace_period = self._get_startup_grace_period()
 
-    def update_degrees(self, now: float) -> list[str]:
+    def update_neighbors_per_node(self, now: float) -> list[str]:
         """Apply the degree that the registry now specifies for each stream."""
         changed_nodes: list[str] = []
-        for stream, overlay in self._overlays.items():
-            degree = self._get_degree(stream) or self._config.degree
-            if degree != overlay.degree:
-                changed_nodes.extend(overlay.set_degree(degree, now))
+        for stream, overlay in self._overlays_by_stream.items():
+            degree = self._get_neighbors_per_node(stream) or self._config.degree
+            if degree != overlay.neighbors_per_node:
+                changed_nodes.extend(overlay.set_neighbors_per_node(degree, now))
         return changed_nodes
 
     def collect_metrics(self) -> dict[str, Any]:
         """Return the numbers of streams, members and links, for `/health` and `/metrics`."""
-        overlays = self._overlays.values()
+        overlays = self._overlays_by_stream.values()
         return {
             "streams": len(overlays),
-            "members": sum(len(overlay.members) for overlay in overlays),
-            "links": len(self._pairs),
-            "collecting": sum(overlay.grace_period is not None for overlay in overlays),
+            "members": sum(len(overlay.members_by_node_id) for overlay in overlays),
+            "links": len(self._linked_node_pairs),
+            "collecting": sum(overlay.link_reporting_grace_period is not None for overlay in overlays),
         }
 
-    def _create_overlay(self, stream: str, first_status: StreamStatus, now: float) -> StreamOverlay:
+    def _create_overlay(self, stream: str, first_status: NodeStreamStatus, now: float) -> StreamOverlay:
         config = self._config
         issuer = StreamTokenIssuer(
-            self._key, stream, self.epoch, config.ticket_s, self._wall_clock, self._counts
+            self._signing_key, stream, self.tracker_epoch, config.ticket_s, self._wall_clock, self._counters
         )
         return StreamOverlay(
             config=config,
-            delays=self.delays,
-            pairs=self._pairs,
-            issuer=issuer,
-            counts=self._counts,
-            instruction_numbers=self._instruction_numbers,
-            degree=self._get_degree(stream) or config.degree,
-            seed=self._rng.getrandbits(_SEED_BITS),
-            grace_period=self._choose_grace_period(first_status, now),
+            delay_estimator=self.delay_estimator,
+            linked_node_pairs=self._linked_node_pairs,
+            token_issuer=issuer,
+            tracker_counters=self._counters,
+            instruction_number_generator=self._instruction_number_generator,
+            neighbors_per_node=self._get_neighbors_per_node(stream) or config.degree,
+            random_seed=self._rng.getrandbits(_RANDOM_SEED_BITS),
+            link_reporting_grace_period=self._choose_grace_period(first_status, now),
         )
 
-    def _choose_grace_period(self, first_status: StreamStatus, now: float) -> GracePeriod | None:
+    def _choose_grace_period(
+        self, first_status: NodeStreamStatus, now: float
+    ) -> LinkReportingGracePeriod | None:
         if now < self._started_at + self._config.collect_s:
             return self._get_startup_grace_period()
-        return GracePeriod.for_failover(self._config, now) if arrives_with_links(first_status) else None
+        return (
+            LinkReportingGracePeriod.for_tracker_failover(self._config, now)
+            if has_previously_assigned_links(first_status)
+            else None
+        )
 
-    def _get_startup_grace_period(self) -> GracePeriod:
-        return GracePeriod(
+    def _get_startup_grace_period(self) -> LinkReportingGracePeriod:
+        return LinkReportingGracePeriod(
             self._started_at + self._config.collect_s, self._started_at + self._config.return_s
         )

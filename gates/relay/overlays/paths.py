@@ -66,7 +66,7 @@ def find_shortest_routes(
     return routes
 
 
-def trace_path(routes: dict[str, ShortestRoute], target: str) -> list[str]:
+def reconstruct_path(routes: dict[str, ShortestRoute], target: str) -> list[str]:
     """Return the nodes on the route from the source to `target`, inclusive, or an empty list if it is unreachable."""
     path: list[str] = []
     while target in routes:

@@ -9,30 +9,32 @@ from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple
 
-from triplewire.gates.relay.protocol.signed_batches import derive_chain_id, verify_key_proof
-from triplewire.gates.relay.protocol.tickets import MAX_CLOCK_SKEW_S, TrackerKey, decode_base64url
+from triplewire.gates.relay.protocol.signed_batches import derive_chain_id, verify_key_possession_proof
+from triplewire.gates.relay.protocol.tickets import MAX_CLOCK_SKEW_S, TrackerSigningKey, decode_base64url
 
-from .counts import TrackerCounts
+from .counts import TrackerCounters
 
-_MAX_CHAINS_PER_NODE = 64  # with unexpired certificates; a node that keeps restarting has many
-_MAX_CHAINS_PER_STREAM = 100_000  # A live node whose chain is evicted gets it back with its next status.
+_MAX_CERTIFICATES_PER_NODE = 64  # with unexpired certificates; a node that keeps restarting has many
+_MAX_CERTIFICATES_PER_STREAM = (
+    100_000  # A live node whose chain is evicted gets it back with its next status.
+)
 
-_MAX_FAILED_PROOFS = 1_000  # at most one for each node
+_MAX_CACHED_REJECTED_KEY_PROOFS = 1_000  # at most one for each node
 
 
-class _IssuedTicket(NamedTuple):
+class _IssuedLinkTicket(NamedTuple):
     token: str
-    expires: float
+    expires_at: float
 
 
 class _IssuedCertificate(NamedTuple):
     """A chain's newest certificate, with the claims that it contains."""
 
-    node: str
-    publisher: str
-    links_at: str
+    node_id: str
+    publisher_client_id: str
+    link_url: str
     token: str
-    expires: float
+    expires_at: float
 
 
 class StreamTokenIssuer:
@@ -43,110 +45,118 @@ class StreamTokenIssuer:
 
     def __init__(  # noqa: PLR0913, PLR0917 - the key, the claims and the clock
         self,
-        key: TrackerKey,
+        key: TrackerSigningKey,
         stream: str,
         epoch: str,
         lifetime_s: float,
         wall_clock: Callable[[], float],
-        counts: TrackerCounts,
+        counts: TrackerCounters,
     ) -> None:
-        self._counts = counts
-        self._key = key
-        self._stream = stream
-        self._epoch = epoch
-        self._lifetime_s = lifetime_s
+        self._counters = counts
+        self._signing_key = key
+        self._stream_name = stream
+        self._tracker_epoch = epoch
+        self._token_lifetime_s = lifetime_s
         self._wall_clock = wall_clock
-        self._tickets: dict[tuple[str, str], _IssuedTicket] = {}
-        self._certificates: dict[str, _IssuedCertificate] = {}  # by chain ID, in order of expiry
-        self._chain_counts: Counter[str] = Counter()
-        self._failed_proofs: dict[str, tuple[str, str]] = {}  # each node's last rejected key and proof
+        self._link_tickets_by_node_pair: dict[tuple[str, str], _IssuedLinkTicket] = {}
+        self._certificates_by_chain_id: dict[str, _IssuedCertificate] = {}  # by chain ID, in order of expiry
+        self._certificate_counts_by_node: Counter[str] = Counter()
+        self._rejected_key_proofs_by_node: dict[
+            str, tuple[str, str]
+        ] = {}  # each node's last rejected key and proof
 
-    def get_ticket(self, a: str, b: str) -> str:
+    def get_link_ticket(self, a: str, b: str) -> str:
         """Return a cached ticket for two neighbors, which is valid for at least half of its lifetime."""
         pair = (a, b) if a < b else (b, a)
         now = self._wall_clock()
-        issued = self._tickets.get(pair)
-        if issued is None or self._needs_renewal(issued.expires, now):
-            issued = self._tickets[pair] = _IssuedTicket(
-                self.sign_uncached_ticket(a, b), now + self._lifetime_s
+        issued = self._link_tickets_by_node_pair.get(pair)
+        if issued is None or self._needs_renewal(issued.expires_at, now):
+            issued = self._link_tickets_by_node_pair[pair] = _IssuedLinkTicket(
+                self.sign_uncached_link_ticket(a, b), now + self._token_lifetime_s
             )
         return issued.token
 
-    def sign_uncached_ticket(self, a: str, b: str) -> str:
+    def sign_uncached_link_ticket(self, a: str, b: str) -> str:
         """Sign a new ticket for two nodes that need not be neighbors."""
-        self._counts.signed += 1
-        return self._key.sign_ticket(self._stream, a, b, self._epoch, self._wall_clock() + self._lifetime_s)
+        self._counters.signed += 1
+        return self._signing_key.sign_link_ticket(
+            self._stream_name, a, b, self._tracker_epoch, self._wall_clock() + self._token_lifetime_s
+        )
 
-    def discard_ticket(self, a: str, b: str) -> None:
+    def discard_link_ticket(self, a: str, b: str) -> None:
         """Drop the cached ticket of two nodes that are no longer neighbors."""
-        self._tickets.pop((a, b) if a < b else (b, a), None)
+        self._link_tickets_by_node_pair.pop((a, b) if a < b else (b, a), None)
 
-    def get_certificate(self, key: str, proof: str, publisher: str, node: str, links_at: str) -> str:
+    def get_publisher_certificate(
+        self, key: str, proof: str, publisher: str, node: str, links_at: str
+    ) -> str:
         """Return the certificate of a node's chain, or "" if the proof is wrong or the node has too many chains.
 
         `key` and `proof` are in base64url.
         """
-        chain = derive_chain_id(self._stream, node, decode_base64url(key)).hex()
+        chain = derive_chain_id(self._stream_name, node, decode_base64url(key)).hex()
         now = self._wall_clock()
-        self._evict_expired(now)
-        issued = self._certificates.get(chain)
+        self._evict_expired_certificates(now)
+        issued = self._certificates_by_chain_id.get(chain)
         if issued is not None:
-            has_same_claims = (issued.publisher, issued.links_at) == (publisher, links_at)
-            if has_same_claims and not self._needs_renewal(issued.expires, now):
+            has_same_claims = (issued.publisher_client_id, issued.link_url) == (publisher, links_at)
+            if has_same_claims and not self._needs_renewal(issued.expires_at, now):
                 return issued.token
-        if not self._check_proof(key, proof, node):
-            self._counts.unproven += 1
+        if not self._verify_key_possession_proof(key, proof, node):
+            self._counters.unproven += 1
             return ""
         if issued is not None:
-            del self._certificates[chain]
-        elif self._chain_counts[node] >= _MAX_CHAINS_PER_NODE:
+            del self._certificates_by_chain_id[chain]
+        elif self._certificate_counts_by_node[node] >= _MAX_CERTIFICATES_PER_NODE:
             return ""
         else:
-            if len(self._certificates) >= _MAX_CHAINS_PER_STREAM:
-                self._remove_certificate(next(iter(self._certificates)))
-            self._chain_counts[node] += 1
-        expires = now + self._lifetime_s
-        self._counts.signed += 1
-        token = self._key.sign_certificate(
-            self._stream, decode_base64url(key), publisher, node, links_at, expires
+            if len(self._certificates_by_chain_id) >= _MAX_CERTIFICATES_PER_STREAM:
+                self._remove_certificate(next(iter(self._certificates_by_chain_id)))
+            self._certificate_counts_by_node[node] += 1
+        expires = now + self._token_lifetime_s
+        self._counters.signed += 1
+        token = self._signing_key.sign_publisher_certificate(
+            self._stream_name, decode_base64url(key), publisher, node, links_at, expires
         )
-        self._certificates[chain] = _IssuedCertificate(node, publisher, links_at, token, expires)
+        self._certificates_by_chain_id[chain] = _IssuedCertificate(node, publisher, links_at, token, expires)
         return token
 
-    def find_origin(self, chain: str) -> str | None:
+    def find_publishing_node_id(self, chain: str) -> str | None:
         """Return the node that publishes a chain, or None if the chain is unknown."""
-        issued = self._certificates.get(chain)
-        return issued.node if issued is not None else None
+        issued = self._certificates_by_chain_id.get(chain)
+        return issued.node_id if issued is not None else None
 
-    def _check_proof(self, key: str, proof: str, node: str) -> bool:
+    def _verify_key_possession_proof(self, key: str, proof: str, node: str) -> bool:
         """Verify a key proof. A rejected proof is remembered, because the node repeats it with every status."""
-        if self._failed_proofs.get(node) == (key, proof):
+        if self._rejected_key_proofs_by_node.get(node) == (key, proof):
             return False
-        self._counts.proofs += 1
-        if verify_key_proof(self._stream, node, decode_base64url(key), decode_base64url(proof)):
+        self._counters.proofs += 1
+        if verify_key_possession_proof(
+            self._stream_name, node, decode_base64url(key), decode_base64url(proof)
+        ):
             return True
-        self._failed_proofs.pop(node, None)
-        while len(self._failed_proofs) >= _MAX_FAILED_PROOFS:
-            self._failed_proofs.pop(next(iter(self._failed_proofs)))
-        self._failed_proofs[node] = (key, proof)
+        self._rejected_key_proofs_by_node.pop(node, None)
+        while len(self._rejected_key_proofs_by_node) >= _MAX_CACHED_REJECTED_KEY_PROOFS:
+            self._rejected_key_proofs_by_node.pop(next(iter(self._rejected_key_proofs_by_node)))
+        self._rejected_key_proofs_by_node[node] = (key, proof)
         return False
 
     def _needs_renewal(self, expires: float, now: float) -> bool:
         # Also renew a token that is valid for too long, because the clock has been set back.
-        return not now + self._lifetime_s / 2 <= expires <= now + self._lifetime_s
+        return not now + self._token_lifetime_s / 2 <= expires <= now + self._token_lifetime_s
 
-    def _evict_expired(self, now: float) -> None:
-        latest_plausible_expiry = now + self._lifetime_s + MAX_CLOCK_SKEW_S
-        while self._certificates:
-            chain, issued = next(iter(self._certificates.items()))
+    def _evict_expired_certificates(self, now: float) -> None:
+        latest_plausible_expiry = now + self._token_lifetime_s + MAX_CLOCK_SKEW_S
+        while self._certificates_by_chain_id:
+            chain, issued = next(iter(self._certificates_by_chain_id.items()))
             # A certificate that expires implausibly late was signed while the clock was ahead, and would block all
             # behind it.
-            if now < issued.expires + MAX_CLOCK_SKEW_S and issued.expires <= latest_plausible_expiry:
+            if now < issued.expires_at + MAX_CLOCK_SKEW_S and issued.expires_at <= latest_plausible_expiry:
                 return
             self._remove_certificate(chain)
 
     def _remove_certificate(self, chain: str) -> None:
-        node = self._certificates.pop(chain).node
-        self._chain_counts[node] -= 1
-        if not self._chain_counts[node]:
-            del self._chain_counts[node]
+        node = self._certificates_by_chain_id.pop(chain).node_id
+        self._certificate_counts_by_node[node] -= 1
+        if not self._certificate_counts_by_node[node]:
+            del self._certificate_counts_by_node[node]

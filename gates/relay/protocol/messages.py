@@ -32,11 +32,11 @@ from typing import Final, NamedTuple, TypeAlias
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ProtocolError
 
-from .documents import parse_document
+from .documents import parse_json_into_dataclass
 from .signed_batches import (
-    BATCH_LIMITS,
     BATCH_TYPE_BYTE,
     CHAIN_ID_BYTES,
+    DEFAULT_BATCH_LIMITS,
     MAX_VARINT,
     BatchLimits,
     SignedBatch,
@@ -45,54 +45,56 @@ from .signed_batches import (
     read_varint,
 )
 
-_BATCH_TYPE: Final = BATCH_TYPE_BYTE[0]
-_CERTIFICATE_TYPE: Final = 2
-_JOIN_TYPE: Final = 3
-_LEAVE_TYPE: Final = 4
-_HEADS_TYPE: Final = 5
-_WANT_TYPE: Final = 6
-_ABSENT_TYPE: Final = 7
-_RESENT_TYPE: Final = 8
-_NEED_TYPE: Final = 9
-_BEGUN_TYPE: Final = 10
+_EVENT_BATCH_MESSAGE_TYPE: Final = BATCH_TYPE_BYTE[0]
+_CERTIFICATE_MESSAGE_TYPE: Final = 2
+_JOIN_MESSAGE_TYPE: Final = 3
+_LEAVE_MESSAGE_TYPE: Final = 4
+_CACHED_RANGES_MESSAGE_TYPE: Final = 5
+_RESEND_REQUEST_MESSAGE_TYPE: Final = 6
+_EVENTS_UNAVAILABLE_MESSAGE_TYPE: Final = 7
+_RESENT_BATCH_MESSAGE_TYPE: Final = 8
+_CERTIFICATE_REQUEST_MESSAGE_TYPE: Final = 9
+_CERTIFICATE_WITH_EVENTS_TYPE: Final = 10
 
 _MAX_STREAM_NAME_CHARS: Final = 255
 _MAX_TOKEN_CHARS: Final = 8_192
-_MAX_HEADS_PER_MESSAGE: Final = 1_500
+_MAX_CACHED_RANGES_PER_MESSAGE: Final = 1_500
 MAX_CERTIFICATES_PER_REQUEST: Final = 200
 # Compact serialization of a JWS (RFC 7515, section 7.1).
 _JWT_PATTERN: Final = re.compile(r"[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+", re.ASCII)
-_MAX_QUOTED_CHARS: Final = 60
+_MAX_ERROR_EXCERPT_CHARS: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
-class LinkLimits:
+class LinkFrameLimits:
     """Limits on one frame: the size of a batch, the size of a control message, and the number of messages."""
 
-    batch: BatchLimits = BATCH_LIMITS
-    max_control_bytes: int = 65_536
-    max_messages: int = 1_000
+    batch_limits: BatchLimits = DEFAULT_BATCH_LIMITS
+    max_control_message_bytes: int = 65_536
+    max_messages_per_frame: int = 1_000
     max_coalesced_bytes: int = 262_144  # A sender combines messages into frames up to this size.
 
     @property
     def max_frame_bytes(self) -> int:
         """Maximum size of a frame, which holds either one resent batch or several combined messages."""
-        return max(1 + self.batch.max_batch_bytes, self.max_control_bytes, self.max_coalesced_bytes)
+        return max(
+            1 + self.batch_limits.max_batch_bytes, self.max_control_message_bytes, self.max_coalesced_bytes
+        )
 
 
-LINK_LIMITS: Final = LinkLimits()
+DEFAULT_LINK_FRAME_LIMITS: Final = LinkFrameLimits()
 
 
 @dataclass(frozen=True, slots=True)
 class CertificateMessage:
-    """A chain's certificate as signed by the tracker. `has_events` is False if the chain has published nothing yet."""
+    """A chain's certificate as signed by the tracker. `has_published_events` is False if the chain has published nothing yet."""
 
-    token: str = field(repr=False)
-    has_events: bool = False
+    certificate_jwt: str = field(repr=False)
+    has_published_events: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class JoinMessage:
+class JoinStreamMessage:
     """Offer to share a stream with the receiver, with the tracker's ticket that permits it."""
 
     stream: str
@@ -100,50 +102,50 @@ class JoinMessage:
 
 
 @dataclass(frozen=True, slots=True)
-class LeaveMessage:
+class LeaveStreamMessage:
     """Notice that the sender no longer shares a stream with the receiver."""
 
-    stream: str
+    stream_name: str
 
 
 @dataclass(frozen=True, slots=True)
-class HeadsMessage:
+class CachedEventRangesMessage:
     """Announcement of the events that the sender has cached, for each chain.
 
     Attributes:
-        cached_ranges: Oldest and newest sequence number by chain. If nothing is cached, the oldest is the
+        ranges_by_chain_id: Oldest and newest sequence number by chain. If nothing is cached, the oldest is the
             newest plus 1.
-        backfill_starts: First sequence number that a newly joined node should fetch, for chains with older events.
+        backfill_start_numbers_by_chain: First sequence number that a newly joined node should fetch, for chains with older events.
     """
 
-    cached_ranges: Mapping[bytes, tuple[int, int]]
-    backfill_starts: Mapping[bytes, int] = field(default_factory=dict)
+    ranges_by_chain_id: Mapping[bytes, tuple[int, int]]
+    backfill_start_numbers_by_chain: Mapping[bytes, int] = field(default_factory=dict)
 
 
-class ChainHead(NamedTuple):
+class AnnouncedEventRange(NamedTuple):
     """The range of one chain's events that a neighbor has announced in a HEADS message."""
 
-    oldest: int
-    newest: int
-    backfill_start: int
+    oldest_event_number: int
+    newest_event_number: int
+    backfill_start_number: int
 
 
 @dataclass(frozen=True, slots=True)
 class ResendRequest:
-    """Request to resend the events `first` to `last` of a chain."""
+    """Request to resend the events `first_event_number` to `last_event_number` of a chain."""
 
-    chain: bytes
-    first: int
-    last: int
+    chain_id: bytes
+    first_event_number: int
+    last_event_number: int
 
 
 @dataclass(frozen=True, slots=True)
-class AbsentMessage:
-    """Reply to a resend request: the sender has none of the events `first` to `last` of the chain."""
+class EventsUnavailableReply:
+    """Reply to a resend request: the sender has none of the events `first_event_number` to `last_event_number` of the chain."""
 
-    chain: bytes
-    first: int
-    last: int
+    chain_id: bytes
+    first_event_number: int
+    last_event_number: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,17 +159,17 @@ class ResentBatch:
 class CertificateRequest:
     """Request for the certificates of chains for which the sender has no valid one."""
 
-    chains: tuple[bytes, ...]
+    chain_ids: tuple[bytes, ...]
 
 
 LinkMessage: TypeAlias = (
     SignedBatch
     | CertificateMessage
-    | JoinMessage
-    | LeaveMessage
-    | HeadsMessage
+    | JoinStreamMessage
+    | LeaveStreamMessage
+    | CachedEventRangesMessage
     | ResendRequest
-    | AbsentMessage
+    | EventsUnavailableReply
     | ResentBatch
     | CertificateRequest
 )
@@ -180,48 +182,64 @@ def encode_message(message: LinkMessage) -> bytes:
         ValueError: The receiver would reject the message, for an invalid name, token or range, or too many heads.
     """
     match message:
-        case SignedBatch(data=data):
+        case SignedBatch(wire_bytes=data):
             return data
         case ResentBatch(batch):
-            return bytes((_RESENT_TYPE,)) + batch.data
+            return bytes((_RESENT_BATCH_MESSAGE_TYPE,)) + batch.wire_bytes
         case CertificateMessage(token, has_events):
             return _encode_control_message(
-                _BEGUN_TYPE if has_events else _CERTIFICATE_TYPE, _check_token(token).encode()
+                _CERTIFICATE_WITH_EVENTS_TYPE if has_events else _CERTIFICATE_MESSAGE_TYPE,
+                _check_jwt_syntax(token).encode(),
             )
-        case JoinMessage(stream, ticket):
+        case JoinStreamMessage(stream, ticket):
             text = json.dumps(
-                {"stream": _check_stream_name(stream), "ticket": _check_token(ticket)}, separators=(",", ":")
+                {"stream": _check_stream_name(stream), "ticket": _check_jwt_syntax(ticket)},
+                separators=(",", ":"),
             )
-            return _encode_control_message(_JOIN_TYPE, text.encode())
-        case LeaveMessage(stream):
-            return _encode_control_message(_LEAVE_TYPE, _check_stream_name(stream).encode())
-        case HeadsMessage(cached_ranges, backfill_starts):
-            return _encode_control_message(_HEADS_TYPE, _encode_heads(cached_ranges, backfill_starts))
+            return _encode_control_message(_JOIN_MESSAGE_TYPE, text.encode())
+        case LeaveStreamMessage(stream):
+            return _encode_control_message(_LEAVE_MESSAGE_TYPE, _check_stream_name(stream).encode())
+        case CachedEventRangesMessage(cached_ranges, backfill_starts):
+            return _encode_control_message(
+                _CACHED_RANGES_MESSAGE_TYPE, _encode_cached_event_ranges(cached_ranges, backfill_starts)
+            )
         case ResendRequest(chain, first, last):
-            return _encode_control_message(_WANT_TYPE, _encode_range(chain, first, last))
-        case AbsentMessage(chain, first, last):
-            return _encode_control_message(_ABSENT_TYPE, _encode_range(chain, first, last))
+            return _encode_control_message(
+                _RESEND_REQUEST_MESSAGE_TYPE, _encode_event_number_range(chain, first, last)
+            )
+        case EventsUnavailableReply(chain, first, last):
+            return _encode_control_message(
+                _EVENTS_UNAVAILABLE_MESSAGE_TYPE, _encode_event_number_range(chain, first, last)
+            )
         case CertificateRequest(chains):
-            return _encode_control_message(_NEED_TYPE, _encode_chain_ids(chains))
+            return _encode_control_message(_CERTIFICATE_REQUEST_MESSAGE_TYPE, _encode_chain_ids(chains))
 
 
-def split_heads(heads: HeadsMessage) -> Iterator[HeadsMessage]:
+def split_cached_ranges_message(heads: CachedEventRangesMessage) -> Iterator[CachedEventRangesMessage]:
     """Split a HEADS message into messages within the size limit. Yield nothing if it is empty."""
-    entries = list(heads.cached_ranges.items())
-    for start in range(0, len(entries), _MAX_HEADS_PER_MESSAGE):
-        ranges = dict(entries[start : start + _MAX_HEADS_PER_MESSAGE])
-        yield HeadsMessage(
+    entries = list(heads.ranges_by_chain_id.items())
+    for start in range(0, len(entries), _MAX_CACHED_RANGES_PER_MESSAGE):
+        ranges = dict(entries[start : start + _MAX_CACHED_RANGES_PER_MESSAGE])
+        yield CachedEventRangesMessage(
             ranges,
-            {chain: heads.backfill_starts[chain] for chain in ranges if chain in heads.backfill_starts},
+            {
+                chain: heads.backfill_start_numbers_by_chain[chain]
+                for chain in ranges
+                if chain in heads.backfill_start_numbers_by_chain
+            },
         )
 
 
-def coalesce_messages(encoded: Iterable[bytes], limits: LinkLimits = LINK_LIMITS) -> Iterator[bytes]:
+def coalesce_messages(
+    encoded: Iterable[bytes], limits: LinkFrameLimits = DEFAULT_LINK_FRAME_LIMITS
+) -> Iterator[bytes]:
     """Combine encoded messages, in order, into as few frames as the limits allow. A lone message is not copied."""
     parts: list[bytes] = []
     size = 0
     for data in encoded:
-        if parts and (size + len(data) > limits.max_coalesced_bytes or len(parts) >= limits.max_messages):
+        if parts and (
+            size + len(data) > limits.max_coalesced_bytes or len(parts) >= limits.max_messages_per_frame
+        ):
             yield parts[0] if len(parts) == 1 else b"".join(parts)
             parts, size = [], 0
         parts.append(data)
@@ -230,7 +248,7 @@ def coalesce_messages(encoded: Iterable[bytes], limits: LinkLimits = LINK_LIMITS
         yield parts[0] if len(parts) == 1 else b"".join(parts)
 
 
-def decode_frame(frame: bytes, limits: LinkLimits = LINK_LIMITS) -> list[LinkMessage]:
+def decode_frame(frame: bytes, limits: LinkFrameLimits = DEFAULT_LINK_FRAME_LIMITS) -> list[LinkMessage]:
     """Decode the messages of a frame. A batch that fills the whole frame is not copied.
 
     Raises:
@@ -243,8 +261,10 @@ def decode_frame(frame: bytes, limits: LinkLimits = LINK_LIMITS) -> list[LinkMes
     messages: list[LinkMessage] = []
     offset = 0
     while offset < len(frame):
-        if len(messages) == limits.max_messages:
-            raise ProtocolError(f"byte {offset}: more than {limits.max_messages} messages in a frame")
+        if len(messages) == limits.max_messages_per_frame:
+            raise ProtocolError(
+                f"byte {offset}: more than {limits.max_messages_per_frame} messages in a frame"
+            )
         try:
             message, offset = _read_message(frame, offset, limits)
         except ProtocolError as error:
@@ -253,19 +273,19 @@ def decode_frame(frame: bytes, limits: LinkLimits = LINK_LIMITS) -> list[LinkMes
     return messages
 
 
-def _read_message(frame: bytes, offset: int, limits: LinkLimits) -> tuple[LinkMessage, int]:
+def _read_message(frame: bytes, offset: int, limits: LinkFrameLimits) -> tuple[LinkMessage, int]:
     message_type = frame[offset]
-    if message_type == _BATCH_TYPE:
-        return read_batch(frame, offset, limits.batch)
-    if message_type == _RESENT_TYPE:
-        batch, end = read_batch(frame, offset + 1, limits.batch)
+    if message_type == _EVENT_BATCH_MESSAGE_TYPE:
+        return read_batch(frame, offset, limits.batch_limits)
+    if message_type == _RESENT_BATCH_MESSAGE_TYPE:
+        batch, end = read_batch(frame, offset + 1, limits.batch_limits)
         return ResentBatch(batch), end
-    reader = _PAYLOAD_READERS.get(message_type)
+    reader = _PAYLOAD_READERS_BY_MESSAGE_TYPE.get(message_type)
     if reader is None:
         raise ProtocolError(f"unknown message type {message_type}")
     length, start = read_varint(frame, offset + 1, "length")
-    if length > limits.max_control_bytes:
-        raise ProtocolError(f"length: {length} bytes; the limit is {limits.max_control_bytes}")
+    if length > limits.max_control_message_bytes:
+        raise ProtocolError(f"length: {length} bytes; the limit is {limits.max_control_message_bytes}")
     end = start + length
     if end > len(frame):
         raise ProtocolError(f"length: {end - len(frame)} bytes of {length} are missing")
@@ -273,19 +293,19 @@ def _read_message(frame: bytes, offset: int, limits: LinkLimits) -> tuple[LinkMe
 
 
 def _read_certificate(data: bytes, *, has_events: bool = False) -> CertificateMessage:
-    return CertificateMessage(_check_token(_decode_text(data)), has_events)
+    return CertificateMessage(_check_jwt_syntax(_decode_text(data)), has_events)
 
 
-def _read_join(data: bytes) -> JoinMessage:
-    join = parse_document(JoinMessage, data)
-    return JoinMessage(_check_stream_name(join.stream), _check_token(join.ticket))
+def _read_join_message(data: bytes) -> JoinStreamMessage:
+    join = parse_json_into_dataclass(JoinStreamMessage, data)
+    return JoinStreamMessage(_check_stream_name(join.stream), _check_jwt_syntax(join.ticket))
 
 
-def _read_leave(data: bytes) -> LeaveMessage:
-    return LeaveMessage(_check_stream_name(_decode_text(data)))
+def _read_leave_message(data: bytes) -> LeaveStreamMessage:
+    return LeaveStreamMessage(_check_stream_name(_decode_text(data)))
 
 
-def _read_heads(data: bytes) -> HeadsMessage:
+def _read_cached_ranges_message(data: bytes) -> CachedEventRangesMessage:
     cached_ranges: dict[bytes, tuple[int, int]] = {}
     backfill_starts: dict[bytes, int] = {}
     offset = 0
@@ -299,15 +319,15 @@ def _read_heads(data: bytes) -> HeadsMessage:
             raise ProtocolError(f"heads: {oldest} to {next_number - 1} is not a valid range")
         if chain in cached_ranges:
             raise ProtocolError(f"heads: the chain {chain.hex()} occurs twice")
-        if len(cached_ranges) == _MAX_HEADS_PER_MESSAGE:
-            raise ProtocolError(f"heads: there are more than {_MAX_HEADS_PER_MESSAGE}")
+        if len(cached_ranges) == _MAX_CACHED_RANGES_PER_MESSAGE:
+            raise ProtocolError(f"heads: there are more than {_MAX_CACHED_RANGES_PER_MESSAGE}")
         cached_ranges[chain] = (oldest, next_number - 1)
         if old_count:
             backfill_starts[chain] = oldest + old_count
-    return HeadsMessage(cached_ranges, backfill_starts)
+    return CachedEventRangesMessage(cached_ranges, backfill_starts)
 
 
-def _read_range(data: bytes) -> tuple[bytes, int, int]:
+def _read_event_number_range(data: bytes) -> tuple[bytes, int, int]:
     chain, offset = _read_chain_id(data, 0)
     first, offset = read_varint(data, offset, "first")
     last, offset = read_varint(data, offset, "last")
@@ -318,7 +338,7 @@ def _read_range(data: bytes) -> tuple[bytes, int, int]:
     return chain, first, last
 
 
-def _read_need(data: bytes) -> CertificateRequest:
+def _read_certificate_request(data: bytes) -> CertificateRequest:
     chains: list[bytes] = []
     offset = 0
     while offset < len(data):
@@ -336,15 +356,15 @@ def _read_chain_id(data: bytes, offset: int) -> tuple[bytes, int]:
     return chain, offset + CHAIN_ID_BYTES
 
 
-_PAYLOAD_READERS: Final[Mapping[int, Callable[[bytes], LinkMessage]]] = {
-    _CERTIFICATE_TYPE: _read_certificate,
-    _JOIN_TYPE: _read_join,
-    _LEAVE_TYPE: _read_leave,
-    _HEADS_TYPE: _read_heads,
-    _WANT_TYPE: lambda data: ResendRequest(*_read_range(data)),
-    _ABSENT_TYPE: lambda data: AbsentMessage(*_read_range(data)),
-    _NEED_TYPE: _read_need,
-    _BEGUN_TYPE: partial(_read_certificate, has_events=True),
+_PAYLOAD_READERS_BY_MESSAGE_TYPE: Final[Mapping[int, Callable[[bytes], LinkMessage]]] = {
+    _CERTIFICATE_MESSAGE_TYPE: _read_certificate,
+    _JOIN_MESSAGE_TYPE: _read_join_message,
+    _LEAVE_MESSAGE_TYPE: _read_leave_message,
+    _CACHED_RANGES_MESSAGE_TYPE: _read_cached_ranges_message,
+    _RESEND_REQUEST_MESSAGE_TYPE: lambda data: ResendRequest(*_read_event_number_range(data)),
+    _EVENTS_UNAVAILABLE_MESSAGE_TYPE: lambda data: EventsUnavailableReply(*_read_event_number_range(data)),
+    _CERTIFICATE_REQUEST_MESSAGE_TYPE: _read_certificate_request,
+    _CERTIFICATE_WITH_EVENTS_TYPE: partial(_read_certificate, has_events=True),
 }
 
 
@@ -352,11 +372,11 @@ def _encode_control_message(message_type: int, payload: bytes) -> bytes:
     return b"".join((bytes((message_type,)), encode_varint(len(payload)), payload))
 
 
-def _encode_heads(
+def _encode_cached_event_ranges(
     cached_ranges: Mapping[bytes, tuple[int, int]], backfill_starts: Mapping[bytes, int]
 ) -> bytes:
-    if len(cached_ranges) > _MAX_HEADS_PER_MESSAGE:
-        raise ProtocolError(f"heads: there are more than {_MAX_HEADS_PER_MESSAGE}")
+    if len(cached_ranges) > _MAX_CACHED_RANGES_PER_MESSAGE:
+        raise ProtocolError(f"heads: there are more than {_MAX_CACHED_RANGES_PER_MESSAGE}")
     parts: list[bytes] = []
     for chain, (oldest, newest) in cached_ranges.items():
         backfill_start = backfill_starts.get(chain, oldest)
@@ -381,7 +401,7 @@ def _encode_chain_ids(chains: tuple[bytes, ...]) -> bytes:
     return b"".join(chains)
 
 
-def _encode_range(chain: bytes, first: int, last: int) -> bytes:
+def _encode_event_number_range(chain: bytes, first: int, last: int) -> bytes:
     if len(chain) != CHAIN_ID_BYTES or not 1 <= first <= last:
         raise ProtocolError(f"first and last: {first} to {last} of {chain.hex()} is not a valid range")
     return chain + encode_varint(first) + encode_varint(last)
@@ -396,17 +416,17 @@ def _decode_text(data: bytes) -> str:
 
 def _check_stream_name(stream: str) -> str:
     if len(stream) > _MAX_STREAM_NAME_CHARS or not is_stream_name(stream):
-        raise ProtocolError(f"stream: {_quote_briefly(stream)} is not a valid stream name")
+        raise ProtocolError(f"stream: {_quote_for_error_message(stream)} is not a valid stream name")
     return stream
 
 
-def _check_token(token: str) -> str:
+def _check_jwt_syntax(token: str) -> str:
     if len(token) > _MAX_TOKEN_CHARS or _JWT_PATTERN.fullmatch(token) is None:
         raise ProtocolError(
-            f"token: {_quote_briefly(token)} is not a JWT of at most {_MAX_TOKEN_CHARS} characters"
+            f"token: {_quote_for_error_message(token)} is not a JWT of at most {_MAX_TOKEN_CHARS} characters"
         )
     return token
 
 
-def _quote_briefly(text: str) -> str:
-    return ascii(text if len(text) <= _MAX_QUOTED_CHARS else f"{text[:_MAX_QUOTED_CHARS]}...")
+def _quote_for_error_message(text: str) -> str:
+    return ascii(text if len(text) <= _MAX_ERROR_EXCERPT_CHARS else f"{text[:_MAX_ERROR_EXCERPT_CHARS]}...")

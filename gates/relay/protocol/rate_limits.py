@@ -19,30 +19,35 @@ class KeyedRateLimiter:
     def __init__(self, interval_s: float, burst: float) -> None:
         self._interval_s = interval_s
         self._burst_tolerance_s = max(burst - 1, 0.0) * interval_s + 1e-9  # allows for rounding errors
-        self._used_until: OrderedDict[Hashable, float] = OrderedDict()
+        self._allowance_used_until_by_key: OrderedDict[Hashable, float] = OrderedDict()
 
     def __len__(self) -> int:
-        return len(self._used_until)
+        return len(self._allowance_used_until_by_key)
 
     def try_acquire(self, key: Hashable, now: float) -> bool:
         """Count one action of `key` and return True, or return False if the key is over its limit."""
         if self.is_exhausted(key, now):
             return False
-        self.charge(key, 1.0, now)
+        self.consume_allowance(key, 1.0, now)
         return True
 
     def is_exhausted(self, key: Hashable, now: float) -> bool:
         """Return whether `key` has used up its allowance."""
-        return self._used_until.get(key, now) - now > self._burst_tolerance_s
+        return self._allowance_used_until_by_key.get(key, now) - now > self._burst_tolerance_s
 
-    def charge(self, key: Hashable, actions: float, now: float) -> None:
+    def consume_allowance(self, key: Hashable, actions: float, now: float) -> None:
         """Count `actions` against `key`, even if that exceeds its limit."""
-        self.evict_idle(now)
+        self.evict_idle_keys(now)
         if self._interval_s and actions:
-            self._used_until[key] = max(self._used_until.get(key, now), now) + actions * self._interval_s
-            self._used_until.move_to_end(key)
+            self._allowance_used_until_by_key[key] = (
+                max(self._allowance_used_until_by_key.get(key, now), now) + actions * self._interval_s
+            )
+            self._allowance_used_until_by_key.move_to_end(key)
 
-    def evict_idle(self, now: float) -> None:
+    def evict_idle_keys(self, now: float) -> None:
         """Remove the keys that have regained their full allowance."""
-        while self._used_until and next(iter(self._used_until.values())) <= now:
-            self._used_until.popitem(last=False)
+        while (
+            self._allowance_used_until_by_key
+            and next(iter(self._allowance_used_until_by_key.values())) <= now
+        ):
+            self._allowance_used_until_by_key.popitem(last=False)

@@ -32,16 +32,21 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey,
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.items import CONSUMER_LIMITS, PUBLISHER_LIMITS, Item, encode_event
+from triplewire.broker.wire.items import (
+    CONSUMED_EVENT_SIZE_LIMITS,
+    PUBLISHED_EVENT_SIZE_LIMITS,
+    Item,
+    encode_event,
+)
 
 CHAIN_ID_BYTES: Final = 8
 SIGNATURE_BYTES: Final = 64
 BATCH_TYPE_BYTE: Final = b"\x01"
 # Each kind of signed data has its own prefix, so that a signature for one purpose is invalid for any other.
 _BATCH_SIGNATURE_PREFIX: Final = b"triplewire-parcel.1\x00"
-_CHAIN_ID_PREFIX: Final = b"triplewire-chain.1"
-_KEY_PROOF_PREFIX: Final = b"triplewire-chain-proof.1"
-_CHAIN_ID_END: Final = len(BATCH_TYPE_BYTE) + CHAIN_ID_BYTES
+_CHAIN_ID_HASH_PREFIX: Final = b"triplewire-chain.1"
+_KEY_PROOF_SIGNATURE_PREFIX: Final = b"triplewire-chain-proof.1"
+_CHAIN_ID_END_OFFSET: Final = len(BATCH_TYPE_BYTE) + CHAIN_ID_BYTES
 MAX_VARINT: Final = 2**63 - 1  # fits a signed 64-bit integer, which other languages also have
 _MAX_VARINT_BYTES: Final = 9
 
@@ -51,41 +56,48 @@ class BatchLimits:
     """Maximum number and total size of the events in one signed batch. The largest publishable event fits."""
 
     max_events: int = 10_000
-    max_events_bytes: int = PUBLISHER_LIMITS.body_bytes + CONSUMER_LIMITS.header_bytes
+    max_events_bytes: int = (
+        PUBLISHED_EVENT_SIZE_LIMITS.max_body_bytes + CONSUMED_EVENT_SIZE_LIMITS.max_header_bytes
+    )
 
     @property
     def max_batch_bytes(self) -> int:
         """Maximum size of a batch, including its header and signature."""
-        return self.max_events_bytes + _CHAIN_ID_END + 3 * len(encode_varint(MAX_VARINT)) + SIGNATURE_BYTES
+        return (
+            self.max_events_bytes
+            + _CHAIN_ID_END_OFFSET
+            + 3 * len(encode_varint(MAX_VARINT))
+            + SIGNATURE_BYTES
+        )
 
 
-BATCH_LIMITS: Final = BatchLimits()
+DEFAULT_BATCH_LIMITS: Final = BatchLimits()
 
 
 @dataclass(frozen=True, slots=True)
 class SignedBatch:
-    """The events `first` to `last` of a chain. `data` holds the complete batch, exactly as it is forwarded."""
+    """The events `first_event_number` to `last_event_number` of a chain. `wire_bytes` holds the complete batch, exactly as it is forwarded."""
 
-    chain: bytes
-    first: int
-    count: int
-    data: bytes = field(repr=False)
+    chain_id: bytes
+    first_event_number: int
+    event_count: int
+    wire_bytes: bytes = field(repr=False)
     events_offset: int = field(repr=False)  # position of the first event in `data`
 
     @property
-    def last(self) -> int:
+    def last_event_number(self) -> int:
         """Sequence number of the last event."""
-        return self.first + self.count - 1
+        return self.first_event_number + self.event_count - 1
 
     @property
     def encoded_events(self) -> bytes:
         """The events in the stream's wire format, back to back."""
-        return self.data[self.events_offset : -SIGNATURE_BYTES]
+        return self.wire_bytes[self.events_offset : -SIGNATURE_BYTES]
 
     @property
     def signature(self) -> bytes:
         """The Ed25519 signature, 64 bytes long."""
-        return self.data[-SIGNATURE_BYTES:]
+        return self.wire_bytes[-SIGNATURE_BYTES:]
 
 
 def derive_chain_id(stream: str, node: str, public_key: bytes) -> bytes:
@@ -94,26 +106,28 @@ def derive_chain_id(stream: str, node: str, public_key: bytes) -> bytes:
     Each chain has its own key. To claim another node's chain, an attacker needs a second preimage, which
     takes 2^64 tries.
     """
-    return hashlib.sha256(_join_fields(_CHAIN_ID_PREFIX, stream, node, public_key)).digest()[:CHAIN_ID_BYTES]
+    return hashlib.sha256(
+        _join_fields_with_nul_bytes(_CHAIN_ID_HASH_PREFIX, stream, node, public_key)
+    ).digest()[:CHAIN_ID_BYTES]
 
 
-def create_key_proof(stream: str, node: str, key: Ed25519PrivateKey) -> bytes:
+def create_key_possession_proof(stream: str, node: str, key: Ed25519PrivateKey) -> bytes:
     """Sign a proof for the trackers that `node` holds the private key of its chain in `stream`."""
-    return key.sign(_join_fields(_KEY_PROOF_PREFIX, stream, node))
+    return key.sign(_join_fields_with_nul_bytes(_KEY_PROOF_SIGNATURE_PREFIX, stream, node))
 
 
-def verify_key_proof(stream: str, node: str, public_key: bytes, proof: bytes) -> bool:
+def verify_key_possession_proof(stream: str, node: str, public_key: bytes, proof: bytes) -> bool:
     """Return whether `proof` was signed with the private key that belongs to the 32-byte `public_key`."""
     try:
         Ed25519PublicKey.from_public_bytes(public_key).verify(
-            proof, _join_fields(_KEY_PROOF_PREFIX, stream, node)
+            proof, _join_fields_with_nul_bytes(_KEY_PROOF_SIGNATURE_PREFIX, stream, node)
         )
     except (InvalidSignature, ValueError):
         return False
     return True
 
 
-def _join_fields(purpose: bytes, stream: str, node: str, *extra_fields: bytes) -> bytes:
+def _join_fields_with_nul_bytes(purpose: bytes, stream: str, node: str, *extra_fields: bytes) -> bytes:
     # Stream names and node IDs cannot contain a zero byte, so the result is unambiguous.
     return b"\x00".join((purpose, stream.encode("ascii"), node.encode("ascii"), *extra_fields))
 
@@ -123,7 +137,7 @@ def sign_batch(
     first: int,
     events: Sequence[Item],
     key: Ed25519PrivateKey,
-    limits: BatchLimits = BATCH_LIMITS,
+    limits: BatchLimits = DEFAULT_BATCH_LIMITS,
 ) -> SignedBatch:
     """Build a signed batch of `events`, numbered from `first`.
 
@@ -135,7 +149,7 @@ def sign_batch(
     if len(chain) != CHAIN_ID_BYTES:
         raise ValueError(f"a chain ID has {CHAIN_ID_BYTES} bytes, not {len(chain)}")
     try:
-        _check_header(first, len(events), len(encoded_events), limits)
+        _check_batch_header(first, len(events), len(encoded_events), limits)
     except ProtocolError as error:
         raise ValueError(str(error)) from error
     header = b"".join(
@@ -153,7 +167,9 @@ def sign_batch(
     )
 
 
-def read_batch(data: bytes, offset: int, limits: BatchLimits = BATCH_LIMITS) -> tuple[SignedBatch, int]:
+def read_batch(
+    data: bytes, offset: int, limits: BatchLimits = DEFAULT_BATCH_LIMITS
+) -> tuple[SignedBatch, int]:
     """Read the batch that starts at `offset`, and return it with its end offset.
 
     If the batch fills all of `data`, the bytes are not copied.
@@ -165,11 +181,11 @@ def read_batch(data: bytes, offset: int, limits: BatchLimits = BATCH_LIMITS) -> 
         raise ProtocolError(
             f"a batch starts with the byte {BATCH_TYPE_BYTE[0]}; byte {offset} is {data[offset : offset + 1].hex()!r}"
         )
-    position = offset + _CHAIN_ID_END
+    position = offset + _CHAIN_ID_END_OFFSET
     first, position = read_varint(data, position, "first")
     count, position = read_varint(data, position, "count")
     length, events_offset = read_varint(data, position, "length")
-    _check_header(first, count, length, limits)
+    _check_batch_header(first, count, length, limits)
     end = events_offset + length + SIGNATURE_BYTES
     if end > len(data):
         raise ProtocolError(
@@ -177,14 +193,18 @@ def read_batch(data: bytes, offset: int, limits: BatchLimits = BATCH_LIMITS) -> 
         )
     batch_data = data if not offset and end == len(data) else data[offset:end]
     return SignedBatch(
-        batch_data[len(BATCH_TYPE_BYTE) : _CHAIN_ID_END], first, count, batch_data, events_offset - offset
+        batch_data[len(BATCH_TYPE_BYTE) : _CHAIN_ID_END_OFFSET],
+        first,
+        count,
+        batch_data,
+        events_offset - offset,
     ), end
 
 
 def verify_batch(batch: SignedBatch, key: Ed25519PublicKey) -> bool:
     """Return whether the batch was signed with the private key that belongs to `key`."""
     try:
-        key.verify(batch.signature, _BATCH_SIGNATURE_PREFIX + batch.data[:-SIGNATURE_BYTES])
+        key.verify(batch.signature, _BATCH_SIGNATURE_PREFIX + batch.wire_bytes[:-SIGNATURE_BYTES])
     except InvalidSignature:
         return False
     return True
@@ -196,17 +216,17 @@ def unpack_events(batch: SignedBatch) -> list[Item]:
     Raises:
         ProtocolError: An event is malformed, or the number of events differs from the batch's header.
     """
-    reader = EventReader(CONSUMER_LIMITS)
+    reader = EventReader(CONSUMED_EVENT_SIZE_LIMITS)
     events = reader.feed(batch.encoded_events)
     if reader.error is not None:
         raise reader.error
     reader.finish()
-    if len(events) != batch.count:
-        raise ProtocolError(f"the batch declares {batch.count} events but has {len(events)}")
+    if len(events) != batch.event_count:
+        raise ProtocolError(f"the batch declares {batch.event_count} events but has {len(events)}")
     return events
 
 
-def _check_header(first: int, count: int, length: int, limits: BatchLimits) -> None:
+def _check_batch_header(first: int, count: int, length: int, limits: BatchLimits) -> None:
     if first < 1:
         raise ProtocolError(f"first: the events of a chain are numbered from 1, not from {first}")
     if not 1 <= count <= limits.max_events:

@@ -24,33 +24,42 @@ from pydantic import BeforeValidator, Field, StrictBool, ValidationInfo
 from triplewire.broker.errors import MalformedRequest, ProtocolError
 
 from .documents import (
-    JsonCount,
     NodeId,
-    ShortName,
+    NonNegativeJsonInt,
+    ShortIdentifierStr,
     StreamName,
-    expect,
-    expect_pattern,
-    expect_url,
-    parse_document,
-    require_fields,
+    build_pattern_validator,
+    build_predicate_validator,
+    build_required_fields_validator,
+    build_url_validator,
+    parse_json_into_dataclass,
 )
 
-_STATUS_KEYS = ("instance", "number", "region", "links_at", "streams_at", "capacity", "carries", "streams")
+_NODE_STATUS_JSON_KEYS = (
+    "instance",
+    "number",
+    "region",
+    "links_at",
+    "streams_at",
+    "capacity",
+    "carries",
+    "streams",
+)
 
 
 @dataclass(frozen=True, slots=True)
-class StatusLimits:
+class TrackerMessageLimits:
     """Maximum number of streams in one message, and of neighbors in one stream."""
 
     max_streams: int = 1000
-    max_neighbors: int = 64
+    max_neighbors_per_stream: int = 64
 
 
-def _limit_length(get_limit: Callable[[StatusLimits], int]) -> BeforeValidator:
-    """Build a validator that checks a collection's length against the `StatusLimits`, before its entries are read."""
+def _build_length_validator(get_limit: Callable[[TrackerMessageLimits], int]) -> BeforeValidator:
+    """Build a validator that checks a collection's length against the `TrackerMessageLimits`, before its entries are read."""
 
     def validate(value: object, info: ValidationInfo) -> object:
-        assert isinstance(info.context, StatusLimits)
+        assert isinstance(info.context, TrackerMessageLimits)
         limit = get_limit(info.context)
         if isinstance(value, list | dict) and len(value) > limit:
             raise ValueError(f"expected at most {limit} entries")
@@ -59,26 +68,30 @@ def _limit_length(get_limit: Callable[[StatusLimits], int]) -> BeforeValidator:
     return BeforeValidator(validate)
 
 
-_STREAM_LIMIT = _limit_length(lambda limits: limits.max_streams)
-_NEIGHBOR_LIMIT = _limit_length(lambda limits: limits.max_neighbors)
-_LinkUrl = Annotated[str, expect_url("ws", "wss")]
+_STREAM_COUNT_VALIDATOR = _build_length_validator(lambda limits: limits.max_streams)
+_NEIGHBOR_COUNT_VALIDATOR = _build_length_validator(lambda limits: limits.max_neighbors_per_stream)
+_LinkUrl = Annotated[str, build_url_validator("ws", "wss")]
 _SignedToken = Annotated[str, Field(max_length=8192)]
 _RoundTripMs = Annotated[float, Field(strict=True, ge=0, le=60_000)]
-_Region = Annotated[
-    str, expect_pattern("[^\x00-\x1f\x7f\ud800-\udfff]{0,64}", "at most 64 printable characters")
+_RegionLabel = Annotated[
+    str, build_pattern_validator("[^\x00-\x1f\x7f\ud800-\udfff]{0,64}", "at most 64 printable characters")
 ]
-_PublicKey = Annotated[
+_Base64PublicKey = Annotated[
     str,
-    expect_pattern(r"([A-Za-z0-9_-]{43})?", "an Ed25519 public key (32 bytes in unpadded base64url) or ''"),
+    build_pattern_validator(
+        r"([A-Za-z0-9_-]{43})?", "an Ed25519 public key (32 bytes in unpadded base64url) or ''"
+    ),
 ]
-_Signature = Annotated[
+_Base64Signature = Annotated[
     str,
-    expect_pattern(r"([A-Za-z0-9_-]{86})?", "an Ed25519 signature (64 bytes in unpadded base64url) or ''"),
+    build_pattern_validator(
+        r"([A-Za-z0-9_-]{86})?", "an Ed25519 signature (64 bytes in unpadded base64url) or ''"
+    ),
 ]
 
 
 @dataclass(frozen=True, slots=True)
-class StreamStatus:
+class NodeStreamStatus:
     """A node's report on one stream that it has joined.
 
     Attributes:
@@ -92,13 +105,15 @@ class StreamStatus:
         proof: Signature that proves possession of the private key; empty if the node does not publish.
     """
 
-    epoch: ShortName = ""
-    counter: JsonCount = 0
-    neighbours: Annotated[Mapping[NodeId, _RoundTripMs | None], _NEIGHBOR_LIMIT] = field(default_factory=dict)
-    consumers: JsonCount = 0
+    epoch: ShortIdentifierStr = ""
+    counter: NonNegativeJsonInt = 0
+    neighbours: Annotated[Mapping[NodeId, _RoundTripMs | None], _NEIGHBOR_COUNT_VALIDATOR] = field(
+        default_factory=dict
+    )
+    consumers: NonNegativeJsonInt = 0
     publishes: StrictBool = False
-    key: _PublicKey = ""
-    proof: _Signature = field(default="", repr=False)
+    key: _Base64PublicKey = ""
+    proof: _Base64Signature = field(default="", repr=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,30 +133,33 @@ class NodeStatus:
     """
 
     node: NodeId
-    instance: Annotated[ShortName, expect(bool, "a name that is different for each process")]
-    region: _Region = ""
-    links_at: _LinkUrl
-    streams_at: Annotated[str, expect_url("http", "https", allow_empty=True)] = ""
-    capacity: JsonCount
-    streams: Annotated[
-        Mapping[StreamName, Annotated[StreamStatus, require_fields("neighbours")]], _STREAM_LIMIT
+    instance: Annotated[
+        ShortIdentifierStr, build_predicate_validator(bool, "a name that is different for each process")
     ]
-    carries: Annotated[tuple[StreamName, ...], _STREAM_LIMIT] = ()
-    number: JsonCount = 0
+    region: _RegionLabel = ""
+    links_at: _LinkUrl
+    streams_at: Annotated[str, build_url_validator("http", "https", allow_empty=True)] = ""
+    capacity: NonNegativeJsonInt
+    streams: Annotated[
+        Mapping[StreamName, Annotated[NodeStreamStatus, build_required_fields_validator("neighbours")]],
+        _STREAM_COUNT_VALIDATOR,
+    ]
+    carries: Annotated[tuple[StreamName, ...], _STREAM_COUNT_VALIDATOR] = ()
+    number: NonNegativeJsonInt = 0
 
     def encode(self) -> bytes:
         """Return the body of `PUT /nodes/{node}`."""
-        return _encode_json({name: getattr(self, name) for name in _STATUS_KEYS})
+        return _encode_json({name: getattr(self, name) for name in _NODE_STATUS_JSON_KEYS})
 
     @classmethod
-    def parse(cls, node: str, body: bytes, limits: StatusLimits) -> NodeStatus:
+    def parse(cls, node: str, body: bytes, limits: TrackerMessageLimits) -> NodeStatus:
         """Parse the body of `PUT /nodes/{node}`.
 
         Raises:
             MalformedRequest: The status is invalid. The message names the field and what was expected.
         """
         try:
-            status = parse_document(cls, body, context=limits, node=node)
+            status = parse_json_into_dataclass(cls, body, context=limits, node=node)
         except ProtocolError as error:
             raise MalformedRequest(str(error)) from error
         for name, stream in status.streams.items():
@@ -153,7 +171,7 @@ class NodeStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class Neighbor:
+class NeighborContact:
     """A node to link with: its ID, its link URL, and the ticket that permits the link."""
 
     node: NodeId
@@ -165,13 +183,13 @@ class Neighbor:
         return _to_json_object(self)
 
     @classmethod
-    def parse(cls, body: bytes | str) -> Neighbor:
+    def parse(cls, body: bytes | str) -> NeighborContact:
         """Parse a tracker's response that names one node.
 
         Raises:
             ProtocolError: The response is invalid. The message names the field and what was expected.
         """
-        return parse_document(cls, body)
+        return parse_json_into_dataclass(cls, body)
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,16 +205,16 @@ class StreamInstructions:
         nodes: Number of nodes in the stream. It tells a node without neighbors whether it is alone or unreachable.
     """
 
-    counter: JsonCount
-    neighbours: Annotated[tuple[Neighbor, ...], _NEIGHBOR_LIMIT] = ()
+    counter: NonNegativeJsonInt
+    neighbours: Annotated[tuple[NeighborContact, ...], _NEIGHBOR_COUNT_VALIDATOR] = ()
     certificate: _SignedToken = field(default="", repr=False)
     p99_ms: Annotated[float, Field(strict=True, ge=0, le=1e6)] = 0.0
     refused: Annotated[str, Field(max_length=1000)] = ""
-    nodes: JsonCount = 0
+    nodes: NonNegativeJsonInt = 0
 
 
-_CompleteStreamInstructions = Annotated[
-    StreamInstructions, require_fields("neighbours", "certificate", "p99_ms", "refused")
+_InstructionsWithRequiredFields = Annotated[
+    StreamInstructions, build_required_fields_validator("neighbours", "certificate", "p99_ms", "refused")
 ]
 
 
@@ -207,22 +225,22 @@ class TrackerInstructions:
     A stream on which the tracker has not decided yet is left out, and the node keeps its links in that stream.
     """
 
-    epoch: ShortName
+    epoch: ShortIdentifierStr
     heartbeat_s: Annotated[float, Field(strict=True, ge=0, le=3600)]
-    streams: Annotated[Mapping[StreamName, _CompleteStreamInstructions], _STREAM_LIMIT]
+    streams: Annotated[Mapping[StreamName, _InstructionsWithRequiredFields], _STREAM_COUNT_VALIDATOR]
 
     def encode(self) -> bytes:
         """Return the instructions as one line of JSON, for a response body or a server-sent event."""
         return _encode_json(self)
 
     @classmethod
-    def parse(cls, body: bytes | str, limits: StatusLimits) -> TrackerInstructions:
+    def parse(cls, body: bytes | str, limits: TrackerMessageLimits) -> TrackerInstructions:
         """Parse a tracker's instructions.
 
         Raises:
             ProtocolError: The instructions are invalid. The message names the field and what was expected.
         """
-        return parse_document(cls, body, context=limits)
+        return parse_json_into_dataclass(cls, body, context=limits)
 
 
 def _encode_json(document: object) -> bytes:

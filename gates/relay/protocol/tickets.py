@@ -41,37 +41,39 @@ from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ConfigError, ProtocolError, Unauthorized
 from triplewire.broker.rights import hash_token
 from triplewire.broker.runtime.files import write_atomically
-from triplewire.broker.security.claims import check_times, require_string_claim
+from triplewire.broker.security.claims import require_string_claim, validate_time_claims
 from triplewire.broker.security.jws import Jws, invalid_token_error
 
-from .documents import ShortName, is_node_id, parse_document
+from .documents import ShortIdentifierStr, is_node_id, parse_json_into_dataclass
 from .signed_batches import derive_chain_id
 
 log = logging.getLogger("triplewire.gates.relay")
 
 SIGNING_ALGORITHM = "EdDSA"
-ISSUER_NAME = "triplewire-tracker"
-TICKET_KIND = ("tw-link+jwt", "triplewire-links")  # typ and aud
-CERTIFICATE_KIND = ("tw-chain+jwt", "triplewire-chains")
+JWT_ISSUER = "triplewire-tracker"
+TICKET_JWT_TYPE_AND_AUDIENCE = ("tw-link+jwt", "triplewire-links")  # typ and aud
+CERTIFICATE_JWT_TYPE_AND_AUDIENCE = ("tw-chain+jwt", "triplewire-chains")
 _KEY_FILE_NAME = "tracker-key.pem"
 
 MAX_CLOCK_SKEW_S = 30.0  # between a tracker and a node
 _MAX_KEYS_PER_TRACKER = 16
 
-T = TypeVar("T", "LinkTicket", "ChainCertificate")
+T = TypeVar("T", "LinkTicket", "PublisherChainCertificate")
 
 
-class TrackerKey:
+class TrackerSigningKey:
     """A tracker's signing key. Its key ID `kid` is its thumbprint (RFC 7638)."""
 
     def __init__(self, private_key: Ed25519PrivateKey, now: Callable[[], float] = time.time) -> None:
         self._private_key = private_key
         self._clock = now
         self._encoded_public_key = encode_base64url(private_key.public_key().public_bytes_raw())
-        self.kid = compute_thumbprint(self._encoded_public_key)
+        self.kid = compute_jwk_thumbprint(self._encoded_public_key)
 
     @classmethod
-    def load_or_create(cls, directory: Path | None, now: Callable[[], float] = time.time) -> TrackerKey:
+    def load_or_create(
+        cls, directory: Path | None, now: Callable[[], float] = time.time
+    ) -> TrackerSigningKey:
         """Load the key from `directory`, creating it if necessary. Without a directory, generate a temporary key.
 
         Raises:
@@ -91,13 +93,15 @@ class TrackerKey:
             raise ConfigError(f"tracker.data: cannot store the signing key: {error}") from error
         return cls(private_key, now)
 
-    def sign_ticket(self, stream: str, node: str, peer: str, epoch: str, expires: float) -> str:
+    def sign_link_ticket(self, stream: str, node: str, peer: str, epoch: str, expires: float) -> str:
         """Sign a ticket for a link between two nodes. `expires` is a Unix time."""
         return self._sign_token(
-            TICKET_KIND, expires, {"stream": stream, "nodes": sorted((node, peer)), "epoch": epoch}
+            TICKET_JWT_TYPE_AND_AUDIENCE,
+            expires,
+            {"stream": stream, "nodes": sorted((node, peer)), "epoch": epoch},
         )
 
-    def sign_certificate(  # noqa: PLR0913, PLR0917 - one argument for each claim
+    def sign_publisher_certificate(  # noqa: PLR0913, PLR0917 - one argument for each claim
         self, stream: str, key: bytes, publisher: str, node: str, links_at: str, expires: float
     ) -> str:
         """Sign a certificate for the chain whose batches are verified with the 32-byte Ed25519 public `key`."""
@@ -108,7 +112,7 @@ class TrackerKey:
             "node": node,
             "links_at": links_at,
         }
-        return self._sign_token(CERTIFICATE_KIND, expires, claims)
+        return self._sign_token(CERTIFICATE_JWT_TYPE_AND_AUDIENCE, expires, claims)
 
     def export_jwks(self) -> dict[str, list[dict[str, str]]]:
         """Return the public key as a JWK Set (RFC 7517, section 5; RFC 8037, section 2)."""
@@ -127,7 +131,7 @@ class TrackerKey:
         # Fractions of a second matter, because the expiry time decides which of two certificates is newer.
         times = {"iat": round(self._clock(), 3), "exp": round(expires, 3)}
         return jwt.encode(
-            {"iss": ISSUER_NAME, "aud": audience, **times, **claims},
+            {"iss": JWT_ISSUER, "aud": audience, **times, **claims},
             self._private_key,
             algorithm=SIGNING_ALGORITHM,
             headers={"kid": self.kid, "typ": typ},
@@ -144,7 +148,7 @@ def decode_base64url(encoded_text: str) -> bytes:
     return base64.b64decode(encoded_text + "=" * (-len(encoded_text) % 4), altchars=b"-_", validate=True)
 
 
-def compute_thumbprint(encoded_key: str) -> str:
+def compute_jwk_thumbprint(encoded_key: str) -> str:
     """Compute the key ID of an Ed25519 public key, which is given in base64url."""
     # RFC 7638, section 3.2, and RFC 8037, section 2, require exactly these fields in this order.
     canonical = json.dumps({"crv": "Ed25519", "kty": "OKP", "x": encoded_key}, separators=(",", ":"))
@@ -170,28 +174,28 @@ class ForgedToken(Unauthorized):
 
 @dataclass(frozen=True, slots=True)
 class LinkTicket:
-    """A verified permission for two nodes to link for a stream. `expires` is a Unix time."""
+    """A verified permission for two nodes to link for a stream. `expires_at` is a Unix time."""
 
-    stream: str
-    nodes: frozenset[str]
-    expires: float
+    stream_name: str
+    node_id_pair: frozenset[str]
+    expires_at: float
 
 
 @dataclass(frozen=True, slots=True)
-class ChainCertificate:
-    """A verified statement that batches of `chain` signed with `key` were published by `publisher` at `node`.
+class PublisherChainCertificate:
+    """A verified statement that batches of `chain_id` signed with `public_key` were published by `publisher_client_id` at `node_id`.
 
-    `publisher` is a client ID, or empty if the tracker does not authenticate clients. `links_at` is the
+    `publisher_client_id` is a client ID, or empty if the tracker does not authenticate clients. `link_url` is the
     node's link URL.
     """
 
-    stream: str
-    chain: bytes
-    key: Ed25519PublicKey = field(repr=False)
-    publisher: str
-    node: str
-    links_at: str
-    expires: float
+    stream_name: str
+    chain_id: bytes
+    public_key: Ed25519PublicKey = field(repr=False)
+    publisher_client_id: str
+    node_id: str
+    link_url: str
+    expires_at: float
 
 
 class TrustedTrackerKeys:
@@ -203,11 +207,13 @@ class TrustedTrackerKeys:
     def __init__(self, cache_size: int = 10_000) -> None:
         self._public_keys: dict[str, Ed25519PublicKey] = {}  # by key ID
         # For each tracker, its current key IDs and its previous ones.
-        self._key_ids: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
+        self._key_ids_by_tracker_url: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
         self._ticket_cache: _VerifiedTokenCache[LinkTicket] = _VerifiedTokenCache(cache_size)
-        self._certificate_cache: _VerifiedTokenCache[ChainCertificate] = _VerifiedTokenCache(cache_size)
+        self._certificate_cache: _VerifiedTokenCache[PublisherChainCertificate] = _VerifiedTokenCache(
+            cache_size
+        )
 
-    def add(self, jwks: Mapping[str, Any] | bytes | str, tracker: str) -> None:
+    def add_tracker_keys(self, jwks: Mapping[str, Any] | bytes | str, tracker: str) -> None:
         """Store a tracker's current keys.
 
         Its previous keys stay trusted, because tokens signed with them are in use until they expire. Older
@@ -219,24 +225,24 @@ class TrustedTrackerKeys:
         new_keys = _parse_public_keys(jwks if isinstance(jwks, bytes | str) else json.dumps(jwks))
         if not new_keys:
             raise ProtocolError("keys: there is no Ed25519 key")
-        current_ids, _ = self._key_ids.get(tracker, (frozenset(), frozenset()))
+        current_ids, _ = self._key_ids_by_tracker_url.get(tracker, (frozenset(), frozenset()))
         if current_ids != new_keys.keys():
-            self._key_ids[tracker] = frozenset(new_keys), current_ids
-        trusted_ids = frozenset().union(*itertools.chain.from_iterable(self._key_ids.values()))
+            self._key_ids_by_tracker_url[tracker] = frozenset(new_keys), current_ids
+        trusted_ids = frozenset().union(*itertools.chain.from_iterable(self._key_ids_by_tracker_url.values()))
         self._public_keys = {
             kid: key for kid, key in {**self._public_keys, **new_keys}.items() if kid in trusted_ids
         }
 
-    def find_aliases(self, tracker: str) -> list[str]:
+    def find_other_tracker_urls(self, tracker: str) -> list[str]:
         """Return the other URLs of a tracker, which are those that share a current key with it."""
-        current_ids, _ = self._key_ids.get(tracker, (frozenset(), frozenset()))
+        current_ids, _ = self._key_ids_by_tracker_url.get(tracker, (frozenset(), frozenset()))
         return [
             other
-            for other, (other_ids, _) in self._key_ids.items()
+            for other, (other_ids, _) in self._key_ids_by_tracker_url.items()
             if other != tracker and other_ids & current_ids
         ]
 
-    def has_key_for(self, token: str) -> bool:
+    def has_key_for_token(self, token: str) -> bool:
         """Return whether the token's signing key is known. If not, the caller should fetch the trackers' keys again.
 
         Raises:
@@ -244,7 +250,7 @@ class TrustedTrackerKeys:
         """
         return Jws.parse(token).kid in self._public_keys
 
-    def verify_ticket(self, token: str, now: float) -> LinkTicket:
+    def verify_link_ticket(self, token: str, now: float) -> LinkTicket:
         """Verify a link ticket at the Unix time `now`, and return its content.
 
         Raises:
@@ -255,7 +261,7 @@ class TrustedTrackerKeys:
             token, self._parse_ticket(token, now)
         )
 
-    def verify_certificate(self, token: str, now: float) -> ChainCertificate:
+    def verify_certificate(self, token: str, now: float) -> PublisherChainCertificate:
         """Verify a chain certificate at the Unix time `now`, and return its content.
 
         Raises:
@@ -267,7 +273,7 @@ class TrustedTrackerKeys:
         )
 
     def _parse_ticket(self, token: str, now: float) -> LinkTicket:
-        claims, expires = self._verify_claims(token, TICKET_KIND, now)
+        claims, expires = self._verify_claims(token, TICKET_JWT_TYPE_AND_AUDIENCE, now)
         nodes = claims.get("nodes")
         if not isinstance(nodes, list) or not all(
             isinstance(node, str) and is_node_id(node) for node in nodes
@@ -276,10 +282,10 @@ class TrustedTrackerKeys:
         distinct_nodes = frozenset(nodes)
         if len(nodes) != 2 or len(distinct_nodes) != 2:
             raise invalid_token_error("the token's claim nodes must be two node IDs")
-        return LinkTicket(_read_stream_claim(claims), distinct_nodes, expires)
+        return LinkTicket(_read_stream_name_claim(claims), distinct_nodes, expires)
 
-    def _parse_certificate(self, token: str, now: float) -> ChainCertificate:
-        claims, expires = self._verify_claims(token, CERTIFICATE_KIND, now)
+    def _parse_certificate(self, token: str, now: float) -> PublisherChainCertificate:
+        claims, expires = self._verify_claims(token, CERTIFICATE_JWT_TYPE_AND_AUDIENCE, now)
         publisher = claims.get("publisher")
         if not isinstance(publisher, str):
             raise invalid_token_error("the token's claim publisher must be a string")
@@ -292,9 +298,9 @@ class TrustedTrackerKeys:
         if not is_node_id(node := require_string_claim(claims, "node")):
             raise invalid_token_error("the token's claim node must be a node ID")
         links_at = require_string_claim(claims, "links_at")
-        stream = _read_stream_claim(claims)
+        stream = _read_stream_name_claim(claims)
         chain = derive_chain_id(stream, node, key.public_bytes_raw())
-        return ChainCertificate(stream, chain, key, publisher, node, links_at, expires)
+        return PublisherChainCertificate(stream, chain, key, publisher, node, links_at, expires)
 
     def _verify_claims(self, token: str, kind: tuple[str, str], now: float) -> tuple[dict[str, Any], float]:
         """Return a token's verified claims and expiry time. The signature is checked last, because that is slowest."""
@@ -306,15 +312,15 @@ class TrustedTrackerKeys:
         if key is None:
             raise invalid_token_error("the token is not signed by a tracker that this node knows")
         if (
-            require_string_claim(jws.claims, "iss") != ISSUER_NAME
+            require_string_claim(jws.claims, "iss") != JWT_ISSUER
             or require_string_claim(jws.claims, "aud") != audience
         ):
             raise invalid_token_error("the token has the wrong issuer or audience")
-        expires = check_times(jws.claims, now, MAX_CLOCK_SKEW_S)
+        expires = validate_time_claims(jws.claims, now, MAX_CLOCK_SKEW_S)
         try:
             jws.verify(key, SIGNING_ALGORITHM)
         except Unauthorized as error:
-            raise ForgedToken(error.description, challenge=error.challenge) from error
+            raise ForgedToken(error.description, challenge=error.www_authenticate_challenge) from error
         return jws.claims, expires - MAX_CLOCK_SKEW_S
 
 
@@ -323,29 +329,29 @@ class _VerifiedTokenCache(Generic[T]):
 
     def __init__(self, max_size: int) -> None:
         self._max_size = max_size
-        self._by_hash: OrderedDict[bytes, T] = OrderedDict()
+        self._content_by_token_hash: OrderedDict[bytes, T] = OrderedDict()
 
     def get(self, token: str, now: float) -> T | None:
         """Return the token's cached content, or None if the token is not cached or has expired."""
         token_hash = hash_token(token)
-        content = self._by_hash.get(token_hash)
+        content = self._content_by_token_hash.get(token_hash)
         if content is None:
             return None
-        if content.expires + MAX_CLOCK_SKEW_S <= now:
-            del self._by_hash[token_hash]
+        if content.expires_at + MAX_CLOCK_SKEW_S <= now:
+            del self._content_by_token_hash[token_hash]
             return None
-        self._by_hash.move_to_end(token_hash)
+        self._content_by_token_hash.move_to_end(token_hash)
         return content
 
     def put(self, token: str, content: T) -> T:
         """Cache and return the content of a verified token."""
-        self._by_hash[hash_token(token)] = content
-        if len(self._by_hash) > self._max_size:
-            self._by_hash.popitem(last=False)
+        self._content_by_token_hash[hash_token(token)] = content
+        if len(self._content_by_token_hash) > self._max_size:
+            self._content_by_token_hash.popitem(last=False)
         return content
 
 
-def _read_stream_claim(claims: Mapping[str, Any]) -> str:
+def _read_stream_name_claim(claims: Mapping[str, Any]) -> str:
     if not is_stream_name(stream := require_string_claim(claims, "stream")):
         raise invalid_token_error("the token's claim stream must be the name of a stream")
     return stream
@@ -355,8 +361,8 @@ def _read_stream_claim(claims: Mapping[str, Any]) -> str:
 class _Jwk:
     """The fields of a JSON Web Key that an Ed25519 key uses. Keys of other types may lack them."""
 
-    kty: ShortName
-    crv: ShortName = ""
+    kty: ShortIdentifierStr
+    crv: ShortIdentifierStr = ""
     x: Any = None
     kid: Any = None
 
@@ -371,7 +377,7 @@ class _JwkSet:
 def _parse_public_keys(jwks: bytes | str) -> dict[str, Ed25519PublicKey]:
     """Return the Ed25519 keys of a JWK Set by key ID. Keys of other types are ignored (RFC 7517, section 5)."""
     keys = {}
-    for index, jwk in enumerate(parse_document(_JwkSet, jwks).keys):
+    for index, jwk in enumerate(parse_json_into_dataclass(_JwkSet, jwks).keys):
         if (jwk.kty, jwk.crv) != ("OKP", "Ed25519"):
             continue
         try:
@@ -379,7 +385,7 @@ def _parse_public_keys(jwks: bytes | str) -> dict[str, Ed25519PublicKey]:
         except (TypeError, ValueError) as error:
             raise ProtocolError(f"keys[{index}].x: expected 32 bytes in base64url") from error
         # Otherwise one tracker could take the key ID of another.
-        if jwk.kid != compute_thumbprint(encode_base64url(key.public_bytes_raw())):
+        if jwk.kid != compute_jwk_thumbprint(encode_base64url(key.public_bytes_raw())):
             raise ProtocolError(f"keys[{index}].kid: expected the key's thumbprint")
         keys[jwk.kid] = key
     return keys

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Forbidden
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.security.authority import Authority, OpenAuthority, authenticate
+from triplewire.broker.security.authority import AllowAllAuthority, Authority, authenticate
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.provider import IdentityProvider
 from triplewire.broker.security.token_authority import TokenAuthority
@@ -35,12 +35,12 @@ if TYPE_CHECKING:  # A relay uses this module too, and has no use for the regist
     from .registry import StreamRegistry
 
 
-class TrackerAccess:
+class TrackerAccessControl:
     """Authenticates a tracker's clients and decides what they may do. It must be used on the event loop."""
 
     def __init__(self, authority: Authority, registry: StreamRegistry) -> None:
-        self._authority = authority
-        self._registry = registry
+        self._token_authority = authority
+        self._stream_registry = registry
 
     async def authenticate(self, header: str | None) -> Access:
         """Return the scopes and rights of the bearer token in an Authorization header.
@@ -49,24 +49,24 @@ class TrackerAccess:
             Unauthorized: A required token is missing, invalid or expired.
             Overloaded: The issuer's keys are unknown, and the issuer is unreachable.
         """
-        return await authenticate(self._authority, parse_bearer_token(header))
+        return await authenticate(self._token_authority, parse_bearer_token(header))
 
-    def refresh_access(self, access: Access) -> Access | None:
+    def revalidate_access(self, access: Access) -> Access | None:
         """Return the client's access under the current permissions, or None if its token has expired."""
-        return self._authority.revalidate(access)
+        return self._token_authority.revalidate_access(access)
 
-    def listen(self, on_change: Callable[[], None]) -> Callable[[], None]:
+    def add_permission_change_listener(self, on_change: Callable[[], None]) -> Callable[[], None]:
         """Call `on_change` whenever the permissions change. Return a function that cancels this."""
-        return self._authority.listen(on_change)
+        return self._token_authority.add_permission_change_listener(on_change)
 
     @property
     def is_registry_loaded(self) -> bool:
         """Whether the registry has been read, or none is configured. Until then, nodes get no instructions for streams."""
-        return self._registry.is_loaded
+        return self._stream_registry.is_loaded
 
-    def is_registered(self, stream: str) -> bool:
+    def is_stream_registered(self, stream: str) -> bool:
         """Return whether the registry lists the stream, which shows that a client has not invented its name."""
-        return self._registry.get_entry(stream) is not None
+        return self._stream_registry.get_entry(stream) is not None
 
     @staticmethod
     def check_node_owner(node: str, access: Access, owner: Access | None) -> None:
@@ -76,43 +76,43 @@ class TrackerAccess:
             Forbidden: The token lacks the `subscribe` scope, or the node belongs to another client.
         """
         access.require_scope(Scope.SUBSCRIBE)
-        if owner is not None and _get_identity(owner) != _get_identity(access):
+        if owner is not None and _get_issuer_and_client_id(owner) != _get_issuer_and_client_id(access):
             raise Forbidden(f"the node {node!r:.200} belongs to another client while it is alive")
 
-    def get_refusal_reason(self, stream: str, access: Access) -> str:
+    def get_join_refusal_reason(self, stream: str, access: Access) -> str:
         """Return why a client's node may not join a stream, or "" if it may."""
-        if (current := self.refresh_access(access)) is None:
+        if (current := self.revalidate_access(access)) is None:
             return "its token has expired"
         if Scope.SUBSCRIBE not in current.scopes or not current.rights.may_consume(stream):
             return f"its client may not follow the stream {stream!r:.200}"
-        if not self._registry.allows_stream(stream):
+        if not self._stream_registry.allows_stream(stream):
             return f"the stream {stream!r:.200} is not in the registry"
         return ""
 
-    def get_publisher_name(self, stream: str, access: Access) -> str | None:
+    def get_publisher_client_id(self, stream: str, access: Access) -> str | None:
         """Return the client ID for a node's certificate in a stream, "" without authentication, or None if it may not publish."""
-        current = self.refresh_access(access)
+        current = self.revalidate_access(access)
         if current is None or Scope.PUBLISH not in current.scopes or not current.rights.may_publish(stream):
             return None
-        return current.client if self._registry.may_publish(stream, current.client) else None
+        return current.client_id if self._stream_registry.may_publish(stream, current.client_id) else None
 
     @staticmethod
-    def check_can_read(stream: str, access: Access) -> None:
+    def check_can_read_stream(stream: str, access: Access) -> None:
         """Check that a client may see a stream's overlay and be redirected to its nodes.
 
         Raises:
             Forbidden: The client may not consume the stream, and is not an administrator.
         """
-        if TrackerAccess.is_admin(access):
+        if TrackerAccessControl.is_admin(access):
             return
         access.require_scope(Scope.SUBSCRIBE)
         if not access.rights.may_consume(stream):
             raise Forbidden(f"the token's client may not follow the stream {stream!r:.200}")
 
     @staticmethod
-    def filter_visible(streams: Iterable[str], access: Access) -> list[str]:
+    def filter_visible_streams(streams: Iterable[str], access: Access) -> list[str]:
         """Return the streams that a client may see. Raise Forbidden if it lacks the scope to see any."""
-        if TrackerAccess.is_admin(access):
+        if TrackerAccessControl.is_admin(access):
             return [*streams]
         access.require_scope(Scope.SUBSCRIBE)
         return [stream for stream in streams if access.rights.may_consume(stream)]
@@ -128,9 +128,9 @@ class TrackerAccess:
         return Scope.ADMIN in access.scopes
 
 
-def _get_identity(access: Access) -> tuple[str, str]:
+def _get_issuer_and_client_id(access: Access) -> tuple[str, str]:
     # Two issuers may have a client of the same name.
-    return access.issuer, access.client
+    return access.issuer, access.client_id
 
 
 class AllowAllPolicy:
@@ -139,31 +139,31 @@ class AllowAllPolicy:
     is_registry_loaded = True
 
     @staticmethod
-    def is_registered(stream: str) -> bool:  # noqa: ARG004 - required by the interface
+    def is_stream_registered(stream: str) -> bool:  # noqa: ARG004 - required by the interface
         """Return False, because this policy has no registry."""
         return False
 
     @staticmethod
-    def get_refusal_reason(stream: str, access: Access) -> str:  # noqa: ARG004 - required by the interface
+    def get_join_refusal_reason(stream: str, access: Access) -> str:  # noqa: ARG004 - required by the interface
         """Return "", because every node may join every stream."""
         return ""
 
     @staticmethod
-    def get_publisher_name(stream: str, access: Access) -> str | None:  # noqa: ARG004 - required by the interface
+    def get_publisher_client_id(stream: str, access: Access) -> str | None:  # noqa: ARG004 - required by the interface
         """Return "", because every node may publish anonymously."""
         return ""
 
 
 # The authorization decisions that the tracker's state depends on.
-AccessPolicy: TypeAlias = TrackerAccess | AllowAllPolicy
+AccessPolicy: TypeAlias = TrackerAccessControl | AllowAllPolicy
 
 
 @dataclass(frozen=True, slots=True)
 class TrackerSecurity:
-    """The token authority of a tracker or relay. `reread` reloads the permissions file, and returns whether that worked."""
+    """The token authority of a tracker or relay. `reload_permissions` reloads the permissions file, and returns whether that worked."""
 
-    authority: Authority = field(default_factory=OpenAuthority)
-    reread: Callable[[], bool] = lambda: True
+    token_authority: Authority = field(default_factory=AllowAllAuthority)
+    reload_permissions: Callable[[], bool] = lambda: True
 
 
 class _NoRevocations:

@@ -34,22 +34,22 @@ from triplewire.broker.config import Config
 from triplewire.broker.errors import BrokerError, EngineError, Unauthorized
 from triplewire.gates.oauth.responses import build_error_response, log_and_build_error_response
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.relay.protocol.tickets import TrackerKey
+from triplewire.gates.relay.protocol.tickets import TrackerSigningKey
 
-from .access import TrackerAccess
+from .access import TrackerAccessControl
 from .estimates import LatencyEstimates
-from .instruction_streams import InstructionStreams
+from .instruction_streams import NodeInstructionStreams
 from .metrics import TrackerMetrics
 from .registry import StreamRegistry
 from .request_guard import TrackerRequestGuard, build_json_response
-from .routes import NODE_HEADER, OverlayRoutes, build_node_router
+from .routes import NODE_ID_HEADER, OverlayRoutes, build_node_router
 from .state import TrackerState
 
 log = logging.getLogger("triplewire.gates.relay")
 
-_BUSY_TICK_S: Final = 0.05
-_IDLE_TICK_S: Final = 0.25
-_KEEP_ALIVE_S: Final = 15.0
+_BUSY_PERIODIC_WORK_INTERVAL_S: Final = 0.05
+_IDLE_PERIODIC_WORK_INTERVAL_S: Final = 0.25
+_SSE_KEEP_ALIVE_INTERVAL_S: Final = 15.0
 _ERROR_CODES_BY_STATUS: Final = {404: "not_found", 405: "method_not_allowed"}
 
 
@@ -61,8 +61,8 @@ class TrackerApp:
         config: Config,
         tracker_state: TrackerState,
         *,
-        key: TrackerKey,
-        access: TrackerAccess,
+        key: TrackerSigningKey,
+        access: TrackerAccessControl,
         registry: StreamRegistry,
         quotas: Quotas,
         routers: Iterable[APIRouter] = (),
@@ -70,17 +70,17 @@ class TrackerApp:
     ) -> None:
         self._config = config.tracker
         self._tracker_state = tracker_state
-        self._key = key
-        self._access = access
-        self._registry = registry
+        self._signing_key = key
+        self._access_control = access
+        self._stream_registry = registry
         self._clock = clock
         self._error_counts: Counter[str] = Counter()  # by error code, of which there are a few dozen
-        self._wakeup = asyncio.Event()
-        self._latency_estimates = LatencyEstimates(tracker_state.overlays, config.tracker, clock)
-        self._listeners = InstructionStreams(
-            tracker_state, clock, keep_alive_s=_KEEP_ALIVE_S, send_timeout_s=config.limits.send_s
+        self._periodic_work_wakeup_event = asyncio.Event()
+        self._latency_estimates = LatencyEstimates(tracker_state.overlay_manager, config.tracker, clock)
+        self._instruction_sse_streams = NodeInstructionStreams(
+            tracker_state, clock, keep_alive_s=_SSE_KEEP_ALIVE_INTERVAL_S, send_timeout_s=config.limits.send_s
         )
-        self._guard = TrackerRequestGuard(config, tracker_state, access, quotas, clock)
+        self._request_guard = TrackerRequestGuard(config, tracker_state, access, quotas, clock)
         self._metrics = TrackerMetrics(self.collect_metrics)
         self.app = self._build_app(routers)
 
@@ -90,17 +90,20 @@ class TrackerApp:
             "status": "ok",
             "epoch": self._tracker_state.epoch,
             **self._tracker_state.collect_metrics(),
-            "listeners": len(self._listeners),
+            "listeners": len(self._instruction_sse_streams),
             "refused": dict(self._error_counts),
         }
 
     @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    async def run_background_tasks(self) -> AsyncIterator[None]:
         """Run the tracker's background tasks until the block ends."""
-        tasks = [asyncio.create_task(self._run_ticks()), asyncio.create_task(self._run_estimates())]
+        tasks = [
+            asyncio.create_task(self._run_periodic_work_loop()),
+            asyncio.create_task(self._run_latency_refresh_loop()),
+        ]
         unsubscribers = [
-            self._access.listen(self._reauthorize_nodes),
-            self._registry.listen(self._reauthorize_nodes),
+            self._access_control.add_permission_change_listener(self._reauthorize_nodes),
+            self._stream_registry.add_change_listener(self._reauthorize_nodes),
         ]
         try:
             yield
@@ -113,26 +116,28 @@ class TrackerApp:
 
     def close(self) -> None:
         """End all instruction streams, so that the nodes fail over or wait for this tracker to return."""
-        self._listeners.close()
+        self._instruction_sse_streams.close()
 
-    async def _run_ticks(self) -> None:
+    async def _run_periodic_work_loop(self) -> None:
         """Remove dead nodes, and push the instructions that are due."""
         while True:
             try:
                 now = self._clock()
-                removed_nodes = self._tracker_state.tick(now)
-                self._listeners.wake([*removed_nodes, *self._tracker_state.pop_due_nodes(now)])
+                removed_nodes = self._tracker_state.run_periodic_work(now)
+                self._instruction_sse_streams.wake_streams_of_nodes(
+                    [*removed_nodes, *self._tracker_state.pop_nodes_due_for_instructions(now)]
+                )
             except Exception:  # A failure must not end the loop.
                 log.exception("periodic work of the tracker failed")
-            if self._tracker_state.is_busy:
-                await asyncio.sleep(_BUSY_TICK_S)
+            if self._tracker_state.has_pending_work:
+                await asyncio.sleep(_BUSY_PERIODIC_WORK_INTERVAL_S)
                 continue
-            self._wakeup.clear()
+            self._periodic_work_wakeup_event.clear()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_IDLE_TICK_S):
-                    await self._wakeup.wait()
+                async with asyncio.timeout(_IDLE_PERIODIC_WORK_INTERVAL_S):
+                    await self._periodic_work_wakeup_event.wait()
 
-    async def _run_estimates(self) -> None:
+    async def _run_latency_refresh_loop(self) -> None:
         while True:
             await asyncio.sleep(self._config.figures_s)
             try:
@@ -143,17 +148,25 @@ class TrackerApp:
     def _reauthorize_nodes(self) -> None:
         """Check all nodes again, because the permissions or the registry have changed."""
         self._tracker_state.reauthorize_nodes(self._clock())
-        self._wakeup.set()
+        self._periodic_work_wakeup_event.set()
 
     def _build_app(self, routers: Iterable[APIRouter]) -> FastAPI:
         # FastAPI's interactive documentation loads from a CDN, which a tracker may not be able to reach.
         app = FastAPI(
             title="Triplewire tracker", version=version("triplewire"), docs_url=None, redoc_url=None
         )
-        tracker_state, guard, clock = self._tracker_state, self._guard, self._clock
-        node_router = build_node_router(tracker_state, guard, self._listeners, self._wakeup.set, clock)
+        tracker_state, guard, clock = self._tracker_state, self._request_guard, self._clock
+        node_router = build_node_router(
+            tracker_state, guard, self._instruction_sse_streams, self._periodic_work_wakeup_event.set, clock
+        )
         overlay_routes = OverlayRoutes(
-            self._config, tracker_state, guard, self._access, self._registry, self._latency_estimates, clock
+            self._config,
+            tracker_state,
+            guard,
+            self._access_control,
+            self._stream_registry,
+            self._latency_estimates,
+            clock,
         )
         for router in (node_router, overlay_routes.build_router(), *routers):
             app.include_router(router)
@@ -170,7 +183,7 @@ class TrackerApp:
             allow_origins=["*"],
             allow_methods=["GET", "HEAD"],
             allow_headers=["Authorization"],
-            expose_headers=["Location", NODE_HEADER, "Retry-After", "WWW-Authenticate"],
+            expose_headers=["Location", NODE_ID_HEADER, "Retry-After", "WWW-Authenticate"],
         )
         self._add_error_handlers(app)
         return app
@@ -179,7 +192,7 @@ class TrackerApp:
         @app.exception_handler(BrokerError)
         async def handle_broker_error(request: Request, error: BrokerError) -> Response:
             self._error_counts[error.code] += 1
-            return _strip_body_for_consumers(request, log_and_build_error_response(log, request, error))
+            return _strip_5xx_body_for_consumers(request, log_and_build_error_response(log, request, error))
 
         @app.exception_handler(HTTPException)
         async def handle_http_exception(request: Request, error: HTTPException) -> Response:
@@ -199,32 +212,32 @@ class TrackerApp:
         async def handle_unexpected_error(request: Request, error: Exception) -> Response:
             log.error("%s %s failed", request.method, request.url.path, exc_info=error)
             self._error_counts["internal_error"] += 1
-            return _strip_body_for_consumers(request, build_error_response(EngineError("internal error")))
+            return _strip_5xx_body_for_consumers(request, build_error_response(EngineError("internal error")))
 
     async def _serve_keys(self) -> Response:
         """Return the tracker's public signing keys as a JWK Set."""
-        return build_json_response(self._key.export_jwks())
+        return build_json_response(self._signing_key.export_jwks())
 
     async def _serve_health(self, request: Request) -> Response:
         """Report that the tracker is running. Administrators also get its state."""
         try:
-            access = await self._guard.authenticate(request)
+            access = await self._request_guard.authenticate(request)
         except Unauthorized:
             if "authorization" in request.headers:
                 raise
             return build_json_response({"status": "ok"})
-        if not self._access.is_admin(access):
+        if not self._access_control.is_admin(access):
             return build_json_response({"status": "ok"})
-        return build_json_response({**self.collect_metrics(), "registry": self._registry.health()})
+        return build_json_response({**self.collect_metrics(), "registry": self._stream_registry.health()})
 
     async def _serve_metrics(self, request: Request) -> Response:
         """Return the tracker's Prometheus metrics. This needs the `admin` scope."""
-        self._access.check_is_admin(await self._guard.authenticate(request))
-        body, content_type = self._metrics.page(request.headers.get("accept", ""))
+        self._access_control.check_is_admin(await self._request_guard.authenticate(request))
+        body, content_type = self._metrics.render_metrics_page(request.headers.get("accept", ""))
         return Response(body, headers={"Content-Type": content_type})
 
 
-def _strip_body_for_consumers(request: Request, response: Response) -> Response:
+def _strip_5xx_body_for_consumers(request: Request, response: Response) -> Response:
     """Remove the body of a 5xx response to a consumer, because Ztreamy's clients would parse it as events."""
     if response.status_code < 500 or not request.url.path.startswith("/consume/"):
         return response

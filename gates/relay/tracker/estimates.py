@@ -16,7 +16,7 @@ from typing import Final
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import NotFound, Overloaded
-from triplewire.gates.relay.overlays.overlays import StreamOverlays
+from triplewire.gates.relay.overlays.overlays import StreamOverlayManager
 from triplewire.gates.relay.overlays.paths import (
     DelayStatistics,
     ShortestRoute,
@@ -24,22 +24,22 @@ from triplewire.gates.relay.overlays.paths import (
     find_shortest_routes,
 )
 
-_MAX_CACHED_SOURCES: Final = 16  # for all streams together
-_MAX_CACHED_SNAPSHOTS: Final = 4  # reused for the next source in the same stream
-_MAX_QUEUED_REQUESTS: Final = 64
+_MAX_CACHED_ROUTE_TABLES: Final = 16  # for all streams together
+_MAX_CACHED_LINK_DELAY_SNAPSHOTS: Final = 4  # reused for the next source in the same stream
+_MAX_QUEUED_LATENCY_REQUESTS: Final = 64
 # Nodes derive their wait for missing events from this value. One node that reports very slow links must not make
 # all wait that long.
-_MAX_P99_MS: Final = 1000.0
-_MAX_UNSAMPLED_NODES: Final = 64  # Larger overlays use a sample of sources.
-_UNCHANGED_AGE_FACTOR: Final = 12  # times tracker.figures_s; delays change even if links do not
+_MAX_REPORTED_P99_DELAY_MS: Final = 1000.0
+_MAX_NODES_FOR_EXACT_STATISTICS: Final = 64  # Larger overlays use a sample of sources.
+_CACHE_TTL_FACTOR_IF_UNCHANGED: Final = 12  # times tracker.figures_s; delays change even if links do not
 
 
 LinkDelays = dict[str, dict[str, float]]
 
 
 @dataclass(slots=True)
-class _CachedStatistics:
-    version: int
+class _CachedDelayStatistics:
+    topology_version: int
     computed_at: float
     statistics: DelayStatistics
 
@@ -47,17 +47,19 @@ class _CachedStatistics:
 class LatencyEstimates:
     """Computes and caches the delivery delays in all of a tracker's streams. `clock` returns seconds."""
 
-    def __init__(self, overlays: StreamOverlays, config: TrackerConfig, clock: Callable[[], float]) -> None:
-        self._overlays = overlays
+    def __init__(
+        self, overlays: StreamOverlayManager, config: TrackerConfig, clock: Callable[[], float]
+    ) -> None:
+        self._overlay_manager = overlays
         self._config = config
         self._clock = clock
-        self._statistics_cache: dict[str, _CachedStatistics] = {}
+        self._statistics_cache: dict[str, _CachedDelayStatistics] = {}
         self._route_cache: OrderedDict[tuple[str, str], tuple[float, dict[str, ShortestRoute]]] = (
             OrderedDict()
         )
-        self._link_snapshots: OrderedDict[str, tuple[float, LinkDelays]] = OrderedDict()
+        self._link_delay_snapshots_by_stream: OrderedDict[str, tuple[float, LinkDelays]] = OrderedDict()
         self._compute_lock = asyncio.Lock()
-        self._queued_requests = 0
+        self._queued_request_count = 0
 
     async def get_statistics(self, stream: str) -> DelayStatistics:
         """Return a stream's delay statistics, which lag behind changes of its links by at most `tracker.figures_s`.
@@ -67,86 +69,93 @@ class LatencyEstimates:
             Overloaded: Too many requests are waiting.
         """
         cached = self._statistics_cache.get(stream)
-        if cached is not None and not self._is_stale(cached, self._overlays.require(stream).version):
+        if cached is not None and not self._are_statistics_stale(
+            cached, self._overlay_manager.get_overlay_or_raise(stream).topology_version
+        ):
             return cached.statistics
-        async with self._acquire_turn():
-            overlay = self._overlays.require(stream)
+        async with self._acquire_compute_lock():
+            overlay = self._overlay_manager.get_overlay_or_raise(stream)
             cached = self._statistics_cache.get(stream)
-            if cached is None or self._is_stale(cached, overlay.version):
-                version = overlay.version
+            if cached is None or self._are_statistics_stale(cached, overlay.topology_version):
+                version = overlay.topology_version
                 statistics = await asyncio.to_thread(self._compute_statistics, overlay.get_link_delays())
-                cached = self._statistics_cache[stream] = _CachedStatistics(
+                cached = self._statistics_cache[stream] = _CachedDelayStatistics(
                     version, self._clock(), statistics
                 )
-                overlay.p99_ms = min(round(statistics.p99_ms, 3), _MAX_P99_MS)
+                overlay.delivery_delay_p99_ms = min(round(statistics.p99_ms, 3), _MAX_REPORTED_P99_DELAY_MS)
         return cached.statistics
 
-    async def get_routes(self, stream: str, source: str) -> dict[str, ShortestRoute] | None:
+    async def get_shortest_routes(self, stream: str, source: str) -> dict[str, ShortestRoute] | None:
         """Return the fastest routes from `source` to all other nodes, or None if it is not in the stream.
 
         Raises:
             NotFound: The stream has no nodes.
             Overloaded: Too many requests are waiting.
         """
-        async with self._acquire_turn():
-            overlay = self._overlays.require(stream)
+        async with self._acquire_compute_lock():
+            overlay = self._overlay_manager.get_overlay_or_raise(stream)
             now = self._clock()
             cached_routes = self._route_cache.get((stream, source))
             if cached_routes is not None and now - cached_routes[0] < self._config.figures_s:
                 return cached_routes[1]
-            if source not in overlay.members:
+            if source not in overlay.members_by_node_id:
                 return None
-            links = self._get_link_snapshot(stream, source, now)
+            links = self._get_link_delay_snapshot(stream, source, now)
             hop_ms = self._config.hop_ms
             routes = await asyncio.to_thread(
                 find_shortest_routes, links.__getitem__, lambda a, b: links[a][b], source, hop_ms
             )
             self._route_cache[stream, source] = (now, routes)
             self._route_cache.move_to_end((stream, source))
-            if len(self._route_cache) > _MAX_CACHED_SOURCES:
+            if len(self._route_cache) > _MAX_CACHED_ROUTE_TABLES:
                 self._route_cache.popitem(last=False)
             return routes
 
     async def refresh(self) -> None:
         """Recompute the stale statistics, and drop those of streams that have ended."""
-        streams = self._overlays.list_streams()
+        streams = self._overlay_manager.list_streams()
         for stream in self._statistics_cache.keys() - set(streams):
             del self._statistics_cache[stream]
         for stream in streams:
             # The stream may have ended meanwhile. After an overload, the next refresh tries again.
             with contextlib.suppress(NotFound, Overloaded):
                 await self.get_statistics(stream)
-        self._evict_stale(self._clock())
+        self._evict_stale_cache_entries(self._clock())
 
     @contextlib.asynccontextmanager
-    async def _acquire_turn(self) -> AsyncIterator[None]:
-        if self._queued_requests >= _MAX_QUEUED_REQUESTS:
+    async def _acquire_compute_lock(self) -> AsyncIterator[None]:
+        if self._queued_request_count >= _MAX_QUEUED_LATENCY_REQUESTS:
             raise Overloaded("too many latency requests are waiting; try again later")
-        self._queued_requests += 1
+        self._queued_request_count += 1
         try:
             async with self._compute_lock:
                 yield
         finally:
-            self._queued_requests -= 1
+            self._queued_request_count -= 1
 
-    def _get_link_snapshot(self, stream: str, source: str, now: float) -> LinkDelays:
+    def _get_link_delay_snapshot(self, stream: str, source: str, now: float) -> LinkDelays:
         """Return a recent snapshot of a stream's links, taking a new one if the cached one lacks `source`."""
-        self._evict_stale(now)
-        if source not in self._link_snapshots.get(stream, (now, {}))[1]:
-            self._link_snapshots[stream] = (now, self._overlays.require(stream).get_link_delays())
-            self._link_snapshots.move_to_end(stream)
-            if len(self._link_snapshots) > _MAX_CACHED_SNAPSHOTS:
-                self._link_snapshots.popitem(last=False)
-        return self._link_snapshots[stream][1]
+        self._evict_stale_cache_entries(now)
+        if source not in self._link_delay_snapshots_by_stream.get(stream, (now, {}))[1]:
+            self._link_delay_snapshots_by_stream[stream] = (
+                now,
+                self._overlay_manager.get_overlay_or_raise(stream).get_link_delays(),
+            )
+            self._link_delay_snapshots_by_stream.move_to_end(stream)
+            if len(self._link_delay_snapshots_by_stream) > _MAX_CACHED_LINK_DELAY_SNAPSHOTS:
+                self._link_delay_snapshots_by_stream.popitem(last=False)
+        return self._link_delay_snapshots_by_stream[stream][1]
 
-    def _evict_stale(self, now: float) -> None:
-        for cache in (self._link_snapshots, self._route_cache):
+    def _evict_stale_cache_entries(self, now: float) -> None:
+        for cache in (self._link_delay_snapshots_by_stream, self._route_cache):
             while cache and now - next(iter(cache.values()))[0] >= self._config.figures_s:
                 cache.popitem(last=False)
 
-    def _is_stale(self, cached: _CachedStatistics, version: int) -> bool:
+    def _are_statistics_stale(self, cached: _CachedDelayStatistics, version: int) -> bool:
         age_s = self._clock() - cached.computed_at
-        max_age_s = self._config.figures_s * (_UNCHANGED_AGE_FACTOR if cached.version == version else 1)
+        max_age_s = self._config.figures_s * (
+            _CACHE_TTL_FACTOR_IF_UNCHANGED if cached.topology_version == version else 1
+        )
         return age_s >= max_age_s
 
     def _compute_statistics(self, links: LinkDelays) -> DelayStatistics:
@@ -155,5 +164,5 @@ class LatencyEstimates:
             links.__getitem__,
             lambda a, b: links[a][b],
             self._config.hop_ms,
-            None if len(links) <= _MAX_UNSAMPLED_NODES else self._config.figures_sources,
+            None if len(links) <= _MAX_NODES_FOR_EXACT_STATISTICS else self._config.figures_sources,
         )

@@ -21,19 +21,19 @@ from .state import TrackerState
 
 log = logging.getLogger("triplewire.gates.relay")
 
-EVENT_STREAM_TYPE: Final = "text/event-stream"
-_KEEP_ALIVE_COMMENT: Final = b": still here\n\n"
+SSE_MEDIA_TYPE: Final = "text/event-stream"
+_SSE_KEEP_ALIVE_COMMENT: Final = b": still here\n\n"
 _RESPONSE_HEADERS: Final = (
-    (b"content-type", f"{EVENT_STREAM_TYPE}; charset=utf-8".encode()),
+    (b"content-type", f"{SSE_MEDIA_TYPE}; charset=utf-8".encode()),
     (b"cache-control", b"no-store"),
     (b"x-accel-buffering", b"no"),  # Otherwise nginx buffers the events.
 )
 
 
-class InstructionStreams:
+class NodeInstructionStreams:
     """The open instruction streams of all nodes.
 
-    A stream sends a comment after `keep_alive_s` idle seconds, and is aborted if a write takes longer than
+    A stream sends a comment after `keep_alive_interval_s` idle seconds, and is aborted if a write takes longer than
     `send_timeout_s`.
     """
 
@@ -45,73 +45,73 @@ class InstructionStreams:
         keep_alive_s: float,
         send_timeout_s: float,
     ) -> None:
-        self.keep_alive_s = keep_alive_s
+        self.keep_alive_interval_s = keep_alive_s
         self.send_timeout_s = send_timeout_s
         self._tracker_state = tracker_state
         self._clock = clock
-        self._streams: dict[str, InstructionStream] = {}
+        self._streams_by_node_id: dict[str, NodeInstructionSseResponse] = {}
         self._is_closed = False
 
     def __len__(self) -> int:
-        return len(self._streams)
+        return len(self._streams_by_node_id)
 
-    def open(self, node: str, instance: str) -> InstructionStream:
+    def open_stream_for_node(self, node: str, instance: str) -> NodeInstructionSseResponse:
         """Open a node's instruction stream, replacing its previous one. Raise NotFound, Conflict or ShuttingDown."""
         if self._is_closed:
             raise ShuttingDown("the tracker is shutting down")
         record = self._tracker_state.nodes.open_instruction_stream(node, instance)
-        previous_stream = self._streams.get(node)
+        previous_stream = self._streams_by_node_id.get(node)
         if previous_stream is not None:
             previous_stream.end()
-        stream = self._streams[node] = InstructionStream(self, node, record)
+        stream = self._streams_by_node_id[node] = NodeInstructionSseResponse(self, node, record)
         return stream
 
-    def wake(self, nodes: Iterable[str]) -> None:
+    def wake_streams_of_nodes(self, nodes: Iterable[str]) -> None:
         """Wake the streams of nodes that have new instructions or have been removed."""
         for node in nodes:
-            if (stream := self._streams.get(node)) is not None:
-                stream.wake()
+            if (stream := self._streams_by_node_id.get(node)) is not None:
+                stream.schedule_sending_instructions()
 
     def close(self) -> None:
         """End all instruction streams, and refuse new ones."""
         self._is_closed = True
-        for stream in self._streams.values():
+        for stream in self._streams_by_node_id.values():
             stream.end()
 
-    def build_event(self, stream: InstructionStream) -> bytes | None:
+    def encode_instructions_as_sse(self, stream: NodeInstructionSseResponse) -> bytes | None:
         """Encode a node's current instructions as an event, or return None if the node was removed since the stream opened."""
-        if self._tracker_state.nodes.get(stream.node) is not stream.record:
+        if self._tracker_state.nodes.get(stream.node_id) is not stream.node_record:
             return None
-        instructions = self._tracker_state.get_instructions(stream.node)
+        instructions = self._tracker_state.get_instructions_for_node(stream.node_id)
         return b"data: %b\n\n" % instructions.encode() if instructions is not None else None
 
-    def remove(self, stream: InstructionStream) -> None:
+    def remove(self, stream: NodeInstructionSseResponse) -> None:
         """Unregister an instruction stream that has ended for any reason."""
-        if self._streams.get(stream.node) is stream:
-            del self._streams[stream.node]
-        self._tracker_state.nodes.close_instruction_stream(stream.record, self._clock())
+        if self._streams_by_node_id.get(stream.node_id) is stream:
+            del self._streams_by_node_id[stream.node_id]
+        self._tracker_state.nodes.close_instruction_stream(stream.node_record, self._clock())
 
 
-class InstructionStream(Response):
+class NodeInstructionSseResponse(Response):
     """The streaming response that sends one node its current instructions, and then each change."""
 
-    def __init__(self, streams: InstructionStreams, node: str, record: NodeRecord) -> None:
+    def __init__(self, streams: NodeInstructionStreams, node: str, record: NodeRecord) -> None:
         super().__init__()
-        self.node = node
-        self.record = record
-        self._streams = streams
-        self._wakeup = asyncio.Event()
-        self._wakeup.set()
+        self.node_id = node
+        self.node_record = record
+        self._all_open_streams = streams
+        self._wakeup_event = asyncio.Event()
+        self._wakeup_event.set()
         self._is_ending = False
 
-    def wake(self) -> None:
+    def schedule_sending_instructions(self) -> None:
         """Make the stream send the node's current instructions."""
-        self._wakeup.set()
+        self._wakeup_event.set()
 
     def end(self) -> None:
         """Make the stream finish its response."""
         self._is_ending = True
-        self._wakeup.set()
+        self._wakeup_event.set()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send events until the node disconnects or is removed, or the stream is ended."""
@@ -120,27 +120,27 @@ class InstructionStream(Response):
             async with asyncio.timeout(None) as send_timeout:
                 await self._send_events(send, send_timeout, disconnected)
         except TimeoutError:
-            log.warning("node %s is not reading its instructions; aborting its connection", self.node)
+            log.warning("node %s is not reading its instructions; aborting its connection", self.node_id)
             abort = scope.get("extensions", {}).get("triplewire.abort")
             if abort is not None:
                 abort()
         finally:
             disconnected.cancel()
-            self._streams.remove(self)
+            self._all_open_streams.remove(self)
 
     async def _send_events(
         self, send: Send, send_timeout: asyncio.Timeout, disconnected: asyncio.Task[None]
     ) -> None:
         await send({"type": "http.response.start", "status": 200, "headers": _RESPONSE_HEADERS})
         while not disconnected.done():
-            data = _KEEP_ALIVE_COMMENT
-            if self._wakeup.is_set():
-                self._wakeup.clear()
-                event = None if self._is_ending else self._streams.build_event(self)
+            data = _SSE_KEEP_ALIVE_COMMENT
+            if self._wakeup_event.is_set():
+                self._wakeup_event.clear()
+                event = None if self._is_ending else self._all_open_streams.encode_instructions_as_sse(self)
                 if event is None:
                     break
                 data = event
-            send_timeout.reschedule(asyncio.get_running_loop().time() + self._streams.send_timeout_s)
+            send_timeout.reschedule(asyncio.get_running_loop().time() + self._all_open_streams.send_timeout_s)
             await send({"type": "http.response.body", "body": data, "more_body": True})
             send_timeout.reschedule(None)
             await self._wait_for_wakeup(disconnected)
@@ -148,11 +148,11 @@ class InstructionStream(Response):
 
     async def _wait_for_wakeup(self, disconnected: asyncio.Task[None]) -> None:
         """Wait for new instructions, a disconnect, or the time for the next keep-alive comment."""
-        woken = asyncio.create_task(self._wakeup.wait())
+        woken = asyncio.create_task(self._wakeup_event.wait())
         try:
             await asyncio.wait(
                 {woken, disconnected},
-                timeout=self._streams.keep_alive_s,
+                timeout=self._all_open_streams.keep_alive_interval_s,
                 return_when=asyncio.FIRST_COMPLETED,
             )
         finally:

@@ -8,7 +8,7 @@ from typing import Any
 from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily
 
-from triplewire.gates.web.exposition import MetricsExporter, build_info, build_metric
+from triplewire.gates.web.exposition import MetricsExporter, build_metric, create_build_info_metric
 
 # The key in the tracker's state, the metric's name, and its description.
 _METRIC_DEFINITIONS = (
@@ -52,13 +52,13 @@ class TrackerMetrics:
     """Prometheus collector for a tracker. `get_state` returns the values that `/health` shows to administrators."""
 
     def __init__(self, get_state: Callable[[], dict[str, Any]]) -> None:
-        self._get_state = get_state
-        self.page = MetricsExporter(self).render
+        self._get_metric_values = get_state
+        self.render_metrics_page = MetricsExporter(self).render
 
     def collect(self) -> Iterator[Metric]:
         """Yield the tracker's current metrics."""
-        state = self._get_state()
-        yield build_info("triplewire_tracker_")
+        state = self._get_metric_values()
+        yield create_build_info_metric("triplewire_tracker_")
         for key, name, description in _METRIC_DEFINITIONS:
             yield build_metric(f"triplewire_tracker_{name}", description, state[key])
         refused = CounterMetricFamily(

@@ -15,15 +15,15 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Sequence
 
-from triplewire.gates.relay.overlays.counts import TrackerCounts
-from triplewire.gates.relay.overlays.overlays import StreamOverlays
+from triplewire.gates.relay.overlays.counts import TrackerCounters
+from triplewire.gates.relay.overlays.overlays import StreamOverlayManager
 
 from .access import AccessPolicy
 from .nodes import NodeRecord, NodeTable
 
-_MAX_CANDIDATES = 256  # The best of a sample of this size is about as good as the best of all nodes.
+_MAX_CANDIDATE_NODES = 256  # The best of a sample of this size is about as good as the best of all nodes.
 # A half-full node is as good as an empty one that is this much farther away.
-_HALF_LOAD_PENALTY_MS = 20.0
+_DELAY_PENALTY_AT_HALF_LOAD_MS = 20.0
 _TIE_BREAK_JITTER_MS = 1.0
 
 
@@ -33,16 +33,16 @@ class ConsumerRedirector:
     def __init__(
         self,
         nodes: NodeTable,
-        overlays: StreamOverlays,
+        overlays: StreamOverlayManager,
         policy: AccessPolicy,
         rng: random.Random,
-        counts: TrackerCounts,
+        counts: TrackerCounters,
     ) -> None:
-        self._nodes = nodes
-        self._overlays = overlays
-        self._policy = policy
+        self._node_table = nodes
+        self._overlay_manager = overlays
+        self._access_policy = policy
         self._rng = rng
-        self._counts = counts
+        self._counters = counts
 
     def choose_node(
         self, stream: str, region: str = "", avoid: Iterable[str] = (), *, count_as_load: bool = True
@@ -52,35 +52,40 @@ class ConsumerRedirector:
         `avoid` lists node IDs or stream URLs. With `count_as_load`, the consumer is added to the node's load.
         """
         avoided = {*avoid}
-        candidate = self._choose_by_priority(stream, region, avoided)
+        candidate = self._choose_node_by_priority(stream, region, avoided)
         if candidate is None:
-            self._counts.not_sent += 1
+            self._counters.not_sent += 1
             return None
         name, node = candidate
-        node.redirects_since_status += count_as_load
-        self._counts.sent += 1
-        return name, node.status.streams_at
+        node.redirect_count_since_last_status += count_as_load
+        self._counters.sent += 1
+        return name, node.last_reported_status.streams_at
 
-    def _choose_by_priority(
+    def _choose_node_by_priority(
         self, stream: str, region: str, avoided: set[str]
     ) -> tuple[str, NodeRecord] | None:
         """Prefer a linked member with capacity, then an offering node, then the least overloaded, then an unlinked member."""
-        members, offering_nodes = self._overlays.list_members(stream), self._nodes.list_offering_nodes(stream)
-        overlay = self._overlays.get(stream)
-        has_links = overlay.has_links if overlay is not None else _accept_any
+        members, offering_nodes = (
+            self._overlay_manager.list_node_ids_in_stream(stream),
+            self._node_table.list_nodes_offering_stream(stream),
+        )
+        overlay = self._overlay_manager.get_overlay(stream)
+        has_links = overlay.node_has_open_links if overlay is not None else _accept_any_node
         if not any(map(has_links, members)):  # The members have just joined, or there is only one.
-            has_links = _accept_any
+            has_links = _accept_any_node
         full_candidates: list[tuple[str, NodeRecord]] = []
-        for node_ids, is_eligible in ((members, has_links), (offering_nodes, _accept_any)):
-            candidate = self._choose_from_sample(stream, region, node_ids, avoided, is_eligible)
-            if candidate is not None and candidate[1].load < 1.0:
+        for node_ids, is_eligible in ((members, has_links), (offering_nodes, _accept_any_node)):
+            candidate = self._choose_node_from_sample(stream, region, node_ids, avoided, is_eligible)
+            if candidate is not None and candidate[1].consumer_load_fraction < 1.0:
                 return candidate
             full_candidates += [candidate] if candidate is not None else []
         if full_candidates:
-            return min(full_candidates, key=lambda candidate: candidate[1].load)
-        return self._choose_from_sample(stream, region, members, avoided, lambda name: not has_links(name))
+            return min(full_candidates, key=lambda candidate: candidate[1].consumer_load_fraction)
+        return self._choose_node_from_sample(
+            stream, region, members, avoided, lambda name: not has_links(name)
+        )
 
-    def _choose_from_sample(
+    def _choose_node_from_sample(
         self,
         stream: str,
         region: str,
@@ -89,40 +94,44 @@ class ConsumerRedirector:
         is_eligible: Callable[[str], bool],
     ) -> tuple[str, NodeRecord] | None:
         candidate = None
-        if len(node_ids) > _MAX_CANDIDATES:
-            sample = filter(is_eligible, self._rng.sample(node_ids, _MAX_CANDIDATES))
-            candidate = self._choose_cheapest(stream, region, sample, avoided)
-        return candidate or self._choose_cheapest(stream, region, filter(is_eligible, node_ids), avoided)
+        if len(node_ids) > _MAX_CANDIDATE_NODES:
+            sample = filter(is_eligible, self._rng.sample(node_ids, _MAX_CANDIDATE_NODES))
+            candidate = self._choose_best_ranked_node(stream, region, sample, avoided)
+        return candidate or self._choose_best_ranked_node(
+            stream, region, filter(is_eligible, node_ids), avoided
+        )
 
-    def _choose_cheapest(
+    def _choose_best_ranked_node(
         self, stream: str, region: str, node_ids: Iterable[str], avoided: set[str]
     ) -> tuple[str, NodeRecord] | None:
-        serving_nodes = self._filter_serving(node_ids, avoided)
-        for candidate in rank_nodes(
-            serving_nodes, lambda name: self._nodes.estimate_delay_ms(region, name), self._rng
+        serving_nodes = self._filter_nodes_serving_consumers(node_ids, avoided)
+        for candidate in rank_nodes_by_delay_and_load(
+            serving_nodes, lambda name: self._node_table.estimate_delay_ms(region, name), self._rng
         ):
             # A member may have lost its permission, and an offering node's permission may have changed.
-            if not self._policy.get_refusal_reason(stream, candidate[1].access):
+            if not self._access_policy.get_join_refusal_reason(stream, candidate[1].client_access):
                 return candidate
         return None
 
-    def _filter_serving(self, node_ids: Iterable[str], avoided: set[str]) -> list[tuple[str, NodeRecord]]:
+    def _filter_nodes_serving_consumers(
+        self, node_ids: Iterable[str], avoided: set[str]
+    ) -> list[tuple[str, NodeRecord]]:
         """Return the records of the nodes that have a stream port and are not avoided."""
         return [
             (name, node)
             for name in node_ids
             if name not in avoided
-            and (node := self._nodes.get(name)) is not None
-            and node.status.streams_at
-            and node.status.streams_at not in avoided
+            and (node := self._node_table.get(name)) is not None
+            and node.last_reported_status.streams_at
+            and node.last_reported_status.streams_at not in avoided
         ]
 
 
-def _accept_any(_: str) -> bool:
+def _accept_any_node(_: str) -> bool:
     return True
 
 
-def rank_nodes(
+def rank_nodes_by_delay_and_load(
     nodes: Sequence[tuple[str, NodeRecord]], get_delay_ms: Callable[[str], float], rng: random.Random
 ) -> list[tuple[str, NodeRecord]]:
     """Sort nodes by their cost for a consumer, best first. `get_delay_ms` returns the consumer's delay to a node."""
@@ -130,13 +139,13 @@ def rank_nodes(
 
     def compute_cost(candidate: tuple[str, NodeRecord]) -> tuple[float, float]:
         name, node = candidate
-        region = node.status.region
+        region = node.last_reported_status.region
         if region not in delays:
             delays[region] = get_delay_ms(name)
-        load = node.load
+        load = node.consumer_load_fraction
         if load >= 1.0:
             return float("inf"), load
-        return delays[region] + _HALF_LOAD_PENALTY_MS * load / (
+        return delays[region] + _DELAY_PENALTY_AT_HALF_LOAD_MS * load / (
             1.0 - load
         ) + _TIE_BREAK_JITTER_MS * rng.random(), 0.0
 

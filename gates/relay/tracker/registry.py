@@ -47,11 +47,11 @@ from .registry_entries import (
 log = logging.getLogger("triplewire.gates.relay")
 
 REGISTRY_FILE_NAME = "registry.nt"
-OPEN_POLICY = "open"
+ALLOW_UNREGISTERED_STREAMS_POLICY = "open"
 _FIRST_READ_TIMEOUT_S = 5.0  # how long the tracker's start waits for the registry
 _FIRST_RETRY_DELAY_S = 0.2
 _MAX_RETRY_DELAY_S = 30.0
-_MAX_TRIPLES = 200_000
+_MAX_REGISTRY_TRIPLES = 200_000
 _MAX_MESSAGE_BYTES = 64 * 1024 * 1024
 
 
@@ -97,89 +97,91 @@ class StreamRegistry:
             ConfigError: The registry's URL or graph is invalid.
         """
         self.last_error = ""  # why the registry cannot be read at present
-        self.problems: list[str] = []  # invalid statements in the registry
-        self.read_count = 0
+        self.validation_problems: list[str] = []  # invalid statements in the registry
+        self.received_version_count = 0
         self._config = config
-        self._entries: Mapping[str, RegisteredStream] = MappingProxyType({})
-        self._audience = ChangeNotifier("the registry")
-        self._file = RegistryFile(Path(config.data)) if config.data and config.registry else None
+        self._entries_by_stream: Mapping[str, RegisteredStream] = MappingProxyType({})
+        self._change_notifier = ChangeNotifier("the registry")
+        self._local_copy_file = RegistryFile(Path(config.data)) if config.data and config.registry else None
         # Whether the registry has been read, if only from the local copy, or none is configured.
         self.is_loaded = not config.registry
-        self._first_read = asyncio.Event()
-        self._results_changed = asyncio.Event()
+        self._first_results_event = asyncio.Event()
+        self._results_changed_event = asyncio.Event()
         if not config.registry:
             return
         try:
-            self._addresses = EndpointUrls.from_url(config.registry.rstrip("/") + "/")
-            self._query = _build_query(config.registry_graph)
+            self._broker_urls = EndpointUrls.from_url(config.registry.rstrip("/") + "/")
+            self._sparql_query = _build_registry_sparql_query(config.registry_graph)
         except ValueError as error:
             raise ConfigError(f"tracker.registry: {error}") from error
-        self._settings = ClientSettings(
+        self._client_settings = ClientSettings(
             ca_file=config.ca or None, backoff_longest_s=5.0, max_message_bytes=_MAX_MESSAGE_BYTES
         )
-        self._subscribe_url = self._addresses.subscribe.removesuffix("/subscribe") + paths.subscribe
-        self._tokens = create_token_source(config.login or config.registry, config, paths, self._settings)
+        self._subscribe_url = self._broker_urls.subscribe.removesuffix("/subscribe") + paths.subscribe
+        self._access_token_source = create_token_source(
+            config.login or config.registry, config, paths, self._client_settings
+        )
 
     def get_entry(self, stream: str) -> RegisteredStream | None:
         """Return the registry's entry for a stream, or None if the stream is not registered."""
-        return self._entries.get(stream)
+        return self._entries_by_stream.get(stream)
 
     def allows_stream(self, stream: str) -> bool:
         """Return whether nodes may join the stream. No stream is refused before the registry has been read."""
-        if not self._config.registry or self._config.unregistered == OPEN_POLICY:
+        if not self._config.registry or self._config.unregistered == ALLOW_UNREGISTERED_STREAMS_POLICY:
             return True
-        return not self.is_loaded or stream in self._entries
+        return not self.is_loaded or stream in self._entries_by_stream
 
     def may_publish(self, stream: str, client: str) -> bool:
         """Return whether the registry allows the client to publish in the stream."""
         if not self._config.registry:
             return True
-        entry = self._entries.get(stream)
+        entry = self._entries_by_stream.get(stream)
         if entry is None:
-            return self.is_loaded and self._config.unregistered == OPEN_POLICY
-        return entry.publishers is None or client in entry.publishers
+            return self.is_loaded and self._config.unregistered == ALLOW_UNREGISTERED_STREAMS_POLICY
+        return entry.allowed_publisher_ids is None or client in entry.allowed_publisher_ids
 
-    def get_trackers(self, stream: str) -> tuple[str, ...]:
+    def get_tracker_urls(self, stream: str) -> tuple[str, ...]:
         """Return the base URLs of a stream's trackers in order of preference; empty if the registry names none."""
-        entry = self._entries.get(stream)
-        return entry.trackers if entry is not None else ()
+        entry = self._entries_by_stream.get(stream)
+        return entry.tracker_urls if entry is not None else ()
 
-    def get_degree(self, stream: str) -> int:
+    def get_neighbors_per_node(self, stream: str) -> int:
         """Return the number of neighbors per node in a stream, or 0 if the registry does not specify it."""
-        entry = self._entries.get(stream)
-        return entry.degree if entry is not None else 0
+        entry = self._entries_by_stream.get(stream)
+        return entry.neighbors_per_node if entry is not None else 0
 
-    def listen(self, on_change: Callable[[], None]) -> Callable[[], None]:
+    def add_change_listener(self, on_change: Callable[[], None]) -> Callable[[], None]:
         """Call `on_change` whenever the registry changes. Return a function that cancels this."""
-        return self._audience.listen(on_change)
+        return self._change_notifier.add_listener(on_change)
 
     def health(self) -> dict[str, Any]:
         """Return the state of the registry subscription, for `/health`."""
         return {
             "url": self._config.registry,
             "known": self.is_loaded,
-            "streams": len(self._entries),
-            "readings": self.read_count,
+            "streams": len(self._entries_by_stream),
+            "readings": self.received_version_count,
             "trouble": self.last_error,
-            "problems": [*self.problems],
+            "problems": [*self.validation_problems],
         }
 
     @contextlib.asynccontextmanager
-    async def subscribed(self) -> AsyncIterator[None]:
+    async def keep_subscribed(self) -> AsyncIterator[None]:
         """Stay subscribed to the registry until the block ends. Entering waits briefly for the first results."""
         if not self._config.registry:
             yield
             return
         if (
-            self._file is not None
-            and (stored_triples := await asyncio.to_thread(self._file.load)) is not None
+            self._local_copy_file is not None
+            and (stored_triples := await asyncio.to_thread(self._local_copy_file.load)) is not None
         ):
-            await self._apply_triples(stored_triples)
+            await self._replace_entries_from_triples(stored_triples)
         task = asyncio.create_task(self._run_subscription_loop(), name="triplewire-registry")
         try:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_FIRST_READ_TIMEOUT_S):
-                    await self._first_read.wait()
+                    await self._first_results_event.wait()
             yield
         finally:
             task.cancel()
@@ -188,47 +190,47 @@ class StreamRegistry:
     async def _run_subscription_loop(self) -> None:
         backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
         while True:
-            previous_read_count = self.read_count
+            previous_read_count = self.received_version_count
             try:
-                await self._subscribe_and_read()
+                await self._subscribe_and_apply_changes()
             except ClientError as error:
                 self.last_error = str(error)
                 log.warning("cannot subscribe to the registry at %s: %.300s", self._config.registry, error)
             except Exception as error:  # A bug must not end the loop silently.
                 self.last_error = repr(error)
                 log.exception("cannot subscribe to the registry at %s", self._config.registry)
-            if self.read_count > previous_read_count:
+            if self.received_version_count > previous_read_count:
                 backoff.reset()
-            await asyncio.sleep(backoff.next_s())
+            await asyncio.sleep(backoff.next_delay_s())
 
-    async def _subscribe_and_read(self) -> None:
+    async def _subscribe_and_apply_changes(self) -> None:
         """Apply each new version of the registry until the subscription fails. The subscriber reconnects by itself."""
         errors: list[Exception] = []
 
         def on_error(error: Exception) -> None:
             errors.append(error)
-            self._results_changed.set()
+            self._results_changed_event.set()
 
         async with AsyncSubscriber(
             self._subscribe_url,
-            settings=self._settings,
-            authorization=self._tokens,
+            settings=self._client_settings,
+            authorization=self._access_token_source,
             on_disconnect=self._on_disconnect,
             on_reconnect=self._on_reconnect,
         ) as subscriber:
             subscription = await subscriber.subscribe(
-                self._query, alias="registry", on_notification=self._on_notification, on_error=on_error
+                self._sparql_query, alias="registry", on_notification=self._on_notification, on_error=on_error
             )
-            self._results_changed.set()
+            self._results_changed_event.set()
             while not errors:
-                await self._results_changed.wait()
-                self._results_changed.clear()
+                await self._results_changed_event.wait()
+                self._results_changed_event.clear()
                 if not errors:
-                    await self._handle_results(rows_to_triples(subscription.answer))
+                    await self._apply_and_save_triples(rows_to_triples(subscription.answer))
             raise errors[0] if isinstance(errors[0], ClientError) else ClientError(str(errors[0]))
 
     def _on_notification(self, _: object) -> None:
-        self._results_changed.set()
+        self._results_changed_event.set()
 
     def _on_disconnect(self, error: Exception) -> None:
         self.last_error = str(error)
@@ -237,33 +239,37 @@ class StreamRegistry:
     def _on_reconnect(self, _: None) -> None:
         self.last_error = ""
 
-    async def _handle_results(self, triples: RegistryTriples) -> None:
+    async def _apply_and_save_triples(self, triples: RegistryTriples) -> None:
         """Apply and store a new version of the registry. If it is too large, raise ClientError and keep the last version."""
-        if len(triples) > _MAX_TRIPLES:
-            raise ClientError(f"the registry has more than {_MAX_TRIPLES} triples")
-        has_changed = await self._apply_triples(triples) or not self.read_count
-        self.read_count += 1
+        if len(triples) > _MAX_REGISTRY_TRIPLES:
+            raise ClientError(f"the registry has more than {_MAX_REGISTRY_TRIPLES} triples")
+        has_changed = await self._replace_entries_from_triples(triples) or not self.received_version_count
+        self.received_version_count += 1
         self.last_error = ""
-        self._first_read.set()
-        if has_changed and self._file is not None:
-            await asyncio.to_thread(self._file.save, triples)
+        self._first_results_event.set()
+        if has_changed and self._local_copy_file is not None:
+            await asyncio.to_thread(self._local_copy_file.save, triples)
 
-    async def _apply_triples(self, triples: RegistryTriples) -> bool:
+    async def _replace_entries_from_triples(self, triples: RegistryTriples) -> bool:
         """Make these triples the current registry. Notify the listeners if the entries changed, and return whether they did."""
         # Parse in a thread, because there may be many thousands of streams.
         entries, problems = await asyncio.to_thread(parse_registry, triples)
-        if problems != self.problems:
+        if problems != self.validation_problems:
             for problem in problems:
                 log.warning("problem in the registry: %s", problem)
-        has_changed = not self.is_loaded or entries != self._entries
-        self._entries, self.problems, self.is_loaded = MappingProxyType(entries), problems, True
+        has_changed = not self.is_loaded or entries != self._entries_by_stream
+        self._entries_by_stream, self.validation_problems, self.is_loaded = (
+            MappingProxyType(entries),
+            problems,
+            True,
+        )
         if has_changed:
             log.info("the registry lists %d streams", len(entries))
-            self._audience.notify()
+            self._change_notifier.notify()
         return has_changed
 
 
-def _build_query(graph: str) -> Query:
+def _build_registry_sparql_query(graph: str) -> Query:
     """Build the query for the graph's registry triples. Other triples in the graph are ignored.
 
     Raises:

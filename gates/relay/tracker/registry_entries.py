@@ -32,18 +32,26 @@ from triplewire.broker.namespaces import RDF
 
 RegistryTriples: TypeAlias = list[tuple[NamedNode | BlankNode, NamedNode, Term]]
 
-TW_NAMESPACE = "urn:triplewire:"
+TRIPLEWIRE_NAMESPACE = "urn:triplewire:"
 _DCT_NAMESPACE = "http://purl.org/dc/terms/"
 DCT_IDENTIFIER, DCT_TITLE = NamedNode(f"{_DCT_NAMESPACE}identifier"), NamedNode(f"{_DCT_NAMESPACE}title")
-TW_MAY_PUBLISH, TW_TRACKER, TW_DEGREE = (
-    NamedNode(f"{TW_NAMESPACE}{name}") for name in ("mayPublish", "tracker", "degree")
+TW_MAY_PUBLISH_PREDICATE, TW_TRACKER_PREDICATE, TW_DEGREE_PREDICATE = (
+    NamedNode(f"{TRIPLEWIRE_NAMESPACE}{name}") for name in ("mayPublish", "tracker", "degree")
 )
 RDF_FIRST, RDF_REST, RDF_NIL = (NamedNode(f"{RDF}{name}") for name in ("first", "rest", "nil"))
-REGISTRY_PREDICATES = (DCT_IDENTIFIER, DCT_TITLE, TW_MAY_PUBLISH, TW_TRACKER, TW_DEGREE, RDF_FIRST, RDF_REST)
+REGISTRY_PREDICATES = (
+    DCT_IDENTIFIER,
+    DCT_TITLE,
+    TW_MAY_PUBLISH_PREDICATE,
+    TW_TRACKER_PREDICATE,
+    TW_DEGREE_PREDICATE,
+    RDF_FIRST,
+    RDF_REST,
+)
 ANY_PUBLISHER = "*"
 
 _MAX_TRACKERS_PER_STREAM = 16  # A node tries them one after the other.
-_VALID_DEGREES = range(2, 33)  # the same as for tracker.degree
+_VALID_NEIGHBOR_COUNTS = range(2, 33)  # the same as for tracker.degree
 _MAX_LITERAL_CHARS = 256
 _MAX_REPORTED_PROBLEMS = 100
 
@@ -53,16 +61,16 @@ class RegisteredStream:
     """The registry's entry for one stream.
 
     Attributes:
-        publishers: IDs of the clients that may publish, or None for every client that the permissions allow.
-        trackers: Base URLs without a trailing slash, in order of preference; empty if the registry names none.
-        degree: Number of neighbors per node; 0 if the registry does not specify it.
+        allowed_publisher_ids: IDs of the clients that may publish, or None for every client that the permissions allow.
+        tracker_urls: Base URLs without a trailing slash, in order of preference; empty if the registry names none.
+        neighbors_per_node: Number of neighbors per node; 0 if the registry does not specify it.
     """
 
-    stream: str
+    name: str
     title: str = ""
-    publishers: frozenset[str] | None = frozenset()
-    trackers: tuple[str, ...] = ()
-    degree: int = 0
+    allowed_publisher_ids: frozenset[str] | None = frozenset()
+    tracker_urls: tuple[str, ...] = ()
+    neighbors_per_node: int = 0
 
 
 def parse_registry(triples: RegistryTriples) -> tuple[dict[str, RegisteredStream], list[str]]:
@@ -74,37 +82,37 @@ def parse_registry(triples: RegistryTriples) -> tuple[dict[str, RegisteredStream
     entries: dict[str, RegisteredStream] = {}
     duplicate_names: set[str] = set()
     for resource in sorted(descriptions, key=str):
-        for name in parser.read_names(resource):
+        for name in parser.read_stream_names(resource):
             duplicate_names |= {name} & entries.keys()
-            entries[name] = parser.read_entry(resource, name)
+            entries[name] = parser.read_stream_entry(resource, name)
     for name in sorted(
         duplicate_names
     ):  # It is unknown which description is right, so neither lets any client publish.
         parser.report_problem(f"the stream {name!r} is described twice: no client may publish in it")
         entries[name] = RegisteredStream(name)
-    return entries, parser.problems
+    return entries, parser.validation_problems
 
 
 class _RegistryParser:
     """Reads stream entries from RDF descriptions, and collects the problems that it finds."""
 
     def __init__(self, descriptions: Mapping[Term, Mapping[NamedNode, list[Term]]]) -> None:
-        self._descriptions = descriptions
-        self.problems: list[str] = []
+        self._properties_by_subject = descriptions
+        self.validation_problems: list[str] = []
 
     def report_problem(self, text: str) -> None:
-        if len(self.problems) < _MAX_REPORTED_PROBLEMS:
-            self.problems.append(f"{text:.300}")
+        if len(self.validation_problems) < _MAX_REPORTED_PROBLEMS:
+            self.validation_problems.append(f"{text:.300}")
 
-    def read_names(self, subject: Term) -> list[str]:
+    def read_stream_names(self, subject: Term) -> list[str]:
         names = self._read_literals(subject, DCT_IDENTIFIER)
         if len(names) > 1:
             self.report_problem(f"{subject} has more than one dct:identifier: it is ignored")
             return []
         return names
 
-    def read_entry(self, subject: Term, name: str) -> RegisteredStream:
-        publishers: frozenset[str] | None = frozenset(self._read_literals(subject, TW_MAY_PUBLISH))
+    def read_stream_entry(self, subject: Term, name: str) -> RegisteredStream:
+        publishers: frozenset[str] | None = frozenset(self._read_literals(subject, TW_MAY_PUBLISH_PREDICATE))
         if publishers is not None and ANY_PUBLISHER in publishers:
             publishers = None
         titles = self._read_literals(subject, DCT_TITLE)
@@ -112,13 +120,13 @@ class _RegistryParser:
             name,
             titles[0] if titles else "",
             publishers,
-            self._read_trackers(subject, name),
-            self._read_degree(subject, name),
+            self._read_tracker_urls(subject, name),
+            self._read_neighbors_per_node(subject, name),
         )
 
     def _read_literals(self, subject: Term, predicate: NamedNode) -> list[str]:
         texts = set()
-        for term in self._descriptions[subject].get(predicate, ()):
+        for term in self._properties_by_subject[subject].get(predicate, ()):
             if isinstance(term, Literal) and 0 < len(term.value) <= _MAX_LITERAL_CHARS:
                 texts.add(term.value)
             else:
@@ -127,21 +135,21 @@ class _RegistryParser:
                 )
         return sorted(texts)
 
-    def _read_degree(self, subject: Term, name: str) -> int:
-        degrees = self._descriptions[subject].get(TW_DEGREE, [])
+    def _read_neighbors_per_node(self, subject: Term, name: str) -> int:
+        degrees = self._properties_by_subject[subject].get(TW_DEGREE_PREDICATE, [])
         if not degrees:
             return 0
         text = degrees[0].value if len(degrees) == 1 and isinstance(degrees[0], Literal) else ""
-        if text.isascii() and text.isdigit() and len(text) < 4 and int(text) in _VALID_DEGREES:
+        if text.isascii() and text.isdigit() and len(text) < 4 and int(text) in _VALID_NEIGHBOR_COUNTS:
             return int(text)
         self.report_problem(
-            f"the stream {name!r}: tw:degree must be one number from {_VALID_DEGREES[0]} to {_VALID_DEGREES[-1]}"
+            f"the stream {name!r}: tw:degree must be one number from {_VALID_NEIGHBOR_COUNTS[0]} to {_VALID_NEIGHBOR_COUNTS[-1]}"
         )
         return 0
 
-    def _read_trackers(self, subject: Term, name: str) -> tuple[str, ...]:
+    def _read_tracker_urls(self, subject: Term, name: str) -> tuple[str, ...]:
         """Read the RDF list of a stream's trackers (RDF Schema 1.1, section 5.2). An invalid list is ignored entirely."""
-        heads = self._descriptions[subject].get(TW_TRACKER, [])
+        heads = self._properties_by_subject[subject].get(TW_TRACKER_PREDICATE, [])
         if not heads:
             return ()
         urls: list[str] = []
@@ -149,7 +157,7 @@ class _RegistryParser:
         seen: set[Term] = set()
         while node != RDF_NIL or len(heads) > 1:
             first, rest = (
-                [*self._descriptions.get(node, {}).get(part, ())] for part in (RDF_FIRST, RDF_REST)
+                [*self._properties_by_subject.get(node, {}).get(part, ())] for part in (RDF_FIRST, RDF_REST)
             )
             url = _parse_base_url(first[0]) if len(first) == 1 else None
             if (

@@ -20,28 +20,35 @@ from fastapi import APIRouter, Request, Response
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import MalformedRequest, NotFound, Overloaded, RequestTooLarge, TooManyRequests
-from triplewire.gates.relay.overlays.paths import trace_path
+from triplewire.gates.relay.overlays.paths import reconstruct_path
 from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
 from triplewire.gates.web.assets import AssetBundle, bundle_with_shared_assets
-from triplewire.gates.web.static_routes import build_security_policy, serve_page
+from triplewire.gates.web.static_routes import add_html_page_routes, build_security_policy
 
-from .access import TrackerAccess
+from .access import TrackerAccessControl
 from .estimates import LatencyEstimates
-from .instruction_streams import InstructionStreams
+from .instruction_streams import NodeInstructionStreams
 from .registry import StreamRegistry
-from .request_guard import TrackerRequestGuard, build_json_response, get_client_site, require_parameter
+from .request_guard import (
+    TrackerRequestGuard,
+    build_json_response,
+    get_client_network,
+    require_query_parameter,
+)
 from .state import TrackerState
 
-NODE_HEADER: Final = "Triplewire-Node"  # names the redirect's target, so that the consumer can avoid it later
-DELIVERY_MODES: Final = ("stream", "compressed", "priority", "long-polling")
-_MAX_AVOIDED_NODES: Final = 32
-_TOPOLOGY_CACHE_S: Final = 1.0
+NODE_ID_HEADER: Final = (
+    "Triplewire-Node"  # names the redirect's target, so that the consumer can avoid it later
+)
+STREAM_DELIVERY_MODES: Final = ("stream", "compressed", "priority", "long-polling")
+_MAX_NODES_TO_AVOID_PER_REDIRECT: Final = 32
+_TOPOLOGY_CACHE_TTL_S: Final = 1.0
 # Redirects of one client beyond this rate do not count as load. Otherwise it could make all nodes but its own look
 # full.
-_COUNTED_REDIRECTS_PER_S: Final = 5.0
-_COUNTED_REDIRECTS_BURST: Final = 100
+_REDIRECTS_COUNTED_AS_LOAD_PER_S: Final = 5.0
+_REDIRECTS_COUNTED_AS_LOAD_BURST: Final = 100
 # Files shared with the broker's page: colors, tables, themes, and the token dialog.
-_SHARED_ASSETS = (
+_ASSETS_SHARED_WITH_BROKER_PAGE = (
     "announce.js",
     "broker.js",
     "dom.js",
@@ -58,7 +65,7 @@ _SHARED_ASSETS = (
 def build_node_router(
     tracker_state: TrackerState,
     guard: TrackerRequestGuard,
-    instruction_streams: InstructionStreams,
+    instruction_streams: NodeInstructionStreams,
     on_change: Callable[[], None],
     clock: Callable[[], float],
 ) -> APIRouter:
@@ -68,10 +75,12 @@ def build_node_router(
     @router.put("/{node}")
     async def put_status(node: str, request: Request) -> Response:
         """Accept a node's status, and return its instructions."""
-        node_status, access = await guard.read_status(request, node)
+        node_status, access = await guard.authorize_and_parse_node_status(request, node)
         previous_proof_count = tracker_state.counters.proofs
-        stream_instructions = tracker_state.handle_status(node_status, access, clock())
-        guard.charge_for_proofs(request, node, access, tracker_state.counters.proofs - previous_proof_count)
+        stream_instructions = tracker_state.handle_node_status(node_status, access, clock())
+        guard.charge_rate_limit_for_key_proofs(
+            request, node, access, tracker_state.counters.proofs - previous_proof_count
+        )
         on_change()
         return build_json_response(stream_instructions.encode())
 
@@ -80,11 +89,11 @@ def build_node_router(
         """Deregister a node. The request must name the node's `instance`, which only the node itself knows."""
         await guard.authorize_node_request(request, node)
         try:
-            tracker_state.nodes.require_instance(node, require_parameter(request, "instance"))
+            tracker_state.nodes.require_node_instance(node, require_query_parameter(request, "instance"))
         except NotFound:
             return Response(status_code=204)  # The node is already gone.
         tracker_state.remove_node(node, clock())
-        instruction_streams.wake([node])
+        instruction_streams.wake_streams_of_nodes([node])
         on_change()
         return Response(status_code=204)
 
@@ -92,14 +101,14 @@ def build_node_router(
     async def stream_instructions(node: str, request: Request) -> Response:
         """Send a node's instructions as server-sent events, now and whenever they change."""
         await guard.authorize_node_request(request, node)
-        return instruction_streams.open(node, require_parameter(request, "instance"))
+        return instruction_streams.open_stream_for_node(node, require_query_parameter(request, "instance"))
 
     @router.get("/{node}/origin")
     async def get_origin(node: str, request: Request) -> Response:
         """Return the node that publishes a chain, with a ticket for a link to it."""
         await guard.authorize_node_request(request, node)
-        origin_node = tracker_state.find_origin(
-            node, require_parameter(request, "stream"), require_parameter(request, "chain")
+        origin_node = tracker_state.find_publishing_node(
+            node, require_query_parameter(request, "stream"), require_query_parameter(request, "chain")
         )
         return build_json_response(origin_node.to_json())
 
@@ -114,19 +123,21 @@ class OverlayRoutes:
         config: TrackerConfig,
         tracker_state: TrackerState,
         guard: TrackerRequestGuard,
-        access: TrackerAccess,
+        access: TrackerAccessControl,
         registry: StreamRegistry,
         estimates: LatencyEstimates,
         clock: Callable[[], float],
     ) -> None:
         self._config = config
         self._tracker_state = tracker_state
-        self._guard = guard
-        self._access = access
-        self._registry = registry
-        self._estimates = estimates
+        self._request_guard = guard
+        self._access_control = access
+        self._stream_registry = registry
+        self._latency_estimates = estimates
         self._clock = clock
-        self._redirect_limiter = KeyedRateLimiter(1 / _COUNTED_REDIRECTS_PER_S, _COUNTED_REDIRECTS_BURST)
+        self._redirect_load_rate_limiter = KeyedRateLimiter(
+            1 / _REDIRECTS_COUNTED_AS_LOAD_PER_S, _REDIRECTS_COUNTED_AS_LOAD_BURST
+        )
         self._topology_cache: OrderedDict[str, tuple[float, bytes]] = OrderedDict()  # newest last
 
     def build_router(self) -> APIRouter:
@@ -153,21 +164,23 @@ class OverlayRoutes:
         """
         stream, mode = request.path_params["stream"], request.path_params["way"]
         try:
-            access = await self._guard.authorize_stream_read(request, stream)
+            access = await self._request_guard.authorize_stream_read(request, stream)
         except TooManyRequests as error:
             raise Overloaded(error.description, code=error.code) from error
-        if mode not in DELIVERY_MODES:
-            raise NotFound(f"{mode!r:.80} is not a delivery mode; use one of {', '.join(DELIVERY_MODES)}")
+        if mode not in STREAM_DELIVERY_MODES:
+            raise NotFound(
+                f"{mode!r:.80} is not a delivery mode; use one of {', '.join(STREAM_DELIVERY_MODES)}"
+            )
         query = request.query_params.multi_items()
         avoid = [value for name, value in query if name == "avoid"]
-        if len(avoid) > _MAX_AVOIDED_NODES:
-            raise MalformedRequest(f"avoid: at most {_MAX_AVOIDED_NODES} nodes can be avoided")
-        client_key = (access.issuer, access.client, get_client_site(request))
-        count_as_load = request.method != "HEAD" and self._redirect_limiter.try_acquire(
+        if len(avoid) > _MAX_NODES_TO_AVOID_PER_REDIRECT:
+            raise MalformedRequest(f"avoid: at most {_MAX_NODES_TO_AVOID_PER_REDIRECT} nodes can be avoided")
+        client_key = (access.issuer, access.client_id, get_client_network(request))
+        count_as_load = request.method != "HEAD" and self._redirect_load_rate_limiter.try_acquire(
             client_key, self._clock()
         )
         region = request.query_params.get("region", "")
-        target = self._tracker_state.redirector.choose_node(
+        target = self._tracker_state.consumer_redirector.choose_node(
             stream, region, avoid, count_as_load=count_as_load
         )
         if target is None:
@@ -177,13 +190,15 @@ class OverlayRoutes:
             [(name, value) for name, value in query if name not in {"avoid", "region"}]
         )
         location = f"{base_url}/{quote(stream)}/{mode}" + (f"?{forwarded_query}" if forwarded_query else "")
-        headers = {"Location": location, NODE_HEADER: node, "Cache-Control": "no-store"}
+        headers = {"Location": location, NODE_ID_HEADER: node, "Cache-Control": "no-store"}
         return Response(status_code=307, headers=headers)
 
     async def list_streams(self, request: Request) -> Response:
         """List the streams that have nodes, with their numbers of nodes, consumers and publishers."""
-        access = await self._guard.authenticate(request)
-        visible_streams = self._access.filter_visible(self._tracker_state.overlays.list_streams(), access)
+        access = await self._request_guard.authenticate(request)
+        visible_streams = self._access_control.filter_visible_streams(
+            self._tracker_state.overlay_manager.list_streams(), access
+        )
         return build_json_response(
             {"streams": [{"stream": stream, **self._summarize_stream(stream)} for stream in visible_streams]}
         )
@@ -194,8 +209,8 @@ class OverlayRoutes:
         The response is 503 until the registry has been read for the first time.
         """
         # Every tracker serves this, so a node that knows one tracker can find the others.
-        name, registry = str(request.path_params["stream"]), self._registry
-        await self._guard.authorize_stream_read(request, name)
+        name, registry = str(request.path_params["stream"]), self._stream_registry
+        await self._request_guard.authorize_stream_read(request, name)
         if (
             not registry.is_loaded
         ):  # A node that guessed the wrong tracker would end up in a separate overlay.
@@ -206,15 +221,17 @@ class OverlayRoutes:
                 "stream": name,
                 "registered": entry is not None,
                 "title": entry.title if entry is not None else "",
-                "trackers": [*registry.get_trackers(name)],
-                "degree": registry.get_degree(name),
+                "trackers": [*registry.get_tracker_urls(name)],
+                "degree": registry.get_neighbors_per_node(name),
             }
         )
 
     async def list_topologies(self, request: Request) -> Response:
         """Return the overlays of all streams that the client may see."""
-        access = await self._guard.authenticate(request)
-        visible_streams = self._access.filter_visible(self._tracker_state.overlays.list_streams(), access)
+        access = await self._request_guard.authenticate(request)
+        visible_streams = self._access_control.filter_visible_streams(
+            self._tracker_state.overlay_manager.list_streams(), access
+        )
         node_count = sum(self._summarize_stream(stream)["nodes"] for stream in visible_streams)
         if node_count > self._config.nodes:
             raise RequestTooLarge(
@@ -232,22 +249,22 @@ class OverlayRoutes:
     async def get_topology(self, request: Request) -> Response:
         """Return one stream's overlay: its nodes, and the delay of each link in ms."""
         stream = request.path_params["stream"]
-        await self._guard.authorize_stream_read(request, stream)
+        await self._request_guard.authorize_stream_read(request, stream)
         return build_json_response(self._get_topology_json(stream))
 
     async def get_latency(self, request: Request) -> Response:
         """Return estimated delivery delays: statistics for all pairs, the delays `from` a node, or its path `to` another."""
-        stream = require_parameter(request, "stream")
-        await self._guard.authorize_stream_read(request, stream)
+        stream = require_query_parameter(request, "stream")
+        await self._request_guard.authorize_stream_read(request, stream)
         source, target = request.query_params.get("from"), request.query_params.get("to")
         if source is None:
             if target is not None:
                 raise MalformedRequest("the parameter to needs the parameter from")
-            statistics = await self._estimates.get_statistics(stream)
-            overlay = self._tracker_state.overlays.get(stream)
-            collecting = overlay is not None and overlay.grace_period is not None
+            statistics = await self._latency_estimates.get_statistics(stream)
+            overlay = self._tracker_state.overlay_manager.get_overlay(stream)
+            collecting = overlay is not None and overlay.link_reporting_grace_period is not None
             return build_json_response({"stream": stream, "collecting": collecting, **asdict(statistics)})
-        routes = await self._estimates.get_routes(stream, source)
+        routes = await self._latency_estimates.get_shortest_routes(stream, source)
         if routes is None:
             raise NotFound(f"there is no node {source!r:.80} in the stream {stream!r:.200}")
         document: dict[str, Any] = {"stream": stream, "from": source}
@@ -257,7 +274,7 @@ class OverlayRoutes:
             document |= {
                 "to": target,
                 "delay_ms": round(routes[target].delay_ms, 3),
-                "path": trace_path(routes, target),
+                "path": reconstruct_path(routes, target),
             }
         else:
             raise NotFound(
@@ -266,12 +283,13 @@ class OverlayRoutes:
         return build_json_response(document)
 
     def _summarize_stream(self, stream: str) -> dict[str, Any]:
-        return self._tracker_state.overlays.require(stream).summarize()
+        return self._tracker_state.overlay_manager.get_overlay_or_raise(stream).summarize_member_counts()
 
     def _get_topology_json(self, stream: str) -> bytes:
         now = self._clock()
         while (
-            self._topology_cache and now - next(iter(self._topology_cache.values()))[0] >= _TOPOLOGY_CACHE_S
+            self._topology_cache
+            and now - next(iter(self._topology_cache.values()))[0] >= _TOPOLOGY_CACHE_TTL_S
         ):
             self._topology_cache.popitem(last=False)
         if stream not in self._topology_cache:
@@ -283,19 +301,19 @@ class OverlayRoutes:
 
 
 @cache
-def get_page_assets() -> AssetBundle:
+def get_web_page_assets() -> AssetBundle:
     """Return the static files of the tracker's web page."""
-    return bundle_with_shared_assets(_SHARED_ASSETS, __package__, "page")
+    return bundle_with_shared_assets(_ASSETS_SHARED_WITH_BROKER_PAGE, __package__, "page")
 
 
-def build_page_router() -> APIRouter:
+def build_web_page_router() -> APIRouter:
     """Build the routes of the web page. They are public, but the data that the page requests is not."""
     html = files(__package__).joinpath("overlay.html").read_text(encoding="utf-8")
     router = APIRouter(include_in_schema=False)
-    serve_page(
+    add_html_page_routes(
         router,
-        html.replace("__PAGE__", get_page_assets().base),
-        get_page_assets(),
+        html.replace("__PAGE__", get_web_page_assets().base_url_path),
+        get_web_page_assets(),
         lambda _: build_security_policy(),
     )
     return router

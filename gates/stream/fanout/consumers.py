@@ -19,100 +19,107 @@ from websockets.frames import DATA_OPCODES, CloseCode, Frame
 from websockets.protocol import Protocol as WebSocketProtocol
 from websockets.protocol import Side, State
 
-from triplewire.gates.stream.responses import LAST_CHUNK, half_close
+from triplewire.gates.stream.responses import TERMINATING_HTTP_CHUNK, half_close
 
 MAX_CLIENT_MESSAGE_BYTES = 1024  # from a WebSocket consumer
 # More input than this per period is treated as an attack, because every few bytes can be a frame to parse.
-_MAX_INPUT_BYTES = 16 * 1024
-_INPUT_PERIOD_S = 60.0
-_CLOSE_TIMEOUT_S = 5.0  # for the client's close frame
+_MAX_CLIENT_BYTES_PER_PERIOD = 16 * 1024
+_CLIENT_INPUT_LIMIT_PERIOD_S = 60.0
+_WEBSOCKET_CLOSE_TIMEOUT_S = 5.0  # for the client's close frame
 _SILENCED_LOGGER = logging.getLogger("triplewire.gates.stream.websocket")
 _SILENCED_LOGGER.setLevel(logging.CRITICAL)  # A client's protocol violation is not a server error.
-_CLOSE_REASONS = {
+_REASON_BY_CLOSE_CODE = {
     CloseCode.GOING_AWAY: "the stream has ended; reconnect with last-seen",
     CloseCode.POLICY_VIOLATION: "the token is no longer valid for this stream",
     CloseCode.TRY_AGAIN_LATER: "the events were not read fast enough (stream.unread)",
 }
 
 
-class ConsumerOwner(Protocol):
-    """Interface of the output that writes events to a consumer."""
+class ConsumerEventWriter(Protocol):
+    """Interface of the object that writes a stream's events to a consumer's connection."""
 
     @property
-    def is_chunked(self) -> bool:
+    def uses_chunked_encoding(self) -> bool:
         """Whether responses use chunked transfer encoding."""
 
     @property
-    def max_unread_bytes(self) -> int:
+    def max_write_buffer_bytes(self) -> int:
         """Maximum size of a consumer's write buffer."""
 
-    def catch_up(self, consumer: HttpConsumer) -> None:
+    def send_missed_events(self, consumer: HttpConsumer) -> None:
         """Send a lagging consumer the events that it has not received."""
 
-    def remove(self, consumer: HttpConsumer) -> None:
+    def remove_consumer(self, consumer: HttpConsumer) -> None:
         """Remove a consumer that has disconnected."""
 
-    def end_consumer(self, consumer: HttpConsumer, code: CloseCode) -> None:
+    def end_consumer_response(self, consumer: HttpConsumer, code: CloseCode) -> None:
         """End the response of one consumer."""
 
-    def retire(self, consumer: HttpConsumer) -> None:
+    def stop_writing_to_consumer(self, consumer: HttpConsumer) -> None:
         """Stop writing events to a consumer."""
 
 
 class HttpConsumer(asyncio.Protocol):
     """Connection of a client that reads a stream as an endless HTTP response.
 
-    A consumer is either live, in an `audience`, or catching up. While it catches up, `position` is the number
+    A consumer is either live, in an `broadcast_set`, or catching up. While it catches up, `last_sent_event_number` is the number
     of the last event that it was sent.
     """
 
-    __slots__ = ("audience", "descriptor", "output", "paused", "position", "transport")
+    __slots__ = (
+        "broadcast_set",
+        "event_writer",
+        "is_writing_paused",
+        "last_sent_event_number",
+        "socket_descriptor",
+        "transport",
+    )
 
-    def __init__(self, transport: asyncio.Transport, output: ConsumerOwner, position: int) -> None:
+    def __init__(self, transport: asyncio.Transport, output: ConsumerEventWriter, position: int) -> None:
         self.transport = transport
-        self.descriptor = _socket_descriptor(transport)
-        self.output = output
-        self.position = position
-        self.audience: Audience | None = None
-        self.paused = transport.get_write_buffer_size() > 0
+        self.socket_descriptor = _socket_descriptor(transport)
+        self.event_writer = output
+        self.last_sent_event_number = position
+        self.broadcast_set: ConsumerBroadcastSet | None = None
+        self.is_writing_paused = transport.get_write_buffer_size() > 0
 
     def pause_writing(self) -> None:
         """Mark the consumer as slow, because its transport has buffered data."""
-        self.paused = True
-        if self.audience is not None:
-            self.audience.reclassify(self)
+        self.is_writing_paused = True
+        if self.broadcast_set is not None:
+            self.broadcast_set.reclassify_as_fast_or_slow(self)
 
     def resume_writing(self) -> None:
-        """Mark the consumer as fast again, or continue its catch-up, because its buffer is empty."""
-        self.paused = False
-        if self.audience is not None:
-            self.audience.reclassify(self)
+        """Resume writing now that the buffer is empty: mark the consumer as fast, or send its missed events."""
+        self.is_writing_paused = False
+        if self.broadcast_set is not None:
+            self.broadcast_set.reclassify_as_fast_or_slow(self)
         else:
-            self.output.catch_up(self)
+            self.event_writer.send_missed_events(self)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
         """Remove the consumer as soon as it disconnects, even if nothing is being sent."""
-        self.output.remove(self)
+        self.event_writer.remove_consumer(self)
 
     def data_received(self, data: bytes) -> None:
         """Discard any further input from the client."""
 
-    def end_unauthorized(self) -> None:
+    def end_for_invalid_token(self) -> None:
         """End the response because the token is no longer valid. The client can reconnect with `last-seen`."""
-        self.output.end_consumer(self, CloseCode.POLICY_VIOLATION)
+        self.event_writer.end_consumer_response(self, CloseCode.POLICY_VIOLATION)
 
     def close_gracefully(self, code: CloseCode) -> None:  # noqa: ARG002 - HTTP cannot transmit the code
         """Terminate the response body properly and close the connection."""
-        if self.output.is_chunked:
-            self.transport.write(LAST_CHUNK)
+        if self.event_writer.uses_chunked_encoding:
+            self.transport.write(TERMINATING_HTTP_CHUNK)
         self.transport.close()
 
-    def disconnect_slow(self) -> None:
+    def disconnect_for_slow_reading(self) -> None:
         """Abort the connection because the client reads too slowly."""
         self.transport.abort()
 
 
-class Audience:
+class ConsumerBroadcastSet:
     """Set of consumers that receive the same bytes.
 
     If a transport's buffer is empty, the audience bypasses it and writes directly to the socket. That saves a
@@ -120,55 +127,55 @@ class Audience:
     `connection_lost` before it closes a socket, so a descriptor in this set never belongs to another connection.
     """
 
-    __slots__ = ("direct_by_descriptor", "slow_consumers", "tls_consumers")
+    __slots__ = ("fast_consumers_by_descriptor", "slow_consumers", "tls_consumers")
 
     def __init__(self) -> None:
-        self.direct_by_descriptor: dict[int, HttpConsumer] = {}
+        self.fast_consumers_by_descriptor: dict[int, HttpConsumer] = {}
         self.tls_consumers: dict[
             HttpConsumer, asyncio.Transport
         ] = {}  # must be written through the transport
         self.slow_consumers: dict[HttpConsumer, asyncio.Transport] = {}
 
     def __len__(self) -> int:
-        return len(self.direct_by_descriptor) + len(self.tls_consumers) + len(self.slow_consumers)
+        return len(self.fast_consumers_by_descriptor) + len(self.tls_consumers) + len(self.slow_consumers)
 
     def list_consumers(self) -> list[HttpConsumer]:
-        """Return all consumers in the audience."""
-        return [*self.direct_by_descriptor.values(), *self.tls_consumers, *self.slow_consumers]
+        """Return all consumers in the set."""
+        return [*self.fast_consumers_by_descriptor.values(), *self.tls_consumers, *self.slow_consumers]
 
     def add(self, consumer: HttpConsumer) -> None:
-        """Add a consumer, which receives everything from the next write on."""
-        consumer.audience = self
-        if consumer.paused:
+        """Add a consumer to the set. It receives everything from the next write on."""
+        consumer.broadcast_set = self
+        if consumer.is_writing_paused:
             self.slow_consumers[consumer] = consumer.transport
-        elif consumer.descriptor >= 0:
-            self.direct_by_descriptor[consumer.descriptor] = consumer
+        elif consumer.socket_descriptor >= 0:
+            self.fast_consumers_by_descriptor[consumer.socket_descriptor] = consumer
         else:
             self.tls_consumers[consumer] = consumer.transport
 
     def remove(self, consumer: HttpConsumer) -> None:
-        """Remove a consumer from the audience."""
-        consumer.audience = None
-        if self.direct_by_descriptor.get(consumer.descriptor) is consumer:
-            del self.direct_by_descriptor[consumer.descriptor]
+        """Remove a consumer from the set."""
+        consumer.broadcast_set = None
+        if self.fast_consumers_by_descriptor.get(consumer.socket_descriptor) is consumer:
+            del self.fast_consumers_by_descriptor[consumer.socket_descriptor]
         self.tls_consumers.pop(consumer, None)
         self.slow_consumers.pop(consumer, None)
 
-    def absorb(self, other: Self) -> None:
-        """Move all consumers of `other` into this audience."""
+    def move_consumers_from(self, other: Self) -> None:
+        """Move all consumers of `other` into this set."""
         for consumer in other.list_consumers():
-            consumer.audience = self
+            consumer.broadcast_set = self
         for destination, source in (
             (self.tls_consumers, other.tls_consumers),
             (self.slow_consumers, other.slow_consumers),
         ):
             destination.update(source)
             source.clear()
-        self.direct_by_descriptor.update(other.direct_by_descriptor)
-        other.direct_by_descriptor.clear()
+        self.fast_consumers_by_descriptor.update(other.fast_consumers_by_descriptor)
+        other.fast_consumers_by_descriptor.clear()
 
-    def reclassify(self, consumer: HttpConsumer) -> None:
-        """Move a consumer between the fast and the slow consumers after its `paused` flag has changed."""
+    def reclassify_as_fast_or_slow(self, consumer: HttpConsumer) -> None:
+        """Move a consumer between the fast and the slow consumers, after its writing was paused or resumed."""
         self.remove(consumer)
         self.add(consumer)
 
@@ -179,7 +186,7 @@ class Audience:
         for transport in tuple(self.tls_consumers.values()):
             transport.write(data)
         for descriptor, size in self._write_to_sockets(data):
-            _complete_partial_write(self.direct_by_descriptor[descriptor].transport, data, size)
+            _complete_partial_write(self.fast_consumers_by_descriptor[descriptor].transport, data, size)
         lagging = []
         for consumer, transport in slow:
             if transport.get_write_buffer_size() > max_unread_bytes:
@@ -191,7 +198,7 @@ class Audience:
     def _write_to_sockets(self, data: bytes) -> list[tuple[int, int]]:
         """Write directly to the sockets. Return (descriptor, bytes written, or -1 on error) for incomplete writes."""
         write, data_size, incomplete_writes = os.write, len(data), []
-        for descriptor in self.direct_by_descriptor:
+        for descriptor in self.fast_consumers_by_descriptor:
             try:
                 size = write(descriptor, data)
             except BlockingIOError:
@@ -228,17 +235,17 @@ class WebSocketConsumer(HttpConsumer):
     slow. The consumer stays in its audience until either side sends a close frame.
     """
 
-    __slots__ = ("_input_bytes", "_input_period_start", "_protocol")
+    __slots__ = ("_bytes_received_in_period", "_rate_limit_period_started_at", "_websocket_protocol")
 
-    def __init__(self, transport: asyncio.Transport, output: ConsumerOwner, position: int) -> None:
+    def __init__(self, transport: asyncio.Transport, output: ConsumerEventWriter, position: int) -> None:
         super().__init__(transport, output, position)
-        self._protocol: WebSocketProtocol | None = None
-        self._input_bytes = 0
-        self._input_period_start = 0.0
+        self._websocket_protocol: WebSocketProtocol | None = None
+        self._bytes_received_in_period = 0
+        self._rate_limit_period_started_at = 0.0
 
     def data_received(self, data: bytes) -> None:
         """Handle pings and close frames. Fail the connection on data frames or too much input."""
-        protocol = self._get_protocol()
+        protocol = self._get_websocket_protocol()
         if self._exceeds_input_limit(len(data)):
             if protocol.state is State.OPEN:
                 protocol.fail(CloseCode.POLICY_VIOLATION, "the consumer sent too much data")
@@ -254,28 +261,28 @@ class WebSocketConsumer(HttpConsumer):
 
     def close_gracefully(self, code: CloseCode) -> None:
         """Send a close frame with `code`. The connection is aborted if the client does not respond in time."""
-        protocol = self._get_protocol()
+        protocol = self._get_websocket_protocol()
         if protocol.state is State.OPEN:
-            protocol.send_close(code, _CLOSE_REASONS.get(code, ""))
+            protocol.send_close(code, _REASON_BY_CLOSE_CODE.get(code, ""))
         self._send_pending_frames(protocol)
 
-    def disconnect_slow(self) -> None:
+    def disconnect_for_slow_reading(self) -> None:
         """Close the connection with code 1013 because the client reads too slowly."""
-        self.output.end_consumer(self, CloseCode.TRY_AGAIN_LATER)
+        self.event_writer.end_consumer_response(self, CloseCode.TRY_AGAIN_LATER)
 
-    def _get_protocol(self) -> WebSocketProtocol:
-        if self._protocol is None:
-            self._protocol = WebSocketProtocol(
+    def _get_websocket_protocol(self) -> WebSocketProtocol:
+        if self._websocket_protocol is None:
+            self._websocket_protocol = WebSocketProtocol(
                 Side.SERVER, state=State.OPEN, max_size=MAX_CLIENT_MESSAGE_BYTES, logger=_SILENCED_LOGGER
             )
-        return self._protocol
+        return self._websocket_protocol
 
     def _exceeds_input_limit(self, size: int) -> bool:
         now = asyncio.get_running_loop().time()
-        if now - self._input_period_start > _INPUT_PERIOD_S:
-            self._input_period_start, self._input_bytes = now, 0
-        self._input_bytes += size
-        return self._input_bytes > _MAX_INPUT_BYTES
+        if now - self._rate_limit_period_started_at > _CLIENT_INPUT_LIMIT_PERIOD_S:
+            self._rate_limit_period_started_at, self._bytes_received_in_period = now, 0
+        self._bytes_received_in_period += size
+        return self._bytes_received_in_period > _MAX_CLIENT_BYTES_PER_PERIOD
 
     def _send_pending_frames(self, protocol: WebSocketProtocol) -> None:
         writes = protocol.data_to_send()
@@ -283,11 +290,11 @@ class WebSocketConsumer(HttpConsumer):
             return
         if protocol.state is State.OPEN:
             # These are pongs. Drop them if the client does not read, so that they cannot pile up.
-            if self.transport.get_write_buffer_size() <= self.output.max_unread_bytes:
+            if self.transport.get_write_buffer_size() <= self.event_writer.max_write_buffer_bytes:
                 self.transport.write(b"".join(writes))
             return
-        self.output.retire(self)  # No data may follow a close frame.
+        self.event_writer.stop_writing_to_consumer(self)  # No data may follow a close frame.
         self.transport.write(b"".join(writes))
         if b"" in writes:  # websockets' signal for EOF
             half_close(self.transport)
-        asyncio.get_running_loop().call_later(_CLOSE_TIMEOUT_S, self.transport.abort)
+        asyncio.get_running_loop().call_later(_WEBSOCKET_CLOSE_TIMEOUT_S, self.transport.abort)

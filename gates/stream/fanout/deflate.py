@@ -5,12 +5,12 @@ batch ends with a sync flush so that it can be decoded immediately. The blocks m
 long as their back-references point only to data that this consumer received. A new compressor has no back-references.
 Therefore:
 
-- Consumers that join between two batches share a `CompressionGroup`, whose compressor starts with the next
+- Consumers that join between two batches share a `SharedCompressorGroup`, whose compressor starts with the next
   batch. Its blocks never refer to what they received earlier, from the history or from another group.
 - A back-reference reaches at most 32,768 bytes. Once a group has received that much, its window equals that
   of the oldest group. Its members then move to the oldest group and its compressor is dropped. This is
   invisible on the wire.
-- Each group compresses every batch, so there are at most `MAX_GROUPS`. Beyond that, new consumers join the
+- Each group compresses every batch, so there are at most `MAX_COMPRESSION_GROUPS`. Beyond that, new consumers join the
   youngest group, whose compressor restarts. Only the members of that group lose some compression.
 
 The oldest group is the main group. When it becomes empty, the next oldest takes its place.
@@ -24,95 +24,100 @@ from typing import Generic, Protocol, Self, TypeVar
 
 # CM 8, CINFO 7: deflate with a 32 KiB window (RFC 1950, 2.2). The stream never ends, so no checksum is sent.
 ZLIB_HEADER = b"\x78\x9c"
-WINDOW_BYTES = 32_768
-MAX_GROUPS = 8
+DEFLATE_WINDOW_BYTES = 32_768
+MAX_COMPRESSION_GROUPS = 8
 
 
-class GroupMembers(Protocol):
+class MergeableConsumerSet(Protocol):
     """Interface of the set of consumers that receive a compression group's output."""
 
     def __len__(self) -> int: ...
 
-    def absorb(self, other: Self, /) -> None:
+    def move_consumers_from(self, other: Self, /) -> None:
         """Move all members of `other` into this set."""
 
 
-_MembersT = TypeVar("_MembersT", bound=GroupMembers)
+_ConsumerSetT = TypeVar("_ConsumerSetT", bound=MergeableConsumerSet)
 
 
-class CompressionGroup(Generic[_MembersT]):
-    """Consumers that share one compressor. `input_bytes` is the amount it has compressed since it started."""
+class SharedCompressorGroup(Generic[_ConsumerSetT]):
+    """Consumers that share one compressor. `input_bytes_since_restart` is the amount it has compressed since it started."""
 
-    __slots__ = ("_compressor", "input_bytes", "members")
+    __slots__ = ("_compressor", "consumers", "input_bytes_since_restart")
 
-    def __init__(self, members: _MembersT, level: int) -> None:
-        self.members = members
-        self.restart(level)
+    def __init__(self, members: _ConsumerSetT, level: int) -> None:
+        self.consumers = members
+        self.restart_compressor(level)
 
-    def restart(self, level: int) -> None:
+    def restart_compressor(self, level: int) -> None:
         """Start a new compressor, so that the next block has no back-references."""
         self._compressor = _new_raw_compressor(level)
-        self.input_bytes = 0
+        self.input_bytes_since_restart = 0
 
     def compress(self, data: bytes) -> bytes:
         """Compress a batch into deflate blocks that end on a byte boundary."""
-        self.input_bytes += len(data)
+        self.input_bytes_since_restart += len(data)
         return self._compressor.compress(data) + self._compressor.flush(zlib.Z_SYNC_FLUSH)
 
 
-class CompressionGroups(Generic[_MembersT]):
-    """All compression groups for one format of one stream.
+class SharedCompressorPool(Generic[_ConsumerSetT]):
+    """The deflate compressors for one wire format of one stream, each shared by a group of consumers.
 
     `level` is the zlib level, and `members_factory` creates an empty set of consumers.
     """
 
-    def __init__(self, level: int, members_factory: Callable[[], _MembersT]) -> None:
-        self._level = level
-        self._members_factory = members_factory
-        self._groups: list[CompressionGroup[_MembersT]] = []  # oldest first
-        self.merge_count = 0
-        self.restart_count = 0
+    def __init__(self, level: int, members_factory: Callable[[], _ConsumerSetT]) -> None:
+        self._compression_level = level
+        self._consumer_set_factory = members_factory
+        self._compressor_groups: list[SharedCompressorGroup[_ConsumerSetT]] = []  # oldest first
+        self.group_merge_count = 0
+        self.compressor_restart_count = 0
 
     def __len__(self) -> int:
         """Return the number of compressors."""
-        return len(self._groups)
+        return len(self._compressor_groups)
 
-    def members_for_new_consumer(self) -> _MembersT:
+    def choose_set_for_new_consumer(self) -> _ConsumerSetT:
         """Return the set that a new consumer should join in order to receive the next batch."""
-        if self._groups and not self._groups[-1].input_bytes:
-            return self._groups[-1].members
+        if self._compressor_groups and not self._compressor_groups[-1].input_bytes_since_restart:
+            return self._compressor_groups[-1].consumers
         self._drop_empty_groups()
-        if len(self._groups) < MAX_GROUPS:
-            self._groups.append(CompressionGroup(self._members_factory(), self._level))
+        if len(self._compressor_groups) < MAX_COMPRESSION_GROUPS:
+            self._compressor_groups.append(
+                SharedCompressorGroup(self._consumer_set_factory(), self._compression_level)
+            )
         else:
-            self._groups[-1].restart(self._level)
-            self.restart_count += 1
-        return self._groups[-1].members
+            self._compressor_groups[-1].restart_compressor(self._compression_level)
+            self.compressor_restart_count += 1
+        return self._compressor_groups[-1].consumers
 
-    def member_sets(self) -> list[_MembersT]:
+    def list_consumer_sets(self) -> list[_ConsumerSetT]:
         """Return the set of consumers of each group."""
-        return [group.members for group in self._groups]
+        return [group.consumers for group in self._compressor_groups]
 
-    def compress(self, data: bytes) -> list[tuple[_MembersT, bytes]]:
+    def compress(self, data: bytes) -> list[tuple[_ConsumerSetT, bytes]]:
         """Compress a batch once for each non-empty group, and return pairs of members and compressed data.
 
         Members move between groups only in the next call, so the result stays valid until then.
         """
-        self._merge_converged_groups()
-        return [(group.members, group.compress(data)) for group in self._groups]
+        self._merge_groups_with_equal_windows()
+        return [(group.consumers, group.compress(data)) for group in self._compressor_groups]
 
-    def _merge_converged_groups(self) -> None:
+    def _merge_groups_with_equal_windows(self) -> None:
         self._drop_empty_groups()
-        while len(self._groups) > 1 and self._groups[1].input_bytes >= WINDOW_BYTES:
+        while (
+            len(self._compressor_groups) > 1
+            and self._compressor_groups[1].input_bytes_since_restart >= DEFLATE_WINDOW_BYTES
+        ):
             # The second group has the most input of the younger groups, and the main group has all of that input.
-            self._groups[0].members.absorb(self._groups.pop(1).members)
-            self.merge_count += 1
+            self._compressor_groups[0].consumers.move_consumers_from(self._compressor_groups.pop(1).consumers)
+            self.group_merge_count += 1
 
     def _drop_empty_groups(self) -> None:
-        self._groups = [group for group in self._groups if len(group.members)]
+        self._compressor_groups = [group for group in self._compressor_groups if len(group.consumers)]
 
 
-def compress_standalone(data: bytes, level: int) -> bytes:
+def compress_self_contained_blocks(data: bytes, level: int) -> bytes:
     """Compress data into self-contained deflate blocks, which can be inserted into any consumer's stream."""
     compressor = _new_raw_compressor(level)
     return compressor.compress(data) + compressor.flush(zlib.Z_SYNC_FLUSH)

@@ -1,4 +1,4 @@
-"""A `Fanout` writes one stream to all of its consumers, through one `FormatOutput` for each wire format.
+"""A `StreamFanout` writes one stream to all of its consumers, through one `WireFormatBroadcaster` for each wire format.
 
 A batch is encoded once, compressed once per compression group, framed once, and written to every live consumer. A
 consumer with too much buffered data is skipped, always between two batches, so it never receives half a
@@ -21,154 +21,168 @@ from websockets.frames import CloseCode
 
 from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.wire.items import encode_event
-from triplewire.gates.stream.entry import EntryBatch
+from triplewire.gates.stream.entry import StreamEntryBatch
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.formats import StreamFormat
 from triplewire.gates.stream.requests import ReplayParameters
-from triplewire.gates.stream.responses import build_stream_head, encode_chunk
+from triplewire.gates.stream.responses import build_streaming_response_head, encode_http_chunk
 
-from .consumers import Audience, HttpConsumer, WebSocketConsumer
-from .deflate import ZLIB_HEADER, CompressionGroups, compress_standalone
+from .consumers import ConsumerBroadcastSet, HttpConsumer, WebSocketConsumer
+from .deflate import ZLIB_HEADER, SharedCompressorPool, compress_self_contained_blocks
 
 # A replay chunk ends after the event that reaches this size, or at an event number that is a multiple of this
 # count. Consumers that start at different positions therefore soon share chunks.
-REPLAY_CHUNK_BYTES = 256 * 1024
-REPLAY_CHUNK_EVENTS = 256
-_MAX_TRANSIENT_CHUNKS = 16
+TARGET_REPLAY_CHUNK_BYTES = 256 * 1024
+MAX_EVENTS_PER_REPLAY_CHUNK = 256
+_MAX_TEMPORARY_REPLAY_CHUNKS = 16
 
 
-class Fanout:
+class StreamFanout:
     """Writer of one stream to all of its consumers, in batches or, with `unbatched`, immediately (/priority).
 
-    It listens to the feed until `stop`, and calls `on_disconnect` when a consumer leaves.
+    It listens to the feed until `stop_listening_to_feed`, and calls `on_disconnect` when a consumer leaves.
     """
 
     def __init__(
         self,
         feed: Feed,
         config: StreamGateConfig,
-        on_disconnect: Callable[[Fanout, HttpConsumer], None],
+        on_disconnect: Callable[[StreamFanout, HttpConsumer], None],
         *,
         unbatched: bool = False,
     ) -> None:
         self.feed = feed
         self.config = config
-        self.is_unbatched = unbatched
-        self.skipped_count = 0  # times that a slow consumer was skipped
-        self._on_disconnect = on_disconnect
-        self._outputs: dict[OutputKey, FormatOutput] = {}
+        self.sends_events_immediately = unbatched
+        self.slow_consumer_skip_count = 0  # times that a slow consumer was skipped
+        self._on_consumer_disconnect = on_disconnect
+        self._broadcasters_by_encoding: dict[ResponseEncoding, WireFormatBroadcaster] = {}
         # Number of the last event that was written to the live consumers.
-        self.last_sent_number = feed.history.last_number if unbatched else feed.last_sent_number
-        self._remove_batch_listener = (feed.add_event_listener if unbatched else feed.add_batch_listener)(
-            self._on_batch
+        self.last_sent_event_number = (
+            feed.history.last_event_number if unbatched else feed.last_sent_event_number
         )
-        self._remove_close_listener = feed.add_close_listener(self.end_all)
+        self._remove_batch_listener = (feed.add_event_listener if unbatched else feed.add_batch_listener)(
+            self._send_batch_to_consumers
+        )
+        self._remove_close_listener = feed.add_close_listener(self.end_all_responses)
 
     def __len__(self) -> int:
-        return sum(map(len, self._outputs.values()))
+        return sum(map(len, self._broadcasters_by_encoding.values()))
 
     @property
-    def output_count(self) -> int:
-        """The number of outputs that have at least one consumer."""
-        return sum(len(output) > 0 for output in self._outputs.values())
+    def active_format_count(self) -> int:
+        """The number of combinations of wire format, compression and transfer encoding that have consumers."""
+        return sum(len(output) > 0 for output in self._broadcasters_by_encoding.values())
 
     def add_consumer(
-        self, transport: asyncio.Transport, key: OutputKey, replay: ReplayParameters, head: bytes = b""
+        self, transport: asyncio.Transport, key: ResponseEncoding, replay: ReplayParameters, head: bytes = b""
     ) -> HttpConsumer:
         """Attach a new consumer to `transport` as its protocol, and start sending the past events that it requested.
 
-        See `FormatOutput.add_consumer` for `head`.
+        See `WireFormatBroadcaster.add_consumer` for `head`.
         """
         history = self.feed.history
-        batch = history.replay(
-            replay.last_seen,
-            replay.limit,
-            up_to=self.last_sent_number,
-            overlap_s=replay.overlap_s or 0.0,
-            away_s=replay.away_s,
+        batch = history.select_events_to_replay(
+            replay.last_seen_event_id,
+            replay.max_past_events,
+            up_to=self.last_sent_event_number,
+            overlap_s=replay.replay_before_last_seen_s or 0.0,
+            away_s=replay.last_seen_max_age_s,
         )
         # A consumer that saw a still pending event on /priority must not receive it again.
-        seen_number = None if replay.last_seen is None else history.find_last_seen_number(replay.last_seen)
-        output = self._outputs.get(key)
+        seen_number = (
+            None
+            if replay.last_seen_event_id is None
+            else history.find_last_seen_event_number(replay.last_seen_event_id)
+        )
+        output = self._broadcasters_by_encoding.get(key)
         if output is None:
-            output = self._outputs[key] = FormatOutput(self, key)
-        position = batch.first_number - 1 if len(batch) else max(self.last_sent_number, seen_number or 0)
+            output = self._broadcasters_by_encoding[key] = WireFormatBroadcaster(self, key)
+        position = (
+            batch.first_event_number - 1 if len(batch) else max(self.last_sent_event_number, seen_number or 0)
+        )
         return output.add_consumer(transport, position, head)
 
     def on_consumer_disconnected(self, consumer: HttpConsumer) -> None:
         """Report a disconnected consumer to the owner of this fan-out."""
-        self._on_disconnect(self, consumer)
+        self._on_consumer_disconnect(self, consumer)
 
-    def stop(self) -> None:
+    def stop_listening_to_feed(self) -> None:
         """Stop listening to the feed."""
         self._remove_batch_listener()
         self._remove_close_listener()
 
-    def end_all(self) -> None:
+    def end_all_responses(self) -> None:
         """End the responses of all consumers."""
-        for output in self._outputs.values():
-            output.end_all()
+        for output in self._broadcasters_by_encoding.values():
+            output.end_all_responses()
 
-    def abort_all(self) -> None:
+    def abort_all_connections(self) -> None:
         """Abort the connections of all remaining consumers."""
-        for output in self._outputs.values():
-            output.abort_all()
+        for output in self._broadcasters_by_encoding.values():
+            output.abort_all_connections()
 
-    def _on_batch(self, batch: EntryBatch) -> None:
+    def _send_batch_to_consumers(self, batch: StreamEntryBatch) -> None:
         started_at = time.perf_counter()
-        previous_number = self.last_sent_number
+        previous_number = self.last_sent_event_number
         # The batch may contain events from before this fan-out was created.
-        batch = batch.after(previous_number)
+        batch = batch.slice_after_event_number(previous_number)
         if not len(batch):
             return
-        self.last_sent_number = batch.last_number
-        for output in tuple(self._outputs.values()):
+        self.last_sent_event_number = batch.last_event_number
+        for output in tuple(self._broadcasters_by_encoding.values()):
             if len(output):
-                output.send(batch, previous_number)
+                output.broadcast_batch(batch, previous_number)
             else:
-                del self._outputs[output.key]
-        if not self.is_unbatched:
-            self.feed.record_send_time(time.perf_counter() - started_at)
+                del self._broadcasters_by_encoding[output.response_encoding]
+        if not self.sends_events_immediately:
+            self.feed.record_batch_send_duration(time.perf_counter() - started_at)
 
 
-class OutputKey(NamedTuple):
-    """The wire format, compression and transfer encoding that all consumers of one output share."""
+class ResponseEncoding(NamedTuple):
+    """The wire format, compression and transfer encoding of a response that streams events."""
 
     wire_format: StreamFormat
-    deflate: bool
-    is_chunked: bool
+    uses_deflate: bool
+    uses_chunked_encoding: bool
 
 
-class ReplayChunk(NamedTuple):
-    """Encoded past events up to `last_number`. `data` is empty if there are no more events."""
+class EncodedReplayChunk(NamedTuple):
+    """Encoded past events up to `last_event_number`. `data` is empty if there are no more events."""
 
     data: bytes
-    last_number: int
-    is_complete: bool = False  # New events will not extend it.
+    last_event_number: int
+    is_full: bool = False  # New events will not extend it.
 
 
-class FormatOutput:
+class WireFormatBroadcaster:
     """The consumers of one stream that share a wire format, compression and transfer encoding."""
 
-    def __init__(self, fanout: Fanout, key: OutputKey) -> None:
-        self.key = key
-        self.is_chunked = key.is_chunked
+    def __init__(self, fanout: StreamFanout, key: ResponseEncoding) -> None:
+        self.response_encoding = key
+        self.uses_chunked_encoding = key.uses_chunked_encoding
         self._fanout = fanout
         self._compression_level = fanout.feed.config.level
-        self._audience = Audience()
-        self._compression_groups: CompressionGroups[Audience] = CompressionGroups(
-            self._compression_level, Audience
+        self._uncompressed_consumers = ConsumerBroadcastSet()
+        self._shared_compressors: SharedCompressorPool[ConsumerBroadcastSet] = SharedCompressorPool(
+            self._compression_level, ConsumerBroadcastSet
         )
-        self._catching_up: dict[HttpConsumer, None] = {}
-        self._closing_consumers = Audience()  # were sent the end of the response
-        self._ahead_of_stream: list[HttpConsumer] = []
-        self._transient_chunks: dict[int, ReplayChunk] = {}  # by start position; cleared by each batch
+        self._catching_up_consumers: dict[HttpConsumer, None] = {}
+        self._closing_consumers = ConsumerBroadcastSet()  # were sent the end of the response
+        self._consumers_ahead_of_last_batch: list[HttpConsumer] = []
+        self._temporary_replay_chunks: dict[
+            int, EncodedReplayChunk
+        ] = {}  # by start position; cleared by each batch
         # Complete compressed chunks, cached for as long as their events are in the history.
-        self._cached_chunks: dict[int, ReplayChunk] = {}
-        self._cached_bytes = 0
+        self._cached_replay_chunks: dict[int, EncodedReplayChunk] = {}
+        self._replay_cache_bytes = 0
 
     def __len__(self) -> int:
-        return sum(map(len, self._audiences())) + len(self._catching_up) + len(self._closing_consumers)
+        return (
+            sum(map(len, self._list_broadcast_sets()))
+            + len(self._catching_up_consumers)
+            + len(self._closing_consumers)
+        )
 
     def add_consumer(self, transport: asyncio.Transport, position: int, head: bytes = b"") -> HttpConsumer:
         """Add a consumer, and send it the response head and the events after `position`.
@@ -176,165 +190,193 @@ class FormatOutput:
         `head` is required for WebSocket, whose handshake differs for each client. Otherwise it defaults to
         the shared head.
         """
-        key = self.key
-        head = head or build_stream_head(key.wire_format, deflate=key.deflate, chunked=key.is_chunked)
+        key = self.response_encoding
+        head = head or build_streaming_response_head(
+            key.wire_format, deflate=key.uses_deflate, chunked=key.uses_chunked_encoding
+        )
         # With a limit of 0, `pause_writing` reports any buffered byte. A TLS transport would then stay paused
         # forever, so it gets a limit of 1.
         is_tls = transport.get_extra_info("ssl_object") is not None
         transport.set_write_buffer_limits(high=int(is_tls), low=0)
-        transport.write(head + self._frame_chunk(ZLIB_HEADER) if key.deflate else head)
+        transport.write(head + self._apply_transfer_encoding(ZLIB_HEADER) if key.uses_deflate else head)
         consumer_class = WebSocketConsumer if key.wire_format.is_websocket else HttpConsumer
         consumer = consumer_class(transport, self, position)
         transport.set_protocol(consumer)
-        self._catching_up[consumer] = None
-        self.catch_up(consumer)
+        self._catching_up_consumers[consumer] = None
+        self.send_missed_events(consumer)
         return consumer
 
-    def remove(self, consumer: HttpConsumer) -> None:
+    def remove_consumer(self, consumer: HttpConsumer) -> None:
         """Remove a consumer that has disconnected."""
-        if consumer.audience is not None:
-            consumer.audience.remove(consumer)
-        self._catching_up.pop(consumer, None)
+        if consumer.broadcast_set is not None:
+            consumer.broadcast_set.remove(consumer)
+        self._catching_up_consumers.pop(consumer, None)
         self._fanout.on_consumer_disconnected(consumer)
 
-    def send(self, batch: EntryBatch, previous_number: int) -> None:
-        """Write a batch to the live consumers. `previous_number` is the last event number of the previous batch."""
-        self._transient_chunks.clear()
-        self._evict_stale_chunks()
+    def broadcast_batch(self, batch: StreamEntryBatch, previous_number: int) -> None:
+        """Write a batch to the consumers that have received all earlier events.
+
+        `previous_number` is the last event number of the previous batch.
+        """
+        self._temporary_replay_chunks.clear()
+        self._evict_stale_replay_chunks()
         for audience, data in self._encode_batch(batch):
-            for consumer in audience.write(self._frame_chunk(data), self.max_unread_bytes):
+            for consumer in audience.write(self._apply_transfer_encoding(data), self.max_write_buffer_bytes):
                 audience.remove(consumer)
                 self._skip_slow_consumer(consumer, previous_number)
-        ahead_consumers, self._ahead_of_stream = self._ahead_of_stream, []
+        ahead_consumers, self._consumers_ahead_of_last_batch = self._consumers_ahead_of_last_batch, []
         for consumer in ahead_consumers:
-            if consumer in self._catching_up:
-                self.catch_up(consumer)
+            if consumer in self._catching_up_consumers:
+                self.send_missed_events(consumer)
 
-    def catch_up(self, consumer: HttpConsumer) -> None:
-        """Send a consumer its missed events until its buffer fills. Make it live once it has all of them."""
-        while consumer in self._catching_up and not consumer.paused:  # False for a consumer that is closing.
-            if self._has_missed_events(consumer):
-                self.end_consumer(consumer, CloseCode.TRY_AGAIN_LATER)
+    def send_missed_events(self, consumer: HttpConsumer) -> None:
+        """Send a consumer the past events that it lacks, until its write buffer fills.
+
+        Once it has all of them, it receives new batches together with the other consumers.
+        """
+        while (
+            consumer in self._catching_up_consumers and not consumer.is_writing_paused
+        ):  # False for a consumer that is closing.
+            if self._needs_evicted_events(consumer):
+                self.end_consumer_response(consumer, CloseCode.TRY_AGAIN_LATER)
                 return
-            replay_chunk = self._get_replay_chunk(consumer.position)
+            replay_chunk = self._get_replay_chunk(consumer.last_sent_event_number)
             if not replay_chunk.data:
-                self._make_live(consumer)
+                self._finish_consumer_catch_up(consumer)
                 return
-            consumer.position = replay_chunk.last_number
+            consumer.last_sent_event_number = replay_chunk.last_event_number
             consumer.transport.write(replay_chunk.data)
 
     @property
-    def max_unread_bytes(self) -> int:
+    def max_write_buffer_bytes(self) -> int:
         """The maximum size of a consumer's write buffer before the consumer is skipped."""
         return self._fanout.config.unread_bytes
 
-    def end_consumer(self, consumer: HttpConsumer, code: CloseCode = CloseCode.GOING_AWAY) -> None:
+    def end_consumer_response(self, consumer: HttpConsumer, code: CloseCode = CloseCode.GOING_AWAY) -> None:
         """End one consumer's response. A WebSocket consumer receives `code` as the reason."""
-        self.retire(consumer)
+        self.stop_writing_to_consumer(consumer)
         consumer.close_gracefully(code)
 
-    def retire(self, consumer: HttpConsumer) -> None:
+    def stop_writing_to_consumer(self, consumer: HttpConsumer) -> None:
         """Stop writing events to a consumer, and track it until it disconnects."""
-        if consumer.audience is not None:
-            consumer.audience.remove(consumer)
-        self._catching_up.pop(consumer, None)
+        if consumer.broadcast_set is not None:
+            consumer.broadcast_set.remove(consumer)
+        self._catching_up_consumers.pop(consumer, None)
         self._closing_consumers.add(consumer)
 
-    def end_all(self) -> None:
+    def end_all_responses(self) -> None:
         """End all responses that are still open."""
         for consumer in [
-            *self._catching_up,
-            *(member for audience in self._audiences() for member in audience.list_consumers()),
+            *self._catching_up_consumers,
+            *(member for audience in self._list_broadcast_sets() for member in audience.list_consumers()),
         ]:
-            self.end_consumer(consumer)
+            self.end_consumer_response(consumer)
 
-    def abort_all(self) -> None:
+    def abort_all_connections(self) -> None:
         """End all responses and abort the connections that have not closed."""
-        self.end_all()
+        self.end_all_responses()
         for consumer in self._closing_consumers.list_consumers():
             consumer.transport.abort()
 
-    def _audiences(self) -> list[Audience]:
-        return self._compression_groups.member_sets() if self.key.deflate else [self._audience]
-
-    def _encode_batch(self, batch: EntryBatch) -> list[tuple[Audience, bytes]]:
-        if not any(map(len, self._audiences())):
-            return []
-        body = self.key.wire_format.encode(batch)
-        return self._compression_groups.compress(body) if self.key.deflate else [(self._audience, body)]
-
-    def _frame_chunk(self, data: bytes) -> bytes:
-        return encode_chunk(data) if self.key.is_chunked else data
-
-    def _skip_slow_consumer(self, consumer: HttpConsumer, previous_number: int) -> None:
-        consumer.position = previous_number
-        self._catching_up[consumer] = None
-        self._fanout.skipped_count += 1
-        if self._fanout.config.unread == "close":
-            consumer.disconnect_slow()
-
-    def _has_missed_events(self, consumer: HttpConsumer) -> bool:
-        """Return whether the history has evicted an event that the consumer still needs."""
-        history = self._fanout.feed.history
-        history.expire()  # Expire now, or the next lookup would evict events after this check.
-        # Pending events are still sent, even if evicted.
-        last_evicted = min(history.last_evicted_number, self._fanout.last_sent_number)
-        return last_evicted > consumer.position
-
-    def _make_live(self, consumer: HttpConsumer) -> None:
-        if consumer.position > self._fanout.last_sent_number:
-            # The consumer has already seen pending events. It gets the rest when their batch is sent.
-            self._ahead_of_stream.append(consumer)
-            return
-        del self._catching_up[consumer]
-        (self._compression_groups.members_for_new_consumer() if self.key.deflate else self._audience).add(
-            consumer
+    def _list_broadcast_sets(self) -> list[ConsumerBroadcastSet]:
+        return (
+            self._shared_compressors.list_consumer_sets()
+            if self.response_encoding.uses_deflate
+            else [self._uncompressed_consumers]
         )
 
-    def _get_replay_chunk(self, position: int) -> ReplayChunk:
-        self._evict_stale_chunks()
-        replay_chunk = self._cached_chunks.get(position) or self._transient_chunks.get(position)
+    def _encode_batch(self, batch: StreamEntryBatch) -> list[tuple[ConsumerBroadcastSet, bytes]]:
+        if not any(map(len, self._list_broadcast_sets())):
+            return []
+        body = self.response_encoding.wire_format.encode_batch(batch)
+        return (
+            self._shared_compressors.compress(body)
+            if self.response_encoding.uses_deflate
+            else [(self._uncompressed_consumers, body)]
+        )
+
+    def _apply_transfer_encoding(self, data: bytes) -> bytes:
+        return encode_http_chunk(data) if self.response_encoding.uses_chunked_encoding else data
+
+    def _skip_slow_consumer(self, consumer: HttpConsumer, previous_number: int) -> None:
+        consumer.last_sent_event_number = previous_number
+        self._catching_up_consumers[consumer] = None
+        self._fanout.slow_consumer_skip_count += 1
+        if self._fanout.config.unread == "close":
+            consumer.disconnect_for_slow_reading()
+
+    def _needs_evicted_events(self, consumer: HttpConsumer) -> bool:
+        """Return whether the history has evicted an event that the consumer still needs."""
+        history = self._fanout.feed.history
+        history.evict_entries_over_limits()  # Expire now, or the next lookup would evict events after this check.
+        # Pending events are still sent, even if evicted.
+        last_evicted = min(history.last_evicted_event_number, self._fanout.last_sent_event_number)
+        return last_evicted > consumer.last_sent_event_number
+
+    def _finish_consumer_catch_up(self, consumer: HttpConsumer) -> None:
+        if consumer.last_sent_event_number > self._fanout.last_sent_event_number:
+            # The consumer has already seen pending events. It gets the rest when their batch is sent.
+            self._consumers_ahead_of_last_batch.append(consumer)
+            return
+        del self._catching_up_consumers[consumer]
+        (
+            self._shared_compressors.choose_set_for_new_consumer()
+            if self.response_encoding.uses_deflate
+            else self._uncompressed_consumers
+        ).add(consumer)
+
+    def _get_replay_chunk(self, position: int) -> EncodedReplayChunk:
+        self._evict_stale_replay_chunks()
+        replay_chunk = self._cached_replay_chunks.get(position) or self._temporary_replay_chunks.get(position)
         if replay_chunk is None:
             replay_chunk = self._build_replay_chunk(position)
-            if replay_chunk.is_complete and self.key.deflate:
-                self._cache_chunk(position, replay_chunk)
+            if replay_chunk.is_full and self.response_encoding.uses_deflate:
+                self._cache_replay_chunk(position, replay_chunk)
             else:
-                if len(self._transient_chunks) >= _MAX_TRANSIENT_CHUNKS:
-                    self._transient_chunks.clear()
-                self._transient_chunks[position] = replay_chunk
+                if len(self._temporary_replay_chunks) >= _MAX_TEMPORARY_REPLAY_CHUNKS:
+                    self._temporary_replay_chunks.clear()
+                self._temporary_replay_chunks[position] = replay_chunk
         return replay_chunk
 
-    def _cache_chunk(self, position: int, replay_chunk: ReplayChunk) -> None:
-        """Cache a compressed chunk. Compressing takes milliseconds, and every unknown `last-seen` replays everything."""
-        if self._cached_bytes + len(replay_chunk.data) > self._fanout.feed.config.history_bytes:
-            self._cached_chunks.clear()
-            self._cached_bytes = 0
-        self._cached_chunks[position] = replay_chunk
-        self._cached_bytes += len(replay_chunk.data)
+    def _cache_replay_chunk(self, position: int, replay_chunk: EncodedReplayChunk) -> None:
+        """Cache a compressed chunk of past events, first clearing the cache if it would grow too large.
 
-    def _evict_stale_chunks(self) -> None:
-        first_number = self._fanout.feed.history.first_number
-        for position in [start for start in self._cached_chunks if start + 1 < first_number]:
-            self._cached_bytes -= len(self._cached_chunks.pop(position).data)
+        Compressing takes milliseconds, and every unknown `last-seen` replays everything.
+        """
+        if self._replay_cache_bytes + len(replay_chunk.data) > self._fanout.feed.config.history_bytes:
+            self._cached_replay_chunks.clear()
+            self._replay_cache_bytes = 0
+        self._cached_replay_chunks[position] = replay_chunk
+        self._replay_cache_bytes += len(replay_chunk.data)
 
-    def _build_replay_chunk(self, position: int) -> ReplayChunk:
-        missed = self._fanout.feed.history.entries_after(position, up_to=self._fanout.last_sent_number)
+    def _evict_stale_replay_chunks(self) -> None:
+        first_number = self._fanout.feed.history.first_event_number
+        for position in [start for start in self._cached_replay_chunks if start + 1 < first_number]:
+            self._replay_cache_bytes -= len(self._cached_replay_chunks.pop(position).data)
+
+    def _build_replay_chunk(self, position: int) -> EncodedReplayChunk:
+        missed = self._fanout.feed.history.entries_after_event_number(
+            position, up_to=self._fanout.last_sent_event_number
+        )
         count = size = 0
         is_complete = False
         while count < len(missed) and not is_complete:
             size += len(encode_event(missed.entries[count].event))
             is_complete = (
-                size >= REPLAY_CHUNK_BYTES or missed.entries[count].number % REPLAY_CHUNK_EVENTS == 0
+                size >= TARGET_REPLAY_CHUNK_BYTES
+                or missed.entries[count].event_number % MAX_EVENTS_PER_REPLAY_CHUNK == 0
             )
             count += 1
         if not count:
-            return ReplayChunk(b"", position)
-        batch = EntryBatch(missed.stream, missed.entries[:count])
-        body = self.key.wire_format.encode(batch)
-        return ReplayChunk(
-            self._frame_chunk(
-                compress_standalone(body, self._compression_level) if self.key.deflate else body
+            return EncodedReplayChunk(b"", position)
+        batch = StreamEntryBatch(missed.stream_name, missed.entries[:count])
+        body = self.response_encoding.wire_format.encode_batch(batch)
+        return EncodedReplayChunk(
+            self._apply_transfer_encoding(
+                compress_self_contained_blocks(body, self._compression_level)
+                if self.response_encoding.uses_deflate
+                else body
             ),
-            batch.last_number,
+            batch.last_event_number,
             is_complete,
         )

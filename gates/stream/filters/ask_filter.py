@@ -18,23 +18,23 @@ from pyoxigraph import Store
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
 from triplewire.broker.sparql import tree
-from triplewire.broker.sparql.guard import check_query
+from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.translation import translate_query
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.validation import check_syntax
 
 from .parsed_event import ParsedEvent
 
 MAX_EVALUATION_STEPS = 1_000_000
-_FUNCTION_NAMES = """
+_ALLOWED_FUNCTION_NAMES_TEXT = """
     ABS BOUND CEIL COALESCE CONTAINS DATATYPE DAY FLOOR HOURS IF IN ISBLANK ISIRI ISLITERAL ISNUMERIC ISURI LANG LANGMATCHES
     LCASE MINUTES MONTH NOW REGEX ROUND SAMETERM SECONDS STR STRAFTER STRBEFORE STRENDS STRLEN STRSTARTS SUBSTR TZ UCASE YEAR
 """
-_ALLOWED_FUNCTIONS = frozenset({*_FUNCTION_NAMES.split(), "NOT IN"})
-_REFUSED_PATTERNS = {
+_ALLOWED_FUNCTIONS = frozenset({*_ALLOWED_FUNCTION_NAMES_TEXT.split(), "NOT IN"})
+_FORBIDDEN_KEYWORD_BY_NODE_TYPE = {
     tree.Bind: "BIND",
-    tree.InGraph: "GRAPH",
+    tree.NamedGraphPattern: "GRAPH",
     tree.Lateral: "LATERAL",
     tree.Service: "SERVICE",
     tree.SubSelect: "SELECT",
@@ -46,16 +46,16 @@ _REFUSED_PATTERNS = {
 class AskFilter:
     """A validated ASK query and the number of its triple patterns."""
 
-    text: str
-    pattern_count: int
+    query_text: str
+    triple_pattern_count: int
 
-    def passes(self, parsed: ParsedEvent) -> bool:
+    def accepts_event(self, parsed: ParsedEvent) -> bool:
         """Return whether the query is true for the event's graph. Events with no or too many triples do not pass."""
         size = len(parsed.quads)
-        if not size or size**self.pattern_count > MAX_EVALUATION_STEPS:
+        if not size or size**self.triple_pattern_count > MAX_EVALUATION_STEPS:
             return False
         try:
-            return bool(parsed.store.query(self.text))
+            return bool(parsed.body_as_rdf_store.query(self.query_text))
         except (ValueError, RuntimeError, OSError):  # For example, a regular expression is too large.
             return False
 
@@ -66,13 +66,13 @@ def parse_ask_filter(text: str, limits: LimitsConfig) -> AskFilter:
     Raises:
         RequestError: The query is not an ASK, uses a feature that is not allowed, or is too complex.
     """
-    check_query(text, limits)
-    defaults = Prologue.shared()
+    check_query_limits(text, limits)
+    defaults = Prologue.get_cached()
     try:
         parsed = parse_query(text, defaults)
-        pattern_count = _count_patterns(parsed.root, parsed.features)
+        pattern_count = _count_triple_patterns(parsed.syntax_tree, parsed.syntax_extensions)
         check_syntax(text, defaults, update=False)
-        translated = translate_query(text, defaults).text()
+        translated = translate_query_for_oxigraph(text, defaults).build_text()
         Store().query(translated)
     except SparqlSyntaxError as error:
         raise MalformedRequest(f"ask is not SPARQL: {error.description}") from error
@@ -81,55 +81,57 @@ def parse_ask_filter(text: str, limits: LimitsConfig) -> AskFilter:
     return AskFilter(translated, max(1, pattern_count))
 
 
-def _count_patterns(query: tree.Select, features: set[tree.Feature]) -> int:
+def _count_triple_patterns(query: tree.Select, features: set[tree.SyntaxExtension]) -> int:
     """Count the triple patterns of an ASK, and refuse everything whose cost cannot be bounded."""
     if query.form != "ASK":
         raise MalformedRequest("ask must be a query of the form ASK")
     if (
         query.is_aggregate
-        or query.order
+        or query.order_by
         or query.has_limit_or_offset
         or query.default_graphs
         or query.named_graphs
     ):
-        raise _not_allowed("a clause other than WHERE")
+        raise _build_forbidden_feature_error("a clause other than WHERE")
     count = 0
     for node in tree.walk(query):
-        if type(node) in _REFUSED_PATTERNS:
-            raise _not_allowed(_REFUSED_PATTERNS[type(node)])
+        if type(node) in _FORBIDDEN_KEYWORD_BY_NODE_TYPE:
+            raise _build_forbidden_feature_error(_FORBIDDEN_KEYWORD_BY_NODE_TYPE[type(node)])
         if (
-            isinstance(node, tree.Call)
+            isinstance(node, tree.FunctionCall)
             and node.name not in _ALLOWED_FUNCTIONS
             and not node.name.startswith("<")
         ):
-            raise _not_allowed(node.name)
-        if isinstance(node, tree.Triples):
-            count += sum(_count_steps(path) for _, path, _ in node.items)
+            raise _build_forbidden_feature_error(node.name)
+        if isinstance(node, tree.TriplesBlock):
+            count += sum(_count_property_path_steps(path) for _, path, _ in node.triple_patterns)
     if features:
-        raise _not_allowed("a triple term or a reifier")
+        raise _build_forbidden_feature_error("a triple term or a reifier")
     return count
 
 
-def _count_steps(path: tree.Path) -> int:
+def _count_property_path_steps(path: tree.PropertyPath) -> int:
     match path:
-        case tree.Sequence(parts) if not all(map(_is_single_step, parts)):
+        case tree.SequencePath(parts) if not all(map(_is_single_step_path, parts)):
             # Each group of alternatives would double the routes.
-            raise _not_allowed("a group of steps in a path")
-        case tree.Sequence(parts) | tree.Alternative(parts):
-            return sum(map(_count_steps, parts))
-        case tree.Closure(tree.Link() | tree.Negated() as inner) | tree.Inverse(inner):
-            return 1 + _count_steps(inner)
-        case tree.Closure():
-            raise _not_allowed("repeating a path of several steps")
+            raise _build_forbidden_feature_error("a group of steps in a path")
+        case tree.SequencePath(parts) | tree.AlternativePath(parts):
+            return sum(map(_count_property_path_steps, parts))
+        case tree.RepeatedPath(tree.PredicatePath() | tree.NegatedPropertySet() as inner) | tree.InversePath(
+            inner
+        ):
+            return 1 + _count_property_path_steps(inner)
+        case tree.RepeatedPath():
+            raise _build_forbidden_feature_error("repeating a path of several steps")
     return 1
 
 
-def _is_single_step(path: tree.Path) -> bool:
+def _is_single_step_path(path: tree.PropertyPath) -> bool:
     match path:
-        case tree.Inverse(inner) | tree.Closure(inner):
-            return _is_single_step(inner)
-    return isinstance(path, tree.Link | tree.Negated)
+        case tree.InversePath(inner) | tree.RepeatedPath(inner):
+            return _is_single_step_path(inner)
+    return isinstance(path, tree.PredicatePath | tree.NegatedPropertySet)
 
 
-def _not_allowed(feature: str) -> MalformedRequest:
+def _build_forbidden_feature_error(feature: str) -> MalformedRequest:
     return MalformedRequest(f"ask: {feature} is not allowed here: its cost cannot be bounded")

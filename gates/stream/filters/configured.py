@@ -11,7 +11,7 @@ from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.errors import BrokerError, ConfigError
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
 from triplewire.broker.wire.items import Item
-from triplewire.gates.stream.filters.filters import ParameterFilter, parse_filter
+from triplewire.gates.stream.filters.filters import UrlParameterFilter, parse_filter
 from triplewire.gates.stream.filters.parsed_event import ParsedEvent
 
 log = logging.getLogger("triplewire.gates.stream")
@@ -20,23 +20,23 @@ log = logging.getLogger("triplewire.gates.stream")
 class ConfiguredFilter:
     """Filter of a derived stream: conditions in URL syntax, and an optional Python plug-in that may keep state."""
 
-    def __init__(self, url_filter: ParameterFilter, plugin: Callable[[Item], object] | None) -> None:
-        self._filter = url_filter
-        self._plugin = plugin
+    def __init__(self, url_filter: UrlParameterFilter, plugin: Callable[[Item], object] | None) -> None:
+        self._url_parameter_filter = url_filter
+        self._plugin_predicate = plugin
 
-    def passes(self, event: Item) -> bool:
+    def accepts_event(self, event: Item) -> bool:
         """Return whether an event passes the filter. If the plug-in raises an exception, the event does not pass.
 
         Gap markers always pass, because some of the missing events might have passed.
         """
         if event.event_type == GAP_EVENT_TYPE:
             return True
-        if self._filter and not self._filter.passes(ParsedEvent(event)):
+        if self._url_parameter_filter and not self._url_parameter_filter.accepts_event(ParsedEvent(event)):
             return False
-        if self._plugin is None:
+        if self._plugin_predicate is None:
             return True
         try:
-            return bool(self._plugin(event))
+            return bool(self._plugin_predicate(event))
         except Exception:
             log.exception("filter plug-in failed")
             return False
@@ -59,12 +59,12 @@ def build_configured_filter(name: str, config: StreamConfig, limits: LimitsConfi
         url_filter = parse_filter(pairs, limits)
     except BrokerError as error:
         raise ConfigError(f"{setting}.only: {error.description}") from error
-    if len(set(pairs)) > url_filter.key.count("=") or (pairs and not url_filter):
+    if len(set(pairs)) > url_filter.canonical_query_string.count("=") or (pairs and not url_filter):
         raise ConfigError(f"{setting}.only: {config.only!r} has an unknown or empty filter")
-    return ConfiguredFilter(url_filter, _load_plugin(config.python, f"{setting}.python"))
+    return ConfiguredFilter(url_filter, _load_filter_plugin(config.python, f"{setting}.python"))
 
 
-def _load_plugin(reference: str, setting: str) -> Callable[[Item], object] | None:
+def _load_filter_plugin(reference: str, setting: str) -> Callable[[Item], object] | None:
     if not reference:
         return None
     module, _, name = reference.partition(":")

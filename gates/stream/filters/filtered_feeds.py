@@ -23,32 +23,32 @@ from collections.abc import Callable, Iterable, Sequence
 from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
-from triplewire.broker.wire.items import TEST_CONNECTION
-from triplewire.gates.stream.entry import EntryBatch, StreamEntry
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND
+from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 from triplewire.gates.stream.feed import Feed, FeedWrapper, ListenerSet
 from triplewire.gates.stream.history.history import StreamHistory
 from triplewire.gates.stream.stream import create_heartbeat
 
-from .filters import ParameterFilter, parse_filter
+from .filters import UrlParameterFilter, parse_filter
 from .parsed_event import ParsedEvent
 
 log = logging.getLogger("triplewire.gates.stream")
 
 # Time for which an unused filtered feed is retained, and for which a slow filter is refused.
-LINGER_S = 60.0
-_MAX_TIME_SHARE = 0.2
-_MAX_BURST_S = 1.0
-_MAX_BACKFILL_S = 0.5  # in total for a new filtered feed, newest events first
-_BACKFILL_STEP_S = 0.02  # without yielding to the event loop
+FILTER_RETENTION_S = 60.0
+_MAX_EVENT_LOOP_TIME_SHARE = 0.2
+_MAX_FILTER_TIME_BURST_S = 1.0
+_MAX_HISTORY_BACKFILL_S = 0.5  # in total for a new filtered feed, newest events first
+_HISTORY_BACKFILL_STEP_S = 0.02  # without yielding to the event loop
 _MIN_IDLE_BEFORE_EVICTION_S = 1.0  # A new consumer has started listening by then.
 
 
-class _TimeBudget:
+class _EventLoopTimeBudget:
     """Token bucket for event-loop time. The time spent inside a `with` block is charged to it."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._remaining_s = _MAX_BURST_S
+        self._remaining_s = _MAX_FILTER_TIME_BURST_S
         self._updated_at = clock()
 
     def is_exceeded(self) -> bool:
@@ -66,7 +66,10 @@ class _TimeBudget:
 
     def _refill(self) -> None:
         now = self._clock()
-        self._remaining_s = min(_MAX_BURST_S, self._remaining_s + (now - self._updated_at) * _MAX_TIME_SHARE)
+        self._remaining_s = min(
+            _MAX_FILTER_TIME_BURST_S,
+            self._remaining_s + (now - self._updated_at) * _MAX_EVENT_LOOP_TIME_SHARE,
+        )
         self._updated_at = now
 
 
@@ -79,65 +82,74 @@ class _FilteredHistory(StreamHistory):
     def __init__(self, name: str, config: StreamConfig, full_history: StreamHistory) -> None:
         super().__init__(name, config, full_history.clock)
         self._full_history = full_history
-        self.first_checked_number = 0  # The backfill stopped before older events.
+        self.first_checked_event_number = 0  # The backfill stopped before older events.
 
-    def find_last_seen(self, event_id: str) -> StreamEntry | None:
-        """Return the entry for a `last-seen` ID, even if it did not pass, unless the backfill stopped before it."""
-        entry = super().find_last_seen(event_id) or self._full_history.find_last_seen(event_id)
-        return None if entry is None or entry.number < self.first_checked_number else entry
+    def find_last_seen_entry(self, event_id: str) -> StreamEntry | None:
+        """Return the history entry of the event that a consumer last saw, even if the filter rejected it.
 
-    def available_overlap_s(self, event_id: str, overlap_s: float) -> float | None:
-        """Return the overlap that the full history covers, since events that did not pass are not missing."""
+        Return None if the event is unknown, or older than the oldest event that the filter has checked.
+        """
+        entry = super().find_last_seen_entry(event_id) or self._full_history.find_last_seen_entry(event_id)
+        return None if entry is None or entry.event_number < self.first_checked_event_number else entry
+
+    def seconds_retained_before_event(self, event_id: str, overlap_s: float) -> float | None:
+        """Return how many of the `overlap_s` seconds before an event the unfiltered history still covers.
+
+        Events that the filter rejected are not missing. If the filter has checked only part of the history, that part
+        is used.
+        """
         covered_s = (
-            None if self.first_checked_number else self._full_history.available_overlap_s(event_id, overlap_s)
+            None
+            if self.first_checked_event_number
+            else self._full_history.seconds_retained_before_event(event_id, overlap_s)
         )
-        return super().available_overlap_s(event_id, overlap_s) if covered_s is None else covered_s
+        return super().seconds_retained_before_event(event_id, overlap_s) if covered_s is None else covered_s
 
 
 class FilteredFeed(FeedWrapper):
     """View of a stream with only the events that pass one filter. Publishing goes to the underlying stream."""
 
-    def __init__(self, feed: Feed, event_filter: ParameterFilter, clock: Callable[[], float]) -> None:
-        """Create the view with an empty history, for `backfill` to fill. `clock` returns monotonic time."""
+    def __init__(self, feed: Feed, event_filter: UrlParameterFilter, clock: Callable[[], float]) -> None:
+        """Create the view with an empty history, for `backfill_from_history` to fill. `clock` returns monotonic time."""
         super().__init__(feed)
         self.filter = event_filter
         self.idle_since = clock()
         self.history = self._filtered_history = _FilteredHistory(feed.name, feed.config, feed.history)
         self._clock = clock
-        self._time_budget = _TimeBudget(clock)
-        self._last_checked_number = feed.history.last_number
-        self._pending_numbers: set[int] = set()  # passed, but not yet sent in a batch
-        self._batch_listeners: ListenerSet[EntryBatch] = ListenerSet()
-        self._event_listeners: ListenerSet[EntryBatch] = ListenerSet()
+        self._time_budget = _EventLoopTimeBudget(clock)
+        self._last_checked_event_number = feed.history.last_event_number
+        self._unsent_event_numbers: set[int] = set()  # passed, but not yet sent in a batch
+        self._batch_listeners: ListenerSet[StreamEntryBatch] = ListenerSet()
+        self._event_listeners: ListenerSet[StreamEntryBatch] = ListenerSet()
         self._close_listeners: ListenerSet[None] = ListenerSet()
         self._is_closed = False
         self._last_event_at = self._last_batch_at = clock()
-        self._backfill_queue = [*feed.history]  # newest last
+        self._unchecked_history_entries = [*feed.history]  # newest last
         # Includes events that arrive during the backfill.
-        self._backfill_matches: deque[StreamEntry] = deque()
-        self._backfill_remaining_s = _MAX_BACKFILL_S
+        self._backfill_matching_entries: deque[StreamEntry] = deque()
+        self._backfill_remaining_s = _MAX_HISTORY_BACKFILL_S
         self._is_backfilled = False
 
     @property
     def heartbeat_interval_s(self) -> float:
         """Twice the stream's heartbeat interval, since an event that does not pass can delay the stream's heartbeat."""
-        return 2 * self._feed.heartbeat_interval_s
+        return 2 * self._wrapped_feed.heartbeat_interval_s
 
     @property
     def closed(self) -> bool:
         """Whether this view or the underlying stream has ended."""
-        return self._is_closed or self._feed.closed
+        return self._is_closed or self._wrapped_feed.closed
 
     @property
     def has_listeners(self) -> bool:
         """Whether any batch or event listener is registered."""
         return bool(len(self._batch_listeners) or len(self._event_listeners))
 
-    def add_batch_listener(self, on_batch: Callable[[EntryBatch], None]) -> Callable[[], None]:
+    def add_batch_listener(self, on_batch: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
         """Call `on_batch` with each batch of matching events. Return a function that removes the listener."""
         return self._add_listener(self._batch_listeners, on_batch)
 
-    def add_event_listener(self, on_entries: Callable[[EntryBatch], None]) -> Callable[[], None]:
+    def add_event_listener(self, on_entries: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
         """Call `on_entries` with new matching events immediately. Return a function that removes the listener."""
         return self._add_listener(self._event_listeners, on_entries)
 
@@ -149,56 +161,62 @@ class FilteredFeed(FeedWrapper):
         """Apply the filter to events that the stream has just accepted."""
         passed = self._filter_entries(entries)
         if passed and not self._is_backfilled:
-            self._backfill_matches.extend(passed)
+            self._backfill_matching_entries.extend(passed)
         elif passed:
             self._last_event_at = self._clock()
             self._filtered_history.add(passed)
-            self._pending_numbers.update(entry.number for entry in passed)
+            self._unsent_event_numbers.update(entry.event_number for entry in passed)
             if len(self._event_listeners):
-                self._event_listeners.notify(EntryBatch(self.name, tuple(passed)))
+                self._event_listeners.notify(StreamEntryBatch(self.name, tuple(passed)))
 
-    def on_batch_sent(self, batch: EntryBatch) -> None:
+    def on_batch_sent(self, batch: StreamEntryBatch) -> None:
         """Send the matching events of one of the stream's batches, or a heartbeat if one is due."""
-        pending_numbers = self._pending_numbers
-        passed = tuple(entry for entry in batch.entries if entry.number in pending_numbers)
-        pending_numbers.difference_update(entry.number for entry in passed)
+        pending_numbers = self._unsent_event_numbers
+        passed = tuple(entry for entry in batch.entries if entry.event_number in pending_numbers)
+        pending_numbers.difference_update(entry.event_number for entry in passed)
         if passed:
             self._last_batch_at = self._clock()
             if len(self._batch_listeners):
                 self._batch_listeners.notify(
-                    batch if len(passed) == len(batch) else EntryBatch(self.name, passed)
+                    batch if len(passed) == len(batch) else StreamEntryBatch(self.name, passed)
                 )
         elif self.has_listeners and not pending_numbers:
-            self._send_heartbeat_if_due(batch.last_number)
+            self._send_heartbeat_if_due(batch.last_event_number)
 
-    def backfill(self, max_duration_s: float) -> bool:
-        """Filter the stream's history for about `max_duration_s`, and return whether the backfill is finished."""
+    def backfill_from_history(self, max_duration_s: float) -> bool:
+        """Apply the filter to the stream's past events for about `max_duration_s`, and return whether it is done."""
         if self._is_backfilled:
             return True
         self.idle_since = started_at = self._clock()
         deadline = started_at + min(max_duration_s, self._backfill_remaining_s)
-        while self._backfill_queue:
-            entry = self._backfill_queue.pop()
-            if entry.event.event_type == GAP_EVENT_TYPE or self.filter.passes(ParsedEvent(entry.event)):
-                self._backfill_matches.appendleft(entry)
+        while self._unchecked_history_entries:
+            entry = self._unchecked_history_entries.pop()
+            if entry.event.event_type == GAP_EVENT_TYPE or self.filter.accepts_event(
+                ParsedEvent(entry.event)
+            ):
+                self._backfill_matching_entries.appendleft(entry)
             if self._clock() > deadline:
                 break
         self._backfill_remaining_s -= self._clock() - started_at
-        if self._backfill_queue and self._backfill_remaining_s > 0:
+        if self._unchecked_history_entries and self._backfill_remaining_s > 0:
             return False
         self._is_backfilled = True
-        if self._backfill_queue:
+        if self._unchecked_history_entries:
             log.info("a filter on %s ran out of time and covers only part of the history", self.name)
-            self._filtered_history.first_checked_number = self._backfill_queue[-1].number + 1
-            self._backfill_queue.clear()
-        self._filtered_history.add(self._backfill_matches)
-        self._pending_numbers.update(
-            entry.number for entry in self._backfill_matches if entry.number > self._feed.last_sent_number
+            self._filtered_history.first_checked_event_number = (
+                self._unchecked_history_entries[-1].event_number + 1
+            )
+            self._unchecked_history_entries.clear()
+        self._filtered_history.add(self._backfill_matching_entries)
+        self._unsent_event_numbers.update(
+            entry.event_number
+            for entry in self._backfill_matching_entries
+            if entry.event_number > self._wrapped_feed.last_sent_event_number
         )
-        self._backfill_matches.clear()
+        self._backfill_matching_entries.clear()
         return True
 
-    def is_over_budget(self) -> bool:
+    def is_over_time_budget(self) -> bool:
         """Return whether the filter has used more than its share of the event loop's time."""
         return self._time_budget.is_exceeded()
 
@@ -209,33 +227,38 @@ class FilteredFeed(FeedWrapper):
             self._close_listeners.notify(None)
 
     def _send_heartbeat_if_due(self, number: int) -> None:
-        """Send a heartbeat if one is due. `number` places it after all past matches and before all future ones."""
-        interval_s, now = self._feed.heartbeat_interval_s, self._clock()
+        """Send a heartbeat if the filtered feed has been idle for the stream's heartbeat interval.
+
+        `number` places it after all past matches and before all future ones.
+        """
+        interval_s, now = self._wrapped_feed.heartbeat_interval_s, self._clock()
         if interval_s and now - min(self._last_event_at, self._last_batch_at) >= interval_s:
             self._last_event_at = self._last_batch_at = now
             heartbeat = create_heartbeat(self._filtered_history, number)
             self._filtered_history.add([heartbeat])
             for listeners in (self._event_listeners, self._batch_listeners):
-                listeners.notify(EntryBatch(self.name, (heartbeat,)))
+                listeners.notify(StreamEntryBatch(self.name, (heartbeat,)))
 
     def _filter_entries(self, entries: Sequence[tuple[StreamEntry, ParsedEvent]]) -> list[StreamEntry]:
         with self._time_budget:
             passed = [
                 entry
                 for entry, parsed in entries
-                if entry.number > self._last_checked_number
+                if entry.event_number > self._last_checked_event_number
                 and (
-                    entry.event.command == TEST_CONNECTION
+                    entry.event.command == HEARTBEAT_COMMAND
                     or entry.event.event_type == GAP_EVENT_TYPE
-                    or self.filter.passes(parsed)
+                    or self.filter.accepts_event(parsed)
                 )
             ]
         if entries:
-            self._last_checked_number = max(self._last_checked_number, entries[-1][0].number)
+            self._last_checked_event_number = max(
+                self._last_checked_event_number, entries[-1][0].event_number
+            )
         return passed
 
     def _add_listener(
-        self, listeners: ListenerSet[EntryBatch], listener: Callable[[EntryBatch], None]
+        self, listeners: ListenerSet[StreamEntryBatch], listener: Callable[[StreamEntryBatch], None]
     ) -> Callable[[], None]:
         unregister = listeners.add(listener)
 
@@ -246,66 +269,70 @@ class FilteredFeed(FeedWrapper):
         return remove
 
 
-class _FilteredFeedGroup:
+class _FilteredFeedsOfStream:
     """All filtered feeds of one stream. The group listens to the stream once for all of them."""
 
     def __init__(self, feed: Feed, clock: Callable[[], float]) -> None:
-        self.feed = feed
-        self.feeds_by_key: dict[str, FilteredFeed] = {}
-        self.refused_until: dict[str, float] = {}  # by filter key
+        self.unfiltered_feed = feed
+        self.feeds_by_filter_key: dict[str, FilteredFeed] = {}
+        self.refused_until_by_filter_key: dict[str, float] = {}  # by filter key
         self._clock = clock
-        self._last_checked_number = feed.history.last_number
+        self._last_checked_event_number = feed.history.last_event_number
         self._listener_removers = [
             feed.add_event_listener(self._on_events_accepted),
             feed.add_batch_listener(self._on_batch_sent),
             feed.add_close_listener(self._on_stream_closed),
         ]
 
-    def find(self, event_filter: ParameterFilter) -> FilteredFeed | None:
+    def find_feed_for_filter(self, event_filter: UrlParameterFilter) -> FilteredFeed | None:
         """Return the existing feed for a filter, or None. Raise `Overloaded` if the filter was recently too slow."""
         now = self._clock()
-        self.refused_until = {key: until for key, until in self.refused_until.items() if until > now}
-        if event_filter.key in self.refused_until:
+        self.refused_until_by_filter_key = {
+            key: until for key, until in self.refused_until_by_filter_key.items() if until > now
+        }
+        if event_filter.canonical_query_string in self.refused_until_by_filter_key:
             raise Overloaded("the filter takes too long", code="filter_too_slow")
-        return self.feeds_by_key.get(event_filter.key)
+        return self.feeds_by_filter_key.get(event_filter.canonical_query_string)
 
-    def evict_idle(self, idle_s: float) -> None:
+    def evict_idle_feeds(self, idle_s: float) -> None:
         """Remove the filtered feeds that have had no listeners for `idle_s` seconds."""
         cutoff = self._clock() - idle_s
-        for key, filtered_feed in tuple(self.feeds_by_key.items()):
+        for key, filtered_feed in tuple(self.feeds_by_filter_key.items()):
             if not filtered_feed.has_listeners and filtered_feed.idle_since <= cutoff:
-                del self.feeds_by_key[key]
+                del self.feeds_by_filter_key[key]
 
     def close(self) -> None:
         """Stop listening to the stream."""
         for remove_listener in self._listener_removers:
             remove_listener()
 
-    def _on_events_accepted(self, batch: EntryBatch) -> None:
+    def _on_events_accepted(self, batch: StreamEntryBatch) -> None:
         parsed = [
             (entry, ParsedEvent(entry.event))
             for entry in batch.entries
-            if entry.number > self._last_checked_number
+            if entry.event_number > self._last_checked_event_number
         ]
         if not parsed:
             return
-        self._last_checked_number = parsed[-1][0].number
-        for key, filtered_feed in tuple(self.feeds_by_key.items()):
+        self._last_checked_event_number = parsed[-1][0].event_number
+        for key, filtered_feed in tuple(self.feeds_by_filter_key.items()):
             filtered_feed.on_events_accepted(parsed)
-            if filtered_feed.is_over_budget():
-                log.warning("closing a filter on %s that takes too long: %.200s", self.feed.name, key)
-                del self.feeds_by_key[key]
-                self.refused_until[key] = self._clock() + LINGER_S
+            if filtered_feed.is_over_time_budget():
+                log.warning(
+                    "closing a filter on %s that takes too long: %.200s", self.unfiltered_feed.name, key
+                )
+                del self.feeds_by_filter_key[key]
+                self.refused_until_by_filter_key[key] = self._clock() + FILTER_RETENTION_S
                 filtered_feed.close()
 
-    def _on_batch_sent(self, batch: EntryBatch) -> None:
+    def _on_batch_sent(self, batch: StreamEntryBatch) -> None:
         self._on_events_accepted(batch)  # Heartbeats may arrive only with a batch.
-        for filtered_feed in tuple(self.feeds_by_key.values()):
+        for filtered_feed in tuple(self.feeds_by_filter_key.values()):
             filtered_feed.on_batch_sent(batch)
-        self.evict_idle(LINGER_S)
+        self.evict_idle_feeds(FILTER_RETENTION_S)
 
     def _on_stream_closed(self) -> None:
-        for filtered_feed in tuple(self.feeds_by_key.values()):
+        for filtered_feed in tuple(self.feeds_by_filter_key.values()):
             filtered_feed.close()
 
 
@@ -318,12 +345,12 @@ class FilteredFeedCache:
         self._max_feeds = config.selections
         self._limits = limits
         self._clock = clock
-        self._creation_budget = _TimeBudget(clock)
+        self._feed_creation_time_budget = _EventLoopTimeBudget(clock)
         self._backfill_lock = asyncio.Lock()
-        self._groups_by_stream: dict[Feed, _FilteredFeedGroup] = {}
+        self._filtered_feeds_by_stream: dict[Feed, _FilteredFeedsOfStream] = {}
 
     def __len__(self) -> int:
-        return sum(len(group.feeds_by_key) for group in self._groups_by_stream.values())
+        return sum(len(group.feeds_by_filter_key) for group in self._filtered_feeds_by_stream.values())
 
     def get_feed(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> Feed:
         """Return the feed for the filter in a URL's parameters, or `feed` itself if there is no filter.
@@ -332,56 +359,56 @@ class FilteredFeedCache:
             RequestError: A parameter is invalid.
             Overloaded: The limit `stream.selections` is reached, or this filter was recently too slow.
         """
-        filtered_feed = self._find_or_create(feed, parameters)
+        filtered_feed = self._find_or_create_feed(feed, parameters)
         if filtered_feed is None:
             return feed
-        self._backfill(filtered_feed, math.inf)
+        self._backfill_feed_from_history(filtered_feed, math.inf)
         return filtered_feed
 
-    async def prepare(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> None:
+    async def create_and_backfill_feed(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> None:
         """Create and backfill a filtered feed in short steps, so that `get_feed` does not block the event loop.
 
         Raises:
             BrokerError: See `get_feed`.
         """
-        filtered_feed = self._find_or_create(feed, parameters)
+        filtered_feed = self._find_or_create_feed(feed, parameters)
         while filtered_feed is not None:
             async with self._backfill_lock:
-                if self._backfill(filtered_feed, _BACKFILL_STEP_S):
+                if self._backfill_feed_from_history(filtered_feed, _HISTORY_BACKFILL_STEP_S):
                     return
                 await asyncio.sleep(0)
 
-    def _backfill(self, filtered_feed: FilteredFeed, max_duration_s: float) -> bool:
-        with self._creation_budget:
-            return filtered_feed.backfill(max_duration_s)
+    def _backfill_feed_from_history(self, filtered_feed: FilteredFeed, max_duration_s: float) -> bool:
+        with self._feed_creation_time_budget:
+            return filtered_feed.backfill_from_history(max_duration_s)
 
-    def _find_or_create(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> FilteredFeed | None:
+    def _find_or_create_feed(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> FilteredFeed | None:
         event_filter = parse_filter(parameters, self._limits)
         if not event_filter:
             return None
         self._drop_closed_streams()
-        group = self._groups_by_stream.get(feed)
+        group = self._filtered_feeds_by_stream.get(feed)
         if group is None:
-            group = self._groups_by_stream[feed] = _FilteredFeedGroup(feed, self._clock)
-        filtered_feed = group.find(event_filter)
+            group = self._filtered_feeds_by_stream[feed] = _FilteredFeedsOfStream(feed, self._clock)
+        filtered_feed = group.find_feed_for_filter(event_filter)
         if filtered_feed is None:
             self._ensure_capacity()
-            with self._creation_budget:
-                filtered_feed = group.feeds_by_key[event_filter.key] = FilteredFeed(
+            with self._feed_creation_time_budget:
+                filtered_feed = group.feeds_by_filter_key[event_filter.canonical_query_string] = FilteredFeed(
                     feed, event_filter, self._clock
                 )
         return filtered_feed
 
     def _ensure_capacity(self) -> None:
-        if self._creation_budget.is_exceeded():
+        if self._feed_creation_time_budget.is_exceeded():
             raise Overloaded("too many different filters are being requested")
         if len(self) < self._max_feeds:
             return
-        for group in self._groups_by_stream.values():
-            group.evict_idle(_MIN_IDLE_BEFORE_EVICTION_S)
+        for group in self._filtered_feeds_by_stream.values():
+            group.evict_idle_feeds(_MIN_IDLE_BEFORE_EVICTION_S)
         if len(self) >= self._max_feeds:
             raise Overloaded(f"there are {len(self)} different filters (stream.selections)")
 
     def _drop_closed_streams(self) -> None:
-        for feed in [feed for feed in self._groups_by_stream if feed.closed]:
-            self._groups_by_stream.pop(feed).close()
+        for feed in [feed for feed in self._filtered_feeds_by_stream if feed.closed]:
+            self._filtered_feeds_by_stream.pop(feed).close()

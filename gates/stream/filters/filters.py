@@ -29,32 +29,35 @@ from triplewire.broker.namespaces import RDF
 from .ask_filter import parse_ask_filter
 from .parsed_event import ParsedEvent
 
-FILTER_NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
-_HEADER_GETTERS = {
+FILTER_PARAMETER_NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
+_HEADER_GETTER_BY_FILTER_NAME = {
     "source": attrgetter("source_id"),
     "application": attrgetter("application_id"),
     "event-type": attrgetter("event_type"),
 }
 _MAX_FILTER_VALUES = 32
-_MAX_VALUE_CHARS = 4096
+_MAX_FILTER_VALUE_CHARS = 4096
 EventCondition: TypeAlias = "Callable[[ParsedEvent], bool]"
 TripleFilterTerm: TypeAlias = "NamedNode | Literal | str"  # A string is a variable; "" is the wildcard.
 
-_TERMS_PER_PATTERN = 3
-_PATTERN_TERM = re.compile(
+_TERMS_PER_TRIPLE_PATTERN = 3
+_TRIPLE_PATTERN_TERM_REGEX = re.compile(
     r"""\s*(\*|\?\w+|a(?=\s)|<[^<>"{}|^`\x00-\x20]*>|"(?:[^"\\\r\n]|\\.)*"(?:@[A-Za-z]+(?:-[A-Za-z0-9]+)*|\^\^<[^<>\s]*>)?)\s*"""
 )
 _RDF_TYPE = NamedNode(f"{RDF}type")
 
 
 @dataclass(frozen=True, slots=True)
-class ParameterFilter:
-    """Conditions that an event must all meet. Equal filters have equal keys, and the empty filter has the key ""."""
+class UrlParameterFilter:
+    """An event filter made of URL parameters: conditions that an event must all meet.
 
-    key: str
+    Equal filters have the same canonical query string, which is "" for the empty filter.
+    """
+
+    canonical_query_string: str
     conditions: tuple[EventCondition, ...]
 
-    def passes(self, parsed: ParsedEvent) -> bool:
+    def accepts_event(self, parsed: ParsedEvent) -> bool:
         """Return whether the event meets all conditions."""
         return all(condition(parsed) for condition in self.conditions)
 
@@ -62,30 +65,30 @@ class ParameterFilter:
         return bool(self.conditions)
 
 
-def parse_filter(parameters: Iterable[tuple[str, str]], limits: LimitsConfig) -> ParameterFilter:
+def parse_filter(parameters: Iterable[tuple[str, str]], limits: LimitsConfig) -> UrlParameterFilter:
     """Build a filter from a URL's query parameters, ignoring parameters that are not filters.
 
     Raises:
         RequestError: A value is invalid, or there are too many values.
     """
-    pairs = sorted({(name, value) for name, value in parameters if name in FILTER_NAMES and value})
-    if len(pairs) > _MAX_FILTER_VALUES or any(len(value) > _MAX_VALUE_CHARS for _, value in pairs):
+    pairs = sorted({(name, value) for name, value in parameters if name in FILTER_PARAMETER_NAMES and value})
+    if len(pairs) > _MAX_FILTER_VALUES or any(len(value) > _MAX_FILTER_VALUE_CHARS for _, value in pairs):
         raise MalformedRequest(
-            f"a filter has at most {_MAX_FILTER_VALUES} values of {_MAX_VALUE_CHARS} characters each"
+            f"a filter has at most {_MAX_FILTER_VALUES} values of {_MAX_FILTER_VALUE_CHARS} characters each"
         )
     values_by_kind: dict[str, list[str]] = {}
     for name, value in pairs:
         values_by_kind.setdefault(name, []).append(value)
-    kinds = sorted(values_by_kind, key=FILTER_NAMES.index)  # cheap conditions first
-    return ParameterFilter(
-        urlencode(pairs), tuple(_build_condition(kind, values_by_kind[kind], limits) for kind in kinds)
+    kinds = sorted(values_by_kind, key=FILTER_PARAMETER_NAMES.index)  # cheap conditions first
+    return UrlParameterFilter(
+        urlencode(pairs), tuple(_build_event_condition(kind, values_by_kind[kind], limits) for kind in kinds)
     )
 
 
-def _build_condition(kind: str, values: list[str], limits: LimitsConfig) -> EventCondition:
+def _build_event_condition(kind: str, values: list[str], limits: LimitsConfig) -> EventCondition:
     """Build the condition that an event matches at least one of the values of one kind of filter."""
-    if kind in _HEADER_GETTERS:
-        get_header, accepted_values = _HEADER_GETTERS[kind], frozenset(values)
+    if kind in _HEADER_GETTER_BY_FILTER_NAME:
+        get_header, accepted_values = _HEADER_GETTER_BY_FILTER_NAME[kind], frozenset(values)
         return lambda parsed: get_header(parsed.event) in accepted_values
     if kind == "vocabulary":
         prefixes = tuple(values)
@@ -94,7 +97,7 @@ def _build_condition(kind: str, values: list[str], limits: LimitsConfig) -> Even
         parse_triple_filter(value) if kind == "triple" else parse_ask_filter(value, limits)
         for value in values
     ]
-    return lambda parsed: any(pattern.passes(parsed) for pattern in patterns)
+    return lambda parsed: any(pattern.accepts_event(parsed) for pattern in patterns)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,15 +108,15 @@ class TripleFilter:
     `a` stands for rdf:type, `*` matches any term, and a repeated `?x` must match the same term.
     """
 
-    terms: tuple[TripleFilterTerm, TripleFilterTerm, TripleFilterTerm]
+    pattern_terms: tuple[TripleFilterTerm, TripleFilterTerm, TripleFilterTerm]
 
-    def passes(self, parsed: ParsedEvent) -> bool:
+    def accepts_event(self, parsed: ParsedEvent) -> bool:
         """Return whether any triple of the event matches the pattern."""
-        return any(self._matches(quad.triple) for quad in parsed.quads)
+        return any(self._matches_triple(quad.triple) for quad in parsed.quads)
 
-    def _matches(self, triple: Triple) -> bool:
+    def _matches_triple(self, triple: Triple) -> bool:
         bindings: dict[str, NamedNode | BlankNode | Literal | Triple] = {}
-        for pattern_term, term in zip(self.terms, triple, strict=True):
+        for pattern_term, term in zip(self.pattern_terms, triple, strict=True):
             if not isinstance(pattern_term, str):
                 if pattern_term != term:
                     return False
@@ -131,12 +134,12 @@ def parse_triple_filter(text: str) -> TripleFilter:
     terms: list[TripleFilterTerm] = []
     position = 0
     while position < len(text):
-        match = _PATTERN_TERM.match(text, position)
+        match = _TRIPLE_PATTERN_TERM_REGEX.match(text, position)
         if match is None:
             break
         terms.append(_parse_pattern_term(match[1], text))
         position = match.end()
-    if position < len(text) or len(terms) != _TERMS_PER_PATTERN:
+    if position < len(text) or len(terms) != _TERMS_PER_TRIPLE_PATTERN:
         raise MalformedRequest(
             f'triple must be three of <IRI>, "literal", ?variable, * with spaces between them: {text:.200}'
         )

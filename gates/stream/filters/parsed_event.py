@@ -11,7 +11,7 @@ from pyoxigraph import Quad, RdfFormat, Store
 from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
 
-RDF_SYNTAXES: Mapping[str, RdfFormat] = types.MappingProxyType(
+RDF_FORMAT_BY_MEDIA_TYPE: Mapping[str, RdfFormat] = types.MappingProxyType(
     {
         "text/turtle": RdfFormat.TURTLE,
         "application/x-turtle": RdfFormat.TURTLE,
@@ -30,7 +30,7 @@ MAX_PARSED_BODY_BYTES = 256 * 1024
 
 def rdf_format(syntax: str) -> RdfFormat | None:
     """Return the RDF format for a Syntax header, ignoring its parameters, or None if the syntax is not RDF."""
-    return RDF_SYNTAXES.get(syntax.partition(";")[0].strip().lower())
+    return RDF_FORMAT_BY_MEDIA_TYPE.get(syntax.partition(";")[0].strip().lower())
 
 
 class ParsedEvent:
@@ -50,7 +50,7 @@ class ParsedEvent:
         return frozenset(iri for quad in self.quads for iri in iter_iris(quad))
 
     @cached_property
-    def store(self) -> Store:
+    def body_as_rdf_store(self) -> Store:
         """A store with the body's triples in its default graph, for ASK filters."""
         store = Store()
         store.extend(Quad(*quad.triple) for quad in self.quads)

@@ -26,20 +26,22 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from triplewire.broker.errors import ProtocolError, StoreError
-from triplewire.broker.runtime.files import atomic_writer, sync_folder
+from triplewire.broker.runtime.files import atomic_writer, fsync_folder
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.items import EventLimits, encode_event
+from triplewire.broker.wire.items import EventSizeLimits, encode_event
 from triplewire.gates.stream.entry import StreamEntry
 
 _log = logging.getLogger("triplewire.gates.stream")
 
-_MAGIC = b"TWSh"
-_HEADER_FIELDS = struct.Struct("<4sIIQd")
-_HEADER_CHECKSUM = struct.Struct("<I")
-HEADER_BYTES = _HEADER_FIELDS.size + _HEADER_CHECKSUM.size
+_RECORD_MAGIC_BYTES = b"TWSh"
+_RECORD_HEADER_STRUCT = struct.Struct("<4sIIQd")
+_HEADER_CHECKSUM_STRUCT = struct.Struct("<I")
+RECORD_HEADER_BYTES = _RECORD_HEADER_STRUCT.size + _HEADER_CHECKSUM_STRUCT.size
 _COPY_CHUNK_BYTES = 1024 * 1024
 # Each event was checked against the limits in force when it was published. Here only its record's length bounds it.
-_NO_LIMITS = EventLimits(header_bytes=2**31, header_count=2**31, body_bytes=2**31)
+_UNLIMITED_EVENT_LIMITS = EventSizeLimits(
+    max_header_bytes=2**31, max_header_count=2**31, max_body_bytes=2**31
+)
 
 
 class HistoryContents(NamedTuple):
@@ -47,7 +49,7 @@ class HistoryContents(NamedTuple):
 
     source_id: str
     entries: list[StreamEntry]
-    last_number: int
+    last_event_number: int
 
 
 class HistoryFile:
@@ -55,7 +57,7 @@ class HistoryFile:
 
     def __init__(self, path: Path, fd: int, size: int) -> None:
         self.path = path
-        self.size = size
+        self.size_bytes = size
         self._fd = fd
         # Held during an append and during the last step of a rewrite.
         self._lock = threading.Lock()
@@ -71,9 +73,9 @@ class HistoryFile:
         try:
             if not path.exists():
                 _create_file(path, source_id)
-            contents, size = _read_contents(path)
+            contents, size = _read_history_contents(path)
             if contents is None or size != path.stat().st_size:
-                _truncate_damaged(path, size)
+                _truncate_damaged_file(path, size)
             if contents is None:
                 _create_file(path, source_id)
                 contents, size = HistoryContents(source_id, [], 0), path.stat().st_size
@@ -95,10 +97,10 @@ class HistoryFile:
                 self._has_partial_record = True
                 _write_all(self._fd, data)
             except OSError as error:
-                self._try_truncate()
+                self._try_truncate_partial_record()
                 raise _to_store_error(self.path, error) from error
             self._has_partial_record = False
-            self.size += len(data)
+            self.size_bytes += len(data)
 
     def sync(self) -> None:
         """Flush the appended records to disk, so that they survive a power loss.
@@ -132,15 +134,15 @@ class HistoryFile:
             with self._lock:
                 fd = os.open(draft, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC)
                 try:
-                    self._copy_tail(fd, offset)
+                    self._copy_records_from_offset(fd, offset)
                     draft.replace(self.path)
                 except BaseException:
                     os.close(fd)
                     raise
                 os.close(self._fd)
-                self._fd, self.size, self._has_partial_record = fd, os.fstat(fd).st_size, False
+                self._fd, self.size_bytes, self._has_partial_record = fd, os.fstat(fd).st_size, False
             os.fsync(fd)
-            sync_folder(self.path.parent)
+            fsync_folder(self.path.parent)
         except OSError as error:
             draft.unlink(missing_ok=True)
             raise _to_store_error(self.path, error) from error
@@ -150,19 +152,19 @@ class HistoryFile:
         with self._lock:
             os.close(self._fd)
 
-    def _copy_tail(self, fd: int, offset: int) -> None:
-        while offset < self.size:
-            chunk = os.pread(self._fd, min(_COPY_CHUNK_BYTES, self.size - offset), offset)
+    def _copy_records_from_offset(self, fd: int, offset: int) -> None:
+        while offset < self.size_bytes:
+            chunk = os.pread(self._fd, min(_COPY_CHUNK_BYTES, self.size_bytes - offset), offset)
             if not chunk:
                 raise OSError(0, "the file is shorter than it was")
             _write_all(fd, chunk)
             offset += len(chunk)
 
     def _truncate_partial_record(self) -> None:
-        os.ftruncate(self._fd, self.size)
+        os.ftruncate(self._fd, self.size_bytes)
         self._has_partial_record = False
 
-    def _try_truncate(self) -> None:
+    def _try_truncate_partial_record(self) -> None:
         """Remove a partially written record. If that fails too, the next append retries before it writes."""
         try:
             self._truncate_partial_record()
@@ -171,34 +173,39 @@ class HistoryFile:
 
 
 def _encode_record(number: int, accepted_at: float, payload: bytes) -> bytes:
-    fields = _HEADER_FIELDS.pack(_MAGIC, len(payload), zlib.crc32(payload), number, accepted_at)
-    return b"".join((fields, _HEADER_CHECKSUM.pack(zlib.crc32(fields)), payload))
+    fields = _RECORD_HEADER_STRUCT.pack(
+        _RECORD_MAGIC_BYTES, len(payload), zlib.crc32(payload), number, accepted_at
+    )
+    return b"".join((fields, _HEADER_CHECKSUM_STRUCT.pack(zlib.crc32(fields)), payload))
 
 
 def _encode_entry(entry: StreamEntry) -> bytes:
-    return _encode_record(entry.number, entry.accepted_at, encode_event(entry.event))
+    return _encode_record(entry.event_number, entry.accepted_at, encode_event(entry.event))
 
 
 def _read_records(file: BinaryIO, size: int) -> Iterator[tuple[int, float, bytes, int]]:
     """Yield the number, time, payload and end offset of each record, stopping at the first invalid record."""
     end = 0
-    while end + HEADER_BYTES <= size:
-        header = file.read(HEADER_BYTES)
-        magic, length, checksum, number, accepted_at = _HEADER_FIELDS.unpack_from(header)
-        is_valid = magic == _MAGIC and header[_HEADER_FIELDS.size :] == _HEADER_CHECKSUM.pack(
-            zlib.crc32(header[: _HEADER_FIELDS.size])
-        )
-        if not is_valid or end + HEADER_BYTES + length > size:
+    while end + RECORD_HEADER_BYTES <= size:
+        header = file.read(RECORD_HEADER_BYTES)
+        magic, length, checksum, number, accepted_at = _RECORD_HEADER_STRUCT.unpack_from(header)
+        is_valid = magic == _RECORD_MAGIC_BYTES and header[
+            _RECORD_HEADER_STRUCT.size :
+        ] == _HEADER_CHECKSUM_STRUCT.pack(zlib.crc32(header[: _RECORD_HEADER_STRUCT.size]))
+        if not is_valid or end + RECORD_HEADER_BYTES + length > size:
             return
         payload = file.read(length)
         if zlib.crc32(payload) != checksum:
             return
-        end += HEADER_BYTES + length
+        end += RECORD_HEADER_BYTES + length
         yield number, accepted_at, payload, end
 
 
-def _read_contents(path: Path) -> tuple[HistoryContents | None, int]:
-    """Return the file's contents, or None if it has no head record, and the end offset of its last valid record."""
+def _read_history_contents(path: Path) -> tuple[HistoryContents | None, int]:
+    """Read a history file, and return its contents and the end offset of its last valid record.
+
+    The contents are None if the first record, which holds the stream's Source-Id, is missing or invalid.
+    """
     with path.open("rb") as file:
         records = _read_records(file, os.fstat(file.fileno()).st_size)
         head = next(records, None)
@@ -208,7 +215,7 @@ def _read_contents(path: Path) -> tuple[HistoryContents | None, int]:
         entries: list[StreamEntry] = []
         for number, accepted_at, payload, record_end in records:
             try:
-                (event,) = EventReader(_NO_LIMITS).feed(payload)
+                (event,) = EventReader(_UNLIMITED_EVENT_LIMITS).feed(payload)
             except (ProtocolError, ValueError):
                 break  # Written by a version of the broker with looser validation.
             entries.append(StreamEntry(number, event, accepted_at))
@@ -216,11 +223,13 @@ def _read_contents(path: Path) -> tuple[HistoryContents | None, int]:
         return HistoryContents(source_id.decode("utf-8", "replace"), entries, last_number), end
 
 
-def _truncate_damaged(path: Path, size: int) -> None:
+def _truncate_damaged_file(path: Path, size: int) -> None:
     """Truncate the file to `size` bytes, saving a copy first if more than one torn record would be lost."""
     with path.open("rb") as file:
         file.seek(size + 1)
-        has_later_records = any(_MAGIC in chunk for chunk in iter(lambda: file.read(_COPY_CHUNK_BYTES), b""))
+        has_later_records = any(
+            _RECORD_MAGIC_BYTES in chunk for chunk in iter(lambda: file.read(_COPY_CHUNK_BYTES), b"")
+        )
     lost_bytes = path.stat().st_size - size
     if size and not has_later_records:
         _log.warning("%s: a torn record of %d bytes was cut off", path, lost_bytes)

@@ -16,16 +16,16 @@ from uuid import uuid4
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE
-from triplewire.broker.wire.items import TEST_CONNECTION, encode_event
-from triplewire.gates.stream.entry import EntryBatch, StreamEntry
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND, encode_event
+from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 
-_get_number = attrgetter("number")
+_get_event_number = attrgetter("event_number")
 _get_accepted_at = attrgetter("accepted_at")
 # Consumers that connect together request the same few replays. Each can be as large as the history.
 _MAX_CACHED_REPLAYS = 4
 # A consumer that resumes after a heartbeat saw a recent one. Streams in an overlay send one every ten seconds, so
 # this covers more than an hour.
-_MAX_HEARTBEATS = 512
+_MAX_REMEMBERED_HEARTBEATS = 512
 # A heartbeat's ID is alive:<uuid>:<ID of the newest event before it>.
 _HEARTBEAT_ID_PREFIX = "alive:"
 
@@ -39,93 +39,99 @@ class StreamHistory:
         self._max_bytes = config.history_bytes
         self._max_age_s = config.history_s  # 0 means no limit
         self.clock = clock
-        # Entries before `_start_index` are evicted, and are deleted from the list from time to time.
+        # Entries before `_first_retained_index` are evicted, and are deleted from the list from time to time.
         self._entries: list[StreamEntry] = []
-        self._start_index = 0
+        self._first_retained_index = 0
         self.size_bytes = 0  # encoded size of the retained events
         self._number_by_event_id: dict[str, int] = {}
-        self._heartbeats: dict[str, StreamEntry] = {}  # Heartbeats are not retained as entries.
-        self._replay_cache: dict[tuple[int, int], EntryBatch] = {}
-        self.last_number = 0  # even if that event is not retained
-        self.last_evicted_number = 0
+        self._heartbeats_by_event_id: dict[str, StreamEntry] = {}  # Heartbeats are not retained as entries.
+        self._replay_batch_cache: dict[tuple[int, int], StreamEntryBatch] = {}
+        self.last_event_number = 0  # even if that event is not retained
+        self.last_evicted_event_number = 0
         # Entries after this number are retained even if the limits are exceeded.
-        self.max_evictable_number: Callable[[], float] = lambda: math.inf
+        self.get_last_evictable_event_number: Callable[[], float] = lambda: math.inf
 
     def __len__(self) -> int:
-        return len(self._entries) - self._start_index
+        return len(self._entries) - self._first_retained_index
 
     def __iter__(self) -> Iterator[StreamEntry]:
         """Iterate over the retained entries, oldest first."""
-        return iter(self._entries[self._start_index :])
+        return iter(self._entries[self._first_retained_index :])
 
     @property
-    def first_number(self) -> int:
+    def first_event_number(self) -> int:
         """The number of the oldest retained event, or of the next event if the history is empty."""
-        return self._entries[self._start_index].number if len(self) else self.last_number + 1
+        return (
+            self._entries[self._first_retained_index].event_number
+            if len(self)
+            else self.last_event_number + 1
+        )
 
     @property
-    def exceeds_limits(self) -> bool:
+    def exceeds_size_limits(self) -> bool:
         """Whether the history has too many events or bytes, which happens while entries may not be evicted."""
         return len(self) > self._max_events or self.size_bytes > self._max_bytes
 
     @property
-    def last_error(self) -> str:
+    def last_persistence_error(self) -> str:
         """The reason why events cannot be persisted, or "" if there is none."""
         return ""
 
-    def find_entry(self, event_id: str) -> StreamEntry | None:
+    def find_entry_by_event_id(self, event_id: str) -> StreamEntry | None:
         """Return the retained entry with the given event ID, or None."""
         number = self._number_by_event_id.get(event_id)
         if number is None:
             return None
-        return self._entries[bisect_left(self._entries, number, lo=self._start_index, key=_get_number)]
+        return self._entries[
+            bisect_left(self._entries, number, lo=self._first_retained_index, key=_get_event_number)
+        ]
 
     def newest_entries(self, max_events: int) -> list[StreamEntry]:
         """Return the newest `max_events` entries, oldest first."""
-        return self._entries[max(self._start_index, len(self._entries) - max_events) :]
+        return self._entries[max(self._first_retained_index, len(self._entries) - max_events) :]
 
-    def count_since(self, timestamp: float) -> int:
+    def count_events_since(self, timestamp: float) -> int:
         """Return the number of retained events that were accepted after `timestamp`."""
         return len(self._entries) - bisect_right(
-            self._entries, timestamp, lo=self._start_index, key=_get_accepted_at
+            self._entries, timestamp, lo=self._first_retained_index, key=_get_accepted_at
         )
 
-    def find_last_seen_number(self, event_id: str) -> int | None:
+    def find_last_seen_event_number(self, event_id: str) -> int | None:
         """Return the number of the entry that a `last-seen` ID refers to, or None if the ID is unknown."""
-        entry = self.find_last_seen(event_id)
-        return None if entry is None else entry.number
+        entry = self.find_last_seen_entry(event_id)
+        return None if entry is None else entry.event_number
 
-    def find_last_seen(self, event_id: str) -> StreamEntry | None:
+    def find_last_seen_entry(self, event_id: str) -> StreamEntry | None:
         """Return the entry of the event or heartbeat that a `last-seen` ID refers to, or None if it is unknown.
 
         For a heartbeat of another relay, this is the event that its ID names.
         """
-        entry = self._heartbeats.get(event_id) or self.find_entry(event_id)
+        entry = self._heartbeats_by_event_id.get(event_id) or self.find_entry_by_event_id(event_id)
         if entry is None and event_id.startswith(_HEARTBEAT_ID_PREFIX):
-            entry = self.find_entry(event_id.removeprefix(_HEARTBEAT_ID_PREFIX).partition(":")[2])
+            entry = self.find_entry_by_event_id(event_id.removeprefix(_HEARTBEAT_ID_PREFIX).partition(":")[2])
         return entry
 
     def new_heartbeat_id(self, up_to: float = math.inf) -> str:
-        """Create a heartbeat ID that also identifies its position to other relays.
+        """Create an ID for a heartbeat that embeds the preceding event's ID, so that any relay can resume there.
 
         The ID names the newest event up to number `up_to`. If there is none, it stands for the start of the history.
         """
         newest_ids = (
             entry.event.event_id
             for entry in islice(reversed(self._entries), len(self))
-            if entry.number <= up_to
+            if entry.event_number <= up_to
             and entry.event.event_type != GAP_EVENT_TYPE  # Other relays may lack the marker.
         )
         return f"{_HEARTBEAT_ID_PREFIX}{uuid4()}:{next(newest_ids, '')}"
 
-    def restore(self, entries: Iterable[StreamEntry], last_number: int) -> None:
+    def restore_entries(self, entries: Iterable[StreamEntry], last_number: int) -> None:
         """Load entries and the last assigned number, after a restart or in a worker's copy.
 
         Nothing is evicted until the next call, so that the caller can first protect entries that still have
         to be stored.
         """
         self._append_entries(entries)
-        self.last_number = max(last_number, self.last_number)
+        self.last_event_number = max(last_number, self.last_event_number)
 
     def add(self, entries: Iterable[StreamEntry]) -> None:
         """Append entries and evict old ones. A heartbeat uses up a number but, as in Ztreamy, is not replayed.
@@ -134,41 +140,41 @@ class StreamHistory:
             StoreError: A persistent history cannot be written. None of the entries were added.
         """
         self._append_entries(entries)
-        self.expire()
+        self.evict_entries_over_limits()
 
     def close(self) -> None:
         """Release the history's resources. No entries may be added afterwards."""
 
     def _append_entries(self, entries: Iterable[StreamEntry]) -> None:
         for entry in entries:
-            self.last_number = entry.number
-            if entry.event.command == TEST_CONNECTION:
+            self.last_event_number = entry.event_number
+            if entry.event.command == HEARTBEAT_COMMAND:
                 self._add_heartbeat(entry)
             else:
                 self._entries.append(entry)
                 self.size_bytes += len(encode_event(entry.event))
-                self._number_by_event_id[entry.event.event_id] = entry.number
-        self._replay_cache.clear()
+                self._number_by_event_id[entry.event.event_id] = entry.event_number
+        self._replay_batch_cache.clear()
 
-    def expire(self) -> None:
-        """Evict the entries that exceed the limits, up to `max_evictable_number`."""
+    def evict_entries_over_limits(self) -> None:
+        """Evict the entries that exceed the limits, up to `get_last_evictable_event_number`."""
         cutoff = self.clock() - self._max_age_s
-        max_evictable = self.max_evictable_number()
+        max_evictable = self.get_last_evictable_event_number()
         while (
             len(self)
-            and self._entries[self._start_index].number <= max_evictable
+            and self._entries[self._first_retained_index].event_number <= max_evictable
             and (
-                self.exceeds_limits
-                or (self._max_age_s and self._entries[self._start_index].accepted_at < cutoff)
+                self.exceeds_size_limits
+                or (self._max_age_s and self._entries[self._first_retained_index].accepted_at < cutoff)
             )
         ):
             self._evict_oldest()
         # Compact only when most of the list is evicted, so that the amortized cost per event is constant.
-        if self._start_index > len(self):
-            del self._entries[: self._start_index]
-            self._start_index = 0
+        if self._first_retained_index > len(self):
+            del self._entries[: self._first_retained_index]
+            self._first_retained_index = 0
 
-    def replay(  # noqa: PLR0913 - one for each request parameter
+    def select_events_to_replay(  # noqa: PLR0913 - one for each request parameter
         self,
         event_id: str | None = None,
         limit: int | None = None,
@@ -177,7 +183,7 @@ class StreamHistory:
         overlap_s: float = 0.0,
         away_s: float | None = None,
         max_events: int | None = None,
-    ) -> EntryBatch:
+    ) -> StreamEntryBatch:
         """Return the past events that a consumer requests, as a batch.
 
         Identical requests get the same object until the next event arrives, so it is encoded only once.
@@ -194,88 +200,101 @@ class StreamHistory:
             max_events: Stop after this many events, not counting the overlap. The consumer can request the rest.
         """
         if event_id is None and limit is None:
-            return self._cached_batch(0, 0)
-        seen_entry = None if event_id is None else self.find_last_seen(event_id)
-        after_number = count_from = 0 if seen_entry is None else seen_entry.number
+            return self._get_batch_for_index_range(0, 0)
+        seen_entry = None if event_id is None else self.find_last_seen_entry(event_id)
+        after_number = count_from = 0 if seen_entry is None else seen_entry.event_number
         if seen_entry is not None and overlap_s > 0:
-            start, end = self._overlap_range(seen_entry, overlap_s)
-            after_number = self._entries[start].number - 1 if start < end else after_number
+            start, end = self._index_range_before_entry(seen_entry, overlap_s)
+            after_number = self._entries[start].event_number - 1 if start < end else after_number
         elif event_id is not None and seen_entry is None and away_s is not None:
-            after_number = count_from = self._last_number_before(self.clock() - away_s - overlap_s)
+            after_number = count_from = self._last_event_number_before_time(self.clock() - away_s - overlap_s)
         if max_events is not None:
-            self.expire()
-            up_to = self._page_end_number(count_from, max_events, up_to)
-        return self._batch_between(after_number, up_to, limit)
+            self.evict_entries_over_limits()
+            up_to = self._last_event_number_of_page(count_from, max_events, up_to)
+        return self._batch_between_event_numbers(after_number, up_to, limit)
 
-    def available_overlap_s(self, event_id: str, overlap_s: float) -> float | None:
-        """Return how many seconds of `overlap_s` the history covers before an event, or None if it is unknown."""
-        seen_entry = self.find_last_seen(event_id)
+    def seconds_retained_before_event(self, event_id: str, overlap_s: float) -> float | None:
+        """Return how many of the `overlap_s` seconds before an event are still retained in the history.
+
+        Return None if the event is unknown.
+        """
+        seen_entry = self.find_last_seen_entry(event_id)
         if seen_entry is None:
             return None
-        start, end = self._overlap_range(seen_entry, overlap_s)
-        if self._start_index < start or start == end:
+        start, end = self._index_range_before_entry(seen_entry, overlap_s)
+        if self._first_retained_index < start or start == end:
             return overlap_s
         return min(seen_entry.accepted_at - self._entries[start].accepted_at, overlap_s)
 
-    def entries_after(self, number: int, *, up_to: int | None = None) -> EntryBatch:
-        """Return the retained entries after `number`. Some are missing if `first_number` exceeds `number + 1`."""
-        return self._batch_between(number, up_to, None)
+    def entries_after_event_number(self, number: int, *, up_to: int | None = None) -> StreamEntryBatch:
+        """Return the retained entries after `number`. Some are missing if `first_event_number` exceeds `number + 1`."""
+        return self._batch_between_event_numbers(number, up_to, None)
 
-    def _overlap_range(self, seen_entry: StreamEntry, overlap_s: float) -> tuple[int, int]:
+    def _index_range_before_entry(self, seen_entry: StreamEntry, overlap_s: float) -> tuple[int, int]:
         """Return the start and end index of the entries from `overlap_s` seconds before `seen_entry` up to it.
 
         This uses binary search, because thousands of consumers can reconnect at once. If the clock was set
         back, the range may be too long, but never too short.
         """
-        end = bisect_right(self._entries, seen_entry.number, lo=self._start_index, key=_get_number)
+        end = bisect_right(
+            self._entries, seen_entry.event_number, lo=self._first_retained_index, key=_get_event_number
+        )
         cutoff = seen_entry.accepted_at - overlap_s
-        return bisect_left(self._entries, cutoff, lo=self._start_index, hi=end, key=_get_accepted_at), end
+        return bisect_left(
+            self._entries, cutoff, lo=self._first_retained_index, hi=end, key=_get_accepted_at
+        ), end
 
-    def _last_number_before(self, timestamp: float) -> int:
+    def _last_event_number_before_time(self, timestamp: float) -> int:
         """Return the number of the last entry accepted before `timestamp`, or 0 if none is retained."""
-        start = bisect_left(self._entries, timestamp, lo=self._start_index, key=_get_accepted_at)
-        return self._entries[start - 1].number if start > self._start_index else 0
+        start = bisect_left(self._entries, timestamp, lo=self._first_retained_index, key=_get_accepted_at)
+        return self._entries[start - 1].event_number if start > self._first_retained_index else 0
 
-    def _page_end_number(self, after: int, max_events: int, up_to: int | None) -> int:
+    def _last_event_number_of_page(self, after: int, max_events: int, up_to: int | None) -> int:
         """Return the number of the last of `max_events` entries after the number `after`, at most `up_to`."""
-        start = bisect_right(self._entries, after, lo=self._start_index, key=_get_number)
+        start = bisect_right(self._entries, after, lo=self._first_retained_index, key=_get_event_number)
         last_number = (
-            self._entries[min(start + max_events, len(self._entries)) - 1].number if len(self) else after
+            self._entries[min(start + max_events, len(self._entries)) - 1].event_number
+            if len(self)
+            else after
         )
         return last_number if up_to is None else min(last_number, up_to)
 
-    def _batch_between(self, after: int, up_to: int | None, limit: int | None) -> EntryBatch:
-        self.expire()
-        start = bisect_right(self._entries, after, lo=self._start_index, key=_get_number)
+    def _batch_between_event_numbers(
+        self, after: int, up_to: int | None, limit: int | None
+    ) -> StreamEntryBatch:
+        self.evict_entries_over_limits()
+        start = bisect_right(self._entries, after, lo=self._first_retained_index, key=_get_event_number)
         end = len(self._entries)
         if up_to is not None:
-            end = bisect_right(self._entries, up_to, lo=start, key=_get_number)
+            end = bisect_right(self._entries, up_to, lo=start, key=_get_event_number)
         if limit is not None:
             start = max(start, end - limit)
-        return self._cached_batch(start, end)
+        return self._get_batch_for_index_range(start, end)
 
-    def _cached_batch(self, start: int, end: int) -> EntryBatch:
+    def _get_batch_for_index_range(self, start: int, end: int) -> StreamEntryBatch:
         if start >= end:
-            return EntryBatch(self.name, ())
-        key = (self._entries[start].number, self._entries[end - 1].number)
-        replay = self._replay_cache.get(key)
+            return StreamEntryBatch(self.name, ())
+        key = (self._entries[start].event_number, self._entries[end - 1].event_number)
+        replay = self._replay_batch_cache.get(key)
         if replay is None:
-            if len(self._replay_cache) >= _MAX_CACHED_REPLAYS:
-                del self._replay_cache[next(iter(self._replay_cache))]
-            replay = self._replay_cache[key] = EntryBatch(self.name, tuple(self._entries[start:end]))
+            if len(self._replay_batch_cache) >= _MAX_CACHED_REPLAYS:
+                del self._replay_batch_cache[next(iter(self._replay_batch_cache))]
+            replay = self._replay_batch_cache[key] = StreamEntryBatch(
+                self.name, tuple(self._entries[start:end])
+            )
         return replay
 
     def _add_heartbeat(self, entry: StreamEntry) -> None:
-        self._heartbeats[entry.event.event_id] = entry
-        if len(self._heartbeats) > _MAX_HEARTBEATS:
-            del self._heartbeats[next(iter(self._heartbeats))]
+        self._heartbeats_by_event_id[entry.event.event_id] = entry
+        if len(self._heartbeats_by_event_id) > _MAX_REMEMBERED_HEARTBEATS:
+            del self._heartbeats_by_event_id[next(iter(self._heartbeats_by_event_id))]
 
     def _evict_oldest(self) -> None:
-        entry = self._entries[self._start_index]
-        self._start_index += 1
-        self.last_evicted_number = entry.number
-        self._replay_cache.clear()
+        entry = self._entries[self._first_retained_index]
+        self._first_retained_index += 1
+        self.last_evicted_event_number = entry.event_number
+        self._replay_batch_cache.clear()
         self.size_bytes -= len(encode_event(entry.event))
         # The ID may already belong to a newer event.
-        if self._number_by_event_id.get(entry.event.event_id) == entry.number:
+        if self._number_by_event_id.get(entry.event.event_id) == entry.event_number:
             del self._number_by_event_id[entry.event.event_id]

@@ -18,17 +18,17 @@ from uuid import uuid4
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import StoreError
-from triplewire.broker.wire.items import TEST_CONNECTION
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND
 from triplewire.gates.stream.entry import StreamEntry
 
-from .file import HEADER_BYTES, HistoryContents, HistoryFile
+from .file import RECORD_HEADER_BYTES, HistoryContents, HistoryFile
 from .history import StreamHistory
 
 _log = logging.getLogger("triplewire.gates.stream")
 
-_SYNC_INTERVAL_S = 1.0
+_FSYNC_INTERVAL_S = 1.0
 # A rewrite that saves less is not worth its cost.
-MIN_REWRITE_SAVINGS_BYTES = 64 * 1024
+MIN_FILE_REWRITE_SAVINGS_BYTES = 64 * 1024
 
 
 class PersistentHistory(StreamHistory):
@@ -45,20 +45,22 @@ class PersistentHistory(StreamHistory):
         path: Path,
         clock: Callable[[], float] = time.time,
         *,
-        sync_interval_s: float = _SYNC_INTERVAL_S,
+        sync_interval_s: float = _FSYNC_INTERVAL_S,
     ) -> None:
         super().__init__(name, config, clock)
         self._file, contents = HistoryFile.open(path, config.source_id or str(uuid4()))
         self.source_id = config.source_id or contents.source_id
-        self.restore(contents.entries, contents.last_number)
+        self.restore_entries(contents.entries, contents.last_event_number)
         self._sync_interval_s = sync_interval_s
-        self._pending_rewrite: tuple[HistoryContents, int] | None = None
+        self._pending_rewrite_snapshot: tuple[HistoryContents, int] | None = None
         self._sync_error: StoreError | None = None
         self._append_error = ""
-        self._file_changed = threading.Event()
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._run_maintenance, name=f"history of {name}", daemon=True)
-        self._thread.start()
+        self._file_changed_event = threading.Event()
+        self._closing_event = threading.Event()
+        self._file_sync_thread = threading.Thread(
+            target=self._run_sync_and_rewrite_loop, name=f"history of {name}", daemon=True
+        )
+        self._file_sync_thread.start()
 
     def add(self, entries: Iterable[StreamEntry]) -> None:
         """Write entries to the file, and then add them to the history.
@@ -67,30 +69,32 @@ class PersistentHistory(StreamHistory):
             StoreError: The write or an earlier sync failed. None of the entries were added.
         """
         entries = [*entries]
-        persistent_entries = [entry for entry in entries if entry.event.command != TEST_CONNECTION]
+        persistent_entries = [entry for entry in entries if entry.event.command != HEARTBEAT_COMMAND]
         if persistent_entries:
             if (sync_error := self._sync_error) is not None:
-                self._pending_rewrite = self._pending_rewrite or self._snapshot_for_rewrite()
-                self._file_changed.set()
+                self._pending_rewrite_snapshot = (
+                    self._pending_rewrite_snapshot or self._snapshot_for_file_rewrite()
+                )
+                self._file_changed_event.set()
                 raise StoreError(sync_error.description)
             self._append_to_file(persistent_entries)
         super().add(entries)
         if persistent_entries:
-            self._request_rewrite_if_needed()
-            self._file_changed.set()
+            self._request_rewrite_if_oversized()
+            self._file_changed_event.set()
 
     @property
-    def last_error(self) -> str:
+    def last_persistence_error(self) -> str:
         """The error of the most recent attempt to persist events, or "" if it succeeded."""
         sync_error = self._sync_error
         return sync_error.description if sync_error is not None else self._append_error
 
     def close(self) -> None:
         """Sync and close the file. This method is idempotent."""
-        if not self._closing.is_set():
-            self._closing.set()
-            self._file_changed.set()
-            self._thread.join()
+        if not self._closing_event.is_set():
+            self._closing_event.set()
+            self._file_changed_event.set()
+            self._file_sync_thread.join()
             self._file.close()
 
     def _append_to_file(self, entries: list[StreamEntry]) -> None:
@@ -101,34 +105,37 @@ class PersistentHistory(StreamHistory):
             raise
         self._append_error = ""
 
-    def _request_rewrite_if_needed(self) -> None:
-        retained_bytes = self.size_bytes + HEADER_BYTES * len(self)
-        if self._pending_rewrite is None and self._file.size > 2 * retained_bytes + MIN_REWRITE_SAVINGS_BYTES:
-            self._pending_rewrite = self._snapshot_for_rewrite()
+    def _request_rewrite_if_oversized(self) -> None:
+        retained_bytes = self.size_bytes + RECORD_HEADER_BYTES * len(self)
+        if (
+            self._pending_rewrite_snapshot is None
+            and self._file.size_bytes > 2 * retained_bytes + MIN_FILE_REWRITE_SAVINGS_BYTES
+        ):
+            self._pending_rewrite_snapshot = self._snapshot_for_file_rewrite()
 
-    def _snapshot_for_rewrite(self) -> tuple[HistoryContents, int]:
+    def _snapshot_for_file_rewrite(self) -> tuple[HistoryContents, int]:
         """Return the retained entries together with the current file size that they correspond to."""
-        return HistoryContents(self.source_id, list(self), self.last_number), self._file.size
+        return HistoryContents(self.source_id, list(self), self.last_event_number), self._file.size_bytes
 
-    def _run_maintenance(self) -> None:
-        while not self._closing.is_set():
-            self._file_changed.wait()
-            self._closing.wait(self._sync_interval_s)
-            self._file_changed.clear()
+    def _run_sync_and_rewrite_loop(self) -> None:
+        while not self._closing_event.is_set():
+            self._file_changed_event.wait()
+            self._closing_event.wait(self._sync_interval_s)
+            self._file_changed_event.clear()
             try:
-                self._rewrite_if_requested()
-                self._sync()
+                self._rewrite_file_if_requested()
+                self._sync_file_to_disk()
             except Exception as error:  # noqa: BLE001 - the file's state is unknown, as after a failed sync
                 _log.exception("failed to maintain the history of stream %s", self.name)
-                self._sync_error, self._pending_rewrite = (
+                self._sync_error, self._pending_rewrite_snapshot = (
                     StoreError(f"cannot persist the history: {error!r:.200}"),
                     None,
                 )
 
-    def _rewrite_if_requested(self) -> None:
-        if self._pending_rewrite is not None:
+    def _rewrite_file_if_requested(self) -> None:
+        if self._pending_rewrite_snapshot is not None:
             try:
-                self._file.rewrite(*self._pending_rewrite)
+                self._file.rewrite(*self._pending_rewrite_snapshot)
             except StoreError as error:
                 # The old file remains valid, and the next event requests another rewrite.
                 if self._sync_error is None:
@@ -137,15 +144,15 @@ class PersistentHistory(StreamHistory):
                 if self._sync_error is not None:
                     _log.info("the history of stream %s is being persisted again", self.name)
                 self._sync_error = None
-            self._pending_rewrite = None
+            self._pending_rewrite_snapshot = None
 
-    def _sync(self) -> None:
+    def _sync_file_to_disk(self) -> None:
         try:
             self._file.sync()
         except StoreError as error:
             if self._sync_error is None:
                 _log.exception("cannot persist the history of stream %s", self.name)
             self._sync_error = error
-            self._pending_rewrite = (
+            self._pending_rewrite_snapshot = (
                 None  # A rewrite that was requested earlier would lose the events added since.
             )

@@ -7,7 +7,7 @@ from typing import Any
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import Overloaded
-from triplewire.gates.stream.accounts import QuotaAccounts, QuotaSlot
+from triplewire.gates.stream.accounts import QuotaAccounts, StreamQuotaReservation
 
 from .protocol import StreamPortConnection
 
@@ -19,9 +19,9 @@ class ConnectionRegistry:
     """
 
     def __init__(self, limits: LimitsConfig, accounts: QuotaAccounts) -> None:
-        self.rejected_count = 0
+        self.rejected_connection_count = 0
         self._limits = limits
-        self._accounts = accounts
+        self._quota_accounts = accounts
         self._open_connections: dict[StreamPortConnection, None] = {}
 
     def __len__(self) -> int:
@@ -35,11 +35,11 @@ class ConnectionRegistry:
         """
         self._open_connections[connection] = None
         peer = connection.transport.get_extra_info("peername")
-        connection.address = peer[0] if isinstance(peer, tuple) else None
+        connection.client_address = peer[0] if isinstance(peer, tuple) else None
         try:
-            self._acquire_quota(connection)
+            self._acquire_connection_quota(connection)
         except Overloaded:
-            self.rejected_count += 1
+            self.rejected_connection_count += 1
             raise
         sock = connection.transport.get_extra_info("socket")
         if sock is not None and sock.family != socket.AF_UNIX:
@@ -50,13 +50,13 @@ class ConnectionRegistry:
     def remove(self, connection: StreamPortConnection) -> None:
         """Unregister a connection that has closed or has become a consumer."""
         self._open_connections.pop(connection, None)
-        if connection.quota_slot is not None:
-            connection.quota_slot.release()
+        if connection.quota_reservation is not None:
+            connection.quota_reservation.release()
 
-    def abort_expired(self, now: float) -> None:
+    def abort_connections_past_deadline(self, now: float) -> None:
         """Abort the connections whose deadline has passed."""
         for connection in tuple(self._open_connections):
-            if connection.deadline < now:
+            if connection.abort_deadline < now:
                 connection.abort()
 
     def abort_all(self) -> None:
@@ -64,17 +64,19 @@ class ConnectionRegistry:
         for connection in tuple(self._open_connections):
             connection.abort()
 
-    def _acquire_quota(self, connection: StreamPortConnection) -> None:
+    def _acquire_connection_quota(self, connection: StreamPortConnection) -> None:
         if len(self._open_connections) > self._limits.sockets:
             raise Overloaded("too many connections (limits.sockets)")
-        if not self._accounts.has_limits_for("", connection.address):
+        if not self._quota_accounts.has_limits_for("", connection.client_address):
             return
 
         def on_refused() -> None:  # The next sweep aborts it, even if it is idle.
-            connection.deadline = 0.0
+            connection.abort_deadline = 0.0
 
-        connection.quota_slot = QuotaSlot(self._accounts, ("sockets", "", connection.address))
-        connection.quota_slot.on_refused(on_refused)
+        connection.quota_reservation = StreamQuotaReservation(
+            self._quota_accounts, ("sockets", "", connection.client_address)
+        )
+        connection.quota_reservation.add_refusal_callback(on_refused)
 
     def _set_send_timeout(self, sock: socket.socket) -> None:
         """Make the kernel drop the connection if the peer accepts no pending data for `limits.send_s`.

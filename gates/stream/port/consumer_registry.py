@@ -9,11 +9,11 @@ from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import BrokerError, Overloaded
-from triplewire.broker.rights import OPEN_ACCESS, Access, Scope
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Scope
 from triplewire.broker.security.authority import Authenticator
-from triplewire.gates.stream.accounts import QuotaSlot
+from triplewire.gates.stream.accounts import StreamQuotaReservation
 from triplewire.gates.stream.fanout.consumers import HttpConsumer
-from triplewire.gates.stream.fanout.fanout import Fanout
+from triplewire.gates.stream.fanout.fanout import StreamFanout
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.requests import ReplayParameters
 
@@ -21,46 +21,57 @@ from .delivery_mode import DeliveryMode
 from .polls import LongPoll, LongPollGroup
 from .protocol import StreamPortConnection
 
-ConsumerGroup: TypeAlias = Fanout | LongPollGroup
+FanoutOrLongPollGroup: TypeAlias = StreamFanout | LongPollGroup
 
 
 class ConsumerRegistry:
-    """One `Fanout` or `LongPollGroup` for each feed and endpoint, for as long as that group has clients."""
+    """Registry of the clients that read streams, grouped by the stream and the endpoint that they read.
 
-    def __init__(self, config: StreamGateConfig, expiry: TokenExpiry) -> None:
+    Each group is a `StreamFanout` or a `LongPollGroup`, and exists for as long as it has clients.
+    """
+
+    def __init__(self, config: StreamGateConfig, expiry: ConsumerTokenExpiryMonitor) -> None:
         """Create an empty registry. Consumers that disconnect are also removed from `expiry`."""
         self.consumer_count = 0
-        self.rejected_count = 0  # consumers over the limit
-        self.skipped_in_closed_fanouts = 0
+        self.rejected_consumer_count = 0  # consumers over the limit
+        self.past_slow_consumer_skip_count = 0
         self._config = config
-        self._token_expiry = expiry
-        self._groups: dict[tuple[Feed, str], ConsumerGroup] = {}
-        self._quota_slots: dict[HttpConsumer, tuple[QuotaSlot, ...]] = {}  # only for consumers with a quota
+        self._token_expiry_monitor = expiry
+        self._groups_by_feed_and_endpoint: dict[tuple[Feed, str], FanoutOrLongPollGroup] = {}
+        self._quota_reservations_by_consumer: dict[
+            HttpConsumer, tuple[StreamQuotaReservation, ...]
+        ] = {}  # only for consumers with a quota
 
     def __len__(self) -> int:
-        return len(self._groups)
+        return len(self._groups_by_feed_and_endpoint)
 
-    def values(self) -> ValuesView[ConsumerGroup]:
+    def list_consumer_groups(self) -> ValuesView[FanoutOrLongPollGroup]:
         """Return all fan-outs and long-poll groups."""
-        return self._groups.values()
+        return self._groups_by_feed_and_endpoint.values()
 
     @property
-    def output_count(self) -> int:
-        """The number of outputs with consumers, in all fan-outs."""
-        return sum(group.output_count for group in self._groups.values() if isinstance(group, Fanout))
+    def active_format_count(self) -> int:
+        """The number of combinations of stream and wire format that have consumers."""
+        return sum(
+            group.active_format_count
+            for group in self._groups_by_feed_and_endpoint.values()
+            if isinstance(group, StreamFanout)
+        )
 
     @property
-    def skipped_count(self) -> int:
+    def slow_consumer_skip_count(self) -> int:
         """The number of times that a slow consumer was skipped, in all past and present fan-outs."""
         skipped_in_open_fanouts = sum(
-            group.skipped_count for group in self._groups.values() if isinstance(group, Fanout)
+            group.slow_consumer_skip_count
+            for group in self._groups_by_feed_and_endpoint.values()
+            if isinstance(group, StreamFanout)
         )
-        return self.skipped_in_closed_fanouts + skipped_in_open_fanouts
+        return self.past_slow_consumer_skip_count + skipped_in_open_fanouts
 
-    def check_capacity(self) -> None:
+    def check_consumer_limit(self) -> None:
         """Raise `Overloaded` if the limit `stream.consumers` is reached."""
         if self.consumer_count >= self._config.consumers:
-            self.rejected_count += 1
+            self.rejected_consumer_count += 1
             raise Overloaded("too many consumers (stream.consumers)")
 
     def add_consumer(  # noqa: PLR0913 - the parts of a consumer
@@ -71,140 +82,147 @@ class ConsumerRegistry:
         replay: ReplayParameters,
         *,
         unbatched: bool,
-        quota_slots: tuple[QuotaSlot, ...] = (),
+        quota_slots: tuple[StreamQuotaReservation, ...] = (),
     ) -> HttpConsumer:
-        """Turn a connection into a consumer, which holds `quota_slots` and the connection's slot until it leaves."""
+        """Turn an HTTP connection into a consumer of `feed`, and return the consumer.
+
+        The consumer holds the given quota reservations, and that of the connection, until it leaves.
+        """
         kind = "priority" if unbatched else "stream"
-        fanout = self._groups.get((feed, kind))
-        if not isinstance(fanout, Fanout):
-            fanout = self._groups[feed, kind] = Fanout(
+        fanout = self._groups_by_feed_and_endpoint.get((feed, kind))
+        if not isinstance(fanout, StreamFanout):
+            fanout = self._groups_by_feed_and_endpoint[feed, kind] = StreamFanout(
                 feed, self._config, self._on_consumer_disconnected, unbatched=unbatched
             )
         self.consumer_count += 1
         feed.adjust_consumer_count(1)
-        if connection.quota_slot is not None:
-            quota_slots = (*quota_slots, connection.quota_slot)
-            connection.quota_slot = None
-        consumer = fanout.add_consumer(connection.detach_transport(), mode.key, replay, mode.head)
+        if connection.quota_reservation is not None:
+            quota_slots = (*quota_slots, connection.quota_reservation)
+            connection.quota_reservation = None
+        consumer = fanout.add_consumer(
+            connection.detach_transport(), mode.response_encoding, replay, mode.response_head
+        )
         if quota_slots:
-            self._quota_slots[consumer] = quota_slots
+            self._quota_reservations_by_consumer[consumer] = quota_slots
         return consumer
 
     def add_long_poll(
         self, connection: StreamPortConnection, feed: Feed, started_at: float, *, json: bool, gzip: bool
     ) -> None:
         """Make a long poll wait for the feed's next batch."""
-        polls = self._groups.get((feed, "long-polling"))
+        polls = self._groups_by_feed_and_endpoint.get((feed, "long-polling"))
         if not isinstance(polls, LongPollGroup):
-            polls = self._groups[feed, "long-polling"] = LongPollGroup(feed, self._remove_if_empty)
+            polls = self._groups_by_feed_and_endpoint[feed, "long-polling"] = LongPollGroup(
+                feed, self._remove_consumer_group_if_empty
+            )
         polls.add(LongPoll(polls, connection, json, gzip, started_at))
 
     def expire_long_polls(self, cutoff: float) -> None:
         """Send an empty response to the long polls that started waiting at or before `cutoff`."""
-        for group in tuple(self._groups.values()):
+        for group in tuple(self._groups_by_feed_and_endpoint.values()):
             if isinstance(group, LongPollGroup):
-                group.expire(cutoff)
+                group.expire_old_polls(cutoff)
 
-    def end_isolated(self) -> None:
-        """End the responses for streams that are cut off from their overlay, so that clients go to another relay."""
-        for group in tuple(self._groups.values()):
-            if group.feed.is_isolated:
-                group.end_all()
+    def end_responses_of_cut_off_streams(self) -> None:
+        """End the responses for streams whose other relays are unreachable, so that clients go to another relay."""
+        for group in tuple(self._groups_by_feed_and_endpoint.values()):
+            if group.feed.is_cut_off_from_relays:
+                group.end_all_responses()
 
-    def end_all(self) -> None:
+    def end_all_responses(self) -> None:
         """End the responses of all consumers and long polls."""
-        for group in tuple(self._groups.values()):
-            group.end_all()
+        for group in tuple(self._groups_by_feed_and_endpoint.values()):
+            group.end_all_responses()
 
-    def abort_all(self) -> None:
+    def abort_all_connections(self) -> None:
         """Abort the consumers that have not read the end of their response."""
-        for group in tuple(self._groups.values()):
-            group.abort_all()
+        for group in tuple(self._groups_by_feed_and_endpoint.values()):
+            group.abort_all_connections()
 
-    def _on_consumer_disconnected(self, fanout: Fanout, consumer: HttpConsumer) -> None:
+    def _on_consumer_disconnected(self, fanout: StreamFanout, consumer: HttpConsumer) -> None:
         self.consumer_count -= 1
         fanout.feed.adjust_consumer_count(-1)
-        for quota_slot in self._quota_slots.pop(consumer, ()):
+        for quota_slot in self._quota_reservations_by_consumer.pop(consumer, ()):
             quota_slot.release()
-        self._token_expiry.untrack(consumer)
-        self._remove_if_empty(fanout)
+        self._token_expiry_monitor.untrack_consumer(consumer)
+        self._remove_consumer_group_if_empty(fanout)
 
-    def _remove_if_empty(self, group: ConsumerGroup) -> None:
+    def _remove_consumer_group_if_empty(self, group: FanoutOrLongPollGroup) -> None:
         """Remove a group without clients, so that its filtered feed or closed stream can be freed."""
         if len(group):
             return
-        group.stop()
+        group.stop_listening_to_feed()
         kind = (
             "long-polling"
             if isinstance(group, LongPollGroup)
             else "priority"
-            if group.is_unbatched
+            if group.sends_events_immediately
             else "stream"
         )
-        if self._groups.get((group.feed, kind)) is group:
-            del self._groups[group.feed, kind]
-        if isinstance(group, Fanout):
-            self.skipped_in_closed_fanouts += group.skipped_count
+        if self._groups_by_feed_and_endpoint.get((group.feed, kind)) is group:
+            del self._groups_by_feed_and_endpoint[group.feed, kind]
+        if isinstance(group, StreamFanout):
+            self.past_slow_consumer_skip_count += group.slow_consumer_skip_count
 
 
-class _TokenGrant(NamedTuple):
+class _ConsumerTokenGrant(NamedTuple):
     token: str | None
-    expires: float
-    stream: str
+    expires_at: float
+    stream_name: str
 
 
-class TokenExpiry:
-    """Tracker that ends a consumer's response when its token expires or is revoked.
+class ConsumerTokenExpiryMonitor:
+    """Monitor that ends a consumer's response when its token expires or is revoked.
 
     Consumers of a broker without authentication are not tracked.
     """
 
     def __init__(self, authority: Authenticator, now: Callable[[], float] = time.time) -> None:
-        self._authority = authority
-        self._now = now
-        self._grants: dict[HttpConsumer, _TokenGrant] = {}
+        self._authenticator = authority
+        self._wall_clock = now
+        self._token_grants_by_consumer: dict[HttpConsumer, _ConsumerTokenGrant] = {}
 
     def __len__(self) -> int:
-        return len(self._grants)
+        return len(self._token_grants_by_consumer)
 
-    def track(self, consumer: HttpConsumer, token: str | None, access: Access, stream: str) -> None:
+    def track_consumer(self, consumer: HttpConsumer, token: str | None, access: Access, stream: str) -> None:
         """Start tracking the token with which a consumer reads `stream`."""
-        if access is not OPEN_ACCESS:
-            self._grants[consumer] = _TokenGrant(token, access.expires_at, stream)
+        if access is not UNRESTRICTED_ACCESS:
+            self._token_grants_by_consumer[consumer] = _ConsumerTokenGrant(token, access.expires_at, stream)
 
-    def untrack(self, consumer: HttpConsumer) -> None:
+    def untrack_consumer(self, consumer: HttpConsumer) -> None:
         """Stop tracking a consumer."""
-        self._grants.pop(consumer, None)
+        self._token_grants_by_consumer.pop(consumer, None)
 
-    def end_expired(self) -> None:
+    def disconnect_expired_consumers(self) -> None:
         """End the responses of the consumers whose tokens have expired."""
-        now = self._now()
-        for consumer, grant in tuple(self._grants.items()):
-            if grant.expires <= now:
-                self._end_consumer(consumer)
+        now = self._wall_clock()
+        for consumer, grant in tuple(self._token_grants_by_consumer.items()):
+            if grant.expires_at <= now:
+                self._end_consumer_response(consumer)
 
-    async def revalidate(self) -> None:
+    async def revalidate_tokens(self) -> None:
         """Validate all tokens again after a revocation or a change of permissions, and end the invalid consumers."""
         valid_until: dict[tuple[str | None, str], float] = {}
-        for consumer, grant in tuple(self._grants.items()):
-            key = (grant.token, grant.stream)
+        for consumer, grant in tuple(self._token_grants_by_consumer.items()):
+            key = (grant.token, grant.stream_name)
             if key not in valid_until:
-                valid_until[key] = await self._valid_until(grant)
+                valid_until[key] = await self._fetch_token_expiry_time(grant)
             if (
-                consumer in self._grants and valid_until[key] <= self._now()
+                consumer in self._token_grants_by_consumer and valid_until[key] <= self._wall_clock()
             ):  # It may have disconnected meanwhile.
-                self._end_consumer(consumer)
+                self._end_consumer_response(consumer)
 
-    async def _valid_until(self, grant: _TokenGrant) -> float:
+    async def _fetch_token_expiry_time(self, grant: _ConsumerTokenGrant) -> float:
         try:
-            access = await self._authority.access(grant.token)
+            access = await self._authenticator.verify_token(grant.token)
             access.require_scope(Scope.SUBSCRIBE)
         except Overloaded:
-            return grant.expires  # The token cannot be checked right now.
+            return grant.expires_at  # The token cannot be checked right now.
         except BrokerError:
             return -math.inf
-        return access.expires_at if access.rights.may_consume(grant.stream) else -math.inf
+        return access.expires_at if access.rights.may_consume(grant.stream_name) else -math.inf
 
-    def _end_consumer(self, consumer: HttpConsumer) -> None:
-        self.untrack(consumer)
-        consumer.end_unauthorized()
+    def _end_consumer_response(self, consumer: HttpConsumer) -> None:
+        self.untrack_consumer(consumer)
+        consumer.end_for_invalid_token()

@@ -14,7 +14,7 @@ from websockets.server import ServerProtocol
 from websockets.typing import Subprotocol
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.gates.stream.fanout.fanout import OutputKey
+from triplewire.gates.stream.fanout.fanout import ResponseEncoding
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.formats import (
     SSE_FORMAT,
@@ -23,10 +23,10 @@ from triplewire.gates.stream.formats import (
     StreamFormat,
 )
 from triplewire.gates.stream.requests import ReplayParameters, StreamRequest
-from triplewire.gates.stream.responses import add_header, build_stream_head, encode_chunk
+from triplewire.gates.stream.responses import add_header, build_streaming_response_head, encode_http_chunk
 
 # Unregistered names: line-delimited JSON in text messages, and the native format in binary messages.
-SUBPROTOCOLS: Final[dict[str, StreamFormat]] = {
+FORMAT_BY_WEBSOCKET_SUBPROTOCOL: Final[dict[str, StreamFormat]] = {
     "ldjson": WEBSOCKET_TEXT_FORMAT,
     "ztreamy-stream": WEBSOCKET_BINARY_FORMAT,
 }
@@ -46,39 +46,39 @@ def accept_websocket(request: StreamRequest) -> tuple[bytes, StreamFormat]:
     protocol = ServerProtocol(select_subprotocol=_select_subprotocol, logger=_SILENCED_LOGGER)
     headers = Headers(request.headers)
     response = protocol.accept(
-        Request(request.path, headers, method=request.method, protocol=f"HTTP/{request.version}")
+        Request(request.path, headers, method=request.method, protocol=f"HTTP/{request.http_version}")
     )
     if protocol.handshake_exc is not None:
         raise MalformedRequest(f"this is not a WebSocket's handshake: {protocol.handshake_exc}")
     if protocol.subprotocol is not None:
-        return response.serialize(), SUBPROTOCOLS[protocol.subprotocol]
+        return response.serialize(), FORMAT_BY_WEBSOCKET_SUBPROTOCOL[protocol.subprotocol]
     wants_native = WEBSOCKET_BINARY_FORMAT.media_type in request.headers.get("accept", "")
     return response.serialize(), WEBSOCKET_BINARY_FORMAT if wants_native else WEBSOCKET_TEXT_FORMAT
 
 
 def _select_subprotocol(_: ServerProtocol, offered: Sequence[Subprotocol]) -> Subprotocol | None:
     for name in offered:
-        if name in SUBPROTOCOLS:
+        if name in FORMAT_BY_WEBSOCKET_SUBPROTOCOL:
             return name
     if offered:
-        raise NegotiationError(f"the subprotocols here are {', '.join(SUBPROTOCOLS)}")
+        raise NegotiationError(f"the subprotocols here are {', '.join(FORMAT_BY_WEBSOCKET_SUBPROTOCOL)}")
     return None
 
 
 # Seconds of the requested overlap that the history covers. Absent if the `last-seen` event is unknown.
-OVERLAP_HEADER = "Triplewire-Overlap"
+REPLAY_OVERLAP_HEADER = "Triplewire-Overlap"
 # Maximum number of seconds between two messages. Absent if the stream may stay idle forever.
-HEARTBEAT_HEADER = "Triplewire-Sign-Of-Life"
+HEARTBEAT_INTERVAL_HEADER = "Triplewire-Sign-Of-Life"
 # URL-encoded `last-seen` value for a new consumer's start position, in case it disconnects before its first event.
-POSITION_HEADER = "Triplewire-Position"
+RESUME_POSITION_HEADER = "Triplewire-Position"
 _WEBSOCKET_ENDPOINTS = frozenset({"stream", "priority"})
 
 
 class DeliveryMode(NamedTuple):
-    """How a consumer receives a stream: the key of its output, and the encoded response head."""
+    """How a consumer receives a stream: the format and compression of the response, and its encoded head."""
 
-    key: OutputKey
-    head: bytes
+    response_encoding: ResponseEncoding
+    response_head: bytes
 
 
 def choose_delivery_mode(request: StreamRequest) -> DeliveryMode:
@@ -87,37 +87,50 @@ def choose_delivery_mode(request: StreamRequest) -> DeliveryMode:
     Raises:
         MalformedRequest: The request is an invalid WebSocket handshake, or the endpoint has no WebSocket.
     """
-    target = request.target()
+    target = request.parse_stream_and_endpoint()
     if request.is_websocket:
         if target.endpoint not in _WEBSOCKET_ENDPOINTS:
-            raise MalformedRequest(f"WebSockets are at /{target.stream:.100}/stream and /priority")
+            raise MalformedRequest(f"WebSockets are at /{target.stream_name:.100}/stream and /priority")
         head, wire_format = accept_websocket(request)
-        return DeliveryMode(OutputKey(wire_format, deflate=False, is_chunked=False), head)
-    wire_format = request.wire_format()
+        return DeliveryMode(
+            ResponseEncoding(wire_format, uses_deflate=False, uses_chunked_encoding=False), head
+        )
+    wire_format = request.requested_wire_format()
     # As in Ztreamy, /stream is compressed for clients that accept deflate.
     wants_deflate = target.endpoint == "compressed" or (
         not wire_format.ignores_accept_encoding and request.accepts_deflate
     )
-    key = OutputKey(
+    key = ResponseEncoding(
         wire_format,
-        deflate=target.endpoint != "priority" and wants_deflate,
-        is_chunked=request.supports_chunked,
+        uses_deflate=target.endpoint != "priority" and wants_deflate,
+        uses_chunked_encoding=request.supports_chunked,
     )
-    return DeliveryMode(key, build_stream_head(key.wire_format, deflate=key.deflate, chunked=key.is_chunked))
+    return DeliveryMode(
+        key,
+        build_streaming_response_head(
+            key.wire_format, deflate=key.uses_deflate, chunked=key.uses_chunked_encoding
+        ),
+    )
 
 
 def build_response_head(mode: DeliveryMode, feed: Feed, replay: ReplayParameters) -> bytes:
-    """Return the response head with the stream's heartbeat interval and, if requested, the available overlap."""
-    head = mode.head
+    """Return the HTTP response head for a consumer, with a header for the stream's heartbeat interval.
+
+    If the consumer requested an overlap, another header says how many seconds before its last event the history
+    covers.
+    """
+    head = mode.response_head
     if feed.heartbeat_interval_s:
-        head = add_header(head, HEARTBEAT_HEADER, f"{feed.heartbeat_interval_s:g}")
-    if replay.overlap_s is None or replay.last_seen is None:
+        head = add_header(head, HEARTBEAT_INTERVAL_HEADER, f"{feed.heartbeat_interval_s:g}")
+    if replay.replay_before_last_seen_s is None or replay.last_seen_event_id is None:
         return head
-    covered_s = feed.history.available_overlap_s(replay.last_seen, replay.overlap_s)
-    return head if covered_s is None else add_header(head, OVERLAP_HEADER, f"{covered_s:.3f}")
+    covered_s = feed.history.seconds_retained_before_event(
+        replay.last_seen_event_id, replay.replay_before_last_seen_s
+    )
+    return head if covered_s is None else add_header(head, REPLAY_OVERLAP_HEADER, f"{covered_s:.3f}")
 
 
-def build_response_start(
+def build_response_preamble(
     mode: DeliveryMode, feed: Feed, replay: ReplayParameters, *, unbatched: bool
 ) -> bytes:
     """Return the bytes that precede the first event: the response head, and a new consumer's start position.
@@ -126,11 +139,13 @@ def build_response_start(
     that ID back when it reconnects. See `Fanout` for `unbatched`.
     """
     head = build_response_head(mode, feed, replay)
-    if replay.last_seen is not None:
+    if replay.last_seen_event_id is not None:
         return head
-    position = feed.history.new_heartbeat_id(feed.history.last_number if unbatched else feed.last_sent_number)
-    head = add_header(head, POSITION_HEADER, quote(position, safe=":"))
-    if mode.key.wire_format is not SSE_FORMAT or mode.key.deflate:
+    position = feed.history.new_heartbeat_id(
+        feed.history.last_event_number if unbatched else feed.last_sent_event_number
+    )
+    head = add_header(head, RESUME_POSITION_HEADER, quote(position, safe=":"))
+    if mode.response_encoding.wire_format is not SSE_FORMAT or mode.response_encoding.uses_deflate:
         return head
     event = f"id: {position}\n\n".encode()
-    return head + (encode_chunk(event) if mode.key.is_chunked else event)
+    return head + (encode_http_chunk(event) if mode.response_encoding.uses_chunked_encoding else event)

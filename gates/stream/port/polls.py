@@ -6,14 +6,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from urllib.parse import quote
 
-from triplewire.broker.wire.event_json import encode_array
-from triplewire.broker.wire.items import TEST_CONNECTION
-from triplewire.gates.stream.entry import EntryBatch
+from triplewire.broker.wire.event_json import encode_events_as_json_array
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND
+from triplewire.gates.stream.entry import StreamEntryBatch
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.formats import NATIVE_FORMAT
+from triplewire.gates.stream.formats import ZTREAMY_WIRE_FORMAT
 from triplewire.gates.stream.responses import build_response, gzip_body
 
-from .delivery_mode import POSITION_HEADER
+from .delivery_mode import RESUME_POSITION_HEADER
 from .protocol import StreamPortConnection
 
 _JSON_MEDIA_TYPE = "application/json"
@@ -23,7 +23,7 @@ _JSON_MEDIA_TYPE = "application/json"
 class LongPoll:
     """A request that waits for the next batch. `started_at` is in the server's monotonic time."""
 
-    polls: LongPollGroup
+    poll_group: LongPollGroup
     connection: StreamPortConnection
     wants_json: bool
     wants_gzip: bool
@@ -31,7 +31,7 @@ class LongPoll:
 
     def on_disconnect(self) -> None:
         """Stop waiting, because the client has disconnected."""
-        self.polls.remove(self)
+        self.poll_group.remove(self)
 
 
 class LongPollGroup:
@@ -39,10 +39,10 @@ class LongPollGroup:
 
     def __init__(self, feed: Feed, on_removed: Callable[[LongPollGroup], None]) -> None:
         self.feed = feed
-        self._on_removed = on_removed
+        self._on_poll_removed = on_removed
         self._waiting_polls: dict[LongPoll, None] = {}  # oldest first
-        self._remove_batch_listener = feed.add_batch_listener(self._on_batch)
-        self._remove_close_listener = feed.add_close_listener(self.end_all)
+        self._remove_batch_listener = feed.add_batch_listener(self._send_batch_to_waiting_polls)
+        self._remove_close_listener = feed.add_close_listener(self.end_all_responses)
 
     def __len__(self) -> int:
         return len(self._waiting_polls)
@@ -58,43 +58,45 @@ class LongPollGroup:
         if poll in self._waiting_polls:
             del self._waiting_polls[poll]
             self.feed.adjust_consumer_count(-1)
-            self._on_removed(self)
+            self._on_poll_removed(self)
 
-    def expire(self, cutoff: float) -> None:
+    def expire_old_polls(self, cutoff: float) -> None:
         """Send an empty response to the polls that started waiting at or before `cutoff`."""
         for poll in tuple(self._waiting_polls):
             if poll.started_at > cutoff:
                 return
-            self._respond(poll, EntryBatch(self.feed.name, ()), {})
+            self._respond_to_poll(poll, StreamEntryBatch(self.feed.name, ()), {})
 
-    def end_all(self) -> None:
+    def end_all_responses(self) -> None:
         """Send an empty response to all waiting polls."""
         response_cache: dict[tuple[bool, bool, bool], bytes] = {}
         for poll in tuple(self._waiting_polls):
-            self._respond(poll, EntryBatch(self.feed.name, ()), response_cache)
+            self._respond_to_poll(poll, StreamEntryBatch(self.feed.name, ()), response_cache)
 
-    abort_all = end_all
+    abort_all_connections = end_all_responses
 
-    def stop(self) -> None:
+    def stop_listening_to_feed(self) -> None:
         """Stop listening to the feed."""
         self._remove_batch_listener()
         self._remove_close_listener()
 
-    def _on_batch(self, batch: EntryBatch) -> None:
-        entries = tuple(entry for entry in batch.entries if entry.event.command != TEST_CONNECTION)
+    def _send_batch_to_waiting_polls(self, batch: StreamEntryBatch) -> None:
+        entries = tuple(entry for entry in batch.entries if entry.event.command != HEARTBEAT_COMMAND)
         if not entries:
             return  # Polling clients do not need heartbeats.
-        batch = batch if len(entries) == len(batch) else EntryBatch(batch.stream, entries)
+        batch = batch if len(entries) == len(batch) else StreamEntryBatch(batch.stream_name, entries)
         response_cache: dict[tuple[bool, bool, bool], bytes] = {}
         for poll in tuple(self._waiting_polls):
-            self._respond(poll, batch, response_cache)
+            self._respond_to_poll(poll, batch, response_cache)
 
-    def _respond(
-        self, poll: LongPoll, batch: EntryBatch, response_cache: dict[tuple[bool, bool, bool], bytes]
+    def _respond_to_poll(
+        self, poll: LongPoll, batch: StreamEntryBatch, response_cache: dict[tuple[bool, bool, bool], bytes]
     ) -> None:
         key = (poll.wants_json, poll.wants_gzip, poll.connection.can_keep_alive)
         if key not in response_cache:
-            position = "" if len(batch) else self.feed.history.new_heartbeat_id(self.feed.last_sent_number)
+            position = (
+                "" if len(batch) else self.feed.history.new_heartbeat_id(self.feed.last_sent_event_number)
+            )
             response_cache[key] = build_poll_response(
                 batch, json=poll.wants_json, gzip=poll.wants_gzip, keep_alive=key[2], position=position
             )
@@ -103,7 +105,7 @@ class LongPollGroup:
 
 
 def build_poll_response(  # noqa: PLR0913 - all but one are keywords
-    batch: EntryBatch,
+    batch: StreamEntryBatch,
     *,
     json: bool,
     gzip: bool,
@@ -117,15 +119,19 @@ def build_poll_response(  # noqa: PLR0913 - all but one are keywords
     if gzip:
         headers.append(("Content-Encoding", "gzip"))
     if position:
-        headers.append((POSITION_HEADER, quote(position, safe=":")))
-    media_type = _JSON_MEDIA_TYPE if json else NATIVE_FORMAT.media_type
+        headers.append((RESUME_POSITION_HEADER, quote(position, safe=":")))
+    media_type = _JSON_MEDIA_TYPE if json else ZTREAMY_WIRE_FORMAT.media_type
     return build_response(200, body, media_type, headers, keep_alive=keep_alive, head_only=head_only)
 
 
-def _encode_poll_body(batch: EntryBatch, *, json: bool, gzip: bool) -> bytes:
+def _encode_poll_body(batch: StreamEntryBatch, *, json: bool, gzip: bool) -> bytes:
     """Encode a batch as a response body. The result is cached on the batch, because many clients poll together."""
     key = (json, gzip)
-    if key not in batch.poll_body_cache:
-        body = encode_array(entry.event for entry in batch.entries) if json else batch.native_bytes
-        batch.poll_body_cache[key] = gzip_body(body) if gzip else body
-    return batch.poll_body_cache[key]
+    if key not in batch.long_poll_body_cache:
+        body = (
+            encode_events_as_json_array(entry.event for entry in batch.entries)
+            if json
+            else batch.ztreamy_format_bytes
+        )
+        batch.long_poll_body_cache[key] = gzip_body(body) if gzip else body
+    return batch.long_poll_body_cache[key]

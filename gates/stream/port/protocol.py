@@ -16,11 +16,11 @@ import httptools
 
 from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import BrokerError, MalformedRequest, RequestTooLarge
-from triplewire.gates.stream.accounts import QuotaSlot
+from triplewire.gates.stream.accounts import StreamQuotaReservation
 from triplewire.gates.stream.requests import StreamingBody, StreamRequest
 from triplewire.gates.stream.responses import CONTINUE_RESPONSE, build_error_response, half_close
 
-MAX_HEAD_BYTES = 64 * 1024
+MAX_REQUEST_HEAD_BYTES = 64 * 1024
 # Reading pauses when more requests than this wait for a response.
 _MAX_PIPELINED_REQUESTS = 8
 
@@ -30,7 +30,7 @@ class RequestHandler(Protocol):
 
     config: StreamGateConfig
 
-    def now(self) -> float:
+    def monotonic_time_s(self) -> float:
         """Return the monotonic time in seconds that deadlines refer to."""
 
     def register_connection(self, connection: StreamPortConnection) -> None:
@@ -39,7 +39,7 @@ class RequestHandler(Protocol):
     def unregister_connection(self, connection: StreamPortConnection) -> None:
         """Unregister a connection that has closed or has become a consumer."""
 
-    async def serve(
+    async def serve_request(
         self, connection: StreamPortConnection, request: StreamRequest, body: StreamingBody
     ) -> None:
         """Respond to one request."""
@@ -53,27 +53,27 @@ class PendingResponse(Protocol):
 
 
 class StreamPortConnection(asyncio.Protocol):
-    """One client's HTTP connection. It passes each request to `server`, which aborts the connection at `deadline`."""
+    """One client's HTTP connection. It passes each request to `server`, which aborts the connection at `abort_deadline`."""
 
     def __init__(self, server: RequestHandler) -> None:
         self._server = server
         self._parser: Any = httptools.HttpRequestParser(self)
         self._url = b""
         self._headers: dict[str, str] = {}
-        self._head_bytes = 0
-        self._in_head = False
-        self._body: StreamingBody | None = None  # of the request being received
+        self._request_head_byte_count = 0
+        self._is_parsing_request_head = False
+        self._incoming_request_body: StreamingBody | None = None  # of the request being received
         self._queued_requests: deque[tuple[StreamRequest, StreamingBody]] = deque()
         self._current_request: tuple[StreamRequest, StreamingBody] | None = None
-        self._task: asyncio.Task[None] | None = None
-        self._is_upgrading = False  # to WebSocket; no request may follow
+        self._request_handler_task: asyncio.Task[None] | None = None
+        self._is_upgrading_to_websocket = False  # to WebSocket; no request may follow
         self._is_discarding_input = False
         self._pending_error: BrokerError | None = None  # sent after the responses to earlier requests
         self.pending_response: PendingResponse | None = None  # notified on disconnect
-        self.address: str | None = None  # of the client
-        self.quota_slot: QuotaSlot | None = None  # in the quota of the client's address
+        self.client_address: str | None = None  # of the client
+        self.quota_reservation: StreamQuotaReservation | None = None  # in the quota of the client's address
         self.is_disconnected = False
-        self.deadline = math.inf
+        self.abort_deadline = math.inf
         self.transport: asyncio.Transport = cast("asyncio.Transport", None)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -82,9 +82,9 @@ class StreamPortConnection(asyncio.Protocol):
         try:
             self._server.register_connection(self)
         except BrokerError as error:
-            self._fail(error)
+            self._stop_parsing_and_send_error(error)
         else:
-            self.deadline = self._server.now() + self._server.config.header_timeout_s
+            self.abort_deadline = self._server.monotonic_time_s() + self._server.config.header_timeout_s
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
         """Clean up after a disconnect. Events that were received completely are still published."""
@@ -92,7 +92,7 @@ class StreamPortConnection(asyncio.Protocol):
         self._server.unregister_connection(self)
         if self.pending_response is not None:
             self.pending_response.on_disconnect()
-        for body in (self._body, *(body for _, body in self._queued_requests)):
+        for body in (self._incoming_request_body, *(body for _, body in self._queued_requests)):
             if body is not None:
                 body.end(disconnected=True)
         self._queued_requests.clear()
@@ -101,7 +101,7 @@ class StreamPortConnection(asyncio.Protocol):
         """Feed bytes from the client to the HTTP parser."""
         if self._is_discarding_input:
             return
-        if self._is_upgrading:
+        if self._is_upgrading_to_websocket:
             self.abort()  # The client must wait for the handshake response (RFC 6455, 4.1).
             return
         try:
@@ -110,20 +110,25 @@ class StreamPortConnection(asyncio.Protocol):
             self._handle_upgrade(data[upgrade.args[0] :])
         except httptools.HttpParserCallbackError as error:
             cause = error.__context__
-            self._fail(
+            self._stop_parsing_and_send_error(
                 cause if isinstance(cause, BrokerError) else MalformedRequest("the request cannot be parsed")
             )
         except httptools.HttpParserError as error:
-            self._fail(MalformedRequest(f"this is not an HTTP request: {error}"))
+            self._stop_parsing_and_send_error(MalformedRequest(f"this is not an HTTP request: {error}"))
         else:
-            if self._in_head:
-                self._count_head_bytes(len(data))
+            if self._is_parsing_request_head:
+                self._enforce_request_head_limit(len(data))
 
     def on_message_begin(self) -> None:
         """Reset the parser state at the start of a request."""
-        self._url, self._headers, self._head_bytes, self._in_head = b"", {}, 0, True
+        self._url, self._headers, self._request_head_byte_count, self._is_parsing_request_head = (
+            b"",
+            {},
+            0,
+            True,
+        )
         if self._current_request is None:
-            self.deadline = self._server.now() + self._server.config.header_timeout_s
+            self.abort_deadline = self._server.monotonic_time_s() + self._server.config.header_timeout_s
 
     def on_url(self, url: bytes) -> None:
         """Collect a fragment of the request target."""
@@ -139,7 +144,7 @@ class StreamPortConnection(asyncio.Protocol):
         """Queue the request. Its body is then read at the pace of its handler."""
         if self._parser.should_upgrade():
             return
-        self._in_head = False
+        self._is_parsing_request_head = False
         request = self._build_request()
         length = request.headers.get("content-length", "")
         continuous = request.path.endswith("/publish-cont")
@@ -147,27 +152,27 @@ class StreamPortConnection(asyncio.Protocol):
             raise RequestTooLarge(
                 f"the body is over {self._server.config.body_bytes} bytes (stream.body_bytes)"
             )
-        self._body = StreamingBody(self.transport)
-        self._queued_requests.append((request, self._body))
+        self._incoming_request_body = StreamingBody(self.transport)
+        self._queued_requests.append((request, self._incoming_request_body))
         if request.headers.get("expect", "").lower() == "100-continue" and self._current_request is None:
             self.transport.write(CONTINUE_RESPONSE)
         body_timeout_s = math.inf if continuous else self._server.config.body_timeout_s
-        self.deadline = self._server.now() + body_timeout_s
+        self.abort_deadline = self._server.monotonic_time_s() + body_timeout_s
         self._serve_next_request()
 
     def on_body(self, data: bytes) -> None:
         """Pass a chunk of the body to the request's handler."""
-        if self._body is not None:
-            self._body.add_chunk(data)
+        if self._incoming_request_body is not None:
+            self._incoming_request_body.add_chunk(data)
 
     def on_message_complete(self) -> None:
         """Mark the body as complete, and pause reading if too many requests are queued."""
         if self._parser.should_upgrade():
             return
-        if self._body is not None:
-            self._body.end()
-            self._body = None
-        self.deadline = math.inf
+        if self._incoming_request_body is not None:
+            self._incoming_request_body.end()
+            self._incoming_request_body = None
+        self.abort_deadline = math.inf
         if len(self._queued_requests) > _MAX_PIPELINED_REQUESTS:
             self.transport.pause_reading()
 
@@ -184,8 +189,8 @@ class StreamPortConnection(asyncio.Protocol):
         elif not request.keep_alive:
             self.transport.close()
         else:
-            if not (self._queued_requests or self._in_head or self._body):
-                self.deadline = self._server.now() + self._server.config.keep_alive_s
+            if not (self._queued_requests or self._is_parsing_request_head or self._incoming_request_body):
+                self.abort_deadline = self._server.monotonic_time_s() + self._server.config.keep_alive_s
             self._serve_next_request()
 
     @property
@@ -200,7 +205,7 @@ class StreamPortConnection(asyncio.Protocol):
     def detach_transport(self) -> asyncio.Transport:
         """Unregister this connection and return its transport, for a consumer to take over."""
         self._server.unregister_connection(self)
-        self._current_request = self._parser = self._task = None
+        self._current_request = self._parser = self._request_handler_task = None
         self._is_discarding_input = True
         return self.transport
 
@@ -219,9 +224,9 @@ class StreamPortConnection(asyncio.Protocol):
             path=(url.path or b"/").decode("latin-1"),
             query=(url.query or b"").decode("latin-1"),
             headers=headers,
-            version=parser.get_http_version(),
-            keep_alive=parser.should_keep_alive() and not self._is_upgrading,
-            is_websocket=self._is_upgrading,
+            http_version=parser.get_http_version(),
+            keep_alive=parser.should_keep_alive() and not self._is_upgrading_to_websocket,
+            is_websocket=self._is_upgrading_to_websocket,
         )
 
     def _serve_next_request(self) -> None:
@@ -232,20 +237,22 @@ class StreamPortConnection(asyncio.Protocol):
             self._current_request = request, body = self._queued_requests.popleft()
             if len(self._queued_requests) == _MAX_PIPELINED_REQUESTS:
                 self.transport.resume_reading()
-            self._task = asyncio.get_running_loop().create_task(self._server.serve(self, request, body))
+            self._request_handler_task = asyncio.get_running_loop().create_task(
+                self._server.serve_request(self, request, body)
+            )
 
     def _handle_upgrade(self, trailing_data: bytes) -> None:
         requested_protocol = self._headers.get("upgrade", "").lower()
         if self._parser.get_method() == b"GET" and requested_protocol == "websocket":
             self._upgrade_to_websocket(trailing_data)
         else:
-            self._ignore_upgrade(trailing_data)
+            self._reparse_without_upgrade_header(trailing_data)
 
     def _upgrade_to_websocket(self, trailing_data: bytes) -> None:
         """Queue a WebSocket handshake like any other request. If it is refused, the connection closes afterwards."""
-        self._in_head, self._is_upgrading = False, True
+        self._is_parsing_request_head, self._is_upgrading_to_websocket = False, True
         if trailing_data:
-            self._fail(
+            self._stop_parsing_and_send_error(
                 MalformedRequest(
                     "a WebSocket client must wait for the handshake response before sending data"
                 )
@@ -254,15 +261,15 @@ class StreamPortConnection(asyncio.Protocol):
         try:
             request = self._build_request()
         except MalformedRequest as error:
-            self._fail(error)
+            self._stop_parsing_and_send_error(error)
             return
         body = StreamingBody(self.transport)
         body.end()
         self._queued_requests.append((request, body))
-        self.deadline = math.inf
+        self.abort_deadline = math.inf
         self._serve_next_request()
 
-    def _ignore_upgrade(self, trailing_data: bytes) -> None:
+    def _reparse_without_upgrade_header(self, trailing_data: bytes) -> None:
         """Treat a request for an unsupported upgrade, such as Java's h2c, as an ordinary request (RFC 9110, 7.8).
 
         A parser that has seen the Upgrade header would skip the body, so a new parser reads the head again
@@ -270,7 +277,7 @@ class StreamPortConnection(asyncio.Protocol):
         """
         method = self._parser.get_method()
         if method == b"CONNECT":
-            self._fail(MalformedRequest("this is not a proxy"))
+            self._stop_parsing_and_send_error(MalformedRequest("this is not a proxy"))
             return
         head = [b"%b %b HTTP/%b" % (method, self._url, self._parser.get_http_version().encode())]
         head += [
@@ -279,24 +286,26 @@ class StreamPortConnection(asyncio.Protocol):
         self._parser = httptools.HttpRequestParser(self)
         self.data_received(b"\r\n".join(head) + b"\r\n\r\n" + trailing_data)
 
-    def _count_head_bytes(self, size: int) -> None:
-        self._head_bytes += size
-        if self._head_bytes > MAX_HEAD_BYTES:
-            self._fail(RequestTooLarge(f"the headers are over {MAX_HEAD_BYTES} bytes"))
+    def _enforce_request_head_limit(self, size: int) -> None:
+        self._request_head_byte_count += size
+        if self._request_head_byte_count > MAX_REQUEST_HEAD_BYTES:
+            self._stop_parsing_and_send_error(
+                RequestTooLarge(f"the headers are over {MAX_REQUEST_HEAD_BYTES} bytes")
+            )
 
-    def _fail(self, error: BrokerError) -> None:
+    def _stop_parsing_and_send_error(self, error: BrokerError) -> None:
         """Stop parsing, and send `error` after the responses to the earlier requests."""
         self._is_discarding_input, self._pending_error = True, error
-        if self._body is not None:
-            self._body.end(disconnected=True)
+        if self._incoming_request_body is not None:
+            self._incoming_request_body.end(disconnected=True)
         self._serve_next_request()
 
     def _half_close(self) -> None:
         """Close the sending side, and discard any further input."""
         self._is_discarding_input, self._pending_error = True, None
-        self.deadline = self._server.now() + self._server.config.header_timeout_s
-        if self._body is not None:
-            self._body.end(disconnected=True)
+        self.abort_deadline = self._server.monotonic_time_s() + self._server.config.header_timeout_s
+        if self._incoming_request_body is not None:
+            self._incoming_request_body.end(disconnected=True)
         self._queued_requests.clear()
         self.transport.resume_reading()
         half_close(self.transport)

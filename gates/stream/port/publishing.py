@@ -14,10 +14,10 @@ from triplewire.broker.errors import (
     TooManyRequests,
     UnsupportedMediaType,
 )
-from triplewire.broker.wire.event_bodies import check_body
-from triplewire.broker.wire.event_json import JsonLinesReader, decode_json
+from triplewire.broker.wire.event_bodies import validate_event_body
+from triplewire.broker.wire.event_json import JsonLinesReader, decode_json_events
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.items import PUBLISHER_LIMITS, EventLimits, Item, ItemError
+from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS, EventSizeLimits, Item, ItemError
 from triplewire.gates.http.decompression import BodyDecompressor
 from triplewire.gates.stream.accounts import QuotaAccounts
 from triplewire.gates.stream.feed import Feed
@@ -25,29 +25,29 @@ from triplewire.gates.stream.requests import StreamingBody, StreamRequest
 
 from .protocol import StreamPortConnection
 
-BytesCallback: TypeAlias = Callable[[int], Awaitable[None]]
+BytesReceivedCallback: TypeAlias = Callable[[int], Awaitable[None]]
 
 # As in Ztreamy, other types such as `text/plain` get 400. The unambiguous name from Ztreamy 0.1 is also accepted.
-_NATIVE_MEDIA_TYPES = frozenset(
+_ZTREAMY_MEDIA_TYPES = frozenset(
     {"application/ztreamy-event", "application/x-ztreamy-event", "application/ztreamy-stream"}
 )
 _JSON_MEDIA_TYPE = "application/json"
 _JSON_LINES_MEDIA_TYPES = frozenset({"application/x-ldjson", "application/x-ndjson"})
 # Bytes that are processed between two yields to the event loop, and between two quota checks.
-_PARSE_CHUNK_BYTES = _QUOTA_CHECK_BYTES = 64 * 1024
+_PARSE_CHUNK_BYTES = _BYTES_PER_QUOTA_CHECK = 64 * 1024
 
 
 class JsonDocumentReader:
     """Reader for events in a single JSON document. It buffers the input and parses it in `finish`."""
 
-    def __init__(self, limits: EventLimits) -> None:
-        self._limits = limits
-        self._data = bytearray()
+    def __init__(self, limits: EventSizeLimits) -> None:
+        self._event_limits = limits
+        self._buffered_document = bytearray()
         self.error: ItemError | None = None
 
     def feed(self, data: bytes) -> list[Item]:
         """Buffer a chunk of the document and return no events."""
-        self._data += data
+        self._buffered_document += data
         return []
 
     def finish(self) -> list[Item]:
@@ -56,10 +56,14 @@ class JsonDocumentReader:
         Raises:
             ItemError: The document is not JSON, or an event is invalid.
         """
-        return decode_json(bytes(self._data), self._limits) if self._data.strip() else []
+        return (
+            decode_json_events(bytes(self._buffered_document), self._event_limits)
+            if self._buffered_document.strip()
+            else []
+        )
 
 
-class BodyBudget:
+class PublishBodyMemoryBudget:
     """Limit on the total size of the request bodies in progress. A single body may exceed it."""
 
     def __init__(self, max_bytes: int) -> None:
@@ -84,8 +88,10 @@ class PublishHandler:
 
     def __init__(self, config: StreamGateConfig, bodies_bytes: int) -> None:
         self._config = config
-        self._limits = EventLimits(body_bytes=min(config.item_bytes, PUBLISHER_LIMITS.body_bytes))
-        self._body_budget = BodyBudget(bodies_bytes)
+        self._event_limits = EventSizeLimits(
+            max_body_bytes=min(config.item_bytes, PUBLISHED_EVENT_SIZE_LIMITS.max_body_bytes)
+        )
+        self._body_memory_budget = PublishBodyMemoryBudget(bodies_bytes)
 
     async def publish(self, feed: Feed, request: StreamRequest, body: StreamingBody, publisher: str) -> None:
         """Publish all events of a request, or none. Consumers receive them later.
@@ -94,7 +100,7 @@ class PublishHandler:
             BrokerError: The request is invalid or too large, or the stream rejected it.
             ClientGone: The client disconnected before the body was complete.
         """
-        reader = self._create_reader(request, continuous=False)
+        reader = self._create_event_parser(request, continuous=False)
         events: list[Item] = []
         reserved_bytes = 0
         try:
@@ -103,18 +109,18 @@ class PublishHandler:
                     raise RequestTooLarge(
                         f"the body is over {self._config.body_bytes} bytes (stream.body_bytes)"
                     )
-                self._body_budget.reserve(len(data))
+                self._body_memory_budget.reserve(len(data))
                 reserved_bytes += len(data)
                 events += reader.feed(data)
             events += reader.finish()
             for event in events:
-                check_body(event)
+                validate_event_body(event)
             if events:
                 await feed.publish(events, publisher)
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
         finally:
-            self._body_budget.reserved_bytes -= reserved_bytes
+            self._body_memory_budget.reserved_bytes -= reserved_bytes
 
     async def publish_continuously(
         self,
@@ -122,7 +128,7 @@ class PublishHandler:
         request: StreamRequest,
         body: StreamingBody,
         publisher: str,
-        on_bytes_received: BytesCallback,
+        on_bytes_received: BytesReceivedCallback,
     ) -> None:
         """Publish events as they arrive, until the body ends or contains an invalid event.
 
@@ -132,27 +138,27 @@ class PublishHandler:
             BrokerError: An event is invalid or was rejected. Earlier events were published.
             ClientGone: The client disconnected. Its complete events were published.
         """
-        reader = self._create_reader(request, continuous=True)
+        reader = self._create_event_parser(request, continuous=True)
         reported_bytes = 0
         try:
             async for data in self._iter_decoded_body(request, body):
-                await self._publish_until_invalid(feed, reader.feed(data), publisher)
+                await self._publish_until_invalid_event(feed, reader.feed(data), publisher)
                 if reader.error is not None:
                     raise reader.error
-                if body.received_bytes - reported_bytes >= _QUOTA_CHECK_BYTES:
+                if body.received_bytes - reported_bytes >= _BYTES_PER_QUOTA_CHECK:
                     size, reported_bytes = body.received_bytes - reported_bytes, body.received_bytes
                     await on_bytes_received(size)
-            await self._publish_until_invalid(feed, reader.finish(), publisher)
+            await self._publish_until_invalid_event(feed, reader.finish(), publisher)
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
 
     @staticmethod
-    async def _publish_until_invalid(feed: Feed, events: list[Item], publisher: str) -> None:
+    async def _publish_until_invalid_event(feed: Feed, events: list[Item], publisher: str) -> None:
         """Publish the events that precede the first invalid body, and then raise that body's `ItemError`."""
         body_error: ItemError | None = None
         for index, event in enumerate(events):
             try:
-                check_body(event)
+                validate_event_body(event)
             except ItemError as error:
                 events, body_error = events[:index], error
                 break
@@ -161,16 +167,16 @@ class PublishHandler:
         if body_error is not None:
             raise body_error
 
-    def _create_reader(
+    def _create_event_parser(
         self, request: StreamRequest, *, continuous: bool
     ) -> EventReader | JsonLinesReader | JsonDocumentReader:
         media_type = request.media_type
-        if media_type in _NATIVE_MEDIA_TYPES:
-            return EventReader(self._limits)
+        if media_type in _ZTREAMY_MEDIA_TYPES:
+            return EventReader(self._event_limits)
         if media_type in _JSON_LINES_MEDIA_TYPES:
-            return JsonLinesReader(self._limits)
+            return JsonLinesReader(self._event_limits)
         if media_type == _JSON_MEDIA_TYPE and not continuous:
-            return JsonDocumentReader(self._limits)
+            return JsonDocumentReader(self._event_limits)
         problem = f"{media_type:.100} is not supported" if media_type else "the Content-Type is missing"
         json_type = "application/x-ldjson" if continuous else _JSON_MEDIA_TYPE
         native_type = "application/ztreamy-stream" if continuous else "application/ztreamy-event"
@@ -193,16 +199,16 @@ class PublishHandler:
                     yield chunk
                     await asyncio.sleep(0)
         if inflater is not None:
-            inflater.finish()
+            inflater.check_not_truncated()
 
 
-class RequestByteMeter:
+class RequestBodyQuotaMeter:
     """Meter that charges a request's body to the publisher's quota, at its end or periodically while it continues."""
 
     def __init__(
         self, accounts: QuotaAccounts, client: str, connection: StreamPortConnection, body: StreamingBody
     ) -> None:
-        self._accounts = accounts
+        self._quota_accounts = accounts
         self._client = client
         self._connection = connection
         self._body = body
@@ -214,14 +220,14 @@ class RequestByteMeter:
         Reading pauses instead of failing, because an error in the middle of the body would lose the events in
         transit.
         """
-        client, address = self._client, self._connection.address
-        if not self._accounts.has_limits_for(client, address):
+        client, address = self._client, self._connection.client_address
+        if not self._quota_accounts.has_limits_for(client, address):
             return
         self._charged_bytes += size
-        self._accounts.charge_bytes(client, address, size)
+        self._quota_accounts.charge_received_bytes(client, address, size)
         while not self._connection.is_disconnected:
             try:
-                pending = self._accounts.charge_request(client, address)
+                pending = self._quota_accounts.charge_request(client, address)
                 if pending is not None:
                     await pending
             except TooManyRequests as error:
@@ -229,9 +235,9 @@ class RequestByteMeter:
             else:
                 return
 
-    def charge_remainder(self) -> None:
+    def charge_remaining_bytes(self) -> None:
         """Charge the bytes that have not been charged yet. Called when the request ends for any reason."""
         if self._body.received_bytes > self._charged_bytes:
-            self._accounts.charge_bytes(
-                self._client, self._connection.address, self._body.received_bytes - self._charged_bytes
+            self._quota_accounts.charge_received_bytes(
+                self._client, self._connection.client_address, self._body.received_bytes - self._charged_bytes
             )

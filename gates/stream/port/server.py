@@ -25,32 +25,37 @@ from triplewire.broker.errors import (
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authenticator, authenticate
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.logs import FAILURE
+from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 from triplewire.gates.http.request import ClientDisconnected
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.stream.accounts import LocalQuotaAccounts, QuotaAccounts, QuotaSlot
+from triplewire.gates.stream.accounts import LocalQuotaAccounts, QuotaAccounts, StreamQuotaReservation
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.requests import ENDPOINT_METHODS, RequestTarget, StreamingBody, StreamRequest
+from triplewire.gates.stream.requests import (
+    ALLOWED_METHODS_BY_ENDPOINT,
+    RequestTarget,
+    StreamingBody,
+    StreamRequest,
+)
 from triplewire.gates.stream.responses import build_error_response, build_preflight_response, build_response
 
 from .connections import ConnectionRegistry, bind_sockets
-from .consumer_registry import ConsumerRegistry, TokenExpiry
-from .delivery_mode import DeliveryMode, build_response_head, build_response_start, choose_delivery_mode
+from .consumer_registry import ConsumerRegistry, ConsumerTokenExpiryMonitor
+from .delivery_mode import DeliveryMode, build_response_head, build_response_preamble, choose_delivery_mode
 from .polls import build_poll_response
 from .protocol import StreamPortConnection
-from .publishing import PublishHandler, RequestByteMeter
+from .publishing import PublishHandler, RequestBodyQuotaMeter
 
 # Returns the filtered view of a feed for a URL's filter parameters.
-FeedSelector: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
+FilteredFeedLookup: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
 # Prepares that view, so that the selector returns without blocking.
-FeedPreparer: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Awaitable[None]]
+FilteredFeedPreloader: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Awaitable[None]]
 # Returns the body and media type of the list of streams, given Host, scheme, Accept and the client's access.
-DirectoryRenderer: TypeAlias = Callable[[str, str, str, Access], tuple[bytes, str]]
+RenderStreamListCallback: TypeAlias = Callable[[str, str, str, Access], tuple[bytes, str]]
 
 log = logging.getLogger("triplewire.gates.stream")
 
-BACKLOG = 4096
-_SWEEP_INTERVAL_S = 1.0
+LISTEN_BACKLOG = 4096
+_TIMEOUT_CHECK_INTERVAL_S = 1.0
 _SHUTDOWN_GRACE_S = 2.0  # for consumers to read the end of their response
 _READ_ENDPOINTS = frozenset({"stream", "compressed", "priority", "long-polling"})
 # Applies unless the poll sets its own limit. The next poll returns the remaining events.
@@ -68,28 +73,28 @@ class StreamServer:
         limits: LimitsConfig,
         config: StreamGateConfig,
         *,
-        select: FeedSelector | None = None,
-        prepare: FeedPreparer | None = None,
-        directory: DirectoryRenderer | None = None,
+        select: FilteredFeedLookup | None = None,
+        prepare: FilteredFeedPreloader | None = None,
+        directory: RenderStreamListCallback | None = None,
         accounts: QuotaAccounts | None = None,
     ) -> None:
         """Create the server. Without `accounts`, it enforces the quotas of `limits` for this port alone."""
         self.config = config
-        self._feeds = feeds
-        self._authority = authority
-        self._select_feed = select
-        self._prepare_feed = prepare
-        self._directory = directory
-        self._accounts = accounts or LocalQuotaAccounts(Quotas(limits), limits)
+        self._feeds_by_stream_name = feeds
+        self._authenticator = authority
+        self._get_filtered_feed = select
+        self._preload_filtered_feed = prepare
+        self._render_stream_list = directory
+        self._quota_accounts = accounts or LocalQuotaAccounts(Quotas(limits), limits)
         self._publish_handler = PublishHandler(config, limits.bodies_bytes)
-        self._connections = ConnectionRegistry(limits, self._accounts)
-        self._listeners: list[asyncio.Server] = []
-        self._sweep_timer: asyncio.TimerHandle | None = None
-        self._token_expiry = TokenExpiry(authority)
-        self._consumers = ConsumerRegistry(config, self._token_expiry)
-        self._remove_access_listener: Callable[[], None] | None = None
-        self._revalidation_task: asyncio.Task[None] | None = None
-        self._closing = False
+        self._connections = ConnectionRegistry(limits, self._quota_accounts)
+        self._listening_servers: list[asyncio.Server] = []
+        self._timeout_check_timer: asyncio.TimerHandle | None = None
+        self._token_expiry_monitor = ConsumerTokenExpiryMonitor(authority)
+        self._consumers = ConsumerRegistry(config, self._token_expiry_monitor)
+        self._remove_rights_change_listener: Callable[[], None] | None = None
+        self._token_revalidation_task: asyncio.Task[None] | None = None
+        self._is_closing = False
 
     @property
     def consumer_count(self) -> int:
@@ -97,19 +102,19 @@ class StreamServer:
         return self._consumers.consumer_count
 
     @property
-    def rejected_count(self) -> int:
+    def rejected_client_count(self) -> int:
         """The number of connections and consumers that were rejected because of a limit."""
-        return self._connections.rejected_count + self._consumers.rejected_count
+        return self._connections.rejected_connection_count + self._consumers.rejected_consumer_count
 
     @property
-    def skipped_count(self) -> int:
+    def slow_consumer_skip_count(self) -> int:
         """The number of times that a consumer was skipped because it read too slowly."""
-        return self._consumers.skipped_count
+        return self._consumers.slow_consumer_skip_count
 
     @property
-    def output_count(self) -> int:
+    def active_format_count(self) -> int:
         """The number of combinations of stream and wire format that have consumers."""
-        return self._consumers.output_count
+        return self._consumers.active_format_count
 
     async def start(
         self, *, sockets: list[socket.socket] | None = None, tls: ssl.SSLContext | None = None
@@ -124,40 +129,42 @@ class StreamServer:
             sockets = bind_sockets(self.config.host, self.config.port)
         for listener in sockets:
             server = await loop.create_server(
-                lambda: StreamPortConnection(self), sock=listener, backlog=BACKLOG, ssl=tls
+                lambda: StreamPortConnection(self), sock=listener, backlog=LISTEN_BACKLOG, ssl=tls
             )
-            self._listeners.append(server)
-        if self._sweep_timer is None:  # `start` may be called again with more sockets.
-            self._sweep_timer = loop.call_later(_SWEEP_INTERVAL_S, self._sweep)
-            self._remove_access_listener = self._authority.listen(self._on_access_changed)
+            self._listening_servers.append(server)
+        if self._timeout_check_timer is None:  # `start` may be called again with more sockets.
+            self._timeout_check_timer = loop.call_later(_TIMEOUT_CHECK_INTERVAL_S, self._enforce_timeouts)
+            self._remove_rights_change_listener = self._authenticator.add_permission_change_listener(
+                self._on_access_rights_changed
+            )
         return [listener.getsockname()[1] for listener in sockets]
 
-    def refuse_clients(self) -> None:
+    def refuse_new_clients(self) -> None:
         """Respond to new requests with 503. A 404 would make Ztreamy's clients give up permanently."""
-        self._closing = True
+        self._is_closing = True
 
     async def close(self) -> None:
         """Stop listening and end all responses. Clients can reconnect with `last-seen`."""
-        self._closing = True
-        for listener in self._listeners:
+        self._is_closing = True
+        for listener in self._listening_servers:
             listener.close()
-        if self._sweep_timer is not None:
-            self._sweep_timer.cancel()
-        if self._remove_access_listener is not None:
-            self._remove_access_listener()
-        if self._revalidation_task is not None:
-            self._revalidation_task.cancel()
-        self._consumers.end_all()
+        if self._timeout_check_timer is not None:
+            self._timeout_check_timer.cancel()
+        if self._remove_rights_change_listener is not None:
+            self._remove_rights_change_listener()
+        if self._token_revalidation_task is not None:
+            self._token_revalidation_task.cancel()
+        self._consumers.end_all_responses()
         loop = asyncio.get_running_loop()
         deadline = loop.time() + _SHUTDOWN_GRACE_S
         while self.consumer_count and loop.time() < deadline:  # noqa: ASYNC110 - bounded, and only at shutdown
             await asyncio.sleep(0.01)
-        self._consumers.abort_all()
+        self._consumers.abort_all_connections()
         self._connections.abort_all()
         await asyncio.sleep(0)
 
     @staticmethod
-    def now() -> float:
+    def monotonic_time_s() -> float:
         """Return the event loop's monotonic time in seconds."""
         return asyncio.get_running_loop().time()
 
@@ -168,14 +175,14 @@ class StreamServer:
             Overloaded: There are too many connections, or the broker is shutting down.
         """
         self._connections.add(connection)
-        if self._closing:
+        if self._is_closing:
             raise ShuttingDown("the broker is shutting down")
 
     def unregister_connection(self, connection: StreamPortConnection) -> None:
         """Unregister a connection that has closed or has become a consumer."""
         self._connections.remove(connection)
 
-    async def serve(
+    async def serve_request(
         self, connection: StreamPortConnection, request: StreamRequest, body: StreamingBody
     ) -> None:
         """Handle one request, by sending a response or by turning the connection into a consumer."""
@@ -197,7 +204,14 @@ class StreamServer:
     def _build_error_response(
         self, connection: StreamPortConnection, request: StreamRequest, error: BrokerError
     ) -> bytes:
-        log.info("%s %s %d %s", request.method, request.path, error.status, error.description, extra=FAILURE)
+        log.info(
+            "%s %s %d %s",
+            request.method,
+            request.path,
+            error.status,
+            error.description,
+            extra=FAILED_REQUEST_LOG_EXTRA,
+        )
         metrics.count_error_response("stream", error.status)
         return build_error_response(
             error,
@@ -210,89 +224,92 @@ class StreamServer:
         self, connection: StreamPortConnection, request: StreamRequest, body: StreamingBody
     ) -> bytes | None:
         """Handle a request and return its response, or None if the response is streamed or has to wait."""
-        if connection.quota_slot is not None:
-            await connection.quota_slot.wait_acquired()
-        await self._charge_request("", connection.address)
-        if request.path in {"/streams", "/streams/"} and self._directory is not None:
-            return await self._list_streams(self._directory, connection, request)
-        target = request.target()
-        allowed_methods = ENDPOINT_METHODS[target.endpoint]
+        if connection.quota_reservation is not None:
+            await connection.quota_reservation.wait_acquired()
+        await self._charge_request_to_quota("", connection.client_address)
+        if request.path in {"/streams", "/streams/"} and self._render_stream_list is not None:
+            return await self._list_streams(self._render_stream_list, connection, request)
+        target = request.parse_stream_and_endpoint()
+        allowed_methods = ALLOWED_METHODS_BY_ENDPOINT[target.endpoint]
         if request.method == "OPTIONS":
             return build_preflight_response(allowed_methods, keep_alive=connection.can_keep_alive)
         if request.method not in allowed_methods:
             raise MethodNotAllowed(f"{request.method} is not allowed for this path", allow=allowed_methods)
         access = await self._authenticate(request)
         if target.endpoint in _READ_ENDPOINTS:
-            return await self._handle_read(connection, request, access)
+            return await self._handle_stream_read_request(connection, request, access)
         feed = self._feed_for_publishing(access, target)
-        meter = RequestByteMeter(self._accounts, access.client, connection, body)
+        meter = RequestBodyQuotaMeter(self._quota_accounts, access.client_id, connection, body)
         try:
             if target.endpoint == "publish":
-                await self._publish_handler.publish(feed, request, body, access.client)
+                await self._publish_handler.publish(feed, request, body, access.client_id)
             else:
                 await self._publish_handler.publish_continuously(
-                    feed, request, body, access.client, meter.charge_and_throttle
+                    feed, request, body, access.client_id, meter.charge_and_throttle
                 )
         finally:
-            meter.charge_remainder()
+            meter.charge_remaining_bytes()
         return build_response(200, keep_alive=connection.can_keep_alive)
 
     async def _authenticate(self, request: StreamRequest) -> Access:
-        access = await authenticate(self._authority, request.token())
-        await self._charge_request(access.client, None)
+        access = await authenticate(self._authenticator, request.bearer_token())
+        await self._charge_request_to_quota(access.client_id, None)
         return access
 
-    async def _charge_request(self, client: str, address: str | None) -> None:
+    async def _charge_request_to_quota(self, client: str, address: str | None) -> None:
         """Count one request against the quotas, or raise `TooManyRequests`."""
-        pending = self._accounts.charge_request(client, address)
+        pending = self._quota_accounts.charge_request(client, address)
         if pending is not None:
             await pending
 
     def _feed_for_reading(self, request: StreamRequest) -> Feed:
         """Return the feed that a request reads, with the request's filter applied."""
-        feed, filter_parameters = self._find_feed(request.target()), request.filter_parameters()
-        if feed.is_isolated:
+        feed, filter_parameters = (
+            self._find_feed(request.parse_stream_and_endpoint()),
+            request.filter_parameters(),
+        )
+        if feed.is_cut_off_from_relays:
             raise Overloaded(f"the other relays of the stream {feed.name:.100} are unreachable")
         return (
-            self._select_feed(feed, filter_parameters)
-            if filter_parameters and self._select_feed is not None
+            self._get_filtered_feed(feed, filter_parameters)
+            if filter_parameters and self._get_filtered_feed is not None
             else feed
         )
 
     def _feed_for_publishing(self, access: Access, target: RequestTarget) -> Feed:
         access.require_scope(Scope.PUBLISH)
-        if not access.rights.may_publish(target.stream):
-            raise Forbidden(f"the token does not allow publishing to {target.stream}")
+        if not access.rights.may_publish(target.stream_name):
+            raise Forbidden(f"the token does not allow publishing to {target.stream_name}")
         return self._find_feed(target)
 
     def _find_feed(self, target: RequestTarget) -> Feed:
-        if self._closing:
+        if self._is_closing:
             raise ShuttingDown("the broker is shutting down")
-        feed = self._feeds.get(target.stream)
+        feed = self._feeds_by_stream_name.get(target.stream_name)
         if feed is None or feed.closed:
-            raise NotFound(f"there is no stream {target.stream:.100}")
+            raise NotFound(f"there is no stream {target.stream_name:.100}")
         return feed
 
-    async def _handle_read(
+    async def _handle_stream_read_request(
         self, connection: StreamPortConnection, request: StreamRequest, access: Access
     ) -> bytes | None:
-        target = request.target()
+        target = request.parse_stream_and_endpoint()
         access.require_scope(Scope.SUBSCRIBE)
-        if not access.rights.may_consume(target.stream):
-            raise Forbidden(f"the token does not allow reading {target.stream}")
+        if not access.rights.may_consume(target.stream_name):
+            raise Forbidden(f"the token does not allow reading {target.stream_name}")
         filter_parameters = request.filter_parameters()
-        if filter_parameters and self._prepare_feed is not None:
-            await self._prepare_feed(self._find_feed(target), filter_parameters)
+        if filter_parameters and self._preload_filtered_feed is not None:
+            await self._preload_filtered_feed(self._find_feed(target), filter_parameters)
         if target.endpoint == "long-polling" and not request.is_websocket:
             return self._handle_long_poll(connection, request, self._feed_for_reading(request))
         mode = choose_delivery_mode(request)
         if request.method == "HEAD":
             return build_response_head(mode, self._feed_for_reading(request), request.replay_parameters())
-        client, address = access.client, connection.address
-        if not self._accounts.has_limits_for(client, address):
+        client, address = access.client_id, connection.client_address
+        if not self._quota_accounts.has_limits_for(client, address):
             self._start_consumer(connection, request, access, mode)
             return None
-        quota_slot = QuotaSlot(self._accounts, ("subscriptions", client, address))
+        quota_slot = StreamQuotaReservation(self._quota_accounts, ("subscriptions", client, address))
         try:
             await quota_slot.wait_acquired()
             self._start_consumer(connection, request, access, mode, quota_slot)
@@ -307,32 +324,38 @@ class StreamServer:
         request: StreamRequest,
         access: Access,
         mode: DeliveryMode,
-        *quota_slots: QuotaSlot,
+        *quota_slots: StreamQuotaReservation,
     ) -> None:
-        feed, replay, target = self._feed_for_reading(request), request.replay_parameters(), request.target()
+        feed, replay, target = (
+            self._feed_for_reading(request),
+            request.replay_parameters(),
+            request.parse_stream_and_endpoint(),
+        )
         if connection.is_disconnected:
             raise ClientDisconnected
-        self._consumers.check_capacity()
+        self._consumers.check_consumer_limit()
         unbatched = target.endpoint == "priority"
-        mode = mode._replace(head=build_response_start(mode, feed, replay, unbatched=unbatched))
+        mode = mode._replace(response_head=build_response_preamble(mode, feed, replay, unbatched=unbatched))
         consumer = self._consumers.add_consumer(
             connection, feed, mode, replay, unbatched=unbatched, quota_slots=quota_slots
         )
-        self._token_expiry.track(consumer, request.token(), access, target.stream)
+        self._token_expiry_monitor.track_consumer(
+            consumer, request.bearer_token(), access, target.stream_name
+        )
 
     def _handle_long_poll(
         self, connection: StreamPortConnection, request: StreamRequest, feed: Feed
     ) -> bytes | None:
         replay = request.replay_parameters()
-        batch = feed.history.replay(
-            replay.last_seen,
-            replay.limit,
-            overlap_s=replay.overlap_s or 0.0,
-            away_s=replay.away_s,
-            max_events=_MAX_EVENTS_PER_POLL if replay.limit is None else None,
+        batch = feed.history.select_events_to_replay(
+            replay.last_seen_event_id,
+            replay.max_past_events,
+            overlap_s=replay.replay_before_last_seen_s or 0.0,
+            away_s=replay.last_seen_max_age_s,
+            max_events=_MAX_EVENTS_PER_POLL if replay.max_past_events is None else None,
         )
         json, gzip = request.accepts_json, request.accepts_gzip
-        if len(batch) or request.is_non_blocking or request.method == "HEAD" or self._closing:
+        if len(batch) or request.is_non_blocking_poll or request.method == "HEAD" or self._is_closing:
             feed.adjust_consumer_count(1)  # Keep the stream subscribed: the client will poll again soon.
             feed.adjust_consumer_count(-1)
             return build_poll_response(
@@ -341,15 +364,15 @@ class StreamServer:
                 gzip=gzip,
                 keep_alive=connection.can_keep_alive,
                 head_only=request.method == "HEAD",
-                position="" if len(batch) else feed.history.new_heartbeat_id(feed.last_sent_number),
+                position="" if len(batch) else feed.history.new_heartbeat_id(feed.last_sent_event_number),
             )
         if connection.is_disconnected:
             raise ClientDisconnected
-        self._consumers.add_long_poll(connection, feed, self.now(), json=json, gzip=gzip)
+        self._consumers.add_long_poll(connection, feed, self.monotonic_time_s(), json=json, gzip=gzip)
         return None
 
     async def _list_streams(
-        self, directory: DirectoryRenderer, connection: StreamPortConnection, request: StreamRequest
+        self, directory: RenderStreamListCallback, connection: StreamPortConnection, request: StreamRequest
     ) -> bytes:
         if request.method not in {"GET", "HEAD"}:
             raise MethodNotAllowed("the list of streams is read-only", allow=("GET", "HEAD"))
@@ -364,15 +387,22 @@ class StreamServer:
             200, body, media_type, headers, keep_alive=connection.can_keep_alive, head_only=head_only
         )
 
-    def _on_access_changed(self) -> None:
-        if len(self._token_expiry):
-            self._revalidation_task = asyncio.get_running_loop().create_task(self._token_expiry.revalidate())
+    def _on_access_rights_changed(self) -> None:
+        if len(self._token_expiry_monitor):
+            self._token_revalidation_task = asyncio.get_running_loop().create_task(
+                self._token_expiry_monitor.revalidate_tokens()
+            )
 
-    def _sweep(self) -> None:
-        """Enforce connection deadlines, token expiry and poll timeouts, and end the consumers of isolated streams."""
-        now = self.now()
-        self._sweep_timer = asyncio.get_running_loop().call_later(_SWEEP_INTERVAL_S, self._sweep)
-        self._connections.abort_expired(now)
-        self._token_expiry.end_expired()
+    def _enforce_timeouts(self) -> None:
+        """Enforce connection deadlines, token expiry and long-poll timeouts, and schedule the next check.
+
+        Also end the responses for streams whose other relays are unreachable.
+        """
+        now = self.monotonic_time_s()
+        self._timeout_check_timer = asyncio.get_running_loop().call_later(
+            _TIMEOUT_CHECK_INTERVAL_S, self._enforce_timeouts
+        )
+        self._connections.abort_connections_past_deadline(now)
+        self._token_expiry_monitor.disconnect_expired_consumers()
         self._consumers.expire_long_polls(now - self.config.poll_s)
-        self._consumers.end_isolated()
+        self._consumers.end_responses_of_cut_off_streams()

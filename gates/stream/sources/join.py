@@ -13,38 +13,42 @@ from collections.abc import Sequence
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.filters.configured import ConfiguredFilter
 
-from .publishing import publish_with_retry, time_range_gap_marker
+from .publishing import create_missed_period_marker, publish_with_retry
 from .reader import HistoryReader
 
 _READ_BATCH_SIZE = 256
 
 
-class JoinSource:
+class MergedStreamsSource:
     """Source that copies the new events of the streams `inputs` to `target`, if they pass a filter."""
 
     def __init__(self, target: Feed, inputs: Sequence[Feed], event_filter: ConfiguredFilter) -> None:
-        self._target = target
+        self._target_feed = target
         self._event_filter = event_filter
-        self._readers = [(feed, HistoryReader(feed, feed.history.last_number)) for feed in inputs]
+        self._input_feeds_and_readers = [
+            (feed, HistoryReader(feed, feed.history.last_event_number)) for feed in inputs
+        ]
 
     @property
-    def missed_count(self) -> int:
+    def missed_event_count(self) -> int:
         """The number of events that the inputs evicted before they were forwarded."""
-        return sum(reader.missed_count for _, reader in self._readers)
+        return sum(reader.missed_event_count for _, reader in self._input_feeds_and_readers)
 
     async def run(self) -> None:
         """Forward events until all input streams have ended."""
         async with asyncio.TaskGroup() as tasks:
-            for feed, reader in self._readers:
+            for feed, reader in self._input_feeds_and_readers:
                 tasks.create_task(self._forward_events(feed, reader))
 
     async def _forward_events(self, feed: Feed, reader: HistoryReader) -> None:
-        missed, since = reader.missed_count, feed.history.clock()
-        async for entries in reader.batches(_READ_BATCH_SIZE):
-            events = [entry.event for entry in entries if self._event_filter.passes(entry.event)]
-            if reader.missed_count > missed:
-                missed = reader.missed_count
-                events.insert(0, time_range_gap_marker(self._target, since, entries[0].accepted_at))
+        missed, since = reader.missed_event_count, feed.history.clock()
+        async for entries in reader.iter_entry_batches(_READ_BATCH_SIZE):
+            events = [entry.event for entry in entries if self._event_filter.accepts_event(entry.event)]
+            if reader.missed_event_count > missed:
+                missed = reader.missed_event_count
+                events.insert(
+                    0, create_missed_period_marker(self._target_feed, since, entries[0].accepted_at)
+                )
             since = entries[-1].accepted_at
             if events:
-                await publish_with_retry(self._target, events, feed.name)
+                await publish_with_retry(self._target_feed, events, feed.name)

@@ -8,7 +8,7 @@ import math
 from collections.abc import Sequence
 
 from triplewire.broker.errors import BrokerError, Overloaded, StoreError
-from triplewire.broker.wire.gap_markers import ANY_CHAIN, MissingEvents, create_gap_marker
+from triplewire.broker.wire.gap_markers import ANY_PUBLISHER_CHAIN_ID, MissingEvents, create_gap_marker
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.feed import Feed
 
@@ -18,11 +18,11 @@ _OVERLOAD_RETRY_S = 0.05
 _STORE_ERROR_RETRY_S = 1.0
 
 
-def time_range_gap_marker(target: Feed, since: float, until: float) -> Item:
-    """Create the gap marker for events that `target` may have missed between two Unix times."""
+def create_missed_period_marker(target: Feed, since: float, until: float) -> Item:
+    """Create an event that tells the consumers of `target` that events between two Unix times may be missing."""
     first = max(1, math.floor(since))
     return create_gap_marker(
-        MissingEvents(ANY_CHAIN, "", first, max(first, math.ceil(until))), target.source_id
+        MissingEvents(ANY_PUBLISHER_CHAIN_ID, "", first, max(first, math.ceil(until))), target.source_id
     )
 
 

@@ -1,7 +1,7 @@
 """Reading a stream inside the broker, without batching delay and with the history as the only queue.
 
 A slow reader uses no memory and delays no other reader. Events that are evicted before it reads them are
-counted as missed, unless `StreamHistory.max_evictable_number` protects them.
+counted as missed, unless `StreamHistory.get_last_evictable_event_number` protects them.
 """
 
 from __future__ import annotations
@@ -14,22 +14,22 @@ from triplewire.gates.stream.feed import Feed
 
 
 class HistoryReader:
-    """Internal reader of one stream, which starts after the event number `position`."""
+    """Internal reader of one stream, which starts after the event number `last_read_event_number`."""
 
     def __init__(self, feed: Feed, position: int) -> None:
-        self.position = position
-        self.missed_count = 0  # events evicted before they were read
+        self.last_read_event_number = position
+        self.missed_event_count = 0  # events evicted before they were read
         self._feed = feed
 
     @property
-    def backlog(self) -> int:
+    def unread_event_count(self) -> int:
         """The number of accepted events that have not been read yet."""
-        return self._feed.history.last_number - self.position
+        return self._feed.history.last_event_number - self.last_read_event_number
 
-    async def batches(self, max_entries: int) -> AsyncIterator[tuple[StreamEntry, ...]]:
+    async def iter_entry_batches(self, max_entries: int) -> AsyncIterator[tuple[StreamEntry, ...]]:
         """Yield up to `max_entries` entries at a time, in order, until the stream has ended and all are read.
 
-        `position` advances only when the next batch is requested, so a batch in progress counts as backlog.
+        `last_read_event_number` advances only when the next batch is requested, so a batch in progress counts as backlog.
         """
         wakeup = asyncio.Event()
         listener_removers = [
@@ -40,9 +40,9 @@ class HistoryReader:
         try:
             while True:
                 wakeup.clear()
-                while entries := self._read_next(max_entries):
+                while entries := self._read_next_entries(max_entries):
                     yield entries
-                    self.position = max(self.position, entries[-1].number)
+                    self.last_read_event_number = max(self.last_read_event_number, entries[-1].event_number)
                 if self._feed.closed:
                     return
                 await wakeup.wait()
@@ -51,14 +51,16 @@ class HistoryReader:
             for remove_listener in listener_removers:
                 remove_listener()
 
-    def _read_next(self, max_entries: int) -> tuple[StreamEntry, ...]:
+    def _read_next_entries(self, max_entries: int) -> tuple[StreamEntry, ...]:
         history = self._feed.history
-        history.expire()  # Expire now, or the lookup below would evict events after the check.
-        if history.last_evicted_number > self.position:  # Other missing numbers were heartbeats.
-            self.missed_count += history.last_evicted_number - self.position
-            self.position = history.last_evicted_number
-        entries = history.entries_after(self.position).entries
+        history.evict_entries_over_limits()  # Expire now, or the lookup below would evict events after the check.
+        if (
+            history.last_evicted_event_number > self.last_read_event_number
+        ):  # Other missing numbers were heartbeats.
+            self.missed_event_count += history.last_evicted_event_number - self.last_read_event_number
+            self.last_read_event_number = history.last_evicted_event_number
+        entries = history.entries_after_event_number(self.last_read_event_number).entries
         if not entries:
             # Skip heartbeats, which are not retained.
-            self.position = max(self.position, history.last_number)
+            self.last_read_event_number = max(self.last_read_event_number, history.last_event_number)
         return entries[:max_entries]

@@ -15,27 +15,27 @@ from itertools import islice
 from triplewire.broker.config import PathsConfig, StreamConfig
 from triplewire.broker.errors import ClientError, ConfigError
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.wire.event_bodies import check_body
+from triplewire.broker.wire.event_bodies import validate_event_body
 from triplewire.broker.wire.gap_markers import parse_gap_marker
 from triplewire.broker.wire.items import Item, ItemError
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.following import Gap
 from triplewire.clients.streams.last_seen import LastSeen
 from triplewire.clients.streams.progress import parse_event_timestamp
-from triplewire.clients.streams.seen_events import RELAY_SKEW_S
+from triplewire.clients.streams.seen_events import MAX_RELAY_ARRIVAL_SKEW_S
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.clients.streams.urls import consume_url, is_tracker_url, publish_url
 from triplewire.gates.identity import create_token_source
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.requests import MAX_OVERLAP_S
+from triplewire.gates.stream.requests import MAX_REPLAY_OVERLAP_S
 
-from .publishing import publish_with_retry, time_range_gap_marker
+from .publishing import create_missed_period_marker, publish_with_retry
 
 log = logging.getLogger("triplewire.gates.stream")
 
 _FIRST_RETRY_DELAY_S = 0.2
 _MAX_RETRY_DELAY_S = 60.0
-_OVERLAP_S = 10.0
+_RESUME_REPLAY_OVERLAP_S = 10.0
 
 
 def upstream_url(name: str, config: StreamConfig) -> str:
@@ -51,100 +51,121 @@ def upstream_url(name: str, config: StreamConfig) -> str:
         raise ConfigError(f"streams.{name}.url: {error}") from error
 
 
-class RelaySource:
+class RemoteStreamSource:
     """Source that publishes the events of the remote stream at `target.config.url` to `target`."""
 
     def __init__(self, target: Feed, paths: PathsConfig) -> None:
         self.connection_count = 0  # initial attempts and successful reconnects
-        self.gap_count = 0
+        self.upstream_gap_count = 0
         self.last_error = ""
-        self._target = target
-        self._url = upstream_url(target.name, target.config)
-        self._pending_gap_markers: list[Item] = []  # published before the next events
-        self._last_published_at = 0.0  # publication time of the last accepted event
+        self._target_feed = target
+        self._upstream_url = upstream_url(target.name, target.config)
+        self._pending_missed_event_markers: list[Item] = []  # published before the next events
+        self._last_event_published_at = 0.0  # publication time of the last accepted event
         self._settings = StreamSettings(ca_file=target.config.ca or None, backoff_longest_s=5.0)
-        self._tokens = create_token_source(target.config.login, target.config, paths)
+        self._token_source = create_token_source(target.config.login, target.config, paths)
 
     async def run(self) -> None:
         """Mirror the remote stream, retrying after any client error, until the target stream ends."""
         backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
-        while not self._target.closed:
-            previous_number = self._target.history.last_number
+        while not self._target_feed.closed:
+            previous_number = self._target_feed.history.last_event_number
             try:
                 await self._consume_upstream()
             except ClientError as error:
                 self.last_error = str(error)
-                log.warning("%s cannot read from %s: %.300s", self._target.name, self._url, error)
-            if self._target.history.last_number > previous_number:
+                log.warning(
+                    "%s cannot read from %s: %.300s", self._target_feed.name, self._upstream_url, error
+                )
+            if self._target_feed.history.last_event_number > previous_number:
                 backoff.reset()
-            await asyncio.sleep(backoff.next_s())
+            await asyncio.sleep(backoff.next_delay_s())
 
     async def _consume_upstream(self) -> None:
-        url = self._url
+        url = self._upstream_url
         if is_tracker_url(url):  # A tracker may choose a different relay, also after a restart.
-            url = f"{url}{'&' if '?' in url else '?'}overlap={self._safe_overlap_s():g}"
+            url = f"{url}{'&' if '?' in url else '?'}overlap={self._choose_replay_overlap_s():g}"
         async with AsyncStreamConsumer(
             url,
             settings=self._settings,
-            authorization=self._tokens,
+            authorization=self._token_source,
             last_seen=self._resume_position(),
             compressed=False,
             commands=True,
-            on_gap=self._on_gap,
+            on_gap=self._on_upstream_events_missed,
             on_reconnect=self._on_connected,
         ) as consumer:
             self._on_connected()
             async for events in consumer.batches():
-                markers, self._pending_gap_markers = self._pending_gap_markers, []
-                valid_events = [event for event in events if self._has_valid_body(event)]
-                await publish_with_retry(self._target, markers + valid_events, self._url)
-                self._last_published_at = _earliest_event_time(events[-1], self._target.history.clock())
+                markers, self._pending_missed_event_markers = self._pending_missed_event_markers, []
+                valid_events = [event for event in events if self._has_valid_event_body(event)]
+                await publish_with_retry(self._target_feed, markers + valid_events, self._upstream_url)
+                self._last_event_published_at = _earliest_event_time(
+                    events[-1], self._target_feed.history.clock()
+                )
 
-    def _has_valid_body(self, event: Item) -> bool:
+    def _has_valid_event_body(self, event: Item) -> bool:
         """Return whether an event's body is safe for local consumers, since the other server may not validate it."""
         try:
-            check_body(event)
+            validate_event_body(event)
         except ItemError as error:
-            log.warning("%s skipped an invalid event from %s: %.200s", self._target.name, self._url, error)
+            log.warning(
+                "%s skipped an invalid event from %s: %.200s",
+                self._target_feed.name,
+                self._upstream_url,
+                error,
+            )
             return False
         return True
 
     def _resume_position(self) -> LastSeen | None:
-        """Return the position of the last two events, ignoring gap markers, which other relays may lack."""
+        """Return the IDs of the last two local events, from which to resume reading the remote stream.
+
+        Gap markers are ignored, because other relays may lack them.
+        """
         entries = (
-            entry for entry in reversed([*self._target.history]) if parse_gap_marker(entry.event) is None
+            entry for entry in reversed([*self._target_feed.history]) if parse_gap_marker(entry.event) is None
         )
         newest = [*islice(entries, 2)]
         if not newest:
             return None
-        self._last_published_at = _earliest_event_time(newest[0].event, newest[0].accepted_at)
+        self._last_event_published_at = _earliest_event_time(newest[0].event, newest[0].accepted_at)
         last_id, previous_id = newest[0].event.event_id, newest[1].event.event_id if len(newest) > 1 else None
-        return LastSeen(last_id, previous_id, published_at=self._last_published_at)
+        return LastSeen(last_id, previous_id, published_at=self._last_event_published_at)
 
-    def _safe_overlap_s(self) -> float:
-        """Return the overlap to request, limited to the span of the history because the history detects the duplicates.
+    def _choose_replay_overlap_s(self) -> float:
+        """Return how many seconds of already received events to request again when resuming.
+
+        The time is limited to the span of the local history, which detects the duplicates.
 
         No limit applies if nothing has been evicted yet.
         """
-        history = self._target.history
-        if history.first_number == 1 or not len(history):
-            return _OVERLAP_S
+        history = self._target_feed.history
+        if history.first_event_number == 1 or not len(history):
+            return _RESUME_REPLAY_OVERLAP_S
         retained_s = history.newest_entries(1)[0].accepted_at - next(iter(history)).accepted_at
-        return round(max(0.0, min(_OVERLAP_S, retained_s - min(RELAY_SKEW_S, retained_s / 2))), 3)
+        return round(
+            max(
+                0.0, min(_RESUME_REPLAY_OVERLAP_S, retained_s - min(MAX_RELAY_ARRIVAL_SKEW_S, retained_s / 2))
+            ),
+            3,
+        )
 
-    def _on_gap(self, gap: Gap) -> None:
-        self.gap_count += 1
+    def _on_upstream_events_missed(self, gap: Gap) -> None:
+        self.upstream_gap_count += 1
         if gap.missing is not None:
-            log.warning("the upstream relay of %s could not fetch %s", self._target.name, gap.missing)
+            log.warning("the upstream relay of %s could not fetch %s", self._target_feed.name, gap.missing)
         else:
-            log.warning("%s may have missed events after %.60s", self._target.name, gap.last_seen)
-            self._pending_gap_markers.append(self._create_gap_marker())
+            log.warning("%s may have missed events after %.60s", self._target_feed.name, gap.last_seen)
+            self._pending_missed_event_markers.append(self._create_missed_events_marker())
 
-    def _create_gap_marker(self) -> Item:
+    def _create_missed_events_marker(self) -> Item:
         """Create a gap marker for the time since the last accepted event was published."""
         # One of several publishers may have been idle for this long at the previous relay.
-        since = self._last_published_at - (MAX_OVERLAP_S if is_tracker_url(self._url) else 0.0)
-        return time_range_gap_marker(self._target, since, self._target.history.clock())
+        since = self._last_event_published_at - (
+            MAX_REPLAY_OVERLAP_S if is_tracker_url(self._upstream_url) else 0.0
+        )
+        return create_missed_period_marker(self._target_feed, since, self._target_feed.history.clock())
 
     def _on_connected(self) -> None:
         self.connection_count += 1

@@ -32,19 +32,19 @@ RESULTS_MEDIA_TYPE = "application/sparql-results+json"
 _TURTLE_MEDIA_TYPE = "text/turtle"
 
 
-class SparqlSource(InternalSubscription):
+class SparqlSubscriptionSource(InternalSubscription):
     """Source that subscribes to `query` and publishes its notifications to the stream `target`."""
 
     def __init__(self, target: Feed, query: Query, scheduler: Scheduler, limits: LimitsConfig) -> None:
         super().__init__(target.name, query, scheduler, limits)
-        self._target = target
+        self._target_feed = target
         form = query_form(query.sparql)
-        self._is_graph_query = form is not None and form.is_graph
+        self._is_graph_query = form is not None and form.returns_triples
 
     @property
     def is_stopped(self) -> bool:
         """Whether the target stream has ended."""
-        return self._target.closed
+        return self._target_feed.closed
 
     async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
         """Publish notifications as events."""
@@ -52,7 +52,7 @@ class SparqlSource(InternalSubscription):
             event for notification, text in notifications for event in self._build_events(notification, text)
         ]
         if events:
-            await publish_with_retry(self._target, events, f"the subscription of {self.name}")
+            await publish_with_retry(self._target_feed, events, f"the subscription of {self.name}")
 
     def _build_events(self, notification: Notification, text: bytes) -> list[Item]:
         event_id = f"{notification.spuid}#{notification.sequence}"
@@ -60,10 +60,10 @@ class SparqlSource(InternalSubscription):
             return [
                 Item(
                     event_id,
-                    self._target.source_id,
+                    self._target_feed.source_id,
                     RESULTS_MEDIA_TYPE,
                     text,
-                    event_type=_event_type(notification),
+                    event_type=_notification_event_type(notification),
                 )
             ]
         events: list[Item] = []
@@ -72,7 +72,7 @@ class SparqlSource(InternalSubscription):
             events.append(
                 Item(
                     f"{event_id}-removed",
-                    self._target.source_id,
+                    self._target_feed.source_id,
                     _TURTLE_MEDIA_TYPE,
                     body,
                     event_type="removed",
@@ -82,12 +82,12 @@ class SparqlSource(InternalSubscription):
             body = _serialize_turtle(notification.delta.added)
             event_type = "added" if notification.sequence else "first"
             events.append(
-                Item(event_id, self._target.source_id, _TURTLE_MEDIA_TYPE, body, event_type=event_type)
+                Item(event_id, self._target_feed.source_id, _TURTLE_MEDIA_TYPE, body, event_type=event_type)
             )
         return events
 
 
-def _event_type(notification: Notification) -> str:
+def _notification_event_type(notification: Notification) -> str:
     if not notification.sequence:
         return "first"
     if notification.delta.added and notification.delta.removed:

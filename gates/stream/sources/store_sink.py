@@ -3,10 +3,10 @@
 A publisher gets its response when the stream accepts its events. They are stored afterwards, in order and
 many per update.
 Until then the history retains them, even beyond its limits. A publisher that outpaces the store gets 503 once
-`MAX_BACKLOG_EVENTS` events are waiting or the history exceeds its limits, so the excess is at most one request body.
+`MAX_UNSTORED_EVENTS` events are waiting or the history exceeds its limits, so the excess is at most one request body.
 Malformed bodies are counted and not stored, but remain in the stream.
 
-**Crashes.** A persistent stream records in a `StoreCheckpoint` how far the store has confirmed, and resumes
+**Crashes.** A persistent stream records in a `StoredEventsCheckpoint` how far the store has confirmed, and resumes
 there at the next start. A crash between the update and the checkpoint stores one batch twice. That changes nothing,
 because persistent streams replace blank nodes by deterministic IRIs (`skolemize`); only triples that another client
 deleted in between would reappear. A stream that is not persistent loses its backlog along with its history.
@@ -27,25 +27,25 @@ import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.errors import BrokerError, Overloaded, StoreError
-from triplewire.broker.model import GraphEdit, GraphWrite, Term
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Term
 from triplewire.broker.wire.documents import RdfDocument, to_ntriples
 from triplewire.broker.wire.items import Item
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.entry import StreamEntry
-from triplewire.gates.stream.feed import Feed, FeedWrapper, PublishReceipt
+from triplewire.gates.stream.feed import Feed, FeedWrapper, PublishEventsResult
 from triplewire.gates.stream.filters.parsed_event import rdf_format
 
 from .reader import HistoryReader
 
 log = logging.getLogger("triplewire.gates.stream")
 
-MAX_BACKLOG_EVENTS = 1000
-_EVENTS_PER_UPDATE = 100
+MAX_UNSTORED_EVENTS = 1000
+_MAX_EVENTS_PER_STORE_UPDATE = 100
 _OVERLOAD_RETRY_S = 0.1
-_MAX_INLINE_PARSE_BYTES = 16 * 1024
+_MAX_PARSE_BYTES_ON_EVENT_LOOP = 16 * 1024
 
 _CHECKPOINT_MAGIC = b"TWSs"
-_CHECKPOINT_FIELDS = struct.Struct("<4sQI")
+_CHECKPOINT_FILE_STRUCT = struct.Struct("<4sQI")
 # UUID namespace for the IRIs that replace blank nodes (RFC 9562, 5.5).
 _SKOLEM_NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
 
@@ -59,48 +59,50 @@ class StoreSink(FeedWrapper):
         graph: str,
         writes: WriteExecutor,
         max_depth: int,
-        checkpoint: StoreCheckpoint | None = None,
+        checkpoint: StoredEventsCheckpoint | None = None,
     ) -> None:
         super().__init__(feed)
-        self.stored_count = 0  # events
-        self.failed_count = 0  # events that were malformed or that the store rejected
-        self._graph = graph
-        self._writer = writes
-        self._max_depth = max_depth
+        self.stored_event_count = 0  # events
+        self.failed_event_count = 0  # events that were malformed or that the store rejected
+        self._target_graph_iri = graph
+        self._graph_writer = writes
+        self._max_rdf_nesting_depth = max_depth
         self._checkpoint = checkpoint
         start_position = (
-            feed.history.last_number
+            feed.history.last_event_number
             if checkpoint is None
-            else max(checkpoint.number, feed.history.first_number - 1)
+            else max(checkpoint.last_stored_event_number, feed.history.first_event_number - 1)
         )
-        self._reader = HistoryReader(feed, start_position)
-        self._max_backlog = min(MAX_BACKLOG_EVENTS, max(1, feed.config.max_history_events // 2))
-        feed.history.max_evictable_number = lambda: self._reader.position
+        self._history_reader = HistoryReader(feed, start_position)
+        self._max_unstored_events = min(MAX_UNSTORED_EVENTS, max(1, feed.config.max_history_events // 2))
+        feed.history.get_last_evictable_event_number = lambda: self._history_reader.last_read_event_number
 
     @property
-    def backlog(self) -> int:
+    def unstored_event_count(self) -> int:
         """The number of events that have not been processed for the store yet."""
-        return self._reader.backlog
+        return self._history_reader.unread_event_count
 
     @property
-    def missed_count(self) -> int:
+    def missed_event_count(self) -> int:
         """The number of events that were evicted from the history before they could be stored."""
-        return self._reader.missed_count
+        return self._history_reader.missed_event_count
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Publish events to the stream, or raise `Overloaded` if the store's backlog is too long."""
-        if self.backlog >= self._max_backlog or (self.backlog and self.history.exceeds_limits):
-            raise Overloaded(f"{self.backlog} events of {self.name} wait to be stored")
-        return await self._feed.publish(events, publisher)
+        if self.unstored_event_count >= self._max_unstored_events or (
+            self.unstored_event_count and self.history.exceeds_size_limits
+        ):
+            raise Overloaded(f"{self.unstored_event_count} events of {self.name} wait to be stored")
+        return await self._wrapped_feed.publish(events, publisher)
 
     async def run(self) -> None:
         """Store the stream's events until the stream ends."""
         try:
-            async for entries in self._reader.batches(_EVENTS_PER_UPDATE):
+            async for entries in self._history_reader.iter_entry_batches(_MAX_EVENTS_PER_STORE_UPDATE):
                 if not await self._store_entries(entries):
                     return
                 if self._checkpoint is not None:
-                    self._checkpoint.save(entries[-1].number)
+                    self._checkpoint.save(entries[-1].event_number)
         finally:
             if self._checkpoint is not None and self.closed:
                 self._checkpoint.close()
@@ -122,20 +124,22 @@ class StoreSink(FeedWrapper):
         if format_ is None:
             return ""
         try:
-            if len(entry.event.body) > _MAX_INLINE_PARSE_BYTES:
-                return await asyncio.to_thread(self._parse_entry, entry, format_)
-            return self._parse_entry(entry, format_)
+            if len(entry.event.body) > _MAX_PARSE_BYTES_ON_EVENT_LOOP:
+                return await asyncio.to_thread(self._parse_event_body_to_ntriples, entry, format_)
+            return self._parse_event_body_to_ntriples(entry, format_)
         except BrokerError as error:
-            self._record_failure(entry.event.event_id, error)
+            self._record_failed_event(entry.event.event_id, error)
             return ""
 
-    def _parse_entry(self, entry: StreamEntry, format_: RdfFormat) -> str:
-        text = to_ntriples([RdfDocument(entry.event.body, format_)], self._graph, self._max_depth)
+    def _parse_event_body_to_ntriples(self, entry: StreamEntry, format_: RdfFormat) -> str:
+        text = to_ntriples(
+            [RdfDocument(entry.event.body, format_)], self._target_graph_iri, self._max_rdf_nesting_depth
+        )
         if self._checkpoint is None:
             return text
         # An ID can be reused after its eviction, and a number after the history is lost.
         event_key = (
-            f"{entry.number} {entry.accepted_at!r} {entry.event.event_id} {self.name} {self.source_id}"
+            f"{entry.event_number} {entry.accepted_at!r} {entry.event.event_id} {self.name} {self.source_id}"
         )
         return skolemize(text, event_key)
 
@@ -145,28 +149,28 @@ class StoreSink(FeedWrapper):
         Raises:
             Overloaded: The store is overloaded and the stream has ended.
         """
-        write = GraphWrite(GraphEdit.MERGE, self._graph, "".join(texts))
+        write = GraphStoreWrite(GraphStoreOperation.MERGE, self._target_graph_iri, "".join(texts))
         while True:
             try:
-                await self._writer.submit(write)
+                await self._graph_writer.submit(write)
             except Overloaded:
                 if self.closed:
                     raise
                 await asyncio.sleep(_OVERLOAD_RETRY_S)
             except BrokerError as error:
                 if is_last_attempt:
-                    self._record_failure("", error)
+                    self._record_failed_event("", error)
                 return False
             else:
-                self.stored_count += len(texts)
+                self.stored_event_count += len(texts)
                 return True
 
-    def _record_failure(self, event_id: str, error: BrokerError) -> None:
-        self.failed_count += 1
+    def _record_failed_event(self, event_id: str, error: BrokerError) -> None:
+        self.failed_event_count += 1
         log.warning("%s: an event was not stored: %.40s %.200s", self.name, event_id, error.description)
 
 
-class StoreCheckpoint:
+class StoredEventsCheckpoint:
     """File with the number of the last event of a persistent stream that was stored. A crash leaves the old or new number.
 
     ::
@@ -188,29 +192,31 @@ class StoreCheckpoint:
 
     def __init__(self, path: Path, owner: str, last_number: int) -> None:
         self._path = path
-        self._owner = owner.encode("utf-8", "surrogatepass")
-        self._is_failing = False
+        self._source_id_and_graph = owner.encode("utf-8", "surrogatepass")
+        self._has_last_write_failed = False
         try:
             self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
-            self.number = self._read_number(last_number)
+            self.last_stored_event_number = self._read_saved_event_number(last_number)
         except OSError as error:
             raise StoreError(f"cannot open the store checkpoint: {error.strerror} ({path})") from error
-        self.save(self.number)
+        self.save(self.last_stored_event_number)
 
     def save(self, number: int) -> None:
         """Record that all events up to `number` have been processed.
 
         A write error is only logged: at worst, events are stored again after a restart.
         """
-        self.number = number
+        self.last_stored_event_number = number
         try:
-            os.pwrite(self._fd, _CHECKPOINT_FIELDS.pack(_CHECKPOINT_MAGIC, number, self._checksum(number)), 0)
+            os.pwrite(
+                self._fd, _CHECKPOINT_FILE_STRUCT.pack(_CHECKPOINT_MAGIC, number, self._checksum(number)), 0
+            )
         except OSError as error:
-            if not self._is_failing:
+            if not self._has_last_write_failed:
                 log.warning("cannot write the store checkpoint: %s (%s)", error.strerror, self._path)
-            self._is_failing = True
+            self._has_last_write_failed = True
         else:
-            self._is_failing = False
+            self._has_last_write_failed = False
 
     def close(self) -> None:
         """Close the file. This method is idempotent."""
@@ -218,16 +224,16 @@ class StoreCheckpoint:
             os.close(self._fd)
             self._fd = -1
 
-    def _read_number(self, last_number: int) -> int:
-        data = os.pread(self._fd, _CHECKPOINT_FIELDS.size, 0)
-        if len(data) < _CHECKPOINT_FIELDS.size:
+    def _read_saved_event_number(self, last_number: int) -> int:
+        data = os.pread(self._fd, _CHECKPOINT_FILE_STRUCT.size, 0)
+        if len(data) < _CHECKPOINT_FILE_STRUCT.size:
             return 0
-        magic, number, checksum = _CHECKPOINT_FIELDS.unpack(data)
+        magic, number, checksum = _CHECKPOINT_FILE_STRUCT.unpack(data)
         is_valid = magic == _CHECKPOINT_MAGIC and checksum == self._checksum(number)
         return number if is_valid and number <= last_number else 0
 
     def _checksum(self, number: int) -> int:
-        return zlib.crc32(self._owner, zlib.crc32(number.to_bytes(8, "little")))
+        return zlib.crc32(self._source_id_and_graph, zlib.crc32(number.to_bytes(8, "little")))
 
 
 def skolemize(triples: str, event_key: str) -> str:
@@ -250,7 +256,7 @@ class _Skolemizer:
     """Mapping of one event's blank nodes to IRIs. It uses their order of appearance, since labels differ on each parse."""
 
     def __init__(self, event_key: str) -> None:
-        self._event_key = event_key
+        self._unique_event_key = event_key
         self._iri_by_blank_node: dict[BlankNode, NamedNode] = {}
 
     def convert_triple(self, triple: Triple) -> Triple:
@@ -269,6 +275,6 @@ class _Skolemizer:
     def _iri_for(self, node: BlankNode) -> NamedNode:
         if node not in self._iri_by_blank_node:
             self._iri_by_blank_node[node] = NamedNode(
-                f"urn:uuid:{uuid5(_SKOLEM_NAMESPACE, f'{len(self._iri_by_blank_node)} {self._event_key}')}"
+                f"urn:uuid:{uuid5(_SKOLEM_NAMESPACE, f'{len(self._iri_by_blank_node)} {self._unique_event_key}')}"
             )
         return self._iri_by_blank_node[node]

@@ -14,13 +14,13 @@ from triplewire.broker.errors import BrokerError, EngineError
 from triplewire.gates.stream.accounts import WorkerQuotaLedger
 from triplewire.gates.stream.channel import (
     AcquireQuotaCall,
+    BatchSendTimeReport,
     BytesReceived,
-    CallRequest,
-    CallResponse,
     ReleaseQuota,
-    SendTimeReport,
     SerializedError,
     WorkerCall,
+    WorkerCallRequest,
+    WorkerCallResponse,
     WorkerChannel,
     WorkerReady,
     WorkerStats,
@@ -36,13 +36,13 @@ _MAX_CHANNEL_BUFFER_BYTES = 256 * 1024 * 1024
 class WorkerSupervisor(Protocol):
     """Interface of the pool that handles the messages of a worker process."""
 
-    def on_send_time(self, report: SendTimeReport) -> None:
+    def on_batch_send_time_report(self, report: BatchSendTimeReport) -> None:
         """Record the timing that a worker reports for sending a batch."""
 
     def on_bytes_received(self, report: BytesReceived) -> None:
         """Charge the bytes that a worker received to a client's quota."""
 
-    async def handle_call(self, call: WorkerCall) -> Any:
+    async def execute_worker_call(self, call: WorkerCall) -> Any:
         """Return the result of a worker's request."""
 
     def on_worker_lost(self, worker: WorkerProcess) -> None:
@@ -54,14 +54,14 @@ class WorkerProcess:
 
     def __init__(self, supervisor: WorkerSupervisor, index: int, ledger: WorkerQuotaLedger) -> None:
         self.index = index
-        self.ledger = ledger
-        self.ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.quota_ledger = ledger
+        self.ready_future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.stats = WorkerStats(0, 0, 0)
         self.started_at = self.last_message_at = asyncio.get_running_loop().time()
-        self.channel = WorkerChannel(self._on_message, self._on_lost)
+        self.channel = WorkerChannel(self._on_message, self._on_channel_closed)
         self._supervisor = supervisor
         self._process: subprocess.Popen[bytes] | None = None
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._call_handler_tasks: set[asyncio.Task[None]] = set()
 
     @property
     def pid(self) -> int:
@@ -69,7 +69,7 @@ class WorkerProcess:
         return self._process.pid if self._process is not None else 0
 
     async def start(self, level: str, log_format: str = "text") -> None:
-        """Start the process with the given log level and format. The future `ready` completes once it listens.
+        """Start the process with the given log level and format. The future `ready_future` completes once it listens.
 
         Raises:
             OSError: The process cannot be created.
@@ -93,8 +93,8 @@ class WorkerProcess:
         await asyncio.get_running_loop().create_unix_connection(lambda: self.channel, sock=main_socket)
 
     def kill(self) -> None:
-        """Kill the process, release its quota slots, and close the channel."""
-        self.ledger.close()
+        """Kill the process, release its share of the clients' quotas, and close the channel."""
+        self.quota_ledger.close()
         if self._process is not None and self._process.poll() is None:
             self._process.kill()
         self.channel.close()
@@ -111,54 +111,56 @@ class WorkerProcess:
     def check_health(self, now: float) -> str | None:
         """Return the reason why the worker must be replaced, or None if it is healthy."""
         paused_at = self.channel.write_paused_at
-        timeout_s = UNRESPONSIVE_TIMEOUT_S if self.ready.done() else _STARTUP_TIMEOUT_S
+        timeout_s = UNRESPONSIVE_TIMEOUT_S if self.ready_future.done() else _STARTUP_TIMEOUT_S
         if now - self.last_message_at > timeout_s:
             return f"sent nothing for {timeout_s:.0f} s"
         if paused_at is not None and now - paused_at > timeout_s:
             return f"read nothing for {timeout_s:.0f} s"
-        return "is too far behind" if self.channel.unread_bytes > _MAX_CHANNEL_BUFFER_BYTES else None
+        return "is too far behind" if self.channel.write_buffer_bytes > _MAX_CHANNEL_BUFFER_BYTES else None
 
     def _on_message(self, message: Any) -> None:
         self.last_message_at = asyncio.get_running_loop().time()
         match message:
-            case CallRequest():
-                task = asyncio.get_running_loop().create_task(self._respond_to_call(message))
-                self._tasks.add(task)
-                task.add_done_callback(self._tasks.discard)
-            case SendTimeReport():
-                self._supervisor.on_send_time(message)
+            case WorkerCallRequest():
+                task = asyncio.get_running_loop().create_task(self._respond_to_worker_call(message))
+                self._call_handler_tasks.add(task)
+                task.add_done_callback(self._call_handler_tasks.discard)
+            case BatchSendTimeReport():
+                self._supervisor.on_batch_send_time_report(message)
             case BytesReceived():
                 self._supervisor.on_bytes_received(message)
             case ReleaseQuota():
-                self.ledger.release((message.resource, message.client, message.address))
+                self.quota_ledger.release((message.resource, message.client, message.address))
             case WorkerStats():
                 self.stats = message
             case WorkerReady():
-                if not self.ready.done():
-                    self.ready.set_result(None)
+                if not self.ready_future.done():
+                    self.ready_future.set_result(None)
             case _:
                 raise AssertionError(f"not a message of a worker: {message!r}")
 
-    def _on_lost(self) -> None:
-        self.ledger.close()
-        if not self.ready.done():
-            self.ready.set_exception(EngineError(f"the stream worker {self.index} exited during startup"))
-            self.ready.exception()  # Mark it as retrieved, in case no task waits.
+    def _on_channel_closed(self) -> None:
+        self.quota_ledger.close()
+        if not self.ready_future.done():
+            self.ready_future.set_exception(
+                EngineError(f"the stream worker {self.index} exited during startup")
+            )
+            self.ready_future.exception()  # Mark it as retrieved, in case no task waits.
         self._supervisor.on_worker_lost(self)
 
-    async def _execute_call(self, call: WorkerCall) -> Any:
+    async def _execute_worker_call(self, call: WorkerCall) -> Any:
         if isinstance(call, AcquireQuotaCall):
-            return self.ledger.acquire((call.resource, call.client, call.address))
-        return await self._supervisor.handle_call(call)
+            return self.quota_ledger.acquire((call.resource, call.client, call.address))
+        return await self._supervisor.execute_worker_call(call)
 
-    async def _respond_to_call(self, request: CallRequest) -> None:
+    async def _respond_to_worker_call(self, request: WorkerCallRequest) -> None:
         try:
-            response = CallResponse(request.call_id, await self._execute_call(request.call))
+            response = WorkerCallResponse(request.call_id, await self._execute_worker_call(request.call))
         except BrokerError as error:
-            response = CallResponse(request.call_id, None, SerializedError.from_error(error))
+            response = WorkerCallResponse(request.call_id, None, SerializedError.from_error(error))
         except Exception:  # noqa: BLE001 - reported to the worker
             _log.exception("a stream worker's call failed")
-            response = CallResponse(
+            response = WorkerCallResponse(
                 request.call_id,
                 None,
                 SerializedError.from_error(EngineError("internal error; the log has more")),

@@ -22,32 +22,32 @@ import uvloop
 
 from triplewire.broker.rights import Access, hash_token
 from triplewire.broker.runtime.gc import tune_allocator
-from triplewire.broker.security.authority import Authenticator, OpenAuthority
-from triplewire.broker.telemetry.logs import configure
+from triplewire.broker.security.authority import AllowAllAuthority, Authenticator
+from triplewire.broker.telemetry.logs import configure_logging
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.accounts import RemoteQuotaAccounts
 from triplewire.gates.stream.channel import (
-    AccessChanged,
+    AccessRightsChanged,
     AuthorizeCall,
+    BatchSendTimeReport,
     BatchSent,
-    CallResponse,
+    CutOffStreamsMessage,
     EventsAdded,
-    IsolatedStreams,
     MainProcessCalls,
     PublishCall,
-    RefuseClients,
-    SendTimeReport,
+    RefuseNewClientsMessage,
     StartWorker,
     StopWorker,
     StreamClosed,
     StreamOpened,
+    WorkerCallResponse,
     WorkerChannel,
     WorkerReady,
     WorkerStats,
 )
-from triplewire.gates.stream.directory import StreamDirectory
-from triplewire.gates.stream.entry import EntryBatch, StreamEntry
-from triplewire.gates.stream.feed import FeedListeners, ListenerSet, PublishReceipt
+from triplewire.gates.stream.directory import StreamListRenderer
+from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
+from triplewire.gates.stream.feed import FeedListenersMixin, ListenerSet, PublishEventsResult
 from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
 from triplewire.gates.stream.history.history import StreamHistory
 from triplewire.gates.stream.port.connections import bind_socket
@@ -55,11 +55,11 @@ from triplewire.gates.stream.port.server import StreamServer
 
 _log = logging.getLogger("triplewire.gates.stream.worker")
 
-_STATS_INTERVAL_S = 1.0
+_STATS_REPORT_INTERVAL_S = 1.0
 _MAX_CACHED_TOKENS = 10_000
 
 
-class WorkerFeed(FeedListeners):
+class WorkerFeed(FeedListenersMixin):
     """A worker's copy of a stream, with the same history and the same batches as in the main process.
 
     Each event is transferred once, when it is accepted; a batch is announced only by its last number.
@@ -68,51 +68,53 @@ class WorkerFeed(FeedListeners):
 
     def __init__(self, message: StreamOpened, channel: WorkerChannel, calls: MainProcessCalls) -> None:
         super().__init__()
-        self.name = message.name
+        self.name = message.stream_name
         self.config = message.config
         self.source_id = message.source_id
         self.heartbeat_interval_s = message.heartbeat_interval_s
-        self.history = StreamHistory(message.name, message.config)
-        self.history.restore(message.entries, message.last_number)
-        self.last_sent_number = message.last_sent_number
-        self.is_isolated = False
+        self.history = StreamHistory(message.stream_name, message.config)
+        self.history.restore_entries(message.history_entries, message.last_event_number)
+        self.last_sent_event_number = message.last_sent_event_number
+        self.is_cut_off_from_relays = False
         self.closed = False
         self.consumer_count = 0
-        self._channel = channel
-        self._calls = calls
-        self._pending_entries = [
-            entry for entry in message.entries if entry.number > message.last_sent_number
+        self._main_process_channel = channel
+        self._main_process_calls = calls
+        self._next_batch_entries = [
+            entry for entry in message.history_entries if entry.event_number > message.last_sent_event_number
         ]
 
     def adjust_consumer_count(self, delta: int) -> None:
         """Add `delta` to the number of consumers, which is reported to the main process every second."""
         self.consumer_count += delta
 
-    def record_send_time(self, seconds: float) -> None:
-        """Report the time for writing a batch to the main process."""
-        self._channel.send(SendTimeReport(self.name, seconds))
+    def record_batch_send_duration(self, seconds: float) -> None:
+        """Tell the main process how long this worker took to write a batch to its consumers."""
+        self._main_process_channel.send(BatchSendTimeReport(self.name, seconds))
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> PublishReceipt:
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Publish events through the main process and return its receipt."""
-        receipt = await self._calls.call(PublishCall(self.name, tuple(events), publisher))
-        assert isinstance(receipt, PublishReceipt)
+        receipt = await self._main_process_calls.call(PublishCall(self.name, tuple(events), publisher))
+        assert isinstance(receipt, PublishEventsResult)
         return receipt
 
     def add_entries(self, entries: tuple[StreamEntry, ...]) -> None:
         """Add entries that the main process has accepted, ignoring those that are already known."""
-        new_entries = tuple(entry for entry in entries if entry.number > self.history.last_number)
+        new_entries = tuple(entry for entry in entries if entry.event_number > self.history.last_event_number)
         if new_entries:
             self.history.add(new_entries)
-            self._pending_entries += new_entries
-            self._event_listeners.notify(EntryBatch(self.name, new_entries))
+            self._next_batch_entries += new_entries
+            self._event_listeners.notify(StreamEntryBatch(self.name, new_entries))
 
     def send_batch(self, last_number: int) -> None:
         """Send the pending entries up to `last_number` to the batch listeners."""
-        batch_entries = tuple(entry for entry in self._pending_entries if entry.number <= last_number)
-        self._pending_entries = self._pending_entries[len(batch_entries) :]
-        self.last_sent_number = max(self.last_sent_number, last_number)
+        batch_entries = tuple(
+            entry for entry in self._next_batch_entries if entry.event_number <= last_number
+        )
+        self._next_batch_entries = self._next_batch_entries[len(batch_entries) :]
+        self.last_sent_event_number = max(self.last_sent_event_number, last_number)
         if batch_entries:
-            self._batch_listeners.notify(EntryBatch(self.name, batch_entries))
+            self._batch_listeners.notify(StreamEntryBatch(self.name, batch_entries))
 
     def close(self) -> None:
         """Mark the stream as ended and notify the close listeners."""
@@ -121,7 +123,7 @@ class WorkerFeed(FeedListeners):
             self._close_listeners.notify(None)
 
 
-class RemoteAuthority:
+class MainProcessAuthenticatorProxy:
     """A worker's proxy for the main process's `Authority`. Results are cached until they expire or access changes."""
 
     def __init__(
@@ -130,145 +132,152 @@ class RemoteAuthority:
         max_tokens: int = _MAX_CACHED_TOKENS,
         now: Callable[[], float] = time.time,
     ) -> None:
-        self._calls = calls
-        self._max_tokens = max_tokens
-        self._now = now
+        self._main_process_calls = calls
+        self._max_cached_tokens = max_tokens
+        self._wall_clock = now
         self._access_cache: OrderedDict[bytes, Access] = OrderedDict()
-        self._generation = 0
-        self._listeners: ListenerSet[None] = ListenerSet()
+        self._cache_invalidation_count = 0
+        self._rights_change_listeners: ListenerSet[None] = ListenerSet()
 
-    def cached_access(self, token: str) -> Access | None:
+    def get_cached_token_access(self, token: str) -> Access | None:
         """Return the cached access for a token, or None if it is not cached or has expired."""
         key = hash_token(token)
         access = self._access_cache.get(key)
         if access is None:
             return None
-        if access.expires_at <= self._now():
+        if access.expires_at <= self._wall_clock():
             del self._access_cache[key]
             return None
         self._access_cache.move_to_end(key)
         return access
 
-    async def access(self, token: str | None) -> Access:
+    async def verify_token(self, token: str | None) -> Access:
         """Ask the main process to validate a token, and cache the resulting access.
 
         Raises:
             BrokerError: The main process rejected the token.
         """
-        generation = self._generation
-        access: Access = await self._calls.call(AuthorizeCall(token))
-        if token is not None and generation == self._generation:
+        generation = self._cache_invalidation_count
+        access: Access = await self._main_process_calls.call(AuthorizeCall(token))
+        if token is not None and generation == self._cache_invalidation_count:
             self._access_cache[hash_token(token)] = access
-            if len(self._access_cache) > self._max_tokens:
+            if len(self._access_cache) > self._max_cached_tokens:
                 self._access_cache.popitem(last=False)
         return access
 
-    def listen(self, callback: Callable[[], None]) -> Callable[[], None]:
+    def add_permission_change_listener(self, callback: Callable[[], None]) -> Callable[[], None]:
         """Call `callback` when access rights change. Return a function that removes the listener."""
-        return self._listeners.add(lambda _: callback())
+        return self._rights_change_listeners.add(lambda _: callback())
 
-    def invalidate(self) -> None:
+    def invalidate_access_cache(self) -> None:
         """Clear the cache and notify the listeners, after a revocation or a change of permissions."""
-        self._generation += 1
+        self._cache_invalidation_count += 1
         self._access_cache.clear()
-        self._listeners.notify(None)
+        self._rights_change_listeners.notify(None)
 
 
 class StreamWorker:
     """The stream server of a worker process, controlled by messages from the main process."""
 
     def __init__(self) -> None:
-        self.finished = asyncio.get_running_loop().create_future()
-        self.channel = WorkerChannel(self._on_message, self._on_lost)
-        self._calls = MainProcessCalls(self.channel)
-        self._feeds: dict[str, WorkerFeed] = {}
-        self._authority = RemoteAuthority(self._calls)
+        self.finished_future = asyncio.get_running_loop().create_future()
+        self.main_process_channel = WorkerChannel(self._on_message, self._on_channel_closed)
+        self._main_process_calls = MainProcessCalls(self.main_process_channel)
+        self._feeds_by_stream_name: dict[str, WorkerFeed] = {}
+        self._authenticator = MainProcessAuthenticatorProxy(self._main_process_calls)
         self._server: StreamServer | None = None
-        self._task: asyncio.Task[None] | None = None
+        self._start_or_stop_task: asyncio.Task[None] | None = None
 
     def _on_message(self, message: Any) -> None:  # noqa: C901, PLR0912 - one case per message type
         match message:
             case EventsAdded(name, entries):
-                if name in self._feeds:
-                    self._feeds[name].add_entries(entries)
+                if name in self._feeds_by_stream_name:
+                    self._feeds_by_stream_name[name].add_entries(entries)
             case BatchSent(name, last):
-                if name in self._feeds:
-                    self._feeds[name].send_batch(last)
-            case CallResponse():
-                self._calls.resolve(message)
+                if name in self._feeds_by_stream_name:
+                    self._feeds_by_stream_name[name].send_batch(last)
+            case WorkerCallResponse():
+                self._main_process_calls.complete_call(message)
             case StreamOpened(name):
                 self._close_feed(name)
-                self._feeds[name] = WorkerFeed(message, self.channel, self._calls)
+                self._feeds_by_stream_name[name] = WorkerFeed(
+                    message, self.main_process_channel, self._main_process_calls
+                )
             case StreamClosed(name):
                 self._close_feed(name)
-            case IsolatedStreams(names):
-                for name, feed in self._feeds.items():
-                    feed.is_isolated = name in names
-            case AccessChanged():
-                self._authority.invalidate()
+            case CutOffStreamsMessage(names):
+                for name, feed in self._feeds_by_stream_name.items():
+                    feed.is_cut_off_from_relays = name in names
+            case AccessRightsChanged():
+                self._authenticator.invalidate_access_cache()
             case StartWorker():
-                self._task = asyncio.get_running_loop().create_task(self._start_server(message))
-            case RefuseClients():
+                self._start_or_stop_task = asyncio.get_running_loop().create_task(self._start_server(message))
+            case RefuseNewClientsMessage():
                 if self._server is not None:
-                    self._server.refuse_clients()
+                    self._server.refuse_new_clients()
             case StopWorker():
-                self._task = asyncio.get_running_loop().create_task(self._stop_server())
+                self._start_or_stop_task = asyncio.get_running_loop().create_task(self._stop_server())
             case _:
                 raise AssertionError(f"not a message for a worker: {message!r}")
 
-    def _on_lost(self) -> None:
-        self._calls.fail_all()
-        if not self.finished.done():
-            self.finished.set_result(None)
+    def _on_channel_closed(self) -> None:
+        self._main_process_calls.fail_pending_calls()
+        if not self.finished_future.done():
+            self.finished_future.set_result(None)
 
     def _close_feed(self, name: str) -> None:
-        feed = self._feeds.pop(name, None)
+        feed = self._feeds_by_stream_name.pop(name, None)
         if feed is not None:
             feed.close()
 
     async def _start_server(self, message: StartWorker) -> None:
-        authority: Authenticator = OpenAuthority() if message.is_auth_disabled else self._authority
-        directory, url = StreamDirectory(self._feeds, trackers=message.trackers), message.config.url
+        authority: Authenticator = AllowAllAuthority() if message.is_auth_disabled else self._authenticator
+        directory, url = (
+            StreamListRenderer(self._feeds_by_stream_name, trackers=message.tracker_urls),
+            message.config.url,
+        )
         filtered_feeds = FilteredFeedCache(message.config, message.limits)
         self._server = StreamServer(
-            self._feeds,
+            self._feeds_by_stream_name,
             authority,
             message.limits,
             message.config,
             select=filtered_feeds.get_feed,
-            prepare=filtered_feeds.prepare,
+            prepare=filtered_feeds.create_and_backfill_feed,
             directory=lambda host, scheme, *arguments: directory.render(
                 url or f"{scheme}://{host}", *arguments
             ),
-            accounts=RemoteQuotaAccounts(self.channel, self._calls, message.limits),
+            accounts=RemoteQuotaAccounts(self.main_process_channel, self._main_process_calls, message.limits),
         )
-        sockets = [bind_socket(family, address, shared=True) for family, address in message.addresses]
+        sockets = [bind_socket(family, address, shared=True) for family, address in message.listen_addresses]
         await self._server.start(sockets=sockets)
         gc.freeze()
-        self.channel.send(WorkerReady())
+        self.main_process_channel.send(WorkerReady())
         self._send_stats()
 
     async def _stop_server(self) -> None:
         if self._server is not None:
             await self._server.close()
-        self.channel.close()
+        self.main_process_channel.close()
 
     def _send_stats(self) -> None:
         assert self._server is not None
         server = self._server
         consumers_by_stream = tuple(
-            (name, feed.consumer_count) for name, feed in self._feeds.items() if feed.consumer_count
+            (name, feed.consumer_count)
+            for name, feed in self._feeds_by_stream_name.items()
+            if feed.consumer_count
         )
-        self.channel.send(
+        self.main_process_channel.send(
             WorkerStats(
                 server.consumer_count,
-                server.rejected_count,
-                server.skipped_count,
-                server.output_count,
+                server.rejected_client_count,
+                server.slow_consumer_skip_count,
+                server.active_format_count,
                 consumers_by_stream,
             )
         )
-        asyncio.get_running_loop().call_later(_STATS_INTERVAL_S, self._send_stats)
+        asyncio.get_running_loop().call_later(_STATS_REPORT_INTERVAL_S, self._send_stats)
 
 
 async def _run_worker(descriptor: int) -> None:
@@ -277,15 +286,17 @@ async def _run_worker(descriptor: int) -> None:
     for signal_number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(signal_number, lambda: None)
     worker = StreamWorker()
-    await loop.create_unix_connection(lambda: worker.channel, sock=socket.socket(fileno=descriptor))
-    await worker.finished
+    await loop.create_unix_connection(
+        lambda: worker.main_process_channel, sock=socket.socket(fileno=descriptor)
+    )
+    await worker.finished_future
 
 
 def main() -> None:
     """Run a worker until the main process stops it or exits."""
     max_open_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_open_files, max_open_files))
-    configure(sys.argv[2], sys.argv[3])
+    configure_logging(sys.argv[2], sys.argv[3])
     tune_allocator()
     uvloop.run(_run_worker(int(sys.argv[1])))
 

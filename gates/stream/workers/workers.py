@@ -18,20 +18,20 @@ from typing import Any
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import NotFound
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.security.authority import Authority, OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority, Authority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import WorkerQuotaLedger
 from triplewire.gates.stream.channel import (
-    AccessChanged,
+    AccessRightsChanged,
     AuthorizeCall,
+    BatchSendTimeReport,
     BatchSent,
     BytesReceived,
     ChargeRequestCall,
+    CutOffStreamsMessage,
     EventsAdded,
-    IsolatedStreams,
     PublishCall,
-    RefuseClients,
-    SendTimeReport,
+    RefuseNewClientsMessage,
     StartWorker,
     StopWorker,
     StreamClosed,
@@ -39,7 +39,7 @@ from triplewire.gates.stream.channel import (
     WorkerCall,
     pack_message,
 )
-from triplewire.gates.stream.entry import EntryBatch
+from triplewire.gates.stream.entry import StreamEntryBatch
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.port.connections import bind_sockets
 
@@ -47,12 +47,12 @@ from .process import WorkerProcess, wait_for_exit
 
 _log = logging.getLogger("triplewire.gates.stream.workers")
 
-_MONITOR_INTERVAL_S = 0.5
+_WORKER_MONITOR_INTERVAL_S = 0.5
 _STOP_TIMEOUT_S = 5.0
 # Restarts back off, so that a worker that crashes at startup does not occupy the machine.
 _FIRST_RESTART_DELAY_S = 0.1
 _MAX_RESTART_DELAY_S = 5.0
-_STABLE_UPTIME_S = 10.0
+_UPTIME_TO_RESET_BACKOFF_S = 10.0
 
 
 class StreamWorkerPool:
@@ -69,8 +69,8 @@ class StreamWorkerPool:
         log_format: str = "text",
         trackers: Sequence[str] = (),
     ) -> None:
-        self._feeds = feeds
-        self._authority = authority
+        self._feeds_by_stream_name = feeds
+        self._authenticator = authority
         self._limits = limits
         self._quotas = quotas or Quotas(limits)
         # The consumer limit is split evenly, as the kernel splits the connections.
@@ -78,21 +78,21 @@ class StreamWorkerPool:
         self._config = config
         self._log_level = level.upper()
         self._log_format = log_format
-        self._trackers = tuple(trackers)
-        self._reserved_sockets: list[socket.socket] = []
+        self._tracker_urls = tuple(trackers)
+        self._port_reserving_sockets: list[socket.socket] = []
         self._workers: dict[int, WorkerProcess] = {}
-        self._forwarded_feeds: dict[str, tuple[Feed, list[Callable[[], None]]]] = {}
-        self._consumer_counts: dict[str, int] = {}  # by stream, plus one for the workers' copies
-        self._isolated_streams: frozenset[str] = frozenset()
+        self._feeds_forwarded_to_workers: dict[str, tuple[Feed, list[Callable[[], None]]]] = {}
+        self._consumer_count_by_stream: dict[str, int] = {}  # by stream, plus one for the workers' copies
+        self._streams_cut_off_from_relays: frozenset[str] = frozenset()
         self._restart_backoffs = [
             Backoff(_FIRST_RESTART_DELAY_S, _MAX_RESTART_DELAY_S, factor=3, jitter=False)
             for _ in range(config.workers)
         ]
         self._restart_tasks: dict[int, asyncio.Task[None]] = {}
-        self._remove_access_listener: Callable[[], None] | None = None
+        self._remove_rights_change_listener: Callable[[], None] | None = None
         self._monitor_task: asyncio.Task[None] | None = None
-        self._closing = False
-        self.replaced_count = 0
+        self._is_closing = False
+        self.replaced_worker_count = 0
 
     @property
     def consumer_count(self) -> int:
@@ -100,19 +100,19 @@ class StreamWorkerPool:
         return sum(worker.stats.consumer_count for worker in self._workers.values())
 
     @property
-    def rejected_count(self) -> int:
+    def rejected_client_count(self) -> int:
         """The number of connections and consumers that the running workers rejected because of a limit."""
-        return sum(worker.stats.rejected_count for worker in self._workers.values())
+        return sum(worker.stats.rejected_client_count for worker in self._workers.values())
 
     @property
-    def skipped_count(self) -> int:
+    def slow_consumer_skip_count(self) -> int:
         """The number of times that the running workers skipped a slow consumer."""
-        return sum(worker.stats.skipped_count for worker in self._workers.values())
+        return sum(worker.stats.slow_consumer_skip_count for worker in self._workers.values())
 
     @property
-    def output_count(self) -> int:
+    def active_format_count(self) -> int:
         """The number of combinations of stream and wire format that have consumers, summed over all workers."""
-        return sum(worker.stats.output_count for worker in self._workers.values())
+        return sum(worker.stats.active_format_count for worker in self._workers.values())
 
     @property
     def pids(self) -> list[int]:
@@ -126,33 +126,35 @@ class StreamWorkerPool:
             OSError: The port cannot be bound.
             EngineError: A worker exited during startup.
         """
-        self._reserved_sockets = bind_sockets(self._config.host, self._config.port, shared=True)
+        self._port_reserving_sockets = bind_sockets(self._config.host, self._config.port, shared=True)
         try:
-            self._remove_access_listener = self._authority.listen(self._on_access_changed)
-            self.sync_streams()
+            self._remove_rights_change_listener = self._authenticator.add_permission_change_listener(
+                self._on_access_rights_changed
+            )
+            self.sync_stream_list_to_workers()
             for index in range(self._config.workers):
                 await self._start_worker(index)
-            await asyncio.gather(*(worker.ready for worker in self._workers.values()))
+            await asyncio.gather(*(worker.ready_future for worker in self._workers.values()))
         except BaseException:
             await self.close()
             raise
-        self._monitor_task = asyncio.get_running_loop().create_task(self._monitor())
-        return [sock.getsockname()[1] for sock in self._reserved_sockets]
+        self._monitor_task = asyncio.get_running_loop().create_task(self._monitor_workers())
+        return [sock.getsockname()[1] for sock in self._port_reserving_sockets]
 
-    def refuse_clients(self) -> None:
+    def refuse_new_clients(self) -> None:
         """Make all workers respond to new requests with 503."""
-        self._broadcast(RefuseClients())
+        self._broadcast(RefuseNewClientsMessage())
 
     async def close(self) -> None:
         """Tell the workers to end their responses and exit, and kill those that do not exit in time."""
-        self._closing = True
+        self._is_closing = True
         for task in (self._monitor_task, *self._restart_tasks.values()):
             if task is not None:
                 task.cancel()
-        if self._remove_access_listener is not None:
-            self._remove_access_listener()
-        for name in tuple(self._forwarded_feeds):
-            self._stop_forwarding(name)
+        if self._remove_rights_change_listener is not None:
+            self._remove_rights_change_listener()
+        for name in tuple(self._feeds_forwarded_to_workers):
+            self._stop_forwarding_feed(name)
         self._broadcast(StopWorker())
         loop = asyncio.get_running_loop()
         deadline = loop.time() + _STOP_TIMEOUT_S
@@ -163,44 +165,44 @@ class StreamWorkerPool:
             worker.kill()
         await asyncio.to_thread(wait_for_exit, workers)
         self._workers.clear()
-        for sock in self._reserved_sockets:
+        for sock in self._port_reserving_sockets:
             sock.close()
 
-    def sync_streams(self) -> None:
+    def sync_stream_list_to_workers(self) -> None:
         """Notify the workers of streams that were added or removed."""
-        for name, (feed, _) in tuple(self._forwarded_feeds.items()):
-            if self._feeds.get(name) is not feed:
-                self._stop_forwarding(name)
+        for name, (feed, _) in tuple(self._feeds_forwarded_to_workers.items()):
+            if self._feeds_by_stream_name.get(name) is not feed:
+                self._stop_forwarding_feed(name)
                 self._broadcast(StreamClosed(name))
-        for name, feed in self._feeds.items():
-            if name not in self._forwarded_feeds and not feed.closed:
-                self._forward_feed(name, feed)
-                self._broadcast(build_stream_opened(name, feed))
+        for name, feed in self._feeds_by_stream_name.items():
+            if name not in self._feeds_forwarded_to_workers and not feed.closed:
+                self._forward_feed_to_workers(name, feed)
+                self._broadcast(build_stream_opened_message(name, feed))
 
-    def on_send_time(self, report: SendTimeReport) -> None:
-        """Pass a worker's time for writing a batch to the stream's batching window."""
-        feed = self._feeds.get(report.name)
+    def on_batch_send_time_report(self, report: BatchSendTimeReport) -> None:
+        """Tell a stream how long a worker took to send its last batch, so that it can adapt the batch interval."""
+        feed = self._feeds_by_stream_name.get(report.stream_name)
         if feed is not None:
-            feed.record_send_time(report.seconds)
+            feed.record_batch_send_duration(report.send_duration_s)
 
     def on_bytes_received(self, report: BytesReceived) -> None:
         """Charge the bytes that a worker received to the client's quota."""
-        self._quotas.count_bytes(*report)
+        self._quotas.count_received_bytes(*report)
 
-    async def handle_call(self, call: WorkerCall) -> Any:
+    async def execute_worker_call(self, call: WorkerCall) -> Any:
         """Execute a worker's call to authorize, to count a request, or to publish, and return the result.
 
         Raises:
             BrokerError: The call was refused.
         """
         if isinstance(call, AuthorizeCall):
-            return await self._authority.access(call.token)
+            return await self._authenticator.verify_token(call.token)
         if isinstance(call, ChargeRequestCall):
             return self._quotas.count_request(*call)
         assert isinstance(call, PublishCall)
-        feed = self._feeds.get(call.name)
+        feed = self._feeds_by_stream_name.get(call.stream_name)
         if feed is None:
-            raise NotFound(f"there is no stream {call.name:.100}")
+            raise NotFound(f"there is no stream {call.stream_name:.100}")
         return await feed.publish(call.events, call.publisher)
 
     def on_worker_lost(self, worker: WorkerProcess) -> None:
@@ -209,17 +211,17 @@ class StreamWorkerPool:
             return
         del self._workers[worker.index]
         worker.kill()
-        if self._closing:
+        if self._is_closing:
             return
         uptime_s = asyncio.get_running_loop().time() - worker.started_at
         backoff = self._restart_backoffs[worker.index]
-        if uptime_s > _STABLE_UPTIME_S:
+        if uptime_s > _UPTIME_TO_RESET_BACKOFF_S:
             backoff.reset()
             delay_s = 0.0
         else:
-            delay_s = backoff.next_s()
+            delay_s = backoff.next_delay_s()
         _log.warning("stream worker %d (pid %d) has exited and will be replaced", worker.index, worker.pid)
-        self.replaced_count += 1
+        self.replaced_worker_count += 1
         task = asyncio.get_running_loop().create_task(self._replace_worker(worker, delay_s))
         self._restart_tasks[worker.index] = task
 
@@ -239,76 +241,82 @@ class StreamWorkerPool:
         worker = WorkerProcess(self, index, WorkerQuotaLedger(self._quotas))
         await worker.start(self._log_level, self._log_format)
         self._workers[index] = worker
-        addresses = tuple((int(sock.family), sock.getsockname()) for sock in self._reserved_sockets)
-        is_auth_disabled = isinstance(self._authority, OpenAuthority)
-        for name, (feed, _) in self._forwarded_feeds.items():
-            worker.channel.send(build_stream_opened(name, feed))
-        worker.channel.send(IsolatedStreams(self._isolated_streams))
+        addresses = tuple((int(sock.family), sock.getsockname()) for sock in self._port_reserving_sockets)
+        is_auth_disabled = isinstance(self._authenticator, AllowAllAuthority)
+        for name, (feed, _) in self._feeds_forwarded_to_workers.items():
+            worker.channel.send(build_stream_opened_message(name, feed))
+        worker.channel.send(CutOffStreamsMessage(self._streams_cut_off_from_relays))
         worker.channel.send(
-            StartWorker(self._worker_config, self._limits, addresses, is_auth_disabled, self._trackers)
+            StartWorker(self._worker_config, self._limits, addresses, is_auth_disabled, self._tracker_urls)
         )
 
-    def _forward_feed(self, name: str, feed: Feed) -> None:
-        def on_events(batch: EntryBatch) -> None:
+    def _forward_feed_to_workers(self, name: str, feed: Feed) -> None:
+        def on_events(batch: StreamEntryBatch) -> None:
             self._broadcast(EventsAdded(name, batch.entries))
 
-        def on_batch(batch: EntryBatch) -> None:
-            self._broadcast(BatchSent(name, batch.last_number))
+        def on_batch(batch: StreamEntryBatch) -> None:
+            self._broadcast(BatchSent(name, batch.last_event_number))
 
         def on_close() -> None:
-            self._stop_forwarding(name)
+            self._stop_forwarding_feed(name)
             self._broadcast(StreamClosed(name))
 
         # The workers' copies count as one consumer, because they must stay current even without clients.
         feed.adjust_consumer_count(1)
-        self._consumer_counts[name] = 1
+        self._consumer_count_by_stream[name] = 1
         listener_removers = [
             feed.add_event_listener(on_events),
             feed.add_batch_listener(on_batch),
             feed.add_close_listener(on_close),
         ]
-        self._forwarded_feeds[name] = (feed, listener_removers)
+        self._feeds_forwarded_to_workers[name] = (feed, listener_removers)
 
-    def _stop_forwarding(self, name: str) -> None:
-        feed, listener_removers = self._forwarded_feeds.pop(name)
-        feed.adjust_consumer_count(-self._consumer_counts.pop(name))
+    def _stop_forwarding_feed(self, name: str) -> None:
+        feed, listener_removers = self._feeds_forwarded_to_workers.pop(name)
+        feed.adjust_consumer_count(-self._consumer_count_by_stream.pop(name))
         for remove_listener in listener_removers:
             remove_listener()
 
-    def _on_access_changed(self) -> None:
-        self._broadcast(AccessChanged())
+    def _on_access_rights_changed(self) -> None:
+        self._broadcast(AccessRightsChanged())
 
     def _broadcast(self, message: object) -> None:
         """Send a message to all workers, serializing it once."""
         data = pack_message(message)
         for worker in tuple(self._workers.values()):
-            worker.channel.write(data)
+            worker.channel.write_packed_message(data)
 
     def _update_consumer_counts(self) -> None:
         """Report to each feed how many consumers it has in the workers."""
-        counts = dict.fromkeys(self._forwarded_feeds, 1)
+        counts = dict.fromkeys(self._feeds_forwarded_to_workers, 1)
         for worker in self._workers.values():
-            for name, worker_count in worker.stats.consumers_by_stream:
+            for name, worker_count in worker.stats.consumer_count_by_stream:
                 if name in counts:
                     counts[name] += worker_count
         for name, count in counts.items():
-            if count != self._consumer_counts[name]:
-                self._forwarded_feeds[name][0].adjust_consumer_count(count - self._consumer_counts[name])
-                self._consumer_counts[name] = count
+            if count != self._consumer_count_by_stream[name]:
+                self._feeds_forwarded_to_workers[name][0].adjust_consumer_count(
+                    count - self._consumer_count_by_stream[name]
+                )
+                self._consumer_count_by_stream[name] = count
 
-    def _broadcast_isolated_streams(self) -> None:
-        isolated = frozenset(name for name, (feed, _) in self._forwarded_feeds.items() if feed.is_isolated)
-        if isolated != self._isolated_streams:
-            self._isolated_streams = isolated
-            self._broadcast(IsolatedStreams(isolated))
+    def _broadcast_cut_off_streams(self) -> None:
+        isolated = frozenset(
+            name
+            for name, (feed, _) in self._feeds_forwarded_to_workers.items()
+            if feed.is_cut_off_from_relays
+        )
+        if isolated != self._streams_cut_off_from_relays:
+            self._streams_cut_off_from_relays = isolated
+            self._broadcast(CutOffStreamsMessage(isolated))
 
-    async def _monitor(self) -> None:
+    async def _monitor_workers(self) -> None:
         while True:
-            await asyncio.sleep(_MONITOR_INTERVAL_S)
+            await asyncio.sleep(_WORKER_MONITOR_INTERVAL_S)
             try:
-                self.sync_streams()
+                self.sync_stream_list_to_workers()
                 self._update_consumer_counts()
-                self._broadcast_isolated_streams()
+                self._broadcast_cut_off_streams()
                 self._replace_unhealthy_workers()
             except Exception:  # noqa: BLE001 - monitoring must continue
                 _log.exception("monitoring the stream workers failed")
@@ -323,10 +331,16 @@ class StreamWorkerPool:
                 self.on_worker_lost(worker)
 
 
-def build_stream_opened(name: str, feed: Feed) -> StreamOpened:
+def build_stream_opened_message(name: str, feed: Feed) -> StreamOpened:
     """Build the message that gives a worker its initial copy of a stream."""
     entries = tuple(feed.history)
-    last_number, heartbeat_interval_s = feed.history.last_number, feed.heartbeat_interval_s
+    last_number, heartbeat_interval_s = feed.history.last_event_number, feed.heartbeat_interval_s
     return StreamOpened(
-        name, feed.config, feed.source_id, entries, feed.last_sent_number, last_number, heartbeat_interval_s
+        name,
+        feed.config,
+        feed.source_id,
+        entries,
+        feed.last_sent_event_number,
+        last_number,
+        heartbeat_interval_s,
     )

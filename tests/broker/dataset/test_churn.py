@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad
 
-from triplewire.broker.dataset.churn import ChurnTracker
+from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.model import QuadDelta
 
 
@@ -17,7 +17,7 @@ def replace_value(sensor, number):
 
 
 def replace_until_due(live, sensors, max_updates=10_000_000):
-    churn = ChurnTracker(live)
+    churn = DeletedQuadTracker(live)
     for number in range(1, max_updates):
         churn.record_delta(replace_value(number % sensors, number))
         if churn.is_compaction_due:
@@ -26,15 +26,15 @@ def replace_until_due(live, sensors, max_updates=10_000_000):
 
 
 def test_live_and_dead_quads_are_counted_exactly():
-    churn = ChurnTracker(10)
+    churn = DeletedQuadTracker(10)
     churn.record_delta(QuadDelta(replace_value(1, 1).inserted, frozenset()))
     churn.record_delta(replace_value(1, 2))
     churn.record_delta(QuadDelta(frozenset(), replace_value(1, 2).inserted))
-    assert (churn.live_quads, churn.dead_quads) == (10, 2)
+    assert (churn.current_quad_count, churn.deleted_quad_count) == (10, 2)
 
 
 def test_insertions_alone_never_trigger_a_compaction():
-    churn = ChurnTracker(0)
+    churn = DeletedQuadTracker(0)
     for number in range(50_000):
         churn.record_delta(QuadDelta(replace_value(1, number).inserted, frozenset()))
     assert not churn.is_compaction_due
@@ -57,15 +57,15 @@ def test_compaction_interval_grows_with_the_square_root_of_live_quads():
 @pytest.mark.slow
 def test_dead_quads_are_bounded_even_without_a_hot_subject(live):
     number, churn = replace_until_due(live, 10_000_000)
-    assert churn.dead_quads <= 20_001 + live / 2
-    assert number == churn.dead_quads
+    assert churn.deleted_quad_count <= 20_001 + live / 2
+    assert number == churn.deleted_quad_count
 
 
 def test_compaction_resets_the_counts_except_for_later_deletions():
     _, churn = replace_until_due(10_000, 1)
-    dead = churn.dead_quads
+    dead = churn.deleted_quad_count
     churn.record_delta(replace_value(2, 1))
     churn.record_compaction(dead)
-    assert churn.dead_quads == 1
-    assert churn.wasted_s == 0
+    assert churn.deleted_quad_count == 1
+    assert churn.wasted_lookup_time_s == 0
     assert not churn.is_compaction_due

@@ -16,14 +16,14 @@ from support.faults import fill_disk
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import compaction, current_store, store_files
-from triplewire.broker.dataset.churn import ChurnTracker
+from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.copying import copy_store
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.inspection import dump
-from triplewire.broker.journal.snapshot import snapshot_sequences
+from triplewire.broker.journal.inspection import iter_journal_records
+from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
 from triplewire.broker.model import QuadDelta
 
 BLANK_NODE_QUAD = Quad(BlankNode("kept"), NamedNode(f"{EX}p"), BlankNode("other"), BlankNode("graph"))
@@ -34,7 +34,7 @@ def open_persistent(directory, engine="memory", **journal):
 
 
 def make_volatile_dataset():
-    return Dataset(pyoxigraph.Store(), ChurnTracker(0))
+    return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0))
 
 
 @pytest.fixture(params=["none", "memory", "disk"])
@@ -54,10 +54,10 @@ def test_compaction_preserves_quads_blank_nodes_and_empty_graphs(history, data):
     for number, delta in enumerate(history.deltas):
         if number in compaction_points:
             dataset.compact()
-        dataset.write(delta)
+        dataset.write_delta(delta)
     dataset.compact()
     assert ModelDataset.of(dataset.store) == history.worlds[-1]
-    assert dataset.maintenance_stats.compactions == len(compaction_points) + 1
+    assert dataset.maintenance_stats.compaction_count == len(compaction_points) + 1
 
 
 @examples(60)
@@ -65,12 +65,12 @@ def test_compaction_preserves_quads_blank_nodes_and_empty_graphs(history, data):
 def test_store_copy_is_equal_and_independent(first, second):
     dataset = make_volatile_dataset()
     for delta in first.deltas:
-        dataset.write(delta)
+        dataset.write_delta(delta)
     copy = copy_store(dataset.store, lambda: None)
     assert ModelDataset.of(copy) == first.worlds[-1]
     assert len(copy) == len(first.worlds[-1].quads)
     for delta in second.deltas:
-        dataset.write(delta)
+        dataset.write_delta(delta)
     assert ModelDataset.of(copy) == first.worlds[-1]
 
 
@@ -91,15 +91,15 @@ def test_concurrent_compactions_lose_no_write_and_expose_no_partial_delta(datase
             dataset.compact()
 
     notified_deltas = []
-    dataset.add_listener(notified_deltas.append)
+    dataset.add_change_listener(notified_deltas.append)
     threads = [threading.Thread(target=target) for target in (read_repeatedly, compact_repeatedly)]
     for thread in threads:
         thread.start()
-    dataset.write(QuadDelta(frozenset({BLANK_NODE_QUAD}), frozenset()))
-    while write_count < 3000 or dataset.maintenance_stats.compactions < 2:
+    dataset.write_delta(QuadDelta(frozenset({BLANK_NODE_QUAD}), frozenset()))
+    while write_count < 3000 or dataset.maintenance_stats.compaction_count < 2:
         write_count += 1
         with dataset.store_lock:
-            dataset.write(replacement(write_count))
+            dataset.write_delta(replacement(write_count))
     stop.set()
     for thread in threads:
         thread.join()
@@ -111,29 +111,29 @@ def test_concurrent_compactions_lose_no_write_and_expose_no_partial_delta(datase
 def test_maintenance_compacts_the_store_when_dead_quads_pile_up(tmp_path):
     dataset = make_volatile_dataset()
     for number in range(1, 3000):
-        dataset.write(replacement(number))
-    assert dataset.churn.dead_quads == 2998
-    assert dataset.churn.is_compaction_due
+        dataset.write_delta(replacement(number))
+    assert dataset.deleted_quad_tracker.deleted_quad_count == 2998
+    assert dataset.deleted_quad_tracker.is_compaction_due
     assert dataset.is_maintenance_due()
     old_store = dataset.store
-    dataset.maintain()
-    assert dataset.maintenance_stats.compactions == 1
+    dataset.run_maintenance()
+    assert dataset.maintenance_stats.compaction_count == 1
     assert dataset.store is not old_store
-    assert dataset.churn.dead_quads == 0
-    assert not dataset.churn.is_compaction_due
+    assert dataset.deleted_quad_tracker.deleted_quad_count == 0
+    assert not dataset.deleted_quad_tracker.is_compaction_due
     assert frozenset(dataset.store) == replacement(2999).inserted
 
 
 def test_old_store_is_freed_late_while_writes_continue(monkeypatch):
     dataset = make_volatile_dataset()
-    dataset.write(replacement(1))
+    dataset.write_delta(replacement(1))
     dataset.compact()
-    dataset.write(replacement(2))
-    dataset.maintain()
+    dataset.write_delta(replacement(2))
+    dataset.run_maintenance()
     assert dataset._compactor.old_store is not None
     assert dataset.is_maintenance_due()
-    monkeypatch.setattr(compaction, "_MAX_RELEASE_WAIT_S", 0.0)
-    dataset.maintain()
+    monkeypatch.setattr(compaction, "_MAX_WAIT_TO_FREE_OLD_STORE_S", 0.0)
+    dataset.run_maintenance()
     assert dataset._compactor.old_store is None
     assert not dataset.is_maintenance_due()
 
@@ -141,24 +141,24 @@ def test_old_store_is_freed_late_while_writes_continue(monkeypatch):
 def test_failed_compaction_leaves_the_store_usable(monkeypatch):
     dataset = make_volatile_dataset()
     for number in range(1, 3000):
-        dataset.write(replacement(number))
+        dataset.write_delta(replacement(number))
 
     def fail(*_):
         raise StoreError("no")
 
     with monkeypatch.context() as broken:
         broken.setattr(current_store, "copy_store", fail)
-        dataset.maintain()
-    assert dataset.maintenance_stats.failures == 1
-    assert dataset.maintenance_stats.compactions == 0
-    dataset.write(replacement(3000))
+        dataset.run_maintenance()
+    assert dataset.maintenance_stats.failure_count == 1
+    assert dataset.maintenance_stats.compaction_count == 0
+    dataset.write_delta(replacement(3000))
     dataset.compact()
     assert frozenset(dataset.store) == replacement(3000).inserted
 
 
 def test_delta_that_the_store_rejects_is_removed_from_the_journal(tmp_path, monkeypatch):
     dataset = open_persistent(tmp_path)
-    dataset.write(replacement(1))
+    dataset.write_delta(replacement(1))
 
     def fail(*_):
         raise StoreError("full")
@@ -166,11 +166,14 @@ def test_delta_that_the_store_rejects_is_removed_from_the_journal(tmp_path, monk
     with monkeypatch.context() as broken:
         broken.setattr(current_store, "write_delta", fail)
         with pytest.raises(StoreError, match="full"):
-            dataset.write(replacement(2))
+            dataset.write_delta(replacement(2))
     assert frozenset(dataset.store) == replacement(1).inserted
-    dataset.write(replacement(2))
+    dataset.write_delta(replacement(2))
     dataset.close()
-    assert [record.delta() for record in dump(tmp_path)] == [replacement(1), replacement(2)]
+    assert [record.to_quad_delta() for record in iter_journal_records(tmp_path)] == [
+        replacement(1),
+        replacement(2),
+    ]
 
 
 @pytest.mark.parametrize("is_ended", [False, True])
@@ -185,13 +188,13 @@ def test_delta_that_rocksdb_rejected_but_stored_is_undone(tmp_path, monkeypatch,
         raise StoreError("full")
 
     dataset = open_persistent(tmp_path, engine="disk")
-    dataset.write(replacement(1))
+    dataset.write_delta(replacement(1))
     dataset.flush()
     with monkeypatch.context() as broken:
-        broken.setattr(current_store.CurrentStore, "apply_delta", write_then_fail)
+        broken.setattr(current_store.OxigraphStoreHolder, "apply_delta", write_then_fail)
         broken.setattr(store_files, "check_free_space", fail_space_check)
         with pytest.raises(StoreError, match="full"):
-            dataset.write(replacement(2))
+            dataset.write_delta(replacement(2))
         with pytest.raises(StoreError, match="not open"):  # the rejected delta must not be readable
             _ = dataset.store
         if is_ended:
@@ -199,11 +202,14 @@ def test_delta_that_rocksdb_rejected_but_stored_is_undone(tmp_path, monkeypatch,
     if is_ended:
         dataset = open_persistent(tmp_path, engine="disk")
     else:
-        dataset.maintain()
+        dataset.run_maintenance()
     assert frozenset(dataset.store) == replacement(1).inserted
-    dataset.write(replacement(2))
+    dataset.write_delta(replacement(2))
     dataset.close()
-    assert [record.delta() for record in dump(tmp_path)] == [replacement(1), replacement(2)]
+    assert [record.to_quad_delta() for record in iter_journal_records(tmp_path)] == [
+        replacement(1),
+        replacement(2),
+    ]
     reopened = open_persistent(tmp_path, engine="disk")
     assert frozenset(reopened.store) == replacement(2).inserted
     reopened.close()
@@ -212,12 +218,12 @@ def test_delta_that_rocksdb_rejected_but_stored_is_undone(tmp_path, monkeypatch,
 def test_maintenance_writes_due_snapshots_and_prunes_the_journal(tmp_path):
     dataset = open_persistent(tmp_path, snapshot_bytes=2000, segment_bytes=1000, keep_bytes=0)
     for number in range(1, 200):
-        dataset.write(replacement(number))
+        dataset.write_delta(replacement(number))
         if number % 20 == 0 and dataset.is_maintenance_due():  # as the maintenance thread does
-            dataset.maintain()
-    assert dataset.maintenance_stats.snapshots > 3
-    assert len(snapshot_sequences(tmp_path)) == 2
-    assert dataset.storage.journal.first_sequence > 1
+            dataset.run_maintenance()
+    assert dataset.maintenance_stats.snapshot_count > 3
+    assert len(list_snapshot_sequence_numbers(tmp_path)) == 2
+    assert dataset.persistent_storage.journal.first_sequence_number > 1
     dataset.close()
     reopened = open_persistent(tmp_path)
     assert frozenset(reopened.store) == replacement(199).inserted
@@ -230,9 +236,9 @@ def test_snapshot_without_a_data_directory_raises():
 
 
 def test_closed_dataset_ignores_maintain_sync_and_close(dataset):
-    dataset.write(replacement(1))
+    dataset.write_delta(replacement(1))
     dataset.close()
-    dataset.maintain()
+    dataset.run_maintenance()
     dataset.sync()
     dataset.close()
 
@@ -241,9 +247,9 @@ def test_closed_dataset_ignores_maintain_sync_and_close(dataset):
 def test_sync_follows_the_fsync_setting(tmp_path, fsync):
     dataset = open_persistent(tmp_path, fsync=fsync)
     assert dataset.requires_sync_before_response is (fsync == "always")
-    dataset.write(replacement(1))
+    dataset.write_delta(replacement(1))
     dataset.sync()
-    unsynced = dataset.storage.journal.statistics().unsynced_bytes
+    unsynced = dataset.persistent_storage.journal.statistics().unsynced_bytes
     assert (unsynced > 0) is (fsync == "never")
     dataset.close()
 
@@ -260,19 +266,19 @@ def test_full_disk_rejects_writes_keeps_data_readable_and_recovers(tmp_path, eng
     dataset = open_persistent(mount / "data", engine, fsync="never")
     filler = mount / "filler"
     try:
-        dataset.write(replacement(1))
+        dataset.write_delta(replacement(1))
         fill_disk(mount, 16384)
         number = 2
         with pytest.raises(StoreError, match="No space left"):  # noqa: PT012 - one of the writes fails eventually
             while True:
-                dataset.write(replacement(number))
+                dataset.write_delta(replacement(number))
                 number += 1
         assert frozenset(dataset.store) == replacement(number - 1).inserted
         with pytest.raises(StoreError):
-            dataset.write(replacement(number))
+            dataset.write_delta(replacement(number))
         filler.unlink()
         for _ in range(5):
-            dataset.write(replacement(number))
+            dataset.write_delta(replacement(number))
             number += 1
         assert frozenset(dataset.store) == replacement(number - 1).inserted
         dataset.close()

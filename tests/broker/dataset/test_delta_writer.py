@@ -12,7 +12,7 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple
 from support.deltas import EX, ModelDataset, examples, histories, quads
 
 from triplewire.broker.dataset import delta_writer
-from triplewire.broker.dataset.delta_writer import write_delta, write_delta_exclusively
+from triplewire.broker.dataset.delta_writer import write_delta, write_delta_without_isolation
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import QuadDelta
 
@@ -20,7 +20,7 @@ P = NamedNode(f"{EX}p")
 G = NamedNode(f"{EX}g")
 
 
-@pytest.mark.parametrize("write", [write_delta, write_delta_exclusively])
+@pytest.mark.parametrize("write", [write_delta, write_delta_without_isolation])
 @given(history=histories())
 @examples()
 def test_store_content_follows_any_sequence_of_deltas(write, history):
@@ -41,9 +41,11 @@ def test_exclusive_write_that_fails_midway_is_rolled_back(history):
                 {quad.graph_name for quad in delta.inserted} - before.graphs - {DefaultGraph()}
             )
             with pytest.raises(StoreError, match="full"):
-                write_delta_exclusively(FullStore(store), replace(delta, implied_graphs=implied))
+                write_delta_without_isolation(
+                    FullStore(store), replace(delta, implicitly_created_graphs=implied)
+                )
             assert ModelDataset.of(store) == before
-        write_delta_exclusively(store, delta)
+        write_delta_without_isolation(store, delta)
         assert ModelDataset.of(store) == world
 
 
@@ -64,7 +66,7 @@ class FullStore:
 def test_row_based_write_gives_the_same_result_as_variables(history):
     store = pyoxigraph.Store()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(delta_writer, "_MAX_TERM_VARIABLES", 0)
+        patch.setattr(delta_writer, "_MAX_VARIABLES_PER_OPERATION", 0)
         for delta in history.deltas:
             write_delta(store, delta)
     assert ModelDataset.of(store) == history.worlds[-1]

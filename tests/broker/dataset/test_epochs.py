@@ -4,32 +4,32 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.broker.dataset.epochs import Epochs
+from triplewire.broker.dataset.epochs import JournalEpochHistory
 
 
 def test_records_of_an_earlier_epoch_are_valid_up_to_the_next_start(tmp_path):
     """Later records were lost, and their numbers were reused."""
-    first = Epochs.start_new(tmp_path, 0)
-    second = Epochs.start_new(tmp_path, 10)
-    third = Epochs.start_new(tmp_path, 7)
-    assert len({first.current_id, second.current_id, third.current_id}) == 3
-    assert third.contains_record(third.current_id, 1000)
-    assert third.contains_record(second.current_id, 7)
-    assert not third.contains_record(second.current_id, 8)
-    assert third.contains_record(first.current_id, 7)
-    assert not third.contains_record(first.current_id, 10)
+    first = JournalEpochHistory.start_new_epoch(tmp_path, 0)
+    second = JournalEpochHistory.start_new_epoch(tmp_path, 10)
+    third = JournalEpochHistory.start_new_epoch(tmp_path, 7)
+    assert len({first.current_epoch_id, second.current_epoch_id, third.current_epoch_id}) == 3
+    assert third.contains_record(third.current_epoch_id, 1000)
+    assert third.contains_record(second.current_epoch_id, 7)
+    assert not third.contains_record(second.current_epoch_id, 8)
+    assert third.contains_record(first.current_epoch_id, 7)
+    assert not third.contains_record(first.current_epoch_id, 10)
 
 
 def test_unknown_epoch_or_unreadable_file_validates_no_record(tmp_path):
-    first = Epochs.start_new(tmp_path, 5)
+    first = JournalEpochHistory.start_new_epoch(tmp_path, 5)
     assert not first.contains_record("unknown", 0)
     (tmp_path / "epochs.json").write_text("{")
-    assert not Epochs.start_new(tmp_path, 5).contains_record(first.current_id, 1)
+    assert not JournalEpochHistory.start_new_epoch(tmp_path, 5).contains_record(first.current_epoch_id, 1)
 
 
 @pytest.mark.slow
 def test_oldest_epochs_are_forgotten_beyond_the_limit(tmp_path):
-    names = [Epochs.start_new(tmp_path, number).current_id for number in range(1010)]
-    last = Epochs.start_new(tmp_path, 2000)
+    names = [JournalEpochHistory.start_new_epoch(tmp_path, number).current_epoch_id for number in range(1010)]
+    last = JournalEpochHistory.start_new_epoch(tmp_path, 2000)
     assert not last.contains_record(names[0], 0)
     assert last.contains_record(names[-1], 0)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pyoxigraph
 import pytest
 
-from triplewire.broker.dataset.churn import ChurnTracker
+from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 
 
@@ -17,8 +17,11 @@ def test_failed_task_is_a_problem_and_only_bugs_log_a_traceback(error, is_bug, c
     def fail_to_compact():
         raise error
 
-    dataset = Dataset(pyoxigraph.Store(), ChurnTracker(0))
-    dataset.churn.dead_quads, dataset._maintenance.compact = 1_000_000, fail_to_compact
-    dataset.maintain()
-    assert str(error) in dataset.problems()["renewals"]
+    dataset = Dataset(pyoxigraph.Store(), DeletedQuadTracker(0))
+    dataset.deleted_quad_tracker.deleted_quad_count, dataset._maintenance_scheduler.compact = (
+        1_000_000,
+        fail_to_compact,
+    )
+    dataset.run_maintenance()
+    assert str(error) in dataset.health_problems()["renewals"]
     assert ("Traceback" in caplog.text) is is_bug

@@ -17,10 +17,10 @@ from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import store_files
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.journal.inspection import dump, verify
+from triplewire.broker.journal.inspection import iter_journal_records, verify_data_directory
 from triplewire.broker.journal.repair import repair
-from triplewire.broker.journal.segment import list_segment_starts, segment_path
-from triplewire.broker.journal.snapshot import snapshot_sequences
+from triplewire.broker.journal.segment import list_segment_start_sequences, segment_path
+from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
 from triplewire.broker.model import QuadDelta
 
 G = NamedNode("urn:g")
@@ -33,7 +33,7 @@ def open_directory(directory, engine="memory", **journal):
 
 def write_values(dataset, numbers):
     for number in numbers:
-        dataset.write(replacement(number))
+        dataset.write_delta(replacement(number))
 
 
 def read_content(dataset):
@@ -55,13 +55,15 @@ def test_new_directory_is_created_and_empty(tmp_path, engine):
 def test_reopening_restores_quads_blank_nodes_and_empty_graphs(tmp_path, engine):
     dataset = open_directory(tmp_path, engine)
     write_values(dataset, range(1, 40))
-    dataset.write(QuadDelta(frozenset({BLANK_NODE_QUAD}), frozenset(), frozenset({NamedNode("urn:empty")})))
+    dataset.write_delta(
+        QuadDelta(frozenset({BLANK_NODE_QUAD}), frozenset(), frozenset({NamedNode("urn:empty")}))
+    )
     before = read_content(dataset)
     dataset.close()
     reopened = open_directory(tmp_path, engine)
     assert read_content(reopened) == before
     assert BLANK_NODE_QUAD in reopened.store
-    assert reopened.churn.live_quads == len(before[0])
+    assert reopened.deleted_quad_tracker.current_quad_count == len(before[0])
     reopened.close()
 
 
@@ -115,7 +117,7 @@ def test_store_files_without_a_journal_are_adopted_with_a_snapshot(tmp_path, eng
     write_values(dataset, [1])
     before = read_content(dataset)
     dataset.close()
-    assert snapshot_sequences(tmp_path) == [0]
+    assert list_snapshot_sequence_numbers(tmp_path) == [0]
     reopened = open_directory(tmp_path, engine)
     assert read_content(reopened) == before
     reopened.close()
@@ -126,11 +128,11 @@ def test_disk_store_without_a_position_file_is_rebuilt(tmp_path, caplog):
     write_values(dataset, range(1, 10))
     before = read_content(dataset)
     dataset.close()
-    store_files.remove_position(tmp_path)
+    store_files.remove_journal_position_file(tmp_path)
     reopened = open_directory(tmp_path, "disk")
     assert read_content(reopened) == before
     reopened.close()
-    assert store_files.read_position(tmp_path).sequence == 9
+    assert store_files.read_journal_position(tmp_path).sequence == 9
 
 
 def test_disk_store_older_than_the_journal_is_rebuilt(tmp_path):
@@ -141,7 +143,7 @@ def test_disk_store_older_than_the_journal_is_rebuilt(tmp_path):
     dataset.write_snapshot()
     before = read_content(dataset)
     dataset.close()
-    assert list_segment_starts(tmp_path)[0] > 3
+    assert list_segment_start_sequences(tmp_path)[0] > 3
     (tmp_path / "store.json").write_bytes(outdated_position)
     reopened = open_directory(tmp_path, "disk")
     assert read_content(reopened) == before
@@ -160,7 +162,7 @@ def test_disk_store_ahead_of_the_journal_starts_a_new_journal(tmp_path):
         dataset.close()
     dataset = open_directory(tmp_path, "disk")
     write_values(dataset, [10])
-    assert dataset.storage.journal.last_sequence == 10
+    assert dataset.persistent_storage.journal.last_sequence_number == 10
     dataset.close()
     dataset = open_directory(tmp_path)  # the journal alone has the same content
     assert frozenset(dataset.store) == replacement(10).inserted
@@ -185,7 +187,7 @@ def test_damaged_journal_stops_the_start_and_repair_keeps_earlier_records(tmp_pa
     dataset = open_directory(tmp_path, engine, segment_bytes=1500)
     write_values(dataset, range(1, 30))
     dataset.close()
-    segments = list_segment_starts(tmp_path)
+    segments = list_segment_start_sequences(tmp_path)
     damaged = segment_path(tmp_path, segments[1])
     data = bytearray(damaged.read_bytes())
     data[len(data) // 2] ^= 1
@@ -199,12 +201,12 @@ def test_damaged_journal_stops_the_start_and_repair_keeps_earlier_records(tmp_pa
     assert segments[1] <= last + 1 <= segments[2]
     assert damaged.name in report.findings[0]
     assert [path for path in (tmp_path / "journal").iterdir() if path.suffix == ".aside"]
-    assert not verify(tmp_path).problems
+    assert not verify_data_directory(tmp_path).problems
     dataset = open_directory(tmp_path, engine)
     assert frozenset(dataset.store) == replacement(last).inserted
     write_values(dataset, [last + 1])
     dataset.close()
-    assert [record.sequence for record in dump(tmp_path)] == list(range(1, last + 2))
+    assert [record.sequence_number for record in iter_journal_records(tmp_path)] == list(range(1, last + 2))
     assert repair(tmp_path).findings == ()
 
 

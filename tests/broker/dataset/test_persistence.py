@@ -19,7 +19,7 @@ from triplewire.broker.errors import StoreError
 def reopen(tmp_path, monkeypatch):
     """Provide a function that closes and reopens the dataset. Recovery is retried without a delay."""
     monkeypatch.setattr(maintenance, "_WRITE_RECOVERY_RETRY_S", 0.0)
-    monkeypatch.setattr(maintenance, "_COOLDOWN_FACTOR", 0)
+    monkeypatch.setattr(maintenance, "_TASK_PAUSE_TO_DURATION_RATIO", 0)
     datasets = []
 
     def close_and_open(engine="memory"):
@@ -48,26 +48,26 @@ def break_system_call(monkeypatch, name):
 def test_failed_sync_blocks_writes_until_a_snapshot_restarts_the_journal(reopen, engine):
     dataset = reopen(engine)
     for number in (1, 2):
-        dataset.write(replacement(number))
+        dataset.write_delta(replacement(number))
     with pytest.MonkeyPatch.context() as failure:
         break_system_call(failure, "fsync")
         with pytest.raises(StoreError, match="Input/output error"):
             dataset.sync()
-        assert "Input/output error" in dataset.problems()["updates"]
-        dataset.maintain()
-        assert "updates" in dataset.problems()
+        assert "Input/output error" in dataset.health_problems()["updates"]
+        dataset.run_maintenance()
+        assert "updates" in dataset.health_problems()
     with pytest.raises(StoreError, match="Input/output error"):
         dataset.sync()
     with pytest.raises(StoreError, match="Input/output error"):
-        dataset.write(replacement(3))
+        dataset.write_delta(replacement(3))
     assert dataset.is_maintenance_due()
-    dataset.maintain()
-    assert not dataset.problems()
-    dataset.write(replacement(3))
+    dataset.run_maintenance()
+    assert not dataset.health_problems()
+    dataset.write_delta(replacement(3))
     dataset.sync()
     assert frozenset(dataset.store) == replacement(3).inserted
     # The old segment is no longer needed, whatever the disk has lost of it.
-    first = min((dataset.storage.directory / "journal").iterdir())
+    first = min((dataset.persistent_storage.directory / "journal").iterdir())
     first.write_bytes(first.read_bytes()[:60])
     dataset = reopen(engine)
     assert frozenset(dataset.store) == replacement(3).inserted
@@ -75,7 +75,7 @@ def test_failed_sync_blocks_writes_until_a_snapshot_restarts_the_journal(reopen,
 
 def test_record_that_could_not_be_undone_is_cut_off_before_the_next_write(reopen):
     dataset = reopen()
-    dataset.write(replacement(1))
+    dataset.write_delta(replacement(1))
 
     def refuse(store, delta):
         raise StoreError("no")
@@ -84,18 +84,18 @@ def test_record_that_could_not_be_undone_is_cut_off_before_the_next_write(reopen
         failure.setattr(current_store, "write_delta", refuse)
         break_system_call(failure, "ftruncate")
         with pytest.raises(StoreError):
-            dataset.write(replacement(2))
-        dataset.maintain()
-        assert "updates" in dataset.problems()
-    dataset.maintain()
-    assert not dataset.problems()
-    dataset.write(replacement(2))
-    assert [record.sequence for record in dataset.storage.journal.read()] == [1, 2]
+            dataset.write_delta(replacement(2))
+        dataset.run_maintenance()
+        assert "updates" in dataset.health_problems()
+    dataset.run_maintenance()
+    assert not dataset.health_problems()
+    dataset.write_delta(replacement(2))
+    assert [record.sequence_number for record in dataset.persistent_storage.journal.read()] == [1, 2]
     assert frozenset(reopen().store) == replacement(2).inserted
 
 
 def test_opening_deletes_the_temporary_files_of_a_killed_process(reopen, tmp_path):
-    reopen().write(replacement(1))
+    reopen().write_delta(replacement(1))
     reopen().close()
     for name in ("snapshots/00000000000000000001.draft/part-00000.nq.gz", "store.json.draft", "loading/LOCK"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -109,17 +109,17 @@ def test_disk_store_reopens_although_the_journal_was_pruned(tmp_path, monkeypatc
     short_journal = JournalConfig(segment_bytes=1000, keep_bytes=0, snapshots_kept=1)
     dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), short_journal)
     for number in range(1, 100):
-        dataset.write(replacement(number))
+        dataset.write_delta(replacement(number))
         if number % 30 == 0:
             dataset.write_snapshot()
-    assert dataset.storage.journal.first_sequence > 1
+    assert dataset.persistent_storage.journal.first_sequence_number > 1
 
     def refuse(*_):
         raise StoreError("full")
 
     with monkeypatch.context() as failure:
-        failure.setattr(current_store.CurrentStore, "apply_delta", refuse)
-        dataset.write(replacement(100))
+        failure.setattr(current_store.OxigraphStoreHolder, "apply_delta", refuse)
+        dataset.write_delta(replacement(100))
     assert frozenset(dataset.store) == replacement(100).inserted
     dataset.close()
 
@@ -128,23 +128,25 @@ def test_partly_replayed_disk_store_is_not_served(tmp_path, monkeypatch):
     """This happens if the disk fills up again while the store catches up with the journal."""
     dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), JournalConfig())
     for number in range(1, 6):
-        dataset.write(replacement(number))
+        dataset.write_delta(replacement(number))
 
     def refuse(*_):
         raise StoreError("full")
 
     def replay_one_then_fail(store, records):
-        write_delta(store, next(iter(records)).delta())
+        write_delta(store, next(iter(records)).to_quad_delta())
         raise StoreError("full")
 
     with monkeypatch.context() as failure:
-        failure.setattr(current_store.CurrentStore, "apply_delta", refuse)
-        failure.setattr(store_files, "replay_records", replay_one_then_fail)
+        failure.setattr(current_store.OxigraphStoreHolder, "apply_delta", refuse)
+        failure.setattr(store_files, "replay_journal_records", replay_one_then_fail)
         with pytest.raises(StoreError, match="full"):
-            dataset.write(replacement(6))
+            dataset.write_delta(replacement(6))
         with pytest.raises(StoreError, match="not open"):
             _ = dataset.store
-    dataset._persistence.disk_engine._next_reopen_at = 0.0  # skips the delay before the next attempt
+    dataset._durable_writer.disk_store_manager._next_reopen_at = (
+        0.0  # skips the delay before the next attempt
+    )
     dataset.ensure_writable()
     assert frozenset(dataset.store) == replacement(5).inserted
     dataset.close()

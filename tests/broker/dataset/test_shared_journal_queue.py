@@ -6,11 +6,11 @@ import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store
 
 from triplewire.broker.dataset import shared_journal_queue as module
-from triplewire.broker.dataset.churn import ChurnTracker
+from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.shared_journal_queue import SharedJournalQueue
-from triplewire.broker.errors import NotTheWriter, OutcomeUnknown, RequestTooLarge
-from triplewire.broker.journal.feed import FeedParser
+from triplewire.broker.errors import NotTheJournalWriter, RequestTooLarge, UpdateOutcomeUnknown
+from triplewire.broker.journal.feed import JournalFeedParser
 from triplewire.broker.journal.record import decode_record
 from triplewire.broker.model import QuadDelta
 
@@ -24,65 +24,67 @@ def make_insertion(text, graph=G):
 
 @pytest.fixture
 def dataset():
-    return Dataset(Store(), ChurnTracker(0), shared_queue=SharedJournalQueue())
+    return Dataset(Store(), DeletedQuadTracker(0), shared_queue=SharedJournalQueue())
 
 
 def test_writes_are_rejected_unless_this_broker_is_the_writer(dataset):
-    with pytest.raises(NotTheWriter):
-        dataset.write(make_insertion("a"))
+    with pytest.raises(NotTheJournalWriter):
+        dataset.write_delta(make_insertion("a"))
     assert not len(dataset.store)
-    dataset.shared_queue.start_writing(0)
-    dataset.write(make_insertion("a"), "me:1")
-    assert (len(dataset.store), dataset.sequence) == (1, 1)
+    dataset.shared_journal_queue.take_writer_role(0)
+    dataset.write_delta(make_insertion("a"), "me:1")
+    assert (len(dataset.store), dataset.last_sequence_number) == (1, 1)
 
 
 def test_sync_sends_each_queued_record_to_the_journal_once(dataset):
-    queue, sent = dataset.shared_queue, []
+    queue, sent = dataset.shared_journal_queue, []
 
     def send():
-        sent.extend(queue.take_uncommitted())
+        sent.extend(queue.take_uncommitted_writes())
         queue.confirm_commit()
 
     queue.wait_for_commit = send
-    queue.start_writing(2**42)
+    queue.take_writer_role(2**42)
     for text in "ab":
-        dataset.write(make_insertion(text), f"me:{text}")
+        dataset.write_delta(make_insertion(text), f"me:{text}")
     dataset.sync()
     dataset.sync()
     records = [
-        decode_record(frame) for change in sent for frame in FeedParser(10**6).feed(change.encoded_record)
+        decode_record(frame)
+        for change in sent
+        for frame in JournalFeedParser(10**6).feed(change.encoded_record)
     ]
-    assert [(record.sequence, record.client, record.time_ms) for record in records] == [
+    assert [(record.sequence_number, record.client, record.time_ms) for record in records] == [
         (1, "me:a", 2**42),
         (2, "me:b", 2**42),
     ]
-    assert records[1].delta() == make_insertion("b")
+    assert records[1].to_quad_delta() == make_insertion("b")
 
 
 def test_losing_the_writer_role_undoes_writes_and_fails_sync_meanwhile(dataset):
-    queue = dataset.shared_queue
-    queue.start_writing(0)
-    dataset.write(make_insertion("a"))
-    dataset.write(make_insertion("b"))
-    changes = dataset.stop_writing()
-    assert [change.sequence for change in changes] == [2, 1]
-    with pytest.raises(NotTheWriter):
-        dataset.write(make_insertion("c"))
+    queue = dataset.shared_journal_queue
+    queue.take_writer_role(0)
+    dataset.write_delta(make_insertion("a"))
+    dataset.write_delta(make_insertion("b"))
+    changes = dataset.give_up_writer_role()
+    assert [change.sequence_number for change in changes] == [2, 1]
+    with pytest.raises(NotTheJournalWriter):
+        dataset.write_delta(make_insertion("c"))
     for change in changes:
-        dataset.replay(change.delta.inverse(), change.sequence - 1, allow_gap=True)
-        queue.pop_undone_write()
-        with pytest.raises(OutcomeUnknown):
+        dataset.apply_replicated_delta(change.delta.inverse(), change.sequence_number - 1, allow_gap=True)
+        queue.discard_rolled_back_write()
+        with pytest.raises(UpdateOutcomeUnknown):
             dataset.sync()
     assert not len(dataset.store)
     assert not list(dataset.store.named_graphs())
     queue.finish_rollback()
     dataset.sync()
-    assert dataset.sequence == 0
+    assert dataset.last_sequence_number == 0
 
 
 def test_record_over_the_size_limit_is_rejected_and_changes_nothing(dataset, monkeypatch):
     monkeypatch.setattr(module, "MAX_RECORD_BYTES", 100)
-    dataset.shared_queue.start_writing(0)
+    dataset.shared_journal_queue.take_writer_role(0)
     with pytest.raises(RequestTooLarge, match="in parts"):
-        dataset.write(make_insertion("a" * 200))
-    assert (len(dataset.store), dataset.sequence) == (0, 0)
+        dataset.write_delta(make_insertion("a" * 200))
+    assert (len(dataset.store), dataset.last_sequence_number) == (0, 0)

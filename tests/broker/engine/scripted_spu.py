@@ -7,7 +7,7 @@ from collections import Counter
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Bindings, BindingsDelta
-from triplewire.spu.instances import ONLY_INSTANCE
+from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE
 from triplewire.spu.units.unit import Spu
 
 
@@ -33,4 +33,8 @@ class ScriptedSpu(Spu):
 
     def after_write(self, *_):
         self._record_call("after")
-        return {ONLY_INSTANCE: BindingsDelta(("o",), Counter([(Literal(len(self.calls)),)]), Counter())}
+        return {
+            UNPARAMETERIZED_QUERY_INSTANCE: BindingsDelta(
+                ("o",), Counter([(Literal(len(self.calls)),)]), Counter()
+            )
+        }

@@ -21,8 +21,8 @@ from triplewire.broker.engine import (
     background_tasks,
 )
 from triplewire.broker.errors import ShuttingDown, StoreError
-from triplewire.broker.model import Query, TaskDone, Update
-from triplewire.broker.store.evaluator import FrozenDataset
+from triplewire.broker.model import OffloadedTaskDone, Query, Update
+from triplewire.broker.store.evaluator import PointInTimeDatasetView
 from triplewire.spu.analysis.analysis import analyze_query
 
 LIMITS = LimitsConfig()
@@ -139,13 +139,15 @@ def test_failed_snapshot_ends_only_the_affected_subscriptions(broker):
     broker.subscribe(SELECT_QUERY)
     lost, other = broker.told.values()
     broker.impatience = 1.0  # the ASK needs a query to know whether another row is left
-    with patch.object(broker.store, "copy", side_effect=StoreError("no process can be made")):
-        outcome = broker.core.handle(Update("PREFIX : <http://example.org/> DELETE DATA { :a :p 1 }"))
-    ((_, failure),) = outcome.background.messages
+    with patch.object(broker.store, "take_snapshot", side_effect=StoreError("no process can be made")):
+        outcome = broker.core.execute_request(
+            Update("PREFIX : <http://example.org/> DELETE DATA { :a :p 1 }")
+        )
+    ((_, failure),) = outcome.background_query_output.subscriber_messages
     assert (failure.spuid, failure.description) == (lost.spuid, "no process can be made")
-    ((_, change),) = outcome.messages
+    ((_, change),) = outcome.subscriber_messages
     assert (change.spuid, change.sequence) == (other.spuid, 1)
-    assert outcome.reply.notified_count == 1
+    assert outcome.update_result.notification_count == 1
 
 
 def test_canceled_task_sends_no_error_to_established_subscribers(broker):
@@ -158,7 +160,7 @@ def test_canceled_task_sends_no_error_to_established_subscribers(broker):
     task.abandon()
     task.run()
     assert isinstance(task.error, ShuttingDown)
-    assert broker.core.handle(TaskDone(task)).background is None
+    assert broker.core.execute_request(OffloadedTaskDone(task)).background_query_output is None
 
 
 def test_initial_results_task_is_canceled_when_its_group_moves_to_the_background(broker):
@@ -167,9 +169,9 @@ def test_initial_results_task_is_canceled_when_its_group_moves_to_the_background
     broker.subscribe(Query("PREFIX : <http://example.org/> SELECT DISTINCT ?s { ?s :p ?o }"))
     apply_updates(broker, "DELETE DATA { :a :p 1 }")
     first, whole = broker.tasks
-    first.run()
+    first.run_evaluation()
     assert isinstance(first.error, ShuttingDown)
-    whole.run()
+    whole.run_evaluation()
     assert whole.error is None
 
 
@@ -182,12 +184,12 @@ def shared_task(broker):
     broker.impatience = 1.0
     apply_updates(broker, "DELETE DATA { :a :p 1 }")
     (task,) = broker.tasks
-    assert len(task.groups) == 3
+    assert len(task.query_groups) == 3
     return task
 
 
 def test_each_query_of_a_shared_task_has_its_own_time_limit(shared_task):
-    clock, evaluate = [0.0], FrozenDataset.evaluate
+    clock, evaluate = [0.0], PointInTimeDatasetView.evaluate
 
     def slowly(*arguments):
         clock[0] += 40
@@ -195,14 +197,14 @@ def test_each_query_of_a_shared_task_has_its_own_time_limit(shared_task):
 
     with (
         patch.object(background_tasks, "time", SimpleNamespace(monotonic=lambda: clock[0])),
-        patch.object(FrozenDataset, "evaluate", slowly),
+        patch.object(PointInTimeDatasetView, "evaluate", slowly),
     ):
-        shared_task.run()
+        shared_task.run_evaluation()
     assert shared_task.error is None
 
 
 def test_failure_in_a_shared_task_spares_the_queries_already_evaluated(broker, shared_task):
-    evaluate, asked_queries = FrozenDataset.evaluate, []
+    evaluate, asked_queries = PointInTimeDatasetView.evaluate, []
 
     def twice(self, query, *arguments):
         asked_queries.append(query)
@@ -210,11 +212,11 @@ def test_failure_in_a_shared_task_spares_the_queries_already_evaluated(broker, s
             raise StoreError("its process has died")
         return evaluate(self, query, *arguments)
 
-    with patch.object(FrozenDataset, "evaluate", twice):
-        shared_task.run()
-    outcome = broker.core.handle(TaskDone(shared_task))
-    broker.tasks = [*outcome.background.tasks]
-    ((_, failure),) = outcome.background.messages
+    with patch.object(PointInTimeDatasetView, "evaluate", twice):
+        shared_task.run_evaluation()
+    outcome = broker.core.execute_request(OffloadedTaskDone(shared_task))
+    broker.tasks = [*outcome.background_query_output.tasks_to_start]
+    ((_, failure),) = outcome.background_query_output.subscriber_messages
     assert broker.told[failure.spuid].query == asked_queries[-1]
     assert len(broker.subscriptions) == 2
 
@@ -231,7 +233,7 @@ def subscribe_to_60_groups(broker):
 def test_groups_moved_by_one_update_share_snapshots(broker):
     subscribe_to_60_groups(broker)
     apply_updates(broker, f"DELETE DATA {{ {' '.join(f':a :p{n} 1 .' for n in range(60))} }}")
-    assert (len(broker.tasks), sum(len(task.groups) for task in broker.tasks)) == (10, 60)
+    assert (len(broker.tasks), sum(len(task.query_groups) for task in broker.tasks)) == (10, 60)
     apply_updates(broker, "DELETE DATA { :a :p59 2 }")
     broker.check()
 
@@ -240,9 +242,9 @@ def test_groups_moved_by_one_update_share_snapshots(broker):
 def test_waiting_snapshots_are_limited_and_excess_subscribers_must_resubscribe(broker):
     subscribe_to_60_groups(broker)
     apply_updates(broker, *(f"DELETE DATA {{ :a :p{n} 1 }}" for n in range(34)))
-    outcome = broker.core.handle(Update("PREFIX : <http://example.org/> DELETE DATA { :a :p34 1 }"))
-    ((_, failure),) = outcome.background.messages
-    assert (len(broker.tasks), outcome.background.tasks) == (34, ())
+    outcome = broker.core.execute_request(Update("PREFIX : <http://example.org/> DELETE DATA { :a :p34 1 }"))
+    ((_, failure),) = outcome.background_query_output.subscriber_messages
+    assert (len(broker.tasks), outcome.background_query_output.tasks_to_start) == (34, ())
     assert "subscribe again" in failure.description
 
 
@@ -260,11 +262,11 @@ def test_failed_update_does_not_hold_back_an_earlier_change(broker):
         ):
             task = broker.tasks.pop(0)
             task.run()
-            broker.take(TaskDone(task))
+            broker.take(OffloadedTaskDone(task))
     broker.impatience = 0.0
     apply_updates(broker, "INSERT DATA { :b :p 1 }")
     broker.impatience = 1.0
-    full = patch.object(broker.store.dataset, "write", side_effect=StoreError("the disk is full"))
+    full = patch.object(broker.store.dataset, "write_delta", side_effect=StoreError("the disk is full"))
     with full, pytest.raises(StoreError):
         apply_updates(broker, "INSERT DATA { :c :p 1 }")
     broker.check()

@@ -12,7 +12,7 @@ from support.examples import examples
 from support.timed_queries import random_timed_query, random_timed_update
 
 from triplewire.broker.engine import background
-from triplewire.broker.errors import OverBudget
+from triplewire.broker.errors import TimeBudgetExceeded
 from triplewire.broker.model import ClockTick, Query, Update
 
 
@@ -29,13 +29,15 @@ class CoreWithFakeClock(RandomlyDeferringCore):
             self.tick()
 
     def tick(self):
-        if self.core.next_tick_ns is not None and self.core.next_tick_ns <= self.now:
+        if self.core.next_clock_tick_at_ns is not None and self.core.next_clock_tick_at_ns <= self.now:
             self.take(ClockTick())
 
     def run_until_idle(self):
         """Run ticks and background tasks until nothing is due."""
         for _ in range(1000):
-            if not self.tasks and (self.core.next_tick_ns is None or self.core.next_tick_ns > self.now):
+            if not self.tasks and (
+                self.core.next_clock_tick_at_ns is None or self.core.next_clock_tick_at_ns > self.now
+            ):
                 return
             self.work()
             self.tick()
@@ -92,8 +94,8 @@ def test_change_is_not_lost_if_reading_timestamps_is_too_slow_after_a_clock_setb
         broker.subscribe(query)
         (subscriber,) = broker.told.values()
         assert len(subscriber.rows) == 1
-        group, _ = broker.subscriptions.find_or_create_group(query)
-        group.clock.load_timestamps = Mock(side_effect=OverBudget("too slow"))
+        group, _ = broker.subscriptions.find_or_create_query_group(query)
+        group.query_clock.load_deadlines_from_dataset = Mock(side_effect=TimeBudgetExceeded("too slow"))
         broker.now = START
         broker.take(ClockTick(clock_moved_back=True))
         broker.run_until_idle()

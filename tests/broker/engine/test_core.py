@@ -10,7 +10,7 @@ from support.stores import PROLOGUE
 
 from triplewire.broker.errors import RequestError, TooManyRequests, UnknownSubscription
 from triplewire.broker.model import (
-    CoreOutcome,
+    CoreRequestOutcome,
     Notification,
     Query,
     SubscribeRequest,
@@ -23,7 +23,7 @@ from triplewire.broker.model import (
 
 
 def test_subscribe_returns_the_initial_results_with_sequence_zero(core):
-    core.handle(insert(1, 2))
+    core.execute_request(insert(1, 2))
     first = subscribe(core, alias="a")
     assert (first.alias, first.sequence, values(first.delta.added), first.delta.removed) == (
         "a",
@@ -35,7 +35,7 @@ def test_subscribe_returns_the_initial_results_with_sequence_zero(core):
 
 
 def test_initial_results_follow_order_by_for_every_subscriber(core):
-    core.handle(insert(2, 3, 1))
+    core.execute_request(insert(2, 3, 1))
     query = Query(ALL.sparql + " ORDER BY DESC(?o)")
     for _ in range(2):
         assert [int(term.value) for (term,) in subscribe(core, query).delta.added] == [3, 2, 1]
@@ -47,10 +47,12 @@ def test_update_sends_one_numbered_notification_to_each_affected_subscription(co
     }
     subscribe(core, NEVER)
     for number in range(1, 4):
-        outcome = core.handle(Update(f"{insert(number).sparql} ; DELETE DATA {{ :s :p {number - 1} }}"))
-        assert outcome.reply == UpdateResult(notified_count=3)
-        assert [subscriber for subscriber, _ in outcome.messages] == [1, 1, 2]
-        for subscriber, message in outcome.messages:
+        outcome = core.execute_request(
+            Update(f"{insert(number).sparql} ; DELETE DATA {{ :s :p {number - 1} }}")
+        )
+        assert outcome.update_result == UpdateResult(notification_count=3)
+        assert [subscriber for subscriber, _ in outcome.subscriber_messages] == [1, 1, 2]
+        for subscriber, message in outcome.subscriber_messages:
             assert isinstance(message, Notification)
             assert (message.sequence, message.alias) == (number, str(subscriber))
             assert values(message.delta.added) == [number]
@@ -65,15 +67,20 @@ def test_notifications_are_ordered_by_group_and_then_by_subscription(scripted_co
         subscribe(core, query, subscriber).spuid
         for query, subscriber in ((ALL, 1), (NEVER, 2), (ALL, 3), (NEVER, 1))
     ]
-    outcome = core.handle(insert(1))
-    assert [message.spuid for _, message in outcome.messages] == [spuids[0], spuids[2], spuids[1], spuids[3]]
+    outcome = core.execute_request(insert(1))
+    assert [message.spuid for _, message in outcome.subscriber_messages] == [
+        spuids[0],
+        spuids[2],
+        spuids[1],
+        spuids[3],
+    ]
 
 
 def test_subscribers_of_one_query_share_one_delta_object(core):
     """A shared delta is encoded only once."""
     for subscriber in range(3):
         subscribe(core, subscriber=subscriber)
-    deltas = [message.delta for _, message in core.handle(insert(1)).messages]
+    deltas = [message.delta for _, message in core.execute_request(insert(1)).subscriber_messages]
     assert all(delta is deltas[0] for delta in deltas)
 
 
@@ -87,10 +94,10 @@ def test_subscribers_of_one_query_share_one_delta_object(core):
     ],
 )
 def test_update_that_changes_no_results_sends_no_notification(core, update):
-    core.handle(insert(1))
+    core.execute_request(insert(1))
     subscribe(core)
-    assert core.handle(update) == CoreOutcome(UpdateResult(), ())
-    ((_, message),) = core.handle(insert(2)).messages
+    assert core.execute_request(update) == CoreRequestOutcome(UpdateResult(), ())
+    ((_, message),) = core.execute_request(insert(2)).subscriber_messages
     assert message.sequence == 1
 
 
@@ -98,27 +105,29 @@ def test_spu_is_called_once_before_and_after_each_write(scripted_core):
     core, spus = scripted_core
     spuid = subscribe(core).spuid
     subscribe(core, subscriber=2)
-    core.handle(insert(1))
-    core.handle(UnsubscribeRequest(spuid, 1))
-    core.handle(SubscriberLeft(1))
+    core.execute_request(insert(1))
+    core.execute_request(UnsubscribeRequest(spuid, 1))
+    core.execute_request(SubscriberLeft(1))
     assert spus[ALL].calls == ["first", "first", "before", "after"]
 
 
 def test_only_the_owner_can_unsubscribe_and_gets_a_confirmation(core):
     spuid = subscribe(core).spuid
     with pytest.raises(UnknownSubscription):
-        core.handle(UnsubscribeRequest(spuid, 2))
-    assert core.handle(UnsubscribeRequest(spuid, 1)) == CoreOutcome(None, ((1, Unsubscribed(spuid)),))
-    assert core.handle(insert(1)).messages == ()
+        core.execute_request(UnsubscribeRequest(spuid, 2))
+    assert core.execute_request(UnsubscribeRequest(spuid, 1)) == CoreRequestOutcome(
+        None, ((1, Unsubscribed(spuid)),)
+    )
+    assert core.execute_request(insert(1)).subscriber_messages == ()
     with pytest.raises(UnknownSubscription):
-        core.handle(UnsubscribeRequest(spuid, 1))
+        core.execute_request(UnsubscribeRequest(spuid, 1))
 
 
 def test_leave_silently_ends_all_subscriptions_of_a_connection(core):
     for subscriber in (1, 1, 2):
         subscribe(core, subscriber=subscriber)
-    assert core.handle(SubscriberLeft(1)) == CoreOutcome()
-    assert [subscriber for subscriber, _ in core.handle(insert(1)).messages] == [2]
+    assert core.execute_request(SubscriberLeft(1)) == CoreRequestOutcome()
+    assert [subscriber for subscriber, _ in core.execute_request(insert(1)).subscriber_messages] == [2]
 
 
 @pytest.mark.parametrize(
@@ -126,13 +135,13 @@ def test_leave_silently_ends_all_subscriptions_of_a_connection(core):
 )
 def test_invalid_query_is_refused_and_leaves_no_subscription(core, query):
     with pytest.raises(RequestError):
-        core.handle(SubscribeRequest(query, 1))
-    assert core.handle(insert(1)).messages == ()
-    assert len(core._subscriptions) == core._subscriptions.group_count == 0
+        core.execute_request(SubscribeRequest(query, 1))
+    assert core.execute_request(insert(1)).subscriber_messages == ()
+    assert len(core._subscriptions) == core._subscriptions.query_group_count == 0
 
 
 def test_subscription_limit_is_checked_before_the_query(core):
     for _ in range(50):
         subscribe(core)
     with pytest.raises(TooManyRequests, match="subscriptions_per_socket"):
-        core.handle(SubscribeRequest(Query("nonsense"), 1))
+        core.execute_request(SubscribeRequest(Query("nonsense"), 1))

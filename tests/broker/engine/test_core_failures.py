@@ -18,8 +18,8 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import (
     Failure,
-    GraphEdit,
-    GraphWrite,
+    GraphStoreOperation,
+    GraphStoreWrite,
     Notification,
     Query,
     UnsubscribeRequest,
@@ -45,20 +45,24 @@ def test_failing_spu_ends_only_its_own_subscriptions(scripted_core, where, error
     failing = [subscribe(core, ALL, subscriber, f"alias {subscriber}") for subscriber in (1, 2)]
     other = subscribe(core, NEVER, 1)
     spus[ALL].errors[where] = error
-    outcome = core.handle(insert(1))
+    outcome = core.execute_request(insert(1))
     failures = [
-        (subscriber, message) for subscriber, message in outcome.messages if isinstance(message, Failure)
+        (subscriber, message)
+        for subscriber, message in outcome.subscriber_messages
+        if isinstance(message, Failure)
     ]
     assert failures == [
         (number, Failure("subscription_failed", status, description, f"alias {number}", initial.spuid))
         for number, initial in enumerate(failing, 1)
     ]
-    notified = [message for _, message in outcome.messages if isinstance(message, Notification)]
+    notified = [message for _, message in outcome.subscriber_messages if isinstance(message, Notification)]
     assert [(message.spuid, message.sequence) for message in notified] == [(other.spuid, 1)]
-    assert outcome.reply == UpdateResult(notified_count=3)
-    assert [message.spuid for _, message in core.handle(insert(2)).messages] == [other.spuid]
+    assert outcome.update_result == UpdateResult(notification_count=3)
+    assert [message.spuid for _, message in core.execute_request(insert(2)).subscriber_messages] == [
+        other.spuid
+    ]
     with pytest.raises(UnknownSubscription):
-        core.handle(UnsubscribeRequest(failing[0].spuid, 1))
+        core.execute_request(UnsubscribeRequest(failing[0].spuid, 1))
 
 
 @pytest.mark.parametrize(("error", "lines"), [(ValueError("why"), 1), (RequestTooLarge("rows"), 0)])
@@ -66,7 +70,7 @@ def test_internal_spu_errors_are_logged_and_client_errors_are_not(scripted_core,
     core, spus = scripted_core
     subscribe(core)
     spus[ALL].errors["after"] = error
-    core.handle(insert(1))
+    core.execute_request(insert(1))
     assert len(caplog.records) == lines
     assert all(record.exc_info[1] is error for record in caplog.records)
 
@@ -79,28 +83,28 @@ def test_subscribing_after_a_failure_creates_a_new_spu(memory):
     )
     subscribe(core)
     spus[0].errors["after"] = ValueError()
-    core.handle(insert(1))
+    core.execute_request(insert(1))
     subscribe(core)
     assert len(spus) == 2
-    assert len(core.handle(insert(2)).messages) == 1
+    assert len(core.execute_request(insert(2)).subscriber_messages) == 1
 
 
 WRITES = {
     "syntax": Update("INSERT DATA {"),
     "half-way": Update(f"{insert(7).sparql} ; CREATE GRAPH <{EX}g>"),
-    "graph": GraphWrite(GraphEdit.DROP, f"{EX}nowhere"),
+    "graph": GraphStoreWrite(GraphStoreOperation.DROP, f"{EX}nowhere"),
 }
 
 
 @pytest.mark.parametrize("write", WRITES)
 def test_failed_write_changes_nothing_and_notifies_no_subscriber(core, memory, write):
-    core.handle(Update(f"CREATE GRAPH <{EX}g>"))
-    core.handle(insert(1))
+    core.execute_request(Update(f"CREATE GRAPH <{EX}g>"))
+    core.execute_request(insert(1))
     subscribe(core)
     with pytest.raises(GraphNotFound if write == "graph" else BrokerError):
-        core.handle(WRITES[write])
+        core.execute_request(WRITES[write])
     assert ask(memory, "SELECT ?o { ?s :p ?o }") == ["1"]
-    ((_, message),) = core.handle(insert(2)).messages
+    ((_, message),) = core.execute_request(insert(2)).subscriber_messages
     assert (message.sequence, values(message.delta.added)) == (1, [2])
 
 
@@ -109,29 +113,33 @@ def test_spu_error_before_a_failed_write_does_not_end_its_subscriptions(scripted
     subscribe(core)
     spus[ALL].errors["before"] = ValueError()
     with pytest.raises(BrokerError):
-        core.handle(WRITES["syntax"])
+        core.execute_request(WRITES["syntax"])
     del spus[ALL].errors["before"]
-    ((_, message),) = core.handle(insert(1)).messages
+    ((_, message),) = core.execute_request(insert(1)).subscriber_messages
     assert isinstance(message, Notification)
 
 
 def test_graph_store_writes_notify_subscribers_and_report_creation(core):
     query = Query(f"SELECT ?o {{ GRAPH <{EX}g> {{ ?s ?p ?o }} }}")
     subscribe(core, query)
-    write = GraphWrite(GraphEdit.REPLACE, f"{EX}g", f"<{EX}s> <{EX}p> <{EX}o> .")
-    assert core.handle(write).reply == UpdateResult(notified_count=1, created=True)
-    assert core.handle(write).reply == UpdateResult(notified_count=0, created=False)
-    outcome = core.handle(GraphWrite(GraphEdit.DROP, f"{EX}g"))
-    assert outcome.reply == UpdateResult(notified_count=1)
-    assert len(outcome.messages[0][1].delta.removed) == 1
+    write = GraphStoreWrite(GraphStoreOperation.REPLACE, f"{EX}g", f"<{EX}s> <{EX}p> <{EX}o> .")
+    assert core.execute_request(write).update_result == UpdateResult(
+        notification_count=1, was_graph_created=True
+    )
+    assert core.execute_request(write).update_result == UpdateResult(
+        notification_count=0, was_graph_created=False
+    )
+    outcome = core.execute_request(GraphStoreWrite(GraphStoreOperation.DROP, f"{EX}g"))
+    assert outcome.update_result == UpdateResult(notification_count=1)
+    assert len(outcome.subscriber_messages[0][1].delta.removed) == 1
 
 
 def test_subscription_ends_when_its_results_exceed_the_row_limit():
     store = embedded(limits=LimitsConfig(answer_rows=2))
     core = Core(store, SubscriptionRegistry(LimitsConfig(), NaiveSpu))
     spuid = subscribe(core, alias="big").spuid
-    assert isinstance(core.handle(insert(1, 2)).messages[0][1], Notification)
-    ((_, message),) = core.handle(insert(3)).messages
+    assert isinstance(core.execute_request(insert(1, 2)).subscriber_messages[0][1], Notification)
+    ((_, message),) = core.execute_request(insert(3)).subscriber_messages
     assert (message.code, message.status, message.alias, message.spuid) == (
         "subscription_failed",
         413,

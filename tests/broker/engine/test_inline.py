@@ -26,13 +26,13 @@ async def engine(running):
     # With this budget, an evaluation counts as short on a busy machine too.
     engine = running(store=open_store(load(environment={}, overrides=["scheduler.evaluation_s=100"])))
     engine.threads = []
-    apply = engine.store.apply
+    apply = engine.store.apply_update
 
     def recording_apply(*arguments):
         engine.threads.append(threading.current_thread())
         return apply(*arguments)
 
-    engine.store.apply = recording_apply
+    engine.store.apply_update = recording_apply
     yield engine
     engine.store.close()
 
@@ -81,7 +81,7 @@ async def test_potentially_slow_update_runs_once_on_the_core_thread(engine, text
     await engine.scheduler.submit(insert(1, 2))
     await engine.scheduler.submit(update(text))
     assert engine.threads[-1] is not threading.current_thread()
-    assert engine.scheduler.statistics.updates == 2
+    assert engine.scheduler.statistics.update_count == 2
 
 
 async def test_update_with_few_solutions_but_a_long_template_runs_on_the_core_thread(engine):
@@ -97,8 +97,11 @@ async def test_update_with_few_solutions_but_a_long_template_runs_on_the_core_th
 
 async def test_shape_that_was_abandoned_twice_is_retried_only_after_a_cooldown(engine):
     tries = []
-    set_mode = engine.store.set_inline_mode
-    engine.store.set_inline_mode = lambda *, enabled: (tries.append(enabled), set_mode(enabled=enabled))[1]
+    set_mode = engine.store.set_runs_on_event_loop
+    engine.store.set_runs_on_event_loop = lambda *, enabled: (
+        tries.append(enabled),
+        set_mode(enabled=enabled),
+    )[1]
     for number in range(60):
         await engine.scheduler.submit(update(f"DELETE {{ ?s :p ?o }} WHERE {{ ?s :p ?o ; :q {number} }}"))
     assert tries.count(True) == 3
@@ -106,7 +109,7 @@ async def test_shape_that_was_abandoned_twice_is_retried_only_after_a_cooldown(e
 
 async def test_occasionally_abandoned_shape_keeps_running_inline(engine):
     """This happens whenever a subscription's query has to be timed again."""
-    apply, abandoned_updates = engine.store.apply, {insert(3), insert(10)}
+    apply, abandoned_updates = engine.store.apply_update, {insert(3), insert(10)}
 
     def abandon_once(request, before):
         if request in abandoned_updates:
@@ -114,7 +117,7 @@ async def test_occasionally_abandoned_shape_keeps_running_inline(engine):
             raise CannotRunInline
         return apply(request, before)
 
-    engine.store.apply = abandon_once
+    engine.store.apply_update = abandon_once
     for number in range(20):
         await engine.scheduler.submit(insert(number))
     here = threading.current_thread()
@@ -138,7 +141,7 @@ async def test_short_update_does_not_overtake_queued_updates(engine):
     large = asyncio.create_task(
         engine.scheduler.submit(update("INSERT { :s :p 1 } WHERE { SELECT * { ?s ?p ?o } }"))
     )
-    await until(lambda: engine.scheduler.core_busy_seconds() > 0)
+    await until(lambda: engine.scheduler.current_request_seconds() > 0)
     small = [asyncio.create_task(engine.scheduler.submit(insert(number))) for number in range(3)]
     await until(lambda: engine.scheduler.pending_request_count == 4)
     assert not any(task.done() for task in small)
@@ -153,7 +156,7 @@ async def test_short_update_does_not_overtake_queued_updates(engine):
 async def test_update_is_queued_if_another_thread_holds_the_store_lock(engine):
     with engine.store.store_lock:
         waiting = asyncio.create_task(engine.scheduler.submit(insert(1)))
-        await until(lambda: engine.scheduler.core_busy_seconds() > 0)
+        await until(lambda: engine.scheduler.current_request_seconds() > 0)
         assert not waiting.done()
     await waiting
     assert engine.threads[-1] is not threading.current_thread()

@@ -15,7 +15,7 @@ from support.stores import EX, PROLOGUE, embedded
 from triplewire.broker.engine.query_group import QueryGroup
 from triplewire.broker.model import Query, Subscription, Update
 from triplewire.spu.analysis.analysis import analyze_query
-from triplewire.spu.instances import ONLY_INSTANCE
+from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE
 from triplewire.spu.units.choice import choose_spu
 
 from .scripted_spu import ScriptedSpu
@@ -28,7 +28,7 @@ def template_group():
     """Return an empty group whose SPU serves the queries for all rooms."""
     choice = choose_spu(analyze_query(QUERIES["a"]), analyze_query, 1000)
     assert choice is not None
-    return QueryGroup(choice.key, choice.spu, choice.analysis)
+    return QueryGroup(choice.sharing_key, choice.spu, choice.query_analysis)
 
 
 def single_query_group():
@@ -43,7 +43,7 @@ def make_subscription(spuid, room="a", subscriber=1):
 def subscribe(group, room, spuid, store=None):
     """Add a subscription as the core does, and return its template instance."""
     query = QUERIES[room]
-    instance = group.instance_for(analyze_query(query))
+    instance = group.template_instance_for(analyze_query(query))
     group.initial_results(query, instance, store or embedded())
     group.add_subscription(make_subscription(spuid, room), instance)
     return instance
@@ -51,7 +51,7 @@ def subscribe(group, room, spuid, store=None):
 
 def apply_update(group, store, text):
     """Apply an update, and return the numbers of added and removed rows by spuid."""
-    delta = store.apply(Update(PROLOGUE + text), lambda change: group.spu.before_write(change, store))
+    delta = store.apply_update(Update(PROLOGUE + text), lambda change: group.spu.before_write(change, store))
     row_counts = {}
     for change, subscriptions in group.after_write(delta, store):
         for subscription in subscriptions:
@@ -62,26 +62,26 @@ def apply_update(group, store, text):
 
 def test_all_subscriptions_of_a_single_query_get_the_same_change():
     group, store = single_query_group(), embedded()
-    instance = group.instance_for(analyze_query(QUERIES["a"]))
-    assert instance is ONLY_INSTANCE
+    instance = group.template_instance_for(analyze_query(QUERIES["a"]))
+    assert instance is UNPARAMETERIZED_QUERY_INSTANCE
     assert group.initial_results(QUERIES["a"], instance, store).vars == ("o",)
-    assert not group.instances
+    assert not group.subscriptions_by_instance
     for spuid in ("one", "two", "three"):
         group.add_subscription(make_subscription(spuid), instance)
     ((change, notified),) = group.after_write(None, store)
     assert change.added == Counter([(Literal(2),)])
     assert [subscription.spuid for subscription in notified] == ["one", "two", "three"]
     for spuid in ("two", "one", "three"):
-        assert group.instances
+        assert group.subscriptions_by_instance
         group.remove_subscription(spuid, instance)
-    assert not group.instances
+    assert not group.subscriptions_by_instance
     assert group.spu.calls == ["first", "after"]
 
 
 def test_unchanged_results_yield_no_changes():
     group = single_query_group()
     group.spu.after_write = lambda *_: {}
-    group.add_subscription(make_subscription("one"), ONLY_INSTANCE)
+    group.add_subscription(make_subscription("one"), UNPARAMETERIZED_QUERY_INSTANCE)
     assert not list(group.after_write(None, embedded()))
 
 
@@ -118,9 +118,9 @@ def test_instance_is_served_until_its_last_subscription_ends():
 @pytest.mark.parametrize("spuids", [["1"], ["1", "2"], ["1", "2", "3"]])
 def test_spu_learns_of_an_instance_at_its_first_and_last_subscription(spuids):
     group, calls = template_group(), []
-    instance = group.instance_for(analyze_query(QUERIES["a"]))
-    group.spu.add_instance = lambda instance: calls.append(("join", instance))
-    group.spu.remove_instance = lambda instance: calls.append(("leave", instance))
+    instance = group.template_instance_for(analyze_query(QUERIES["a"]))
+    group.spu.add_template_instance = lambda instance: calls.append(("join", instance))
+    group.spu.remove_template_instance = lambda instance: calls.append(("leave", instance))
     for spuid in spuids:
         group.add_subscription(make_subscription(spuid), instance)
         assert calls == [("join", instance)]
@@ -134,7 +134,7 @@ def test_single_subscription_is_stored_without_a_dictionary():
     """With a million instances, a dictionary for each would take half of the memory."""
     group = template_group()
     instance = subscribe(group, "a", "1")
-    assert isinstance(group.instances[instance], Subscription)
+    assert isinstance(group.subscriptions_by_instance[instance], Subscription)
 
 
 def test_removing_an_unknown_subscription_raises_key_error():
@@ -144,7 +144,7 @@ def test_removing_an_unknown_subscription_raises_key_error():
     with pytest.raises(KeyError):
         group.remove_subscription("3", instance)
     with pytest.raises(KeyError):
-        group.remove_subscription("1", group.instance_for(analyze_query(QUERIES["b"])))
+        group.remove_subscription("1", group.template_instance_for(analyze_query(QUERIES["b"])))
     assert [subscription.spuid for subscription in group.subscriptions] == ["1", "2"]
 
 
@@ -169,7 +169,7 @@ class QueryGroupMachine(RuleBasedStateMachine):
         self.group = template_group()
         self.store = embedded()
         self.instances = {
-            room: self.group.instance_for(analyze_query(query)) for room, query in QUERIES.items()
+            room: self.group.template_instance_for(analyze_query(query)) for room, query in QUERIES.items()
         }
         self.model = {}
         self.count = 0
@@ -197,7 +197,9 @@ class QueryGroupMachine(RuleBasedStateMachine):
             self.group.get_subscription(spuid, self.instances[room]).spuid == spuid
             for spuid, room in self.model.items()
         )
-        assert set(self.group.instances) == {self.instances[room] for room in self.model.values()}
+        assert set(self.group.subscriptions_by_instance) == {
+            self.instances[room] for room in self.model.values()
+        }
 
     @invariant()
     def notifies_exactly_the_affected_subscriptions(self):

@@ -21,7 +21,7 @@ from triplewire.broker.errors import (
     TooManyRequests,
 )
 from triplewire.broker.model import Notification, Query, SubscribeRequest, UpdateResult
-from triplewire.broker.wire.media import formats_for_query, negotiate
+from triplewire.broker.wire.media import formats_for_query, negotiate_response_format
 
 # --- queries ----------------------------------------------------------------------------------------------------
 
@@ -33,7 +33,7 @@ async def test_query_does_not_wait_for_a_stalled_update(running):
     update = engine.submit(insert(2))
     await let_tasks_start()
     assert len(await engine.whole("SELECT ?o { ?s :p ?o }")) == 1
-    assert not await engine.scheduler.has_graph(f"{EX}g")
+    assert not await engine.scheduler.check_graph_exists(f"{EX}g")
     assert not update.done()
     engine.gate.set()
     await update
@@ -42,7 +42,7 @@ async def test_query_does_not_wait_for_a_stalled_update(running):
 async def test_slow_client_occupies_only_its_own_reader_thread(running):
     engine = running(readers=2)
     stream = await engine.scheduler.query(MANY, choose_first_format)
-    assert stream.complete_body is None
+    assert stream.body_if_complete is None
     assert engine.scheduler.pending_query_count == 1
     assert await engine.whole("SELECT ?o { ?s :p ?o }") == ()
     data = b"".join([chunk async for chunk in stream.chunks()])
@@ -56,12 +56,15 @@ async def test_queries_beyond_reader_queue_size_are_refused(running):
     stream = await engine.scheduler.query(MANY, choose_first_format)
     second = asyncio.create_task(engine.whole("ASK {}"))
     await let_tasks_start()
-    for refused in (engine.scheduler.query(MANY, choose_first_format), engine.scheduler.has_graph(f"{EX}g")):
+    for refused in (
+        engine.scheduler.query(MANY, choose_first_format),
+        engine.scheduler.check_graph_exists(f"{EX}g"),
+    ):
         with pytest.raises(TooManyRequests, match=r"2 \(scheduler.reader_queue_size\)"):
             await refused
     stream.close()
     assert len(await asyncio.wait_for(second, 30)) == 1
-    assert engine.scheduler.statistics.refused == 2
+    assert engine.scheduler.statistics.refused_request_count == 2
 
 
 async def test_query_that_times_out_frees_its_reader_thread(running, advance):
@@ -80,7 +83,7 @@ async def test_unacceptable_format_is_refused_without_output_on_stderr(running, 
     for text in ("SELECT * { ?s ?p ?o }", "CONSTRUCT WHERE { ?s ?p ?o }", "ASK {}"):
         with pytest.raises(NotAcceptable):
             await engine.scheduler.query(
-                Query(text), lambda form: negotiate("text/html", formats_for_query(form))
+                Query(text), lambda form: negotiate_response_format("text/html", formats_for_query(form))
             )
     gc.collect()
     assert capfd.readouterr().err == ""
@@ -109,7 +112,7 @@ async def test_close_finishes_admitted_requests_and_refuses_new_ones(running):
     for refused in (
         engine.scheduler.submit(insert(9)),
         engine.scheduler.query(MANY, choose_first_format),
-        engine.scheduler.has_graph("urn:x"),
+        engine.scheduler.check_graph_exists("urn:x"),
     ):
         with pytest.raises(ShuttingDown):
             await refused
@@ -118,7 +121,7 @@ async def test_close_finishes_admitted_requests_and_refuses_new_ones(running):
     assert not send_queue.finished
     engine.gate.set()
     await closing
-    assert [task.result() for task in waiting] == [UpdateResult(notified_count=1)] * 3
+    assert [task.result() for task in waiting] == [UpdateResult(notification_count=1)] * 3
     assert Counter(map(type, send_queue.messages)) == {Notification: 4}
     assert send_queue.finished
     engine.scheduler.remove_subscriber(subscriber)

@@ -14,12 +14,12 @@ from triplewire.broker.engine.result_stream import (
     CHUNK_BYTES,
     MAX_BUFFERED_CHUNKS,
     QueryCanceled,
-    ResultStream,
+    QueryResultStream,
     call_on_loop,
 )
 from triplewire.broker.errors import BrokerError, DeadlineExceeded, EngineError, RequestError
 from triplewire.broker.model import QueryForm
-from triplewire.broker.wire.media import JSON
+from triplewire.broker.wire.media import JSON_RESULTS_FORMAT
 
 QUARTER_CHUNK = b"0123456789abcdef" * 1024
 
@@ -28,11 +28,13 @@ class RunningQuery:
     """A result stream and the thread that fills it."""
 
     def __init__(self, work, limit_s=60.0, *, compress=False):
-        self.answer = ResultStream(limit_s, compress=compress)
+        self.answer = QueryResultStream(limit_s, compress=compress)
         self.done = asyncio.Event()
         self.answer.set_done_callback(self.done.set)
         self.written = 0
-        self.thread = threading.Thread(target=self.answer.run, args=(lambda: work(self),), daemon=True)
+        self.thread = threading.Thread(
+            target=self.answer.run_evaluation, args=(lambda: work(self),), daemon=True
+        )
         self.thread.start()
 
     def write(self, data=QUARTER_CHUNK):
@@ -62,16 +64,16 @@ def write_forever(query):
 
 
 def write_a_few_bytes(query):
-    query.answer.sink.start(QueryForm.SELECT, JSON)
+    query.answer.sink.start(QueryForm.SELECT, JSON_RESULTS_FORMAT)
     query.write(b"one ")
     query.write(b"two")
 
 
 async def test_small_results_are_complete_and_uncompressed():
     query = RunningQuery(write_a_few_bytes, compress=True)
-    await query.answer.wait_started()
-    assert (query.answer.form, query.answer.format) == (QueryForm.SELECT, JSON)
-    assert query.answer.complete_body == b"one two"
+    await query.answer.wait_for_first_bytes()
+    assert (query.answer.query_form, query.answer.response_format) == (QueryForm.SELECT, JSON_RESULTS_FORMAT)
+    assert query.answer.body_if_complete == b"one two"
     assert not query.answer.is_compressed
     await query.wait_for_thread()
 
@@ -84,8 +86,8 @@ async def test_small_results_can_be_read_as_chunks():
 
 async def test_empty_results_have_an_empty_complete_body():
     query = RunningQuery(lambda _: None)
-    await query.answer.wait_started()
-    assert query.answer.complete_body == b""
+    await query.answer.wait_for_first_bytes()
+    assert query.answer.body_if_complete == b""
     await query.wait_for_thread()
 
 
@@ -96,8 +98,8 @@ async def test_large_results_arrive_in_order_in_full_chunks():
             query.write(b"%d," % number)
 
     query = RunningQuery(numbered)
-    await query.answer.wait_started()
-    assert query.answer.complete_body is None
+    await query.answer.wait_for_first_bytes()
+    assert query.answer.body_if_complete is None
     chunks = await query.read_all()
     assert b"".join(chunks) == b"".join(b"%d," % number for number in range(100_000))
     assert all(CHUNK_BYTES <= len(chunk) < CHUNK_BYTES + 100 for chunk in chunks[:-1])
@@ -106,7 +108,7 @@ async def test_large_results_arrive_in_order_in_full_chunks():
 
 async def test_slow_client_blocks_the_reader_thread_at_the_buffer_limit():
     query = RunningQuery(write_100_chunks)
-    await query.answer.wait_started()
+    await query.answer.wait_for_first_bytes()
     await until(lambda: query.written > MAX_BUFFERED_CHUNKS * CHUNK_BYTES)
     await asyncio.to_thread(query.thread.join, 0.05)  # an unbounded writer would run on
     assert query.written <= (MAX_BUFFERED_CHUNKS + 1) * CHUNK_BYTES
@@ -117,7 +119,7 @@ async def test_slow_client_blocks_the_reader_thread_at_the_buffer_limit():
 @pytest.mark.parametrize("taken", [0, 3])
 async def test_closing_the_stream_frees_a_blocked_or_writing_thread(taken):
     query = RunningQuery(write_forever)
-    await query.answer.wait_started()
+    await query.answer.wait_for_first_bytes()
     chunks = query.answer.chunks()
     for _ in range(taken):
         await anext(chunks)
@@ -129,18 +131,18 @@ async def test_closing_the_stream_frees_a_blocked_or_writing_thread(taken):
 
 
 async def test_stream_closed_before_it_starts_is_never_evaluated():
-    answer, calls = ResultStream(60.0), []
+    answer, calls = QueryResultStream(60.0), []
     answer.close()
-    await asyncio.to_thread(answer.run, lambda: calls.append(1))
+    await asyncio.to_thread(answer.run_evaluation, lambda: calls.append(1))
     with pytest.raises(DeadlineExceeded, match="canceled"):
-        await answer.wait_started()
+        await answer.wait_for_first_bytes()
     assert calls == []
 
 
 async def test_canceling_the_wait_for_first_bytes_cancels_the_query():
     cancelled = threading.Event()
     query = RunningQuery(lambda query: (cancelled.wait(30), write_forever(query)))
-    waiting = asyncio.create_task(query.answer.wait_started())
+    waiting = asyncio.create_task(query.answer.wait_for_first_bytes())
     await asyncio.sleep(0)
     waiting.cancel()
     with contextlib.suppress(asyncio.CancelledError):
@@ -173,19 +175,19 @@ async def test_client_that_never_reads_holds_the_thread_only_until_the_time_limi
 
 
 async def test_time_limit_excludes_the_wait_for_a_thread(advance):
-    answer = ResultStream(60.0)
+    answer = QueryResultStream(60.0)
     advance(61)
-    await asyncio.to_thread(answer.run, lambda: answer.sink.write(b"x"))
-    await answer.wait_started()
-    assert answer.complete_body == b"x"
+    await asyncio.to_thread(answer.run_evaluation, lambda: answer.sink.write(b"x"))
+    await answer.wait_for_first_bytes()
+    assert answer.body_if_complete == b"x"
 
 
 @pytest.mark.parametrize("work", [write_100_chunks, lambda reading: reading.write(b"x" * CHUNK_BYTES)])
 async def test_large_results_are_compressed_as_one_gzip_stream(work):
     query = RunningQuery(work, compress=True)
-    await query.answer.wait_started()
+    await query.answer.wait_for_first_bytes()
     assert query.answer.is_compressed
-    assert query.answer.complete_body is None
+    assert query.answer.body_if_complete is None
     chunks = await query.read_all()
     unpacked = zlib.decompressobj(wbits=31)
     data = b"".join(map(unpacked.decompress, chunks))
@@ -204,13 +206,13 @@ async def test_error_before_the_first_bytes_is_raised_without_internal_details(e
 
     query = RunningQuery(fail)
     with pytest.raises(BrokerError) as caught:
-        await query.answer.wait_started()
+        await query.answer.wait_for_first_bytes()
     if isinstance(error, RequestError):
         assert caught.value is error
     else:
         assert isinstance(caught.value, EngineError)
         assert caught.value.description == f"internal error: {type(error).__name__}"
-    assert query.answer.complete_body is None
+    assert query.answer.body_if_complete is None
     await query.wait_for_thread()
 
 
@@ -230,7 +232,7 @@ async def test_error_after_the_first_bytes_is_raised_after_the_sent_chunks():
     with pytest.raises(RequestError, match="half-way"):
         await take()
     assert chunk_sizes == [CHUNK_BYTES] * 2
-    assert query.answer.complete_body is None
+    assert query.answer.body_if_complete is None
     await query.wait_for_thread()
 
 
@@ -247,8 +249,8 @@ async def test_wait_finished_discards_chunks_and_raises_late_errors():
 
 async def test_flush_does_not_send_a_partial_chunk():
     query = RunningQuery(lambda query: (query.write(b"x"), query.answer.sink.flush(), query.write(b"y")))
-    await query.answer.wait_started()
-    assert query.answer.complete_body == b"xy"
+    await query.answer.wait_for_first_bytes()
+    assert query.answer.body_if_complete == b"xy"
 
 
 def test_reader_thread_that_outlives_the_event_loop_exits_cleanly():
@@ -267,7 +269,7 @@ def test_reader_thread_that_outlives_the_event_loop_exits_cleanly():
 
 async def test_canceled_query_logs_nothing(caplog):
     query = RunningQuery(write_forever)
-    await query.answer.wait_started()
+    await query.answer.wait_for_first_bytes()
     query.answer.close()
     await query.wait_for_thread()
     assert not issubclass(QueryCanceled, BrokerError)

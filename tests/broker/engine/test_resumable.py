@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.engine.resumable import LostConnections
+from triplewire.broker.engine.resumable import LostConnectionRegistry
 from triplewire.broker.model import BindingsDelta
 
 
@@ -41,14 +41,14 @@ class FakeSendQueue:
 
 def make_registry(**limits):
     clock, expired = FakeLoop(), []
-    return LostConnections(LimitsConfig(**limits), clock, expired.append), clock, expired
+    return LostConnectionRegistry(LimitsConfig(**limits), clock, expired.append), clock, expired
 
 
 def lose_connection(registry, subscriber, *spuids):
     for spuid in spuids:
-        registry.set_owner(spuid, subscriber)
+        registry.set_subscription_owner(spuid, subscriber)
     send_queue = FakeSendQueue()
-    registry.retain(subscriber, send_queue, frozenset(spuids))
+    registry.retain_for_resume(subscriber, send_queue, frozenset(spuids))
     return send_queue
 
 
@@ -62,7 +62,7 @@ def test_lost_connections_expire_in_order_with_a_single_timer():
     assert (expired, registry.subscription_count) == ([], 3)
     clock.advance_to(12)
     assert (expired, registry.subscription_count, len(registry)) == ([1, 2], 1, 1)
-    assert [registry.find_owner(f"s{number}") for number in range(1, 4)] == [None, None, 3]
+    assert [registry.find_subscription_owner(f"s{number}") for number in range(1, 4)] == [None, None, 3]
     clock.advance_to(99)
     assert expired == [1, 2, 3]
     assert clock.due == []
@@ -78,55 +78,63 @@ def test_oldest_connections_are_dropped_beyond_the_resumable_limit():
     assert (
         expired,
         registry.subscription_count,
-        registry._owners_by_spuid,
-        registry._spuids_by_subscriber,
+        registry._owners_by_subscription_id,
+        registry._subscription_ids_by_subscriber,
     ) == ([1, 2, 3, 4], 0, {}, {})
 
 
 def test_pinned_connection_outlives_its_timeout_and_the_limit():
     registry, clock, expired = make_registry(resume_s=10, resumable=1)
     send_queue = lose_connection(registry, 1, "a")
-    registry.pin(1)
-    registry.pin(1)
+    registry.suspend_expiry(1)
+    registry.suspend_expiry(1)
     lose_connection(registry, 2, "b")
     clock.advance_to(1000)
     assert (expired, registry.get_send_queue(1)) == ([2], send_queue)
-    registry.unpin(1)
+    registry.resume_expiry(1)
     clock.advance_to(2000)
     assert registry.get_send_queue(1) is send_queue
-    registry.unpin(1)
+    registry.resume_expiry(1)
     clock.advance_to(3000)
-    assert (expired, registry._pin_counts) == ([2, 1], Counter())
+    assert (expired, registry._expiry_suspension_counts) == ([2, 1], Counter())
 
 
 def test_popping_missed_changes_removes_the_subscription():
     registry, clock, expired = make_registry(resume_s=10)
     lose_connection(registry, 1, "a", "b")
-    assert registry.pop_missed_changes("a", 7).vars == ("a", "7")
-    assert registry.pop_missed_changes("a", 7) is None
-    assert (registry.find_owner("a"), registry.subscription_count, len(registry)) == (None, 1, 1)
+    assert registry.pop_missed_result_changes("a", 7).vars == ("a", "7")
+    assert registry.pop_missed_result_changes("a", 7) is None
+    assert (registry.find_subscription_owner("a"), registry.subscription_count, len(registry)) == (None, 1, 1)
     registry.remove_subscription("b")
-    assert (registry.subscription_count, len(registry), registry._spuids_by_subscriber) == (0, 0, {})
+    assert (registry.subscription_count, len(registry), registry._subscription_ids_by_subscriber) == (
+        0,
+        0,
+        {},
+    )
     clock.advance_to(99)
     assert expired == []
 
 
 def test_removing_an_open_connection_forgets_its_subscriptions():
     registry, _, expired = make_registry()
-    registry.set_owner("a", 1)
-    registry.set_owner("b", 1)
-    registry.set_owner("c", 2)
+    registry.set_subscription_owner("a", 1)
+    registry.set_subscription_owner("b", 1)
+    registry.set_subscription_owner("c", 2)
     registry.remove_subscriber(1)
     registry.remove_subscriber(9)
-    assert [registry.find_owner(spuid) for spuid in "abc"] == [None, None, 2]
+    assert [registry.find_subscription_owner(spuid) for spuid in "abc"] == [None, None, 2]
     assert (registry.subscription_count, expired) == (0, [])
 
 
 def test_subscription_whose_response_was_never_sent_is_not_retained():
     registry, _, _ = make_registry()
-    registry.set_owner("unknown", 1)
+    registry.set_subscription_owner("unknown", 1)
     lose_connection(registry, 1, "a")
-    assert (registry.find_owner("unknown"), registry.find_owner("a"), registry.subscription_count) == (
+    assert (
+        registry.find_subscription_owner("unknown"),
+        registry.find_subscription_owner("a"),
+        registry.subscription_count,
+    ) == (
         None,
         1,
         1,
@@ -142,9 +150,9 @@ def test_close_cancels_the_expiry_timer():
 
 def test_subscription_has_no_owner_for_another_client():
     registry, _, _ = make_registry()
-    registry.set_owner("a", 1, "lamp")
+    registry.set_subscription_owner("a", 1, "lamp")
     assert (
-        registry.find_owner("a", "lamp"),
-        registry.find_owner("a", "thief"),
-        registry.find_owner("a"),
+        registry.find_subscription_owner("a", "lamp"),
+        registry.find_subscription_owner("a", "thief"),
+        registry.find_subscription_owner("a"),
     ) == (1, None, None)

@@ -18,7 +18,13 @@ from triplewire.broker.errors import (
     TooManyRequests,
     UnknownSubscription,
 )
-from triplewire.broker.model import GraphEdit, GraphWrite, UnsubscribeRequest, Update, UpdateResult
+from triplewire.broker.model import (
+    GraphStoreOperation,
+    GraphStoreWrite,
+    UnsubscribeRequest,
+    Update,
+    UpdateResult,
+)
 from triplewire.broker.server.app import open_store
 
 
@@ -28,21 +34,21 @@ async def test_requests_are_executed_and_delivered_in_arrival_order(running):
     requests = [insert(number) for number in range(200)]
     assert (
         await asyncio.gather(*map(engine.scheduler.submit, requests))
-        == [UpdateResult(notified_count=1)] * 200
+        == [UpdateResult(notification_count=1)] * 200
     )
     assert engine.order[1:] == requests
     assert [message.sequence for message in send_queue.messages] == list(range(201))
     assert [values(message.delta.added) for message in send_queue.messages[1:]] == [
         [number] for number in range(200)
     ]
-    assert engine.scheduler.statistics.updates == 200
-    assert engine.scheduler.statistics.notifications == 201
+    assert engine.scheduler.statistics.update_count == 200
+    assert engine.scheduler.statistics.notification_count == 201
 
 
 async def test_notifications_are_queued_before_the_response(running):
     engine = running()
     send_queue, _ = await engine.subscribed()
-    assert await engine.scheduler.submit(insert(1)) == UpdateResult(notified_count=1)
+    assert await engine.scheduler.submit(insert(1)) == UpdateResult(notification_count=1)
     assert len(send_queue.messages) == 2
 
 
@@ -58,7 +64,7 @@ async def test_failed_flush_does_not_affect_other_subscribers(running):
     engine = running()
     (broken, _), (other, _) = await engine.subscribed(), await engine.subscribed()
     broken.flush = lambda: 1 / 0
-    assert await engine.scheduler.submit(insert(1)) == UpdateResult(notified_count=2)
+    assert await engine.scheduler.submit(insert(1)) == UpdateResult(notification_count=2)
     assert other.flushed == 2
 
 
@@ -67,9 +73,9 @@ async def test_event_loop_does_not_wait_for_a_stalled_core(running):
     engine.gate.clear()
     requests = [insert(number) for number in range(10)]
     waiting = [engine.scheduler.enqueue_update(request) for request in requests]
-    await until(lambda: engine.scheduler.core_busy_seconds() > 0)
+    await until(lambda: engine.scheduler.current_request_seconds() > 0)
     assert not any(future.done() for future in waiting)
-    assert engine.scheduler.stalled_seconds() > 0
+    assert engine.scheduler.write_queue_stalled_seconds() > 0
     engine.gate.set()
     assert await asyncio.gather(*waiting) == [UpdateResult()] * 10
     assert engine.order == requests
@@ -79,7 +85,7 @@ async def test_response_waits_for_the_sync_if_fsync_is_always(running, tmp_path)
     store = open_store(load(overrides=[f"store.data={tmp_path}", "journal.fsync=always"]))
     engine = running(store=store)
     await engine.scheduler.enqueue_update(insert(1))
-    assert store.dataset.storage.journal.statistics().unsynced_bytes == 0
+    assert store.dataset.persistent_storage.journal.statistics().unsynced_bytes == 0
     await engine.scheduler.close()
     store.close()
 
@@ -90,7 +96,7 @@ async def test_request_beyond_queue_size_is_refused_immediately(running):
     waiting = [engine.submit(insert(number)) for number in range(3)]
     await let_tasks_start()
     assert engine.scheduler.pending_request_count == 3
-    await until(lambda: engine.scheduler.core_busy_seconds() > 0)
+    await until(lambda: engine.scheduler.current_request_seconds() > 0)
     with pytest.raises(TooManyRequests, match=r"3 \(scheduler.queue_size\)"):
         await engine.scheduler.submit(insert(9))
     engine.gate.set()
@@ -99,8 +105,8 @@ async def test_request_beyond_queue_size_is_refused_immediately(running):
     assert len(await engine.whole("SELECT ?o { ?s :p ?o }")) == 4
     assert (
         engine.scheduler.pending_request_count,
-        engine.scheduler.core_busy_seconds(),
-        engine.scheduler.statistics.refused,
+        engine.scheduler.current_request_seconds(),
+        engine.scheduler.statistics.refused_request_count,
     ) == (
         0,
         0.0,
@@ -119,7 +125,7 @@ async def test_request_that_times_out_in_the_queue_is_not_executed(running, adva
     with pytest.raises(DeadlineExceeded, match=r"100 s \(scheduler.timeout_s\)"):
         await second
     assert len(await engine.whole("SELECT ?o { ?s :p ?o }")) == 1
-    assert engine.scheduler.statistics.failed == 1
+    assert engine.scheduler.statistics.failed_request_count == 1
 
 
 async def test_leave_ignores_the_timeout_and_the_queue_limit(running, advance):
@@ -136,7 +142,7 @@ async def test_leave_ignores_the_timeout_and_the_queue_limit(running, advance):
     await first
     while engine.scheduler.pending_request_count:
         await let_tasks_start()
-    assert await engine.scheduler.submit(insert(2)) == UpdateResult(notified_count=0)
+    assert await engine.scheduler.submit(insert(2)) == UpdateResult(notification_count=0)
     assert len(send_queue.messages) == 1, "a subscriber that has left gets no messages"
     assert engine.scheduler.subscriber_count == 0
 
@@ -150,7 +156,7 @@ async def test_canceled_sender_does_not_cancel_its_update(running):
     for task in tasks[:2]:
         task.cancel()
     engine.gate.set()
-    assert await tasks[2] == UpdateResult(notified_count=1)
+    assert await tasks[2] == UpdateResult(notification_count=1)
     assert [values(message.delta.added) for message in send_queue.messages[1:]] == [[0], [1], [2]]
     for task in tasks[:2]:
         with pytest.raises(asyncio.CancelledError):
@@ -162,7 +168,7 @@ async def test_canceled_sender_does_not_cancel_its_update(running):
     [
         (Update("nonsense"), RequestError),
         (UnsubscribeRequest("x", 1), UnknownSubscription),
-        (GraphWrite(GraphEdit.DROP, f"{EX}x"), RequestError),
+        (GraphStoreWrite(GraphStoreOperation.DROP, f"{EX}x"), RequestError),
     ],
 )
 async def test_core_error_is_raised_to_the_sender_and_later_requests_succeed(running, request_, error):
@@ -174,12 +180,12 @@ async def test_core_error_is_raised_to_the_sender_and_later_requests_succeed(run
 
 async def test_internal_error_is_logged_and_hidden_from_the_sender(running, caplog):
     engine = running()
-    apply = engine.store.apply
-    engine.store.apply = lambda *_: 1 / 0
+    apply = engine.store.apply_update
+    engine.store.apply_update = lambda *_: 1 / 0
     with pytest.raises(EngineError, match="internal error"):
         await engine.scheduler.submit(insert(1))
     assert "ZeroDivisionError" in caplog.text
-    engine.store.apply = apply
+    engine.store.apply_update = apply
     assert await engine.scheduler.submit(insert(1)) == UpdateResult()
 
 
@@ -187,7 +193,7 @@ async def test_failing_send_queue_affects_neither_other_subscribers_nor_the_send
     engine = running()
     (broken, _), (send_queue, _) = await engine.subscribed(), await engine.subscribed()
     broken.put = lambda _: 1 / 0
-    assert await engine.scheduler.submit(insert(1)) == UpdateResult(notified_count=2)
+    assert await engine.scheduler.submit(insert(1)) == UpdateResult(notification_count=2)
     assert len(send_queue.messages) == 2
     assert "ZeroDivisionError" in caplog.text
 
@@ -198,16 +204,16 @@ class Panic(BaseException):
 
 async def test_panic_does_not_stop_the_core_thread(running, caplog):
     engine = running()
-    apply = engine.store.apply
+    apply = engine.store.apply_update
 
     def panic(*_):
         raise Panic
 
-    engine.store.apply = panic
+    engine.store.apply_update = panic
     with pytest.raises(EngineError):
         await engine.scheduler.submit(insert(1))
     assert "Panic" in caplog.text
-    engine.store.apply = apply
+    engine.store.apply_update = apply
     assert await engine.scheduler.submit(insert(1)) == UpdateResult()
 
 

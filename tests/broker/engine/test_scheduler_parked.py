@@ -17,9 +17,9 @@ from triplewire.broker.engine import write_queue
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import (
-    BackgroundResults,
+    BackgroundQueryOutput,
     BindingsDelta,
-    CoreOutcome,
+    CoreRequestOutcome,
     Notification,
     SubscribeRequest,
     UpdateResult,
@@ -31,17 +31,17 @@ class DeferringCore:
 
     def __init__(self):
         self.parked_requests = []
-        self.next_tick_ns = None
+        self.next_clock_tick_at_ns = None
 
     def try_update_inline(self, _):
         """Refuse to run any update inline."""
         return
 
-    def handle(self, request):
+    def execute_request(self, request):
         """Park a subscribe, or answer all parked ones with initial results and one change each."""
         if isinstance(request, SubscribeRequest):
             self.parked_requests.append(request)
-            return CoreOutcome()
+            return CoreRequestOutcome()
         empty_delta = BindingsDelta((), Counter(), Counter())
         subscribes, self.parked_requests = self.parked_requests, []
         responses = [
@@ -52,7 +52,9 @@ class DeferringCore:
             (parked.subscriber, Notification(first.spuid, None, 1, empty_delta))
             for parked, first in responses
         ]
-        return CoreOutcome(UpdateResult(0), background=BackgroundResults(tuple(changes), tuple(responses)))
+        return CoreRequestOutcome(
+            UpdateResult(0), background_query_output=BackgroundQueryOutput(tuple(changes), tuple(responses))
+        )
 
 
 @pytest.fixture
@@ -87,8 +89,8 @@ async def test_parked_subscribes_do_not_count_as_a_stalled_core(parked_subscribe
     scheduler, _, _ = parked_subscribes
     later = write_queue.time.monotonic() + 100
     with patch.object(write_queue, "time", SimpleNamespace(monotonic=lambda: later)):
-        assert scheduler.stalled_seconds() == 0
+        assert scheduler.write_queue_stalled_seconds() == 0
         update = asyncio.ensure_future(scheduler.submit(insert(1)))
         await asyncio.sleep(0)
-        assert scheduler.stalled_seconds() == 0
+        assert scheduler.write_queue_stalled_seconds() == 0
         await update

@@ -17,12 +17,12 @@ from triplewire.broker.errors import RequestError, TooManyRequests
 from triplewire.broker.model import (
     Notification,
     Query,
-    ResumePoint,
     SubscribeRequest,
+    SubscriptionResumePoint,
     UnsubscribeRequest,
     Update,
 )
-from triplewire.gates.subscribers.send_queue import BoundedSendQueue, ResumedElsewhere
+from triplewire.gates.subscribers.send_queue import BoundedSendQueue, ResumedOnAnotherConnection
 
 LIMITS = LimitsConfig(resume_s=60)
 
@@ -35,7 +35,7 @@ class FakeConnection:
         self.outbox = BoundedSendQueue(limits)
         self.subscriber = self.scheduler.add_subscriber(self.outbox)
         self.received = []
-        self.running = asyncio.create_task(self.outbox.run(self._receive))
+        self.running = asyncio.create_task(self.outbox.run_send_loop(self._receive))
 
     def _receive(self, batch):
         self.received.extend(message for message, _ in batch)
@@ -70,7 +70,7 @@ async def test_resumed_client_gets_all_missed_changes_as_one_notification(runnin
     await engine.scheduler.submit(delete(1, 3))
 
     new = FakeConnection(engine)
-    missed = await new.subscribe(resume=ResumePoint(first.spuid, 0), alias="new")
+    missed = await new.subscribe(resume=SubscriptionResumePoint(first.spuid, 0), alias="new")
     await engine.scheduler.submit(insert(4))
     await let_tasks_start()
     assert (missed.spuid, missed.alias, missed.sequence) == (first.spuid, "new", 1)
@@ -91,7 +91,7 @@ async def test_resume_without_missed_changes_gets_an_empty_notification(running)
     for sequence in range(5):
         await client.disconnect()
         client = FakeConnection(engine)
-        notification = await client.subscribe(resume=ResumePoint(spuid, sequence))
+        notification = await client.subscribe(resume=SubscriptionResumePoint(spuid, sequence))
         assert (notification.sequence, notification.delta.added, notification.delta.removed) == (
             sequence + 1,
             Counter(),
@@ -105,10 +105,10 @@ async def test_resume_takes_over_from_a_connection_that_still_seems_open(running
     first = await old.subscribe()
     plain = await old.subscribe(resumable=False)
     new = FakeConnection(engine)
-    notification = await new.subscribe(resume=ResumePoint(first.spuid, 0))
+    notification = await new.subscribe(resume=SubscriptionResumePoint(first.spuid, 0))
 
     assert (notification.spuid, notification.sequence) == (first.spuid, 1)
-    with pytest.raises(ResumedElsewhere):
+    with pytest.raises(ResumedOnAnotherConnection):
         await old.running
     old.scheduler.remove_subscriber(old.subscriber, lost=True)
     await engine.scheduler.submit(insert(1))
@@ -127,7 +127,7 @@ async def test_updates_queued_before_a_resume_count_as_missed(running):
     await let_tasks_start()
     await old.disconnect()
     new = FakeConnection(engine)
-    resuming = asyncio.create_task(new.subscribe(resume=ResumePoint(first.spuid, 0)))
+    resuming = asyncio.create_task(new.subscribe(resume=SubscriptionResumePoint(first.spuid, 0)))
     late = [engine.submit(insert(number)) for number in range(10, 12)]
     await let_tasks_start()
     engine.gate.set()
@@ -148,8 +148,8 @@ async def test_updates_queued_before_a_resume_count_as_missed(running):
     "change",
     [
         lambda resume: replace(resume, spuid="sepa://subscription/unknown"),
-        lambda resume: replace(resume, sequence=7),
-        lambda resume: replace(resume, sequence=-1),
+        lambda resume: replace(resume, last_sequence_number=7),
+        lambda resume: replace(resume, last_sequence_number=-1),
     ],
 )
 async def test_resume_with_unknown_spuid_or_sequence_starts_a_new_subscription(running, change):
@@ -159,7 +159,7 @@ async def test_resume_with_unknown_spuid_or_sequence_starts_a_new_subscription(r
     await old.disconnect()
     await engine.scheduler.submit(insert(1))
     new = FakeConnection(engine)
-    resume = change(ResumePoint(first.spuid, 0))
+    resume = change(SubscriptionResumePoint(first.spuid, 0))
     notification = await new.subscribe(resume=resume)
 
     assert (notification.sequence, values(notification.delta.added)) == (0, [1])
@@ -177,7 +177,7 @@ async def test_resume_with_another_query_replaces_the_old_subscription(running):
     for query in (NEVER, replace(ALL, default_graphs=("http://g/1",))):
         await client.disconnect()
         client = FakeConnection(engine)
-        notification = await client.subscribe(query, ResumePoint(first.spuid, 0))
+        notification = await client.subscribe(query, SubscriptionResumePoint(first.spuid, 0))
         assert (notification.sequence, notification.spuid == first.spuid) == (0, False)
         assert engine.scheduler.lost_connections.subscription_count == 0
         first = notification
@@ -190,9 +190,9 @@ async def test_resume_with_an_invalid_query_leaves_the_old_subscription_resumabl
     await old.disconnect()
     new = FakeConnection(engine)
     with pytest.raises(RequestError):
-        await new.subscribe(Query("SELECT nonsense"), ResumePoint(first.spuid, 0))
+        await new.subscribe(Query("SELECT nonsense"), SubscriptionResumePoint(first.spuid, 0))
 
-    assert (await new.subscribe(resume=ResumePoint(first.spuid, 0))).sequence == 1
+    assert (await new.subscribe(resume=SubscriptionResumePoint(first.spuid, 0))).sequence == 1
 
 
 async def test_non_resumable_subscription_ends_with_its_connection(running):
@@ -201,15 +201,17 @@ async def test_non_resumable_subscription_ends_with_its_connection(running):
     first = await client.subscribe(resumable=False)
     await client.disconnect()
     assert engine.scheduler.lost_connections.subscription_count == 0
-    assert (await engine.scheduler.submit(insert(1))).notified_count == 0
-    assert (await FakeConnection(engine).subscribe(resume=ResumePoint(first.spuid, 0))).sequence == 0
+    assert (await engine.scheduler.submit(insert(1))).notification_count == 0
+    assert (
+        await FakeConnection(engine).subscribe(resume=SubscriptionResumePoint(first.spuid, 0))
+    ).sequence == 0
 
 
 async def test_non_resumable_subscription_cannot_be_taken_over_by_its_spuid(running):
     engine = running(limits=LIMITS)
     client, thief = FakeConnection(engine), FakeConnection(engine)
     first = await client.subscribe(resumable=False)
-    assert (await thief.subscribe(resume=ResumePoint(first.spuid, 0))).spuid != first.spuid
+    assert (await thief.subscribe(resume=SubscriptionResumePoint(first.spuid, 0))).spuid != first.spuid
     await engine.scheduler.submit(insert(1))
     await let_tasks_start()
     assert [message.sequence for message in client.received] == [0, 1]
@@ -221,8 +223,8 @@ async def test_clean_close_ends_resumable_subscriptions_immediately(running):
     first = await client.subscribe()
     client.scheduler.remove_subscriber(client.subscriber)
     await let_tasks_start()
-    assert (await engine.scheduler.submit(insert(1))).notified_count == 0
-    assert engine.scheduler.lost_connections.find_owner(first.spuid) is None
+    assert (await engine.scheduler.submit(insert(1))).notification_count == 0
+    assert engine.scheduler.lost_connections.find_subscription_owner(first.spuid) is None
 
 
 async def test_lost_subscription_ends_after_resume_s(running, advance):
@@ -231,11 +233,13 @@ async def test_lost_subscription_ends_after_resume_s(running, advance):
     client = FakeConnection(engine, limits)
     first = await client.subscribe()
     await client.disconnect()
-    assert (await engine.scheduler.submit(insert(1))).notified_count == 1
+    assert (await engine.scheduler.submit(insert(1))).notification_count == 1
     advance(101)
     await until(lambda: len(engine.scheduler.lost_connections) == 0)
-    assert (await engine.scheduler.submit(insert(2))).notified_count == 0
-    assert (await FakeConnection(engine).subscribe(resume=ResumePoint(first.spuid, 0))).sequence == 0
+    assert (await engine.scheduler.submit(insert(2))).notification_count == 0
+    assert (
+        await FakeConnection(engine).subscribe(resume=SubscriptionResumePoint(first.spuid, 0))
+    ).sequence == 0
 
 
 async def test_lost_connection_does_not_expire_while_its_resume_is_queued(running, advance):
@@ -248,7 +252,7 @@ async def test_lost_connection_does_not_expire_while_its_resume_is_queued(runnin
     await until(lambda: not engine.scheduler.pending_request_count)
     blocked_update = engine.submit(insert(1))
     new = FakeConnection(engine, limits)
-    resuming = asyncio.create_task(new.subscribe(resume=ResumePoint(first.spuid, 0)))
+    resuming = asyncio.create_task(new.subscribe(resume=SubscriptionResumePoint(first.spuid, 0)))
     await until(lambda: engine.scheduler.pending_request_count == 2)
     for _ in range(3):
         advance(101)
@@ -270,14 +274,14 @@ async def test_oldest_lost_subscriptions_end_beyond_the_resumable_limit(running)
         await client.disconnect()
 
     assert engine.scheduler.lost_connections.subscription_count == 3
-    assert [engine.scheduler.lost_connections.find_owner(spuid) is None for spuid in spuids] == [
+    assert [engine.scheduler.lost_connections.find_subscription_owner(spuid) is None for spuid in spuids] == [
         True,
         True,
         False,
         False,
         False,
     ]
-    assert (await engine.scheduler.submit(insert(1))).notified_count == 3
+    assert (await engine.scheduler.submit(insert(1))).notification_count == 3
 
 
 async def test_subscription_ends_if_the_new_connection_is_lost_before_the_response(running):
@@ -289,7 +293,9 @@ async def test_subscription_ends_if_the_new_connection_is_lost_before_the_respon
     engine.gate.clear()
     blocked_update = engine.submit(insert(1))
     resuming = engine.submit(
-        SubscribeRequest(ALL, new.subscriber, None, resumable=True, resume=ResumePoint(first.spuid, 0))
+        SubscribeRequest(
+            ALL, new.subscriber, None, resumable=True, resume_point=SubscriptionResumePoint(first.spuid, 0)
+        )
     )
     await let_tasks_start()
     await new.disconnect()
@@ -298,8 +304,8 @@ async def test_subscription_ends_if_the_new_connection_is_lost_before_the_respon
     await let_tasks_start()
 
     assert engine.scheduler.lost_connections.subscription_count == 0
-    assert (await engine.scheduler.submit(insert(2))).notified_count == 0
-    notification = await FakeConnection(engine).subscribe(resume=ResumePoint(first.spuid, 0))
+    assert (await engine.scheduler.submit(insert(2))).notification_count == 0
+    notification = await FakeConnection(engine).subscribe(resume=SubscriptionResumePoint(first.spuid, 0))
     assert (notification.sequence, values(notification.delta.added)) == (0, [1, 2])
 
 
@@ -313,7 +319,7 @@ async def test_resume_falls_back_to_initial_results_if_missed_changes_overflow_w
     blocked_update = engine.submit(insert(*range(50)))
     await let_tasks_start()
     new = FakeConnection(engine, LIMITS)
-    resuming = asyncio.create_task(new.subscribe(resume=ResumePoint(first.spuid, 0)))
+    resuming = asyncio.create_task(new.subscribe(resume=SubscriptionResumePoint(first.spuid, 0)))
     await let_tasks_start()
     engine.gate.set()
     await blocked_update
@@ -321,7 +327,7 @@ async def test_resume_falls_back_to_initial_results_if_missed_changes_overflow_w
 
     assert (notification.sequence, values(notification.delta.added)) == (0, list(range(50)))
     assert notification.spuid != first.spuid
-    assert (await engine.scheduler.submit(insert(99))).notified_count == 1
+    assert (await engine.scheduler.submit(insert(99))).notification_count == 1
 
 
 async def test_unsubscribed_subscription_is_not_retained(running):
@@ -329,7 +335,7 @@ async def test_unsubscribed_subscription_is_not_retained(running):
     client = FakeConnection(engine)
     first = await client.subscribe()
     await engine.scheduler.submit(UnsubscribeRequest(first.spuid, client.subscriber))
-    assert engine.scheduler.lost_connections.find_owner(first.spuid) is None
+    assert engine.scheduler.lost_connections.find_subscription_owner(first.spuid) is None
     await client.disconnect()
     assert engine.scheduler.lost_connections.subscription_count == 0
 
@@ -338,9 +344,9 @@ async def test_resume_on_the_same_connection_starts_a_new_subscription(running):
     engine = running(limits=LIMITS)
     client = FakeConnection(engine)
     first = await client.subscribe()
-    notification = await client.subscribe(resume=ResumePoint(first.spuid, 0))
+    notification = await client.subscribe(resume=SubscriptionResumePoint(first.spuid, 0))
     assert (notification.sequence, notification.spuid == first.spuid) == (0, False)
-    assert (await engine.scheduler.submit(insert(1))).notified_count == 1
+    assert (await engine.scheduler.submit(insert(1))).notification_count == 1
 
 
 async def test_resume_counts_toward_the_connection_limit_but_not_twice_for_the_broker(running):
@@ -351,10 +357,12 @@ async def test_resume_counts_toward_the_connection_limit_but_not_twice_for_the_b
     for client in clients:
         await client.disconnect()
     new = FakeConnection(engine, limits)
-    assert (await new.subscribe(resume=ResumePoint(spuids[0], 0))).sequence == 1
+    assert (await new.subscribe(resume=SubscriptionResumePoint(spuids[0], 0))).sequence == 1
     with pytest.raises(TooManyRequests):
-        await new.subscribe(resume=ResumePoint(spuids[1], 0))
-    assert (await FakeConnection(engine, limits).subscribe(resume=ResumePoint(spuids[1], 0))).sequence == 1
+        await new.subscribe(resume=SubscriptionResumePoint(spuids[1], 0))
+    assert (
+        await FakeConnection(engine, limits).subscribe(resume=SubscriptionResumePoint(spuids[1], 0))
+    ).sequence == 1
 
 
 async def test_lost_subscription_whose_spu_fails_cannot_be_resumed(running):
@@ -362,12 +370,12 @@ async def test_lost_subscription_whose_spu_fails_cannot_be_resumed(running):
     client = FakeConnection(engine)
     first = await client.subscribe()
     await client.disconnect()
-    blocked_update = engine.scheduler._core._subscriptions._groups_by_spuid[first.spuid][0]
+    blocked_update = engine.scheduler._core._subscriptions._groups_by_subscription_id[first.spuid][0]
     blocked_update.spu.before_write = lambda *_: 1 / 0
     await engine.scheduler.submit(insert(1))
 
-    assert engine.scheduler.lost_connections.find_owner(first.spuid) is None
+    assert engine.scheduler.lost_connections.find_subscription_owner(first.spuid) is None
     assert len(engine.scheduler.lost_connections) == 0
-    notification = await FakeConnection(engine).subscribe(resume=ResumePoint(first.spuid, 0))
+    notification = await FakeConnection(engine).subscribe(resume=SubscriptionResumePoint(first.spuid, 0))
     assert isinstance(notification, Notification)
     assert notification.sequence == 0

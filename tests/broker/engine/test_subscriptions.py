@@ -11,7 +11,7 @@ from support.examples import examples
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import TooManyRequests, UnknownSubscription
-from triplewire.broker.model import QuadDelta, Query, ResumePoint, SubscribeRequest
+from triplewire.broker.model import QuadDelta, Query, SubscribeRequest, SubscriptionResumePoint
 from triplewire.spu.analysis.analysis import analyze_query
 
 from .scripted_spu import ScriptedSpu
@@ -22,7 +22,9 @@ QUERY_A, QUERY_B = Query("ASK { 1 }"), Query("ASK { 2 }")
 def subscribe(registry, query, subscriber, alias=None):
     """Add a subscription as the core does."""
     registry.check_capacity(subscriber)
-    return registry.add(*registry.find_or_create_group(query), SubscribeRequest(query, subscriber, alias))
+    return registry.add(
+        *registry.find_or_create_query_group(query), SubscribeRequest(query, subscriber, alias)
+    )
 
 
 def make_registry(**limits):
@@ -35,11 +37,12 @@ def test_equal_queries_share_a_group():
     for subscriber in (1, 1, 2):
         subscribe(registry, QUERY_A, subscriber)
     subscribe(registry, QUERY_B, 2)
-    assert (len(registry), registry.group_count) == (4, 2)
+    assert (len(registry), registry.query_group_count) == (4, 2)
     assert (
-        registry.find_or_create_group(Query(QUERY_A.sparql))[0] is registry.find_or_create_group(QUERY_A)[0]
+        registry.find_or_create_query_group(Query(QUERY_A.sparql))[0]
+        is registry.find_or_create_query_group(QUERY_A)[0]
     )
-    assert registry.find_or_create_group(QUERY_A)[0].spu.query == QUERY_A
+    assert registry.find_or_create_query_group(QUERY_A)[0].spu.query == QUERY_A
 
 
 @pytest.mark.parametrize(
@@ -54,14 +57,18 @@ def test_queries_with_another_text_or_dataset_get_separate_groups(other):
     registry = make_registry()
     subscribe(registry, QUERY_A, 1)
     subscribe(registry, other, 1)
-    assert registry.group_count == 2
+    assert registry.query_group_count == 2
 
 
 def test_group_without_subscriptions_is_not_registered():
     registry = make_registry()
-    first, _ = registry.find_or_create_group(QUERY_A)
-    assert (len(registry), registry.group_count, list(registry.find_affected_groups(None))) == (0, 0, [])
-    assert registry.find_or_create_group(QUERY_A)[0] is not first
+    first, _ = registry.find_or_create_query_group(QUERY_A)
+    assert (len(registry), registry.query_group_count, list(registry.find_affected_query_groups(None))) == (
+        0,
+        0,
+        [],
+    )
+    assert registry.find_or_create_query_group(QUERY_A)[0] is not first
 
 
 def test_subscriptions_get_unique_sepa_ids_and_start_at_sequence_zero():
@@ -73,7 +80,7 @@ def test_subscriptions_get_unique_sepa_ids_and_start_at_sequence_zero():
         for subscription in created
     )
     assert {
-        (subscription.query, subscription.subscriber, subscription.alias, subscription.sequence)
+        (subscription.query, subscription.subscriber, subscription.alias, subscription.last_sequence_number)
         for subscription in created
     } == {(QUERY_A, 7, "a", 0)}
 
@@ -96,19 +103,19 @@ def test_removing_a_subscriber_ends_only_its_subscriptions():
     for query in (QUERY_A, QUERY_A, QUERY_B):
         subscribe(registry, query, 1)
     assert registry.remove_subscriber(1) == 3
-    assert (len(registry), registry.group_count) == (1, 1)
+    assert (len(registry), registry.query_group_count) == (1, 1)
     assert registry.remove_subscriber(1) == 0
     assert registry.remove_subscriber(99) == 0
     registry.unsubscribe(retained.spuid, 2)
-    assert registry.group_count == 0
+    assert registry.query_group_count == 0
 
 
 def test_ending_a_group_ends_only_its_subscriptions():
     registry = make_registry()
     ended = [subscribe(registry, QUERY_A, subscriber) for subscriber in (1, 2, 2)]
     retained = subscribe(registry, QUERY_B, 2)
-    registry.end_group(registry.find_or_create_group(QUERY_A)[0])
-    assert (len(registry), registry.group_count) == (1, 1)
+    registry.end_group_subscriptions(registry.find_or_create_query_group(QUERY_A)[0])
+    assert (len(registry), registry.query_group_count) == (1, 1)
     for subscription in ended:
         with pytest.raises(UnknownSubscription):
             registry.unsubscribe(subscription.spuid, subscription.subscriber)
@@ -135,10 +142,13 @@ def test_empty_delta_affects_no_group_and_unknown_delta_affects_all():
     registry = make_registry()
     for query in (QUERY_A, QUERY_B):
         subscribe(registry, query, 1)
-    assert list(registry.find_affected_groups(QuadDelta(frozenset(), frozenset()))) == []
-    assert [subscription.key for subscription in registry.find_affected_groups(None)] == [QUERY_A, QUERY_B]
-    for subscription in registry.find_affected_groups(None):
-        registry.end_group(subscription)
+    assert list(registry.find_affected_query_groups(QuadDelta(frozenset(), frozenset()))) == []
+    assert [subscription.sharing_key for subscription in registry.find_affected_query_groups(None)] == [
+        QUERY_A,
+        QUERY_B,
+    ]
+    for subscription in registry.find_affected_query_groups(None):
+        registry.end_group_subscriptions(subscription)
     assert len(registry) == 0
 
 
@@ -152,13 +162,13 @@ def test_replacing_subscription_does_not_count_toward_the_broker_limit():
     registry.check_capacity(2, spuid)
 
 
-@pytest.mark.parametrize("resume", [ResumePoint("unknown", 0), ResumePoint("", None)])
+@pytest.mark.parametrize("resume", [SubscriptionResumePoint("unknown", 0), SubscriptionResumePoint("", None)])
 def test_transfer_needs_a_known_spuid_and_a_sequence_number(resume):
     registry = make_registry()
     spuid = subscribe(registry, QUERY_A, 1).spuid
-    resume = resume if resume.spuid else ResumePoint(spuid, None)
+    resume = resume if resume.spuid else SubscriptionResumePoint(spuid, None)
     assert not registry.transfer_to_new_connection(
-        SubscribeRequest(QUERY_A, 2, None, resumable=True, resume=resume)
+        SubscribeRequest(QUERY_A, 2, None, resumable=True, resume_point=resume)
     )
     registry.unsubscribe(spuid, 1)
 
@@ -208,12 +218,16 @@ class RegistryMachine(RuleBasedStateMachine):
         ]
 
     @rule(data=st.data(), query=st.sampled_from([QUERY_A, QUERY_B]), subscriber=st.integers(1, 3))
-    def take_over(self, data, query, subscriber):
+    def move_group_to_background(self, data, query, subscriber):
         """Transfer a subscription, which must succeed only with its own query."""
         if self.model:
             subscription = data.draw(st.sampled_from(self.model))
             request = SubscribeRequest(
-                query, subscriber, "new", resumable=True, resume=ResumePoint(subscription.spuid, 0)
+                query,
+                subscriber,
+                "new",
+                resumable=True,
+                resume_point=SubscriptionResumePoint(subscription.spuid, 0),
             )
             assert self.registry.transfer_to_new_connection(request) == (subscription.query == query)
             assert (
@@ -231,16 +245,16 @@ class RegistryMachine(RuleBasedStateMachine):
     @rule(query=st.sampled_from([QUERY_A, QUERY_B]))
     def end(self, query):
         if any(subscription.query == query for subscription in self.model):
-            self.registry.end_group(self.registry.find_or_create_group(query)[0])
+            self.registry.end_group_subscriptions(self.registry.find_or_create_query_group(query)[0])
             self.model = [subscription for subscription in self.model if subscription.query != query]
 
     @invariant()
     def matches_model(self):
         assert len(self.registry) == len(self.model)
-        assert self.registry.group_count == len({subscription.query for subscription in self.model})
+        assert self.registry.query_group_count == len({subscription.query for subscription in self.model})
         registered = [
             subscription
-            for unit in self.registry.find_affected_groups(None)
+            for unit in self.registry.find_affected_query_groups(None)
             for subscription in unit.subscriptions
         ]
         assert sorted(subscription.spuid for subscription in registered) == sorted(
@@ -262,11 +276,13 @@ def test_subscriptions_and_groups_are_counted_by_strategy_and_form():
     created = [subscribe(registry, query, number) for number, query in enumerate((one, one, like, whole))]
     assert {
         (kind["followed"], kind["form"]): (kind["subscriptions"], kind["units"])
-        for kind in registry.count_by_kind()
+        for kind in registry.count_by_strategy_and_query_form()
     } == {
         ("joined", "select"): (3, 1),
         ("whole", "ask"): (1, 1),
     }
     for number, subscription in enumerate(created):
         registry.unsubscribe(subscription.spuid, number)
-    assert {(kind["subscriptions"], kind["units"]) for kind in registry.count_by_kind()} == {(0, 0)}
+    assert {
+        (kind["subscriptions"], kind["units"]) for kind in registry.count_by_strategy_and_query_form()
+    } == {(0, 0)}

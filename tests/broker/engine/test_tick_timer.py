@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from triplewire.broker.engine.tick_timer import TickTimer
+from triplewire.broker.engine.tick_timer import ClockTickTimer
 from triplewire.broker.model import ClockTick
 
 SECOND = 10**9
@@ -40,7 +40,7 @@ async def fake_timer():
 
         def __init__(self):
             self.loop, self.rung = FakeLoop(), []
-            self.alarm = TickTimer(
+            self.alarm = ClockTickTimer(
                 self.loop, lambda: self.wanted, self.ring, lambda: self.loop.now + self.offset
             )
 

@@ -10,8 +10,8 @@ from support.deltas import record, replacement
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal import journal as journal_module
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.point_in_time import find_clock_anomaly, sequence_at
-from triplewire.broker.journal.segment import list_segment_starts
+from triplewire.broker.journal.point_in_time import find_clock_anomaly, find_sequence_number_at
+from triplewire.broker.journal.segment import list_segment_start_sequences
 
 DAY = 24 * 3600
 
@@ -20,7 +20,7 @@ DAY = 24 * 3600
 def steady(monkeypatch):
     """A list with the seconds since boot, which the test advances."""
     seconds_since_boot = [1000]
-    monkeypatch.setattr(journal_module, "since_boot_ms", lambda: seconds_since_boot[0] * 1000)
+    monkeypatch.setattr(journal_module, "milliseconds_since_boot", lambda: seconds_since_boot[0] * 1000)
     return seconds_since_boot
 
 
@@ -63,10 +63,10 @@ def test_clock_that_was_a_year_ahead_is_corrected_after_a_restart(journal, stead
 
 def test_lookup_by_time_works_and_warns_after_a_clock_correction(journal, steady, tmp_path):
     write_at_times(journal, steady, [1000, 4610, 1020, 1030])
-    assert list_segment_starts(tmp_path) == [1, 3]
+    assert list_segment_start_sequences(tmp_path) == [1, 3]
 
     def at(seconds):
-        return sequence_at(tmp_path, datetime.fromtimestamp(seconds, UTC))
+        return find_sequence_number_at(tmp_path, datetime.fromtimestamp(seconds, UTC))
 
     assert [at(seconds) for seconds in (999, 1005, 1025, 2000)] == [0, 1, 3, 4]
     assert "set back by 3590 s before record 3" in find_clock_anomaly(tmp_path, 4)

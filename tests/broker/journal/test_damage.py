@@ -11,7 +11,7 @@ from support.deltas import ModelDataset, examples, fresh_directory, histories, r
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged
-from triplewire.broker.journal.inspection import verify
+from triplewire.broker.journal.inspection import verify_data_directory
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.snapshot_writer import take_snapshot
@@ -40,7 +40,7 @@ def try_recover(directory):
     """Return the sequence number and dataset that recovery reaches, or None if it reports damage."""
     store = pyoxigraph.Store()
     try:
-        return recover(directory, store).sequence, ModelDataset.of(store)
+        return recover(directory, store).last_sequence_number, ModelDataset.of(store)
     except JournalDamaged:
         return None
 
@@ -62,7 +62,7 @@ def test_flipped_bit_is_reported_or_does_not_affect_recovery(history, data):
             if result is not None:
                 assert result == (len(history.deltas), history.worlds[-1])
             if path.suffix == ".twj":
-                assert str(path) in "".join(verify(directory).problems)
+                assert str(path) in "".join(verify_data_directory(directory).problems)
             path.write_bytes(original)
     logging.disable(logging.NOTSET)
 

@@ -14,10 +14,10 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal import feed
 from triplewire.broker.journal.feed import (
-    FeedParser,
+    JournalFeedParser,
     JournalHeartbeat,
     SnapshotStream,
-    decode_normalized,
+    decode_and_normalize_record,
     encode_heartbeat,
     load_snapshot,
 )
@@ -39,21 +39,21 @@ def test_records_and_heartbeats_are_parsed_from_any_split(history, data):
                 encoded + encode_heartbeat(sequence) for sequence, encoded in reader.encoded_records()
             )
         journal.close()
-    parser = FeedParser(MAX_RECORD_BYTES)
+    parser = JournalFeedParser(MAX_RECORD_BYTES)
     messages = []
     while sent:
         size = data.draw(st.integers(1, len(sent)))
         messages += parser.feed(sent[:size])
         sent = sent[size:]
-    assert [message.sequence for message in messages if isinstance(message, JournalHeartbeat)] == list(
-        range(1, len(history.deltas) + 1)
-    )
+    assert [
+        message.last_sequence_number for message in messages if isinstance(message, JournalHeartbeat)
+    ] == list(range(1, len(history.deltas) + 1))
     records = [
-        decode_normalized(message, OXIGRAPH_VERSION)
+        decode_and_normalize_record(message, OXIGRAPH_VERSION)
         for message in messages
         if not isinstance(message, JournalHeartbeat)
     ]
-    assert [entry.delta() for entry in records] == history.deltas
+    assert [entry.to_quad_delta() for entry in records] == history.deltas
 
 
 @pytest.fixture
@@ -63,12 +63,12 @@ def sent(journal):
 
 
 def test_flipped_bit_never_yields_a_wrong_message(sent):
-    expected = FeedParser(MAX_RECORD_BYTES).feed(sent)
+    expected = JournalFeedParser(MAX_RECORD_BYTES).feed(sent)
     for index in range(len(sent)):
         corrupted = bytearray(sent)
         corrupted[index] ^= 1 << (index % 8)
         try:
-            messages = FeedParser(MAX_RECORD_BYTES).feed(bytes(corrupted))
+            messages = JournalFeedParser(MAX_RECORD_BYTES).feed(bytes(corrupted))
         except ValueError:
             continue
         assert messages == expected[: len(messages)]
@@ -77,7 +77,7 @@ def test_flipped_bit_never_yields_a_wrong_message(sent):
 
 def test_oversized_record_is_rejected_from_its_header(sent):
     with pytest.raises(ValueError, match="header"):
-        FeedParser(10).feed(sent[:60])
+        JournalFeedParser(10).feed(sent[:60])
 
 
 def write_history_and_snapshot(journal, history, config):

@@ -20,7 +20,7 @@ from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal import journal as journal_module
 from triplewire.broker.journal import segment, segments
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.segment import list_segment_starts, segment_path
+from triplewire.broker.journal.segment import list_segment_start_sequences, segment_path
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.telemetry import metrics
 
@@ -29,11 +29,15 @@ CONFIG = JournalConfig(segment_bytes=1000)
 
 def read_sequences(journal, after=0):
     with journal.read(after) as reader:
-        return [entry.sequence for entry in reader]
+        return [entry.sequence_number for entry in reader]
 
 
 def test_new_journal_has_no_records_or_segments(journal):
-    assert (journal.last_sequence, journal.committed_sequence, journal.first_sequence) == (0, 0, 1)
+    assert (
+        journal.last_sequence_number,
+        journal.committed_sequence_number,
+        journal.first_sequence_number,
+    ) == (0, 0, 1)
     assert read_sequences(journal) == []
     assert journal.statistics().segments == 0
     assert not journal.is_sync_due(0)
@@ -42,10 +46,13 @@ def test_new_journal_has_no_records_or_segments(journal):
 
 def test_records_are_numbered_from_one_and_keep_client_and_time(journal):
     assert journal.append(replacement(1), "alice", 12.5) == 1
-    journal.commit_last()
+    journal.commit_last_record()
     assert journal.append(replacement(2), "bob", 13.25) == 2
-    journal.commit_last()
-    records = [(entry.sequence, entry.client, entry.time_ms, entry.delta()) for entry in journal.read()]
+    journal.commit_last_record()
+    records = [
+        (entry.sequence_number, entry.client, entry.time_ms, entry.to_quad_delta())
+        for entry in journal.read()
+    ]
     assert records == [(1, "alice", 12_500, replacement(1)), (2, "bob", 13_250, replacement(2))]
 
 
@@ -72,8 +79,8 @@ def test_readers_see_only_committed_records(journal):
     journal.append(replacement(1), "", 0)
     assert read_sequences(journal) == []
     journal.append(replacement(2), "", 0)
-    assert (read_sequences(journal), journal.committed_sequence) == ([1], 1)
-    journal.commit_last()
+    assert (read_sequences(journal), journal.committed_sequence_number) == ([1], 1)
+    journal.commit_last_record()
     assert read_sequences(journal) == [1, 2]
 
 
@@ -81,25 +88,25 @@ def test_undo_removes_the_record_and_reuses_its_number(journal):
     record(journal, [replacement(1)])
     before = journal.statistics()
     journal.append(replacement(2), "", 0)
-    journal.undo_last()
+    journal.undo_last_record()
     assert journal.statistics() == before
     with pytest.raises(AssertionError):
-        journal.undo_last()
+        journal.undo_last_record()
     assert journal.append(replacement(3), "", 0) == 2
-    journal.commit_last()
-    assert [entry.delta() for entry in journal.read()] == [replacement(1), replacement(3)]
+    journal.commit_last_record()
+    assert [entry.to_quad_delta() for entry in journal.read()] == [replacement(1), replacement(3)]
 
 
 def test_undoing_the_first_record_of_a_segment_survives_a_restart(journal, tmp_path):
-    while len(list_segment_starts(tmp_path)) < 2:
-        journal.commit_last()
+    while len(list_segment_start_sequences(tmp_path)) < 2:
+        journal.commit_last_record()
         last = journal.append(replacement(1), "", 0)
-    journal.undo_last()
+    journal.undo_last_record()
     assert read_sequences(journal) == list(range(1, last))
     journal.close()
     reopened = Journal.open(tmp_path, CONFIG)
     assert reopened.append(replacement(1), "", 0) == last
-    reopened.commit_last()
+    reopened.commit_last_record()
     assert read_sequences(reopened) == list(range(1, last + 1))
     reopened.close()
 
@@ -113,7 +120,7 @@ def test_failed_undo_blocks_further_appends(journal, monkeypatch):
 
     monkeypatch.setattr(os, "ftruncate", refuse)
     with pytest.raises(StoreError):
-        journal.undo_last()
+        journal.undo_last_record()
     monkeypatch.undo()
     with pytest.raises(StoreError, match="not in the store"):
         journal.append(replacement(2), "", 0)
@@ -123,7 +130,7 @@ def test_segments_rotate_at_the_size_limit_without_splitting_records(journal, tm
     record(journal, replacements(30).deltas)
     record(journal, [replacement(31)], client="x" * 3000)
     record(journal, [replacement(32)])
-    segment_starts = list_segment_starts(tmp_path)
+    segment_starts = list_segment_start_sequences(tmp_path)
     assert len(segment_starts) > 5
     assert segment_starts[-2:] == [31, 32]
     sizes = [segment_path(tmp_path, first).stat().st_size for first in segment_starts]
@@ -138,10 +145,10 @@ def test_reopened_journal_continues_in_the_last_segment(journal, tmp_path):
     record(journal, replacements(3).deltas)
     journal.close()
     reopened = Journal.open(tmp_path, CONFIG)
-    assert (reopened.last_sequence, reopened.committed_sequence) == (3, 3)
+    assert (reopened.last_sequence_number, reopened.committed_sequence_number) == (3, 3)
     record(reopened, [replacement(4)])
     assert read_sequences(reopened) == [1, 2, 3, 4]
-    assert list_segment_starts(tmp_path) == [1]
+    assert list_segment_start_sequences(tmp_path) == [1]
     reopened.close()
 
 
@@ -155,11 +162,11 @@ def test_torn_tail_of_any_length_is_truncated_on_open():
         for size in range(len(original)):
             path.write_bytes(original[:size])
             reopened = Journal.open(directory, CONFIG)
-            retained = reopened.last_sequence
-            assert reopened.torn_bytes == size - (path.stat().st_size if path.exists() else 0)
+            retained = reopened.last_sequence_number
+            assert reopened.incomplete_tail_bytes == size - (path.stat().st_size if path.exists() else 0)
             record(reopened, replacements(3).deltas[retained:])
             with reopened.read() as reader:
-                assert [entry.delta() for entry in reader] == replacements(3).deltas
+                assert [entry.to_quad_delta() for entry in reader] == replacements(3).deltas
             reopened.close()
 
 
@@ -180,7 +187,7 @@ def test_damaged_journal_fails_to_open_and_releases_the_lock(journal, tmp_path):
 def test_incomplete_header_before_the_last_segment_is_damage(journal, tmp_path):
     record(journal, replacements(20).deltas)
     journal.close()
-    segment_starts = list_segment_starts(tmp_path)
+    segment_starts = list_segment_start_sequences(tmp_path)
     os.truncate(segment_path(tmp_path, segment_starts[-2]), 10)
     with pytest.raises(JournalDamaged, match="a segment's header"):
         Journal.open(tmp_path, CONFIG)
@@ -192,8 +199,8 @@ def test_segment_before_a_headerless_segment_must_be_complete(journal, tmp_path)
     journal.close()
     segment_path(tmp_path, 4).write_bytes(b"TWJ")
     reopened = Journal.open(tmp_path, CONFIG)
-    assert (reopened.last_sequence, reopened.torn_bytes) == (3, 3)
-    assert list_segment_starts(tmp_path) == [1]
+    assert (reopened.last_sequence_number, reopened.incomplete_tail_bytes) == (3, 3)
+    assert list_segment_start_sequences(tmp_path) == [1]
     reopened.close()
     segment_path(tmp_path, 4).write_bytes(b"")
     os.truncate(segment_path(tmp_path, 1), segment_path(tmp_path, 1).stat().st_size - 1)
@@ -207,10 +214,10 @@ def test_sequence_numbers_of_deleted_segments_are_not_reused(journal, tmp_path):
     record(journal, replacements(5).deltas, store)
     take_snapshot(journal, store, CONFIG, 0)
     journal.close()
-    for first in list_segment_starts(tmp_path):
+    for first in list_segment_start_sequences(tmp_path):
         segment_path(tmp_path, first).unlink()
     reopened = Journal.open(tmp_path, CONFIG)
-    assert (reopened.last_sequence, reopened.first_sequence) == (5, 6)
+    assert (reopened.last_sequence_number, reopened.first_sequence_number) == (5, 6)
     record(reopened, [replacement(6)])
     assert read_sequences(reopened, after=5) == [6]
     reopened.close()
@@ -225,17 +232,17 @@ def test_new_oxigraph_version_starts_a_new_segment(journal, tmp_path, monkeypatc
     for _ in range(2):
         reopened = Journal.open(tmp_path, CONFIG)
         reopened.append(replacement(3), "", 0)
-        reopened.undo_last()
-        assert list_segment_starts(tmp_path) == [1, 3]
+        reopened.undo_last_record()
+        assert list_segment_start_sequences(tmp_path) == [1, 3]
         reopened.close()
     monkeypatch.undo()
     with segment_path(tmp_path, 3).open("ab") as file:
         file.write(b"TW")
     reopened = Journal.open(tmp_path, CONFIG)
-    assert reopened.torn_bytes == 2
+    assert reopened.incomplete_tail_bytes == 2
     record(reopened, [replacement(3)])
-    assert [entry.delta() for entry in reopened.read()] == replacements(3).deltas
-    assert list_segment_starts(tmp_path) == [1, 3]
+    assert [entry.to_quad_delta() for entry in reopened.read()] == replacements(3).deltas
+    assert list_segment_start_sequences(tmp_path) == [1, 3]
     assert reopened.statistics().segments == 2
     reopened.close()
 
@@ -264,8 +271,8 @@ def test_failed_sync_blocks_further_appends(journal, monkeypatch):
         raise OSError(errno.EIO, "Input/output error")
 
     monkeypatch.setattr(os, "fsync", fail)
-    failures = {"sync": metrics.SYNC_FAILED, "append": metrics.APPEND_FAILED}
-    with measure_metric_increases(**failures, syncs=metrics.SYNC_SECONDS) as counted:
+    failures = {"sync": metrics.JOURNAL_FSYNC_FAILURES, "append": metrics.JOURNAL_APPEND_FAILURES}
+    with measure_metric_increases(**failures, syncs=metrics.JOURNAL_FSYNC_DURATION_HISTOGRAM) as counted:
         with pytest.raises(StoreError, match="can't be made safe: Input/output error"):
             journal.sync()
         monkeypatch.undo()
@@ -286,9 +293,9 @@ def test_full_segment_is_synced_before_the_next_is_created(journal, tmp_path, mo
     )
     record(journal, [replacement(1)])
     order.clear()
-    while len(list_segment_starts(tmp_path)) < 2:
+    while len(list_segment_start_sequences(tmp_path)) < 2:
         record(journal, [replacement(1)])
-    first, second = (str(segment_path(tmp_path, first)) for first in list_segment_starts(tmp_path))
+    first, second = (str(segment_path(tmp_path, first)) for first in list_segment_start_sequences(tmp_path))
     open_index = order.index(f"open {second}")
     assert first in order[:open_index]
     assert order[open_index + 1 : open_index + 4] == [
@@ -309,7 +316,7 @@ def test_unwritable_directory_fails_on_open(tmp_path, monkeypatch):
     (tmp_path / "journal").touch()
     with pytest.raises(StoreError, match="can't be written into"):
         Journal.open(tmp_path, CONFIG)
-    monkeypatch.setattr(journal_module, "sync_folder", lambda _: None)
+    monkeypatch.setattr(journal_module, "fsync_folder", lambda _: None)
     (tmp_path / "journal").unlink()
     Journal.open(tmp_path, CONFIG).close()
 
@@ -323,10 +330,10 @@ def test_retention_deletes_only_segments_that_snapshots_cover(tmp_path):
     assert journal.apply_retention(10**10) == 0
     take_snapshot(journal, store, config, 0)
     assert journal.statistics().size <= 3000
-    segment_starts = list_segment_starts(tmp_path)
-    assert journal.first_sequence == segment_starts[0] > 20
+    segment_starts = list_segment_start_sequences(tmp_path)
+    assert journal.first_sequence_number == segment_starts[0] > 20
     assert journal.apply_retention(10**10) == len(segment_starts) - 1
-    assert list_segment_starts(tmp_path) == segment_starts[-1:]
+    assert list_segment_start_sequences(tmp_path) == segment_starts[-1:]
     record(journal, [replacement(41)])
     assert read_sequences(journal, after=40) == [41]
     journal.close()
@@ -363,17 +370,17 @@ def test_committed_records_survive_any_sequence_of_undo_reopen_and_tear(steps):
                 retained.append(replacement(number))
             elif step == "undo":
                 journal.append(replacement(number), "x" * 300, 0)
-                journal.undo_last()
+                journal.undo_last_record()
             else:
                 journal.close()
-                segment_starts = list_segment_starts(directory)
+                segment_starts = list_segment_start_sequences(directory)
                 if step == "tear" and segment_starts:
                     with segment_path(directory, segment_starts[-1]).open("ab") as file:
                         file.write(b"TWJr torn")
                 journal = Journal.open(directory, CONFIG)
-            assert journal.last_sequence == len(retained)
+            assert journal.last_sequence_number == len(retained)
         with journal.read() as reader:
-            assert [entry.delta() for entry in reader] == retained
+            assert [entry.to_quad_delta() for entry in reader] == retained
         journal.close()
 
 
@@ -385,14 +392,14 @@ def test_concurrent_reader_sees_all_committed_and_no_undone_records(tmp_path):
     def follow():
         with journal.read() as reader:
             while len(records) < count:
-                records.extend(entry.delta() for entry in reader)
+                records.extend(entry.to_quad_delta() for entry in reader)
 
     reader = threading.Thread(target=follow)
     reader.start()
     for number in range(1, count + 1):
         if number % 7 == 0:
             journal.append(replacement(number + 1), "not to be seen", 0)
-            journal.undo_last()
+            journal.undo_last_record()
         record(journal, [replacement(number)])
     reader.join(60)
     assert records == replacements(count).deltas

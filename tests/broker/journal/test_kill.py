@@ -33,12 +33,12 @@ config = JournalConfig(segment_bytes=10_000, keep_bytes=20_000)
 journal = Journal.open(directory, config)
 store = pyoxigraph.Store()
 recover(directory, store)
-number = journal.last_sequence
+number = journal.last_sequence_number
 while True:
     number += 1
     journal.append(replacement(number), "child", number)
     write_delta(store, replacement(number))
-    journal.commit_last()
+    journal.commit_last_record()
     sys.stdout.write(f"{number}\\n")
     sys.stdout.flush()
     if number % 100 == 0:
@@ -70,7 +70,7 @@ def test_acknowledged_records_survive_twenty_kills(tmp_path):
         acknowledged = append_until_killed(tmp_path, rng.uniform(0.0, 0.1))
         store = pyoxigraph.Store()
         result = recover(tmp_path, store)
-        assert acknowledged <= result.sequence <= acknowledged + 1
-        assert frozenset(store) == replacement(result.sequence).inserted
+        assert acknowledged <= result.last_sequence_number <= acknowledged + 1
+        assert frozenset(store) == replacement(result.last_sequence_number).inserted
         Journal.open(tmp_path, JournalConfig()).close()
     assert acknowledged > 1000

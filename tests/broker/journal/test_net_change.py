@@ -13,7 +13,7 @@ from triplewire.broker.journal.quad_lines import (
     serialize_quads,
 )
 from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.journal.recovery import NetChange
+from triplewire.broker.journal.recovery import NetDatasetChange
 
 
 def make_records(history):
@@ -22,9 +22,9 @@ def make_records(history):
 
 def apply_net_change(net, world):
     """Return the dataset that results from applying a net change to `world`."""
-    remaining = net.remove_mentioned_lines(serialize_quads(world.quads))
-    text = remaining + b"".join(line + b"\n" for line in net.present_lines())
-    named = dict.fromkeys(map(format_graph_name, world.graphs), True) | net.graph_presence
+    remaining = net.filter_out_changed_quads(serialize_quads(world.quads))
+    text = remaining + b"".join(line + b"\n" for line in net.list_present_nquads_lines())
+    named = dict.fromkeys(map(format_graph_name, world.graphs), True) | net.is_present_by_graph
     return ModelDataset(
         frozenset(parse_quads(text)),
         frozenset(parse_graph_name(name) for name, is_present in named.items() if is_present),
@@ -37,9 +37,9 @@ def test_redo_reaches_the_final_state_from_any_intermediate_state(history, data)
     """Replay is idempotent, which is why a snapshot may include later records."""
     snapshot_position = data.draw(st.integers(0, len(history.deltas)))
     since = data.draw(st.integers(0, snapshot_position))
-    net = NetChange()
+    net = NetDatasetChange()
     for record in make_records(history)[since:]:
-        net.redo(record)
+        net.apply_record(record)
     assert apply_net_change(net, history.worlds[snapshot_position]) == history.worlds[-1]
 
 
@@ -48,9 +48,9 @@ def test_redo_reaches_the_final_state_from_any_intermediate_state(history, data)
 def test_undo_restores_the_earlier_quads_and_at_least_the_earlier_graphs(history, data):
     target = data.draw(st.integers(0, len(history.deltas)))
     snapshot_position = data.draw(st.integers(target, len(history.deltas)))
-    net = NetChange()
+    net = NetDatasetChange()
     for record in make_records(history)[target:]:
-        net.undo(record)
+        net.revert_record(record)
     result = apply_net_change(net, history.worlds[snapshot_position])
     assert result.quads == history.worlds[target].quads
     assert result.graphs >= history.worlds[target].graphs
@@ -61,10 +61,10 @@ def test_undo_restores_the_earlier_quads_and_at_least_the_earlier_graphs(history
 def test_redo_and_undo_reach_the_target_from_any_snapshot(history, data):
     target, snapshot_position = (data.draw(st.integers(0, len(history.deltas))) for _ in range(2))
     since = data.draw(st.integers(0, min(target, snapshot_position)))
-    net = NetChange()
+    net = NetDatasetChange()
     for record in make_records(history)[since:]:
-        if record.sequence <= target:
-            net.redo(record)
+        if record.sequence_number <= target:
+            net.apply_record(record)
         else:
-            net.undo(record)
+            net.revert_record(record)
     assert apply_net_change(net, history.worlds[snapshot_position]).quads == history.worlds[target].quads

@@ -11,8 +11,8 @@ from support.deltas import record, replacements
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.point_in_time import sequence_at
-from triplewire.broker.journal.segment import list_segment_starts, segment_path
+from triplewire.broker.journal.point_in_time import find_sequence_number_at
+from triplewire.broker.journal.segment import list_segment_start_sequences, segment_path
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 
 
@@ -21,43 +21,43 @@ def utc_time(seconds):
 
 
 def test_sequence_number_is_returned_unchanged(tmp_path):
-    assert sequence_at(tmp_path, 17) == 17
+    assert find_sequence_number_at(tmp_path, 17) == 17
 
 
 def test_time_maps_to_the_last_record_at_or_before_it(journal, tmp_path):
     record(journal, replacements(30).deltas, now=1000)
-    assert len(list_segment_starts(tmp_path)) > 3
+    assert len(list_segment_start_sequences(tmp_path)) > 3
     for number in range(1, 31):
-        assert sequence_at(tmp_path, utc_time(999 + number)) == number
-        assert sequence_at(tmp_path, utc_time(999.5 + number)) == number
-    assert sequence_at(tmp_path, utc_time(999.9)) == 0
-    assert sequence_at(tmp_path, utc_time(99999)) == 30
+        assert find_sequence_number_at(tmp_path, utc_time(999 + number)) == number
+        assert find_sequence_number_at(tmp_path, utc_time(999.5 + number)) == number
+    assert find_sequence_number_at(tmp_path, utc_time(999.9)) == 0
+    assert find_sequence_number_at(tmp_path, utc_time(99999)) == 30
 
 
 def test_time_needs_a_time_zone_and_accepts_any(journal, tmp_path):
     record(journal, replacements(3).deltas, now=1000)
     from datetime import timezone
 
-    assert sequence_at(tmp_path, utc_time(1001).astimezone(timezone(timedelta(hours=5)))) == 2
+    assert find_sequence_number_at(tmp_path, utc_time(1001).astimezone(timezone(timedelta(hours=5)))) == 2
     with pytest.raises(StoreError, match="needs a time zone"):
-        sequence_at(tmp_path, datetime(2026, 1, 1))  # noqa: DTZ001 - deliberately naive
+        find_sequence_number_at(tmp_path, datetime(2026, 1, 1))  # noqa: DTZ001 - deliberately naive
 
 
 def test_equal_timestamps_map_to_the_last_such_record(journal, tmp_path):
     for delta in replacements(10).deltas:
         record(journal, [delta], now=1000)
-    assert sequence_at(tmp_path, utc_time(1000)) == 10
-    assert sequence_at(tmp_path, utc_time(999)) == 0
+    assert find_sequence_number_at(tmp_path, utc_time(1000)) == 10
+    assert find_sequence_number_at(tmp_path, utc_time(999)) == 0
 
 
 def test_empty_directory_maps_every_time_to_zero(tmp_path):
-    assert sequence_at(tmp_path, utc_time(1000)) == 0
+    assert find_sequence_number_at(tmp_path, utc_time(1000)) == 0
 
 
 def test_headerless_segment_is_ignored_in_a_time_lookup(journal, tmp_path):
     record(journal, replacements(3).deltas, now=1000)
     segment_path(tmp_path, 4).touch()
-    assert sequence_at(tmp_path, utc_time(2000)) == 3
+    assert find_sequence_number_at(tmp_path, utc_time(2000)) == 3
 
 
 def test_time_before_retained_records_uses_a_snapshot_or_fails(journal, tmp_path):
@@ -67,14 +67,18 @@ def test_time_before_retained_records_uses_a_snapshot_or_fails(journal, tmp_path
     take_snapshot(journal, store, JournalConfig(), 1500)
     record(journal, deltas[20:21], now=2000, client=os.urandom(500).hex())  # too long for the same segment
     assert journal.apply_retention(10**10) > 0
-    assert journal.first_sequence == 21
-    assert sequence_at(tmp_path, utc_time(2000)) == 21
-    assert sequence_at(tmp_path, utc_time(1999)) == sequence_at(tmp_path, utc_time(1500)) == 20
+    assert journal.first_sequence_number == 21
+    assert find_sequence_number_at(tmp_path, utc_time(2000)) == 21
+    assert (
+        find_sequence_number_at(tmp_path, utc_time(1999))
+        == find_sequence_number_at(tmp_path, utc_time(1500))
+        == 20
+    )
     with pytest.raises(StoreError, match="1970-01-01T00:24:59"):
-        sequence_at(tmp_path, utc_time(1499))
+        find_sequence_number_at(tmp_path, utc_time(1499))
     (tmp_path / "snapshots" / f"{20:020}" / "manifest.json").write_bytes(b"")
     with pytest.raises(StoreError, match="is not kept"):
-        sequence_at(tmp_path, utc_time(1500))
+        find_sequence_number_at(tmp_path, utc_time(1500))
 
 
 def test_without_segments_only_times_after_the_snapshot_resolve(journal, tmp_path):
@@ -83,6 +87,6 @@ def test_without_segments_only_times_after_the_snapshot_resolve(journal, tmp_pat
     take_snapshot(journal, store, JournalConfig(), 1500)
     journal.close()
     segment_path(tmp_path, 1).unlink()
-    assert sequence_at(tmp_path, utc_time(1600)) == 3
+    assert find_sequence_number_at(tmp_path, utc_time(1600)) == 3
     with pytest.raises(StoreError, match="is not kept"):
-        sequence_at(tmp_path, utc_time(1400))
+        find_sequence_number_at(tmp_path, utc_time(1400))

@@ -17,11 +17,11 @@ from triplewire.broker.journal.quad_lines import (
     load_with_blank_nodes,
     load_without_blank_nodes,
     named_graphs_of,
-    normalize_lines,
+    normalize_nquads,
     parse_graph_name,
     parse_quads,
+    partition_lines_by_blank_nodes,
     serialize_quads,
-    split_by_blank_nodes,
 )
 
 
@@ -45,13 +45,15 @@ def test_store_dump_has_the_same_lines_as_the_journal(some):
 @given(st.frozensets(quads))
 @examples()
 def test_normalized_lines_equal_freshly_serialized_lines(some):
-    assert normalize_lines(serialize_quads(some)) == serialize_quads(list(parse_quads(serialize_quads(some))))
+    assert normalize_nquads(serialize_quads(some)) == serialize_quads(
+        list(parse_quads(serialize_quads(some)))
+    )
 
 
 @given(st.frozensets(quads))
 @examples()
 def test_loading_split_lines_preserves_blank_node_labels(some):
-    plain, labeled = split_by_blank_nodes(serialize_quads(some))
+    plain, labeled = partition_lines_by_blank_nodes(serialize_quads(some))
     store = pyoxigraph.Store()
     load_without_blank_nodes(store, plain)
     load_with_blank_nodes(store, labeled)

@@ -11,12 +11,12 @@ from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal import reader as reader_module
 from triplewire.broker.journal import record as record_module
 from triplewire.broker.journal.reader import JournalReader
-from triplewire.broker.journal.segment import list_segment_starts, segment_path
+from triplewire.broker.journal.segment import list_segment_start_sequences, segment_path
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 
 
 def read_sequences(reader):
-    return [entry.sequence for entry in reader]
+    return [entry.sequence_number for entry in reader]
 
 
 def test_directory_without_a_journal_has_no_records(tmp_path):
@@ -34,9 +34,9 @@ def test_reader_starts_after_any_sequence_number(journal, tmp_path):
 def test_iterating_again_continues_with_new_records(journal):
     record(journal, replacements(10).deltas)
     with journal.read(2) as reader:
-        assert next(iter(reader)).sequence == 3
-        assert next(iter(reader)).sequence == 4
-        assert reader.next_sequence == 5
+        assert next(iter(reader)).sequence_number == 3
+        assert next(iter(reader)).sequence_number == 4
+        assert reader.next_sequence_number == 5
         assert read_sequences(reader) == list(range(5, 11))
         assert read_sequences(reader) == []
         record(journal, replacements(20).deltas)
@@ -49,12 +49,12 @@ def test_torn_tail_is_skipped_and_counted(journal, tmp_path):
         file.write(b"TWJr, the beginning of")
     with JournalReader(tmp_path) as reader:
         assert read_sequences(reader) == [1, 2, 3]
-        assert reader.torn_bytes == 22
+        assert reader.incomplete_tail_bytes == 22
 
 
 def test_missing_middle_segment_is_damage(journal, tmp_path):
     record(journal, replacements(30).deltas)
-    segment_starts = list_segment_starts(tmp_path)
+    segment_starts = list_segment_start_sequences(tmp_path)
     segment_path(tmp_path, segment_starts[2]).unlink()
     with JournalReader(tmp_path) as reader:
         with pytest.raises(
@@ -62,7 +62,7 @@ def test_missing_middle_segment_is_damage(journal, tmp_path):
             match=f"a segment that begins with record {segment_starts[2]}, not {segment_starts[3]}",
         ):
             read_sequences(reader)
-        assert reader.next_sequence == segment_starts[2]
+        assert reader.next_sequence_number == segment_starts[2]
 
 
 def test_truncated_middle_segment_is_damage(journal, tmp_path):
@@ -71,7 +71,7 @@ def test_truncated_middle_segment_is_damage(journal, tmp_path):
     segment_path(tmp_path, 1).write_bytes(original[:-1])
     with JournalReader(tmp_path) as reader, pytest.raises(JournalDamaged, match="later segments follow"):
         read_sequences(reader)
-    second = segment_path(tmp_path, list_segment_starts(tmp_path)[1])
+    second = segment_path(tmp_path, list_segment_start_sequences(tmp_path)[1])
     segment_path(tmp_path, 1).write_bytes(original)
     second.write_bytes(second.read_bytes()[:60])
     with JournalReader(tmp_path) as reader, pytest.raises(JournalDamaged, match="in full"):
@@ -82,23 +82,23 @@ def test_reading_deleted_records_raises_store_error(tmp_path, journal):
     store = pyoxigraph.Store()
     record(journal, replacements(30).deltas, store)
     slow_reader = journal.read()
-    assert next(iter(slow_reader)).sequence == 1
+    assert next(iter(slow_reader)).sequence_number == 1
     take_snapshot(journal, store, JournalConfig(), 0)
     journal.apply_retention(10**10)
-    first_retained = journal.first_sequence
+    first_retained = journal.first_sequence_number
     with pytest.raises(
         StoreError, match=f"the journal begins with record {first_retained}; record 3 is not kept"
     ):
         read_sequences(journal.read(2))
     with pytest.raises(StoreError, match="is not kept any more; it was read too late"):
         read_sequences(slow_reader)
-    assert 1 < slow_reader.next_sequence < first_retained
+    assert 1 < slow_reader.next_sequence_number < first_retained
     slow_reader.close()
 
 
 def test_segment_deleted_between_listing_and_opening_raises_store_error(tmp_path, journal, monkeypatch):
     record(journal, replacements(3).deltas)
-    monkeypatch.setattr(reader_module, "list_segment_starts", lambda _: [2])
+    monkeypatch.setattr(reader_module, "list_segment_start_sequences", lambda _: [2])
     with JournalReader(tmp_path, 2) as reader, pytest.raises(StoreError, match="read too late"):
         read_sequences(reader)
 
@@ -106,10 +106,10 @@ def test_segment_deleted_between_listing_and_opening_raises_store_error(tmp_path
 def test_lines_from_another_oxigraph_version_are_normalized(tmp_path, journal, monkeypatch):
     record(journal, [replacement(1)])
     monkeypatch.setattr(reader_module, "OXIGRAPH_VERSION", "9.9.9")
-    monkeypatch.setattr(record_module, "normalize_lines", lambda text: text.upper())
+    monkeypatch.setattr(record_module, "normalize_nquads", lambda text: text.upper())
     with JournalReader(tmp_path) as reader:
         (entry,) = reader
-    assert b"HTTP://EXAMPLE.ORG/SENSOR" in entry.inserted
+    assert b"HTTP://EXAMPLE.ORG/SENSOR" in entry.inserted_nquads
 
 
 def test_unparsable_payload_with_a_valid_checksum_is_damage(tmp_path, journal, monkeypatch):
@@ -119,18 +119,18 @@ def test_unparsable_payload_with_a_valid_checksum_is_damage(tmp_path, journal, m
     def refuse(text):
         raise SyntaxError("not N-Quads")
 
-    monkeypatch.setattr(record_module, "normalize_lines", refuse)
+    monkeypatch.setattr(record_module, "normalize_nquads", refuse)
     with JournalReader(tmp_path) as reader, pytest.raises(JournalDamaged, match="not N-Quads"):
         read_sequences(reader)
 
 
 def test_damage_error_has_the_current_path_and_offset(tmp_path, journal):
     with JournalReader(tmp_path) as reader:
-        assert reader.damage_error("x").path == str(tmp_path / "journal")
+        assert reader.make_corruption_error("x").path == str(tmp_path / "journal")
         record(journal, [replacement(1)])
         read_sequences(reader)
         path = segment_path(tmp_path, 1)
-        assert (reader.damage_error("x").path, reader.damage_error("x").offset) == (
+        assert (reader.make_corruption_error("x").path, reader.make_corruption_error("x").byte_offset) == (
             str(path),
             path.stat().st_size,
         )

@@ -22,15 +22,15 @@ from support.deltas import (
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.delta_writer import write_delta
-from triplewire.broker.dataset.offline import OfflineLoad
+from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.quad_lines import parse_graph_name, parse_quads
 from triplewire.broker.journal.recovery import rebuild_dataset
-from triplewire.broker.journal.segment import list_segment_starts, segment_path
-from triplewire.broker.journal.snapshot import snapshot_sequences
-from triplewire.broker.journal.snapshot_writer import take_snapshot, write_draft
+from triplewire.broker.journal.segment import list_segment_start_sequences, segment_path
+from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
+from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
 
 CONFIG = JournalConfig(segment_bytes=1000, snapshots_kept=1000)
 
@@ -56,17 +56,18 @@ def test_every_past_state_is_rebuilt_from_arbitrary_snapshots(history, data):
             store = pyoxigraph.Store()
             for delta in history.deltas[:held]:
                 write_delta(store, delta)
-            write_draft(directory, store, sequence).publish(until, 0)
+            write_snapshot_draft(directory, store, sequence).publish(until, 0)
         journal.close()
         assert to_world(rebuild_dataset(directory)) == history.worlds[-1]
         for target, expected in enumerate(history.worlds):
             state = rebuild_dataset(directory, target)
-            assert state.sequence == target
+            assert state.last_sequence_number == target
             assert to_world(state).quads == expected.quads
             assert to_world(state).graphs >= expected.graphs
             if target:
                 assert (
-                    rebuild_dataset(directory, datetime.fromtimestamp(999 + target, UTC)).sequence == target
+                    rebuild_dataset(directory, datetime.fromtimestamp(999 + target, UTC)).last_sequence_number
+                    == target
                 )
 
 
@@ -82,7 +83,7 @@ def held(journal):
 
 
 def base_snapshot_sequence(state):
-    return state.snapshot.manifest.sequence if state.snapshot else None
+    return state.base_snapshot.manifest.sequence if state.base_snapshot else None
 
 
 def test_rebuild_starts_from_the_nearest_earlier_snapshot(held):
@@ -95,7 +96,7 @@ def test_rebuild_starts_from_the_nearest_earlier_snapshot(held):
         (9, 10, 1),  # no earlier snapshot exists, so a later snapshot is rolled back
     ):
         state = rebuild_dataset(held, up_to)
-        assert (base_snapshot_sequence(state), state.record_count) == (snapshot, records)
+        assert (base_snapshot_sequence(state), state.replayed_record_count) == (snapshot, records)
         assert to_world(state) == replacements(40).worlds[up_to or 40]
 
 
@@ -110,7 +111,7 @@ def test_damaged_snapshot_is_skipped_with_a_warning(held, caplog):
 
 
 def test_later_snapshot_rolls_back_only_as_far_as_retained_records(held):
-    segment_starts = list_segment_starts(held)
+    segment_starts = list_segment_start_sequences(held)
     first_retained = next(first for first in segment_starts if first > 11)
     for first in segment_starts[: segment_starts.index(first_retained)]:
         segment_path(held, first).unlink()
@@ -133,7 +134,11 @@ def test_future_sequence_number_is_rejected(held):
 
 def test_empty_directory_rebuilds_the_empty_dataset(tmp_path):
     assert to_world(rebuild_dataset(tmp_path)) == ModelDataset()
-    assert rebuild_dataset(tmp_path).sequence == rebuild_dataset(tmp_path, 0).sequence == 0
+    assert (
+        rebuild_dataset(tmp_path).last_sequence_number
+        == rebuild_dataset(tmp_path, 0).last_sequence_number
+        == 0
+    )
 
 
 def test_rebuild_fails_without_an_intact_snapshot_or_the_first_record(held):
@@ -168,7 +173,7 @@ def test_rebuild_fails_if_records_that_a_snapshot_may_contain_are_missing(tmp_pa
     store = pyoxigraph.Store()
     journal = Journal.open(tmp_path, JournalConfig())
     record(journal, replacements(5).deltas, store)
-    write_draft(tmp_path, store, 2).publish(5, 0)
+    write_snapshot_draft(tmp_path, store, 2).publish(5, 0)
     journal.close()
     path = segment_path(tmp_path, 1)
     path.write_bytes(path.read_bytes()[:-1])
@@ -181,17 +186,17 @@ def test_rebuild_fails_if_records_that_a_snapshot_may_contain_are_missing(tmp_pa
 
 def test_initially_loaded_data_is_in_every_state_after_snapshot_zero_is_deleted(tmp_path):
     (tmp_path / "data.nt").write_text("<urn:loaded> <urn:p> <urn:o> .\n")
-    with OfflineLoad(tmp_path / "data", "memory") as loader, (tmp_path / "data.nt").open("rb") as source:
+    with OfflineRdfLoader(tmp_path / "data", "memory") as loader, (tmp_path / "data.nt").open("rb") as source:
         loader.load(source, pyoxigraph.RdfFormat.N_TRIPLES, "http://localhost/", None)
     config = JournalConfig(segment_bytes=100_000, snapshot_bytes=2000)
     dataset = open_dataset(StoreConfig(data=str(tmp_path / "data")), config)
     for number in range(1, 200):
-        dataset.write(replacement(number))
+        dataset.write_delta(replacement(number))
         if number % 20 == 0:
-            dataset.maintain()
+            dataset.run_maintenance()
     dataset.close()
-    assert 0 not in snapshot_sequences(tmp_path / "data")
-    assert list_segment_starts(tmp_path / "data")[0] == 1
+    assert 0 not in list_snapshot_sequence_numbers(tmp_path / "data")
+    assert list_segment_start_sequences(tmp_path / "data")[0] == 1
     loaded = next(parse_quads(b"<urn:loaded> <urn:p> <urn:o> .\n"))
     for target in (0, 1, 150, 199):
         assert loaded in to_world(rebuild_dataset(tmp_path / "data", target)).quads

@@ -36,15 +36,15 @@ def test_records_round_trip(history, client, sequence, time_ms):
         record = JournalRecord.from_delta(delta, sequence, time_ms, client)
         decoded = decode_record(parse_frame(encode_record(record)))
         assert decoded == record
-        assert decoded.delta() == delta
+        assert decoded.to_quad_delta() == delta
 
 
 def test_record_lists_the_graphs_of_its_inserted_quads():
     """A graph that an insertion created must still exist after its quads are deleted."""
     node = NamedNode(EX)
     delta = QuadDelta(frozenset([Quad(node, node, node, node)]), frozenset())
-    assert JournalRecord.from_delta(delta, 1, 0, "").graphs == (EX,)
-    assert JournalRecord.from_delta(delta, 1, 0, "").delta().created_graphs == frozenset()
+    assert JournalRecord.from_delta(delta, 1, 0, "").created_or_written_graphs == (EX,)
+    assert JournalRecord.from_delta(delta, 1, 0, "").to_quad_delta().created_graphs == frozenset()
 
 
 def test_large_record_is_deflated():
@@ -60,7 +60,7 @@ def test_large_record_is_deflated():
     )
     assert parse_frame(encode_record(small)).flags == 0
     assert parse_frame(encode_record(large)).flags == 1
-    assert len(encode_record(large)) < len(large.inserted) / 4
+    assert len(encode_record(large)) < len(large.inserted_nquads) / 4
     assert decode_record(parse_frame(encode_record(large))) == large
 
 

@@ -35,8 +35,11 @@ def test_recovery_restores_quads_empty_graphs_and_blank_node_labels(history, dat
         recovered_store = pyoxigraph.Store()
         result = recover(directory, recovered_store)
         assert ModelDataset.of(recovered_store) == ModelDataset.of(store) == history.worlds[-1]
-        assert (result.sequence, result.snapshot) == (len(history.deltas), snapshot_sequence)
-        assert result.records == len(history.deltas) - (snapshot_sequence or 0)
+        assert (result.last_sequence_number, result.snapshot_sequence_number) == (
+            len(history.deltas),
+            snapshot_sequence,
+        )
+        assert result.replayed_record_count == len(history.deltas) - (snapshot_sequence or 0)
 
 
 def test_recovery_reports_its_records_and_torn_bytes(journal, tmp_path):
@@ -45,13 +48,18 @@ def test_recovery_reports_its_records_and_torn_bytes(journal, tmp_path):
         file.write(b"TWJr")
     store = pyoxigraph.Store()
     result = recover(tmp_path, store)
-    assert (result.sequence, result.snapshot, result.records, result.torn_bytes) == (3, None, 3, 4)
+    assert (
+        result.last_sequence_number,
+        result.snapshot_sequence_number,
+        result.replayed_record_count,
+        result.incomplete_tail_bytes,
+    ) == (3, None, 3, 4)
 
 
 def test_recovery_stops_at_the_requested_sequence_number(journal, tmp_path):
     record(journal, replacements(5).deltas)
     store = pyoxigraph.Store()
-    assert recover(tmp_path, store, 3).sequence == 3
+    assert recover(tmp_path, store, 3).last_sequence_number == 3
     assert ModelDataset.of(store) == replacements(3).worlds[-1]
 
 

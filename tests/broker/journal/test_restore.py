@@ -16,7 +16,7 @@ def test_restore_writes_any_past_state_while_the_journal_is_open(journal, tmp_pa
     for sequence, world in enumerate(replacements(5).worlds):
         assert restore(tmp_path, out, sequence) == RestoreResult(sequence, len(world.quads))
         assert frozenset(parse_quads(out.read_bytes())) == world.quads
-    assert restore(tmp_path, out).sequence == 5
+    assert restore(tmp_path, out).last_sequence_number == 5
 
 
 def test_failed_restore_leaves_the_output_file_unchanged(journal, tmp_path):

@@ -40,4 +40,4 @@ def test_only_old_or_excess_segments_covered_by_snapshots_are_deletable(
 def test_record_after_the_oldest_snapshot_is_always_retained(covered, keep_bytes, keep_s):
     config = JournalConfig(keep_bytes=keep_bytes, keep_s=keep_s)
     retained = SEGMENTS[count_deletable_segments(SEGMENTS, covered, config, 50_000) :]
-    assert retained[0].first_sequence <= covered + 1
+    assert retained[0].first_sequence_number <= covered + 1

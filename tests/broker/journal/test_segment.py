@@ -17,7 +17,7 @@ from triplewire.broker.journal.segment import (
     SEGMENT_HEADER_BYTES,
     SegmentReader,
     encode_segment_header,
-    list_segment_starts,
+    list_segment_start_sequences,
     read_header,
     segment_path,
 )
@@ -40,7 +40,9 @@ def read_segment(path, *, last=True):
     """Return the sequence numbers in a segment, and the size of its torn tail."""
     reader = SegmentReader(path)
     try:
-        return [frame.sequence for frame in reader.frames()], reader.check_tail(is_last=last)
+        return [frame.sequence_number for frame in reader.iter_record_frames()], reader.check_trailing_bytes(
+            is_last=last
+        )
     finally:
         reader.close()
 
@@ -48,11 +50,11 @@ def read_segment(path, *, last=True):
 def test_frames_are_read_in_order_with_their_timestamps(segment):
     path, _ = segment
     reader = SegmentReader(path)
-    assert [(frame.sequence, frame.time_ms) for frame in reader.frames()] == [
+    assert [(frame.sequence_number, frame.time_ms) for frame in reader.iter_record_frames()] == [
         (n, 1_000_000) for n in (1, 2, 3)
     ]
-    assert reader.header.time_ms == 1_000_000
-    assert reader.check_tail(is_last=False) == 0
+    assert reader.header.first_record_time_ms == 1_000_000
+    assert reader.check_trailing_bytes(is_last=False) == 0
     reader.close()
 
 
@@ -62,7 +64,7 @@ def test_bytes_after_the_limit_are_not_inspected(segment):
         file.seek(ends[2])
         file.write(b"garbage")
     reader = SegmentReader(path)
-    assert [frame.sequence for frame in reader.frames(2)] == [1, 2]
+    assert [frame.sequence_number for frame in reader.iter_record_frames(2)] == [1, 2]
     reader.close()
 
 
@@ -75,7 +77,7 @@ def test_torn_tail_of_any_length_keeps_the_earlier_records(segment):
         if size > ends[2]:
             with pytest.raises(JournalDamaged, match="later segments follow") as caught:
                 read_segment(path, last=False)
-            assert caught.value.offset == ends[2]
+            assert caught.value.byte_offset == ends[2]
 
 
 def test_record_ending_in_zeros_is_a_torn_tail(segment):
@@ -103,7 +105,7 @@ def test_flipped_bit_in_any_byte_is_reported_with_its_record_offset(segment):
                 read_segment(path, last=last)
             assert caught.value.path == str(path)
             if index >= SEGMENT_HEADER_BYTES:
-                assert caught.value.offset == max(end for end in ends if end <= index)
+                assert caught.value.byte_offset == max(end for end in ends if end <= index)
         original[index] ^= 1 << index % 8
 
 
@@ -153,7 +155,7 @@ def test_record_out_of_sequence_is_damage(segment):
     path.write_bytes(original[: ends[1]] + original[ends[2] :])
     with pytest.raises(JournalDamaged, match="record 2, not 3") as caught:
         read_segment(path)
-    assert caught.value.offset == ends[1]
+    assert caught.value.byte_offset == ends[1]
 
 
 def test_segment_reader_continues_after_more_is_appended(segment):
@@ -161,17 +163,17 @@ def test_segment_reader_continues_after_more_is_appended(segment):
     original = path.read_bytes()
     path.write_bytes(original[: ends[1] + 20])
     reader = SegmentReader(path)
-    assert [frame.sequence for frame in reader.frames()] == [1]
+    assert [frame.sequence_number for frame in reader.iter_record_frames()] == [1]
     with path.open("ab") as file:
         file.write(original[ends[1] + 20 :])
-    assert [frame.sequence for frame in reader.frames()] == [2, 3]
+    assert [frame.sequence_number for frame in reader.iter_record_frames()] == [2, 3]
     reader.close()
 
 
 def test_listing_ignores_files_that_are_not_segments(tmp_path):
-    assert list_segment_starts(tmp_path) == []
+    assert list_segment_start_sequences(tmp_path) == []
     for name in (f"{20:020}.twj", f"{3:020}.twj", "notes.txt", "1.twj"):
         path = segment_path(tmp_path, 1).with_name(name)
         path.parent.mkdir(exist_ok=True)
         path.touch()
-    assert list_segment_starts(tmp_path) == [3, 20]
+    assert list_segment_start_sequences(tmp_path) == [3, 20]

@@ -143,9 +143,9 @@ def test_append_beyond_the_file_size_limit_leaves_no_trace(tmp_path):
             with pytest.raises(StoreError, match="can't be written: File too large"):
                 journal.append(replacement(4), "x", 0)
             assert segment_path(tmp_path, 1).stat().st_size == size
-    assert journal.last_sequence == 3
+    assert journal.last_sequence_number == 3
     record(journal, [replacement(4)])
-    assert [entry.sequence for entry in journal.read()] == [1, 2, 3, 4]
+    assert [entry.sequence_number for entry in journal.read()] == [1, 2, 3, 4]
     journal.close()
 
 
@@ -179,12 +179,12 @@ def test_full_disk_keeps_exactly_the_acknowledged_records(small_disk):
         fill()
     with pytest.raises(StoreError, match="No space left on device"):
         journal.append(replacement(number + 1), os.urandom(5000).hex(), 0)
-    assert [entry.sequence for entry in journal.read()] == list(range(1, number + 1))
+    assert [entry.sequence_number for entry in journal.read()] == list(range(1, number + 1))
     for path in sorted(small_disk.glob("journal/*"))[:2]:
         path.unlink()
     record(journal, [replacement(number + 1)])
     journal.close()
     journal = Journal.open(small_disk, JournalConfig())
-    assert journal.last_sequence == number + 1
-    assert journal.torn_bytes == 0
+    assert journal.last_sequence_number == number + 1
+    assert journal.incomplete_tail_bytes == 0
     journal.close()

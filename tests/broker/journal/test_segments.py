@@ -7,7 +7,11 @@ from support.deltas import record, replacements
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.journal.segment import encode_segment_header, list_segment_starts, segment_path
+from triplewire.broker.journal.segment import (
+    encode_segment_header,
+    list_segment_start_sequences,
+    segment_path,
+)
 from triplewire.broker.journal.segments import JournalEnd, SegmentFiles
 
 CONFIG = JournalConfig(segment_bytes=200, keep_bytes=0)
@@ -18,7 +22,7 @@ def segments(tmp_path):
     """Three segments, each with 100 bytes of arbitrary record data."""
     (tmp_path / "journal").mkdir()
     segment_files = SegmentFiles(tmp_path, CONFIG)
-    assert segment_files.open_at_end() == JournalEnd(0, 0, 0)
+    assert segment_files.open_for_appending() == JournalEnd(0, 0, 0)
     for sequence in (1, 2, 3):
         segment_files.append(bytes(100) + b"\n", sequence, sequence * 1000)
     yield segment_files
@@ -26,40 +30,48 @@ def segments(tmp_path):
 
 
 def describe_segments(segments):
-    return [(segment.first_sequence, segment.time_ms, segment.size) for segment in segments.list_segments()]
+    return [
+        (segment.first_sequence_number, segment.first_record_time_ms, segment.size)
+        for segment in segments.list_segments()
+    ]
 
 
 def test_full_segment_is_followed_by_a_new_segment(segments, tmp_path):
     size = len(encode_segment_header(1, 0)) + 101
     assert describe_segments(segments) == [(1, 1000, size), (2, 2000, size), (3, 3000, size)]
-    assert (segments.first_sequence, segments.count, segments.size) == (1, 3, 3 * size)
+    assert (segments.first_sequence_number, segments.count, segments.total_bytes) == (1, 3, 3 * size)
     assert [segment_path(tmp_path, first).stat().st_size for first in (1, 2, 3)] == [size] * 3
-    assert [segments.size_after(sequence) for sequence in (0, 1, 2, 3)] == [3 * size, 2 * size, size, size]
+    assert [segments.total_bytes_after_record(sequence) for sequence in (0, 1, 2, 3)] == [
+        3 * size,
+        2 * size,
+        size,
+        size,
+    ]
 
 
 def test_retention_deletes_segments_up_to_the_covered_sequence(segments, tmp_path):
     assert segments.apply_retention(0, 9000) == 0
     assert segments.apply_retention(1, 9000) == 1
-    assert segments.first_sequence == 2
+    assert segments.first_sequence_number == 2
     assert segments.apply_retention(3, 9000) == 1
     assert segments.apply_retention(3, 9000) == 0
-    assert list_segment_starts(tmp_path) == [3]
+    assert list_segment_start_sequences(tmp_path) == [3]
 
 
 def test_append_is_rejected_after_a_failure(segments, tmp_path, monkeypatch):
-    monkeypatch.setattr(segments, "_failure", "the disk is gone")
+    monkeypatch.setattr(segments, "_write_error_message", "the disk is gone")
     with pytest.raises(StoreError, match="the disk is gone"):
         segments.append(b"x", 4, 0)
-    assert list_segment_starts(tmp_path) == [1, 2, 3]
+    assert list_segment_start_sequences(tmp_path) == [1, 2, 3]
 
 
 def test_reopening_finds_the_last_record_or_reports_damage(journal, tmp_path):
     record(journal, replacements(12).deltas, now=1000)
     journal.close()
     reopened = SegmentFiles(tmp_path, JournalConfig())
-    assert reopened.open_at_end() == JournalEnd(12, 1_011_000, 0)
+    assert reopened.open_for_appending() == JournalEnd(12, 1_011_000, 0)
     reopened.close()
-    path = segment_path(tmp_path, list_segment_starts(tmp_path)[-1])
+    path = segment_path(tmp_path, list_segment_start_sequences(tmp_path)[-1])
     path.write_bytes(path.read_bytes()[:-1] + b"\x0b")
     with pytest.raises(JournalDamaged, match="a record with its checksum"):
-        SegmentFiles(tmp_path, JournalConfig()).open_at_end()
+        SegmentFiles(tmp_path, JournalConfig()).open_for_appending()

@@ -17,16 +17,16 @@ from triplewire.broker.journal.quad_lines import parse_quads
 from triplewire.broker.journal.snapshot import (
     Snapshot,
     SnapshotManifest,
-    SnapshotPart,
+    SnapshotPartFile,
+    list_snapshot_sequence_numbers,
     remove_snapshot,
     snapshot_path,
-    snapshot_sequences,
 )
-from triplewire.broker.journal.snapshot_writer import write_draft
+from triplewire.broker.journal.snapshot_writer import write_snapshot_draft
 
 NODE = NamedNode(EX)
 QUADS = frozenset(Quad(NODE, NODE, Literal(str(n)), NODE) for n in range(5))
-parts = st.builds(SnapshotPart, st.text(), st.integers(0), st.text(), st.integers(0))
+parts = st.builds(SnapshotPartFile, st.text(), st.integers(0), st.text(), st.integers(0))
 manifests = st.builds(
     SnapshotManifest,
     sequence=st.integers(0),
@@ -44,7 +44,7 @@ def snapshot(tmp_path):
     """A snapshot with five quads."""
     store = pyoxigraph.Store()
     store.extend(QUADS)
-    return write_draft(tmp_path, store, 7).publish(9, 1000)
+    return write_snapshot_draft(tmp_path, store, 7).publish(9, 1000)
 
 
 @given(manifests)
@@ -120,22 +120,22 @@ def test_json_that_is_not_a_manifest_is_rejected(content):
 
 def test_unknown_manifest_format_is_rejected():
     content = json.loads(SnapshotManifest(1, 1, 1, 0, (), ()).encode())["content"] | {"format": 2}
-    document = {"content": content, "sha256": snapshot_module._checksum(content)}
+    document = {"content": content, "sha256": snapshot_module._compute_manifest_checksum(content)}
     with pytest.raises(ValueError, match="its format is not 1"):
         SnapshotManifest.decode(json.dumps(document).encode())
 
 
 def test_snapshot_from_another_oxigraph_version_is_normalized(snapshot, monkeypatch):
     monkeypatch.setattr(snapshot_module, "OXIGRAPH_VERSION", "9.9.9")
-    monkeypatch.setattr(snapshot_module, "normalize_lines", lambda text: text.upper())
+    monkeypatch.setattr(snapshot_module, "normalize_nquads", lambda text: text.upper())
     assert b"HTTP://EXAMPLE.ORG/" in b"".join(snapshot.nquads_chunks())
 
 
 def test_listing_ignores_drafts_and_other_folders(snapshot, tmp_path):
     (tmp_path / "snapshots" / f"{8:020}.draft").mkdir()
     (tmp_path / "snapshots" / "notes").mkdir()
-    assert snapshot_sequences(tmp_path) == [7]
+    assert list_snapshot_sequence_numbers(tmp_path) == [7]
     remove_snapshot(tmp_path, 7)
-    assert snapshot_sequences(tmp_path) == []
+    assert list_snapshot_sequence_numbers(tmp_path) == []
     remove_snapshot(tmp_path, 7)
-    assert snapshot_sequences(tmp_path / "absent") == []
+    assert list_snapshot_sequence_numbers(tmp_path / "absent") == []

@@ -15,8 +15,8 @@ from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal import snapshot_writer
 from triplewire.broker.journal.quad_lines import parse_graph_name, parse_quads
-from triplewire.broker.journal.snapshot import Snapshot, snapshot_sequences
-from triplewire.broker.journal.snapshot_writer import write_draft
+from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers
+from triplewire.broker.journal.snapshot_writer import write_snapshot_draft
 
 NODE = NamedNode(EX)
 
@@ -35,26 +35,26 @@ def test_snapshot_contains_the_entire_dataset(history):
     for delta in history.deltas:
         write_delta(store, delta)
     with fresh_directory() as directory:
-        snapshot = write_draft(directory, store, 1).publish(1, 0)
+        snapshot = write_snapshot_draft(directory, store, 1).publish(1, 0)
         assert to_world(snapshot) == history.worlds[-1]
         assert snapshot.manifest.quads == len(store)
 
 
 def test_snapshot_of_an_empty_dataset_has_no_parts(tmp_path):
-    snapshot = write_draft(tmp_path, pyoxigraph.Store(), 0).publish(0, 0)
+    snapshot = write_snapshot_draft(tmp_path, pyoxigraph.Store(), 0).publish(0, 0)
     assert to_world(snapshot) == ModelDataset()
     assert snapshot.manifest.parts == ()
 
 
 @pytest.mark.parametrize("block", [1, 100, 1000, 100_000])
 def test_snapshot_parts_end_at_line_boundaries(tmp_path, monkeypatch, block):
-    monkeypatch.setattr(snapshot_writer, "_PART_BYTES", 20_000)
-    monkeypatch.setattr(snapshot_writer, "_BLOCK_BYTES", block)
+    monkeypatch.setattr(snapshot_writer, "_UNCOMPRESSED_BYTES_PER_PART_FILE", 20_000)
+    monkeypatch.setattr(snapshot_writer, "_COMPRESSION_BUFFER_BYTES", block)
     store = pyoxigraph.Store()
     quads = {Quad(BlankNode(), NODE, Literal(str(n))) for n in range(2000)}
     quads |= {Quad(NODE, NODE, Literal(letter * 50_000)) for letter in "xyz"}
     store.extend(quads)
-    snapshot = write_draft(tmp_path, store, 1).publish(1, 0)
+    snapshot = write_snapshot_draft(tmp_path, store, 1).publish(1, 0)
     assert len(snapshot.manifest.parts) > 3
     assert all(text.endswith(b"\n") for text in snapshot.nquads_chunks())
     assert [text.count(b"\n") for text in snapshot.nquads_chunks()] == [
@@ -64,9 +64,9 @@ def test_snapshot_parts_end_at_line_boundaries(tmp_path, monkeypatch, block):
 
 
 def test_drafts_are_not_listed_and_stale_drafts_are_removed(tmp_path):
-    first = write_draft(tmp_path, pyoxigraph.Store(), 1)
-    assert snapshot_sequences(tmp_path) == []
-    second = write_draft(tmp_path, pyoxigraph.Store(), 2)
+    first = write_snapshot_draft(tmp_path, pyoxigraph.Store(), 1)
+    assert list_snapshot_sequence_numbers(tmp_path) == []
+    second = write_snapshot_draft(tmp_path, pyoxigraph.Store(), 2)
     assert not first.path.exists()
     second.discard()
     assert not second.path.exists()
@@ -76,9 +76,9 @@ def test_drafts_are_not_listed_and_stale_drafts_are_removed(tmp_path):
 
 def test_publishing_replaces_a_snapshot_with_the_same_number(tmp_path):
     store = pyoxigraph.Store()
-    write_draft(tmp_path, store, 1).publish(1, 0)
+    write_snapshot_draft(tmp_path, store, 1).publish(1, 0)
     store.add(Quad(NODE, NODE, NODE))
-    write_draft(tmp_path, store, 1).publish(1, 0)
+    write_snapshot_draft(tmp_path, store, 1).publish(1, 0)
     assert Snapshot.open(tmp_path, 1).manifest.quads == 1
 
 
@@ -91,7 +91,7 @@ def test_draft_on_a_full_disk_leaves_no_files(tmp_path, monkeypatch):
     store.add(Quad(NODE, NODE, NODE))
     monkeypatch.setattr(os, "fsync", full)
     with pytest.raises(StoreError, match=r"a snapshot can't be written: .*No space left on device"):
-        write_draft(tmp_path, store, 1)
+        write_snapshot_draft(tmp_path, store, 1)
     assert list((tmp_path / "snapshots").iterdir()) == []
 
 
@@ -102,9 +102,9 @@ def test_disk_error_during_the_dump_raises_store_error(tmp_path, monkeypatch):
 
     store = pyoxigraph.Store()
     store.extend(Quad(NODE, NODE, Literal(f"{n} {'x' * 100}")) for n in range(1000))
-    monkeypatch.setattr(snapshot_writer, "_PART_BYTES", 10_000)
-    monkeypatch.setattr(snapshot_writer, "_BLOCK_BYTES", 1000)
-    monkeypatch.setattr(snapshot_writer, "write_synced", full)
+    monkeypatch.setattr(snapshot_writer, "_UNCOMPRESSED_BYTES_PER_PART_FILE", 10_000)
+    monkeypatch.setattr(snapshot_writer, "_COMPRESSION_BUFFER_BYTES", 1000)
+    monkeypatch.setattr(snapshot_writer, "write_and_fsync", full)
     with pytest.raises(StoreError, match="No space left on device"):
-        write_draft(tmp_path, store, 1)
+        write_snapshot_draft(tmp_path, store, 1)
     assert list((tmp_path / "snapshots").iterdir()) == []

@@ -18,8 +18,8 @@ from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal import snapshot_writer
 from triplewire.broker.journal.recovery import recover
-from triplewire.broker.journal.segment import list_segment_starts
-from triplewire.broker.journal.snapshot import snapshot_sequences
+from triplewire.broker.journal.segment import list_segment_start_sequences
+from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 
 CONFIG = JournalConfig(segment_bytes=1000, keep_bytes=0, snapshots_kept=2)
@@ -35,8 +35,8 @@ def test_newest_snapshots_and_their_segments_are_retained(journal, tmp_path):
     for start in range(0, 40, 10):
         record(journal, replacements(start + 10).deltas[start:], store)
         take_snapshot(journal, store, CONFIG, 2000)
-    assert snapshot_sequences(tmp_path) == [30, 40]
-    assert list_segment_starts(tmp_path)[0] <= 31
+    assert list_snapshot_sequence_numbers(tmp_path) == [30, 40]
+    assert list_segment_start_sequences(tmp_path)[0] <= 31
     shutil.rmtree(tmp_path / "snapshots" / f"{40:020}")
     assert recover_world(tmp_path)[1] == replacements(40).worlds[-1]
 
@@ -46,7 +46,7 @@ def test_one_snapshot_is_retained_even_if_the_limit_is_zero(journal, tmp_path):
     for number in (1, 2):
         record(journal, [replacement(number)], store)
         take_snapshot(journal, store, JournalConfig(snapshots_kept=0), 0)
-    assert snapshot_sequences(tmp_path) == [2]
+    assert list_snapshot_sequence_numbers(tmp_path) == [2]
 
 
 def test_existing_snapshot_is_reused_unless_it_is_damaged(journal, tmp_path):
@@ -70,16 +70,16 @@ def test_snapshot_waits_for_an_uncommitted_record(journal, monkeypatch):
     """The store may already have the change, which may still be committed or undone."""
     store = pyoxigraph.Store()
     record(journal, [replacement(1)], store)
-    for end in (journal.commit_last, journal.undo_last):
+    for end in (journal.commit_last_record, journal.undo_last_record):
         journal.append(replacement(2), "", 0)
         write_delta(store, replacement(2))
         sleep = Mock(side_effect=lambda _, end=end: end())
         with patch.object(snapshot_writer, "time", Mock(wraps=time, sleep=sleep)):
             manifest = take_snapshot(journal, store, CONFIG, 0).manifest
         sleep.assert_called_once()
-        assert manifest.until == journal.last_sequence
+        assert manifest.until == journal.last_sequence_number
     record(journal, [replacement(3)], store)
-    monkeypatch.setattr(snapshot_writer, "_COMMIT_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(snapshot_writer, "_RECORD_COMMIT_TIMEOUT_S", 0.01)
     journal.append(replacement(4), "", 0)
     with pytest.raises(StoreError, match="not committed"):
         take_snapshot(journal, store, CONFIG, 0)
@@ -94,7 +94,7 @@ def test_journal_is_synced_before_the_snapshot_is_published(journal, tmp_path, m
     real_fsync = os.fsync
 
     def sync(fd):
-        synced.append((str(Path(f"/proc/self/fd/{fd}").readlink()), snapshot_sequences(tmp_path)))
+        synced.append((str(Path(f"/proc/self/fd/{fd}").readlink()), list_snapshot_sequence_numbers(tmp_path)))
         real_fsync(fd)
 
     monkeypatch.setattr(os, "fsync", sync)
@@ -107,14 +107,14 @@ def test_failed_snapshot_leaves_existing_files_unchanged(journal, tmp_path):
     record(journal, replacements(20).deltas, store)
     take_snapshot(journal, store, CONFIG, 0)
     record(journal, replacements(40).deltas[20:], store)
-    before = snapshot_sequences(tmp_path), list_segment_starts(tmp_path)
+    before = list_snapshot_sequence_numbers(tmp_path), list_segment_start_sequences(tmp_path)
 
     def fail(*_):
         raise StoreError("the disk is full")
 
     with pytest.raises(StoreError):
         take_snapshot(journal, store, CONFIG, 0, fail)
-    assert (snapshot_sequences(tmp_path), list_segment_starts(tmp_path)) == before
+    assert (list_snapshot_sequence_numbers(tmp_path), list_segment_start_sequences(tmp_path)) == before
 
 
 def test_snapshots_taken_during_updates_recover_the_final_dataset(journal, tmp_path):
@@ -131,13 +131,13 @@ def test_snapshots_taken_during_updates_recover_the_final_dataset(journal, tmp_p
     for number in range(1, 401):
         journal.append(replacement(number), "", number)
         write_delta(store, replacement(number))
-        journal.commit_last()
+        journal.commit_last_record()
     done.set()
     writer.join()
     assert any(manifest.until > manifest.sequence for manifest in manifests)
     worlds = replacements(400).worlds
-    for sequence in sorted(snapshot_sequences(tmp_path), reverse=True)[:25]:
+    for sequence in sorted(list_snapshot_sequence_numbers(tmp_path), reverse=True)[:25]:
         result, world = recover_world(tmp_path)
-        assert (result.sequence, result.snapshot) == (400, sequence)
+        assert (result.last_sequence_number, result.snapshot_sequence_number) == (400, sequence)
         assert world == worlds[400]
         shutil.rmtree(tmp_path / "snapshots" / f"{sequence:020}")

@@ -11,8 +11,8 @@ from triplewire.broker.readers import forking, pool
 @pytest.fixture(autouse=True)
 def _wait_for_killed_processes(monkeypatch):
     """Wait until a killed process is gone, which can take long on a busy machine."""
-    monkeypatch.setattr(forking, "_KILL_WAIT_S", 30.0)
-    monkeypatch.setattr(pool, "_REAP_TIMEOUT_S", 30.0)
+    monkeypatch.setattr(forking, "_EXIT_WAIT_AFTER_KILL_S", 30.0)
+    monkeypatch.setattr(pool, "_PROCESS_REAP_TIMEOUT_S", 30.0)
     monkeypatch.setattr(pool, "_CLOSE_TIMEOUT_S", 30.0)
 
 

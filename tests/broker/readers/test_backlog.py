@@ -10,7 +10,7 @@ from support.readers import odd_iri, quad
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.readers.backlog import DeltaBacklog, apply_encoded_deltas, encode_deltas
+from triplewire.broker.readers.backlog import UnsentDeltaBacklog, apply_encoded_deltas, encode_deltas
 
 
 @examples(100)
@@ -29,13 +29,13 @@ def test_merged_deltas_give_the_final_state_even_if_applied_twice(history):
 
 def test_backlog_keeps_deltas_in_order_up_to_its_limit():
     deltas = [QuadDelta(frozenset([quad("a", str(n))]), frozenset()) for n in range(4)]
-    backlog = DeltaBacklog(6)
+    backlog = UnsentDeltaBacklog(6)
     assert [backlog.add(delta) for delta in deltas] == [True, True, True, False]
     assert backlog.drain() == []
     assert backlog.add(deltas[0]) and backlog.add(deltas[1])
     assert backlog.drain() == deltas[:2]
     assert backlog.drain() == []
-    unlimited_backlog = DeltaBacklog(None)
+    unlimited_backlog = UnsentDeltaBacklog(None)
     assert all(unlimited_backlog.add(delta) for delta in deltas)
     assert len(unlimited_backlog.drain()) == 1
     assert unlimited_backlog.drain() == []

@@ -10,19 +10,19 @@ import pytest
 from support.readers import quad
 
 from triplewire.broker.readers import child
-from triplewire.broker.readers.child import ReaderLoop, encode_format
+from triplewire.broker.readers.child import ReaderProcessLoop, encode_result_format
 from triplewire.broker.readers.memory import AddressSpaceLimit
 from triplewire.broker.readers.wire import (
-    DATA,
-    END,
-    ERROR,
-    EXPECTED_FORM,
-    FORMAT,
-    QUERY,
-    UNEXPECTED_FORM,
+    END_OF_RESULTS_FRAME,
+    ERROR_FRAME,
+    EXPECTED_QUERY_FORM_FRAME,
+    QUERY_FRAME,
+    RESULT_DATA_FRAME,
+    RESULT_FORMAT_FRAME,
+    UNEXPECTED_QUERY_FORM_FRAME,
     FrameChannel,
 )
-from triplewire.broker.wire.media import CSV
+from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
 
 STALE_FILE_ERROR = RuntimeError("Corruption: IO error: No such file or directory: 000009.sst")
 
@@ -44,7 +44,7 @@ class FailingStore:
 @pytest.fixture
 def frames(monkeypatch):
     """Provide a function that runs one query, and returns the frames sent to the broker and how often the store was opened."""
-    monkeypatch.setattr(child, "_REOPEN_DELAY_S", 0)
+    monkeypatch.setattr(child, "_STORE_REOPEN_DELAY_S", 0)
 
     def ask(store, likely, *, attempts=3):
         broker_socket, reader_socket = socket.socketpair()
@@ -56,15 +56,22 @@ def frames(monkeypatch):
                 return store
 
             channel = FrameChannel(broker_socket)
-            request = pickle.dumps(("SELECT ?o { ?s ?p ?o }", {}, likely, encode_format(CSV.writer)))
-            if likely != "SELECT":
-                channel.send((FORMAT, encode_format(CSV.writer)))
-            ReaderLoop(FrameChannel(reader_socket), open_store, AddressSpaceLimit(0), attempts)._handle_frame(
-                QUERY, request
+            request = pickle.dumps(
+                (
+                    "SELECT ?o { ?s ?p ?o }",
+                    {},
+                    likely,
+                    encode_result_format(CSV_RESULTS_FORMAT.oxigraph_format),
+                )
             )
+            if likely != "SELECT":
+                channel.send((RESULT_FORMAT_FRAME, encode_result_format(CSV_RESULTS_FORMAT.oxigraph_format)))
+            ReaderProcessLoop(
+                FrameChannel(reader_socket), open_store, AddressSpaceLimit(0), attempts
+            )._handle_frame_from_parent(QUERY_FRAME, request)
             reader_socket.close()
             received = [channel.receive()]
-            while received[-1][0] not in {END, ERROR}:
+            while received[-1][0] not in {END_OF_RESULTS_FRAME, ERROR_FRAME}:
                 received.append(channel.receive())
             return received, len(openings)
 
@@ -72,10 +79,11 @@ def frames(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("likely", "first"), [("SELECT", (EXPECTED_FORM, b"")), ("ASK", (UNEXPECTED_FORM, b"SELECT"))]
+    ("likely", "first"),
+    [("SELECT", (EXPECTED_QUERY_FORM_FRAME, b"")), ("ASK", (UNEXPECTED_QUERY_FORM_FRAME, b"SELECT"))],
 )
 def test_stale_files_are_reopened_without_the_broker_noticing(frames, likely, first):
-    expected_frames = [first, (DATA, b"o\r\n1\r\n"), (END, b"")]
+    expected_frames = [first, (RESULT_DATA_FRAME, b"o\r\n1\r\n"), (END_OF_RESULTS_FRAME, b"")]
     assert frames(FailingStore(), likely) == (expected_frames, 1)
     assert frames(FailingStore(STALE_FILE_ERROR, FileNotFoundError("No such file or directory")), likely) == (
         expected_frames,
@@ -85,10 +93,10 @@ def test_stale_files_are_reopened_without_the_broker_noticing(frames, likely, fi
 
 def test_stale_file_error_is_reported_after_the_last_attempt(frames):
     received, openings = frames(FailingStore(STALE_FILE_ERROR, STALE_FILE_ERROR, STALE_FILE_ERROR), "SELECT")
-    assert received == [(ERROR, f"RuntimeError\n{STALE_FILE_ERROR}".encode())]
+    assert received == [(ERROR_FRAME, f"RuntimeError\n{STALE_FILE_ERROR}".encode())]
     assert openings == 3
 
 
 def test_other_errors_are_reported_without_a_retry(frames):
-    assert frames(FailingStore(OSError("no route")), "SELECT") == ([(ERROR, b"OSError\nno route")], 1)
-    assert frames(FailingStore(STALE_FILE_ERROR), "SELECT", attempts=1)[0][0][0] == ERROR
+    assert frames(FailingStore(OSError("no route")), "SELECT") == ([(ERROR_FRAME, b"OSError\nno route")], 1)
+    assert frames(FailingStore(STALE_FILE_ERROR), "SELECT", attempts=1)[0][0][0] == ERROR_FRAME

@@ -9,8 +9,8 @@ import pyoxigraph
 import pytest
 from support.readers import deadline, quad
 
-from triplewire.broker.readers.forking import run_forked
-from triplewire.broker.wire.media import CSV
+from triplewire.broker.readers.forking import run_job_in_forked_process
+from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
 
 pytestmark = pytest.mark.slow
 
@@ -85,7 +85,7 @@ def test_continuous_writer_does_not_starve_forks(memory):
     answers = []
 
     def ask():
-        world.pool.retire_all()
+        world.pool.retire_all_processes()
         answers.append(world.answer("ASK {}", check=deadline(60)))
 
     run_concurrently([write, ask], lambda: len(answers) >= 10)
@@ -102,8 +102,8 @@ def test_a_hundred_forks_succeed_while_other_threads_are_busy(memory):
         time.sleep(0.0002)
 
     def ask():
-        world.pool.retire_all()
-        assert world.answer("ASK { :n7 :p '7' }", CSV, check=deadline(60)) == b"true"
+        world.pool.retire_all_processes()
+        assert world.answer("ASK { :n7 :p '7' }", CSV_RESULTS_FORMAT, check=deadline(60)) == b"true"
 
     def use_other_store():
         other = pyoxigraph.Store()
@@ -113,7 +113,9 @@ def test_a_hundred_forks_succeed_while_other_threads_are_busy(memory):
         time.sleep(0.001)
 
     def job():
-        assert run_forked(world.quiet, lambda: str(len(world.store)).encode(), deadline(60)) in {
+        assert run_job_in_forked_process(
+            world.quiet, lambda: str(len(world.store)).encode(), deadline(60)
+        ) in {
             b"1001",
             b"1000",
         }

@@ -9,17 +9,17 @@ import pytest
 from support.readers import World, quad
 
 from triplewire.broker.readers import disk_reader
-from triplewire.broker.readers.launchers import DiskLauncher
+from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher
 
 
 def test_shared_store_shows_the_writes_committed_before_opening(tmp_path):
     path = tmp_path / "s"
     store = pyoxigraph.Store(str(path))
     store.add(quad("a", "1"))
-    first = disk_reader.open_shared_store(path)
+    first = disk_reader.open_broker_store_read_only(path)
     store.add(quad("a", "2"))
     assert len(first) == 1
-    assert len(disk_reader.open_shared_store(path)) == 2
+    assert len(disk_reader.open_broker_store_read_only(path)) == 2
 
 
 def test_opening_is_retried_a_limited_number_of_times_if_tables_change(tmp_path, monkeypatch):
@@ -39,11 +39,11 @@ def test_opening_is_retried_a_limited_number_of_times_if_tables_change(tmp_path,
             return "the store"
 
     monkeypatch.setattr(disk_reader.pyoxigraph, "Store", ChangingStore)
-    assert disk_reader.open_shared_store(path) == "the store"
+    assert disk_reader.open_broker_store_read_only(path) == "the store"
     assert len(openings) == 3
     ChangingStore.times = 100
     with pytest.raises(OSError, match="change too often"):
-        disk_reader.open_shared_store(path)
+        disk_reader.open_broker_store_read_only(path)
     assert len(openings) == 3 + disk_reader._MAX_OPEN_ATTEMPTS
 
 
@@ -84,7 +84,7 @@ def test_reader_with_unusable_private_files_is_replaced_after_a_write(tmp_path, 
         (folder / "LOCK").mkdir(parents=True)
         return True
 
-    monkeypatch.setattr(DiskLauncher, "_create_private_files", create_unusable_backup)
+    monkeypatch.setattr(DiskStoreReaderProcessLauncher, "_create_private_store_copy", create_unusable_backup)
     world = World(tmp_path / "s", [quad("a", "0")])
     for number in range(1, 4):
         assert world.values("SELECT ?o { ?s ?p ?o }") == [str(value) for value in range(number)]

@@ -19,8 +19,8 @@ from support.faults import until
 from support.readers import Answering, children, deadline, quad, wanted, watch_for_work
 
 from triplewire.broker.errors import DeadlineExceeded, StoreError
-from triplewire.broker.journal.snapshot_writer import write_draft
-from triplewire.broker.readers.forking import describe_exit_status, run_forked
+from triplewire.broker.journal.snapshot_writer import write_snapshot_draft
+from triplewire.broker.readers.forking import describe_exit_status, run_job_in_forked_process
 
 
 @pytest.fixture(autouse=True)
@@ -32,7 +32,7 @@ def _assert_no_process_is_left():
 
 
 def run_in_fork(job, check=wanted):
-    return run_forked(threading.Lock(), job, check)
+    return run_job_in_forked_process(threading.Lock(), job, check)
 
 
 def test_forked_job_returns_its_result_without_changing_the_parent():
@@ -75,13 +75,13 @@ def test_deadline_cancels_a_forked_job_and_the_wait_for_the_lock():
         run_in_fork(lambda: time.sleep(1000), deadline(0.2))
     store_lock = threading.Lock()
     with store_lock, pytest.raises(DeadlineExceeded):
-        run_forked(store_lock, lambda: b"", deadline(0.1))
+        run_job_in_forked_process(store_lock, lambda: b"", deadline(0.1))
 
 
 def test_forked_job_can_write_a_snapshot(tmp_path):
     store = pyoxigraph.Store()
     store.extend([quad(f"n{n}", str(n)) for n in range(1000)])
-    run_in_fork(lambda: str(write_draft(tmp_path, store, 5).path).encode())
+    run_in_fork(lambda: str(write_snapshot_draft(tmp_path, store, 5).path).encode())
     assert list(tmp_path.rglob("*.gz"))
 
 

@@ -10,7 +10,7 @@ from support.faults import until
 from support.readers import quad
 
 from triplewire.broker.errors import Overloaded
-from triplewire.broker.readers.memory import MemoryMonitor, measure_private_bytes
+from triplewire.broker.readers.memory import ReaderProcessMemoryMonitor, measure_private_bytes
 
 QUAD_COUNT = 150_000
 COUNT_QUERY = "SELECT (COUNT(*) AS ?n) { ?s ?p ?o }"
@@ -26,7 +26,7 @@ def test_single_large_query_succeeds_and_its_reader_is_retired(memory):
     assert world.values(COUNT_QUERY) == [str(QUAD_COUNT)]
     (pid,) = world.processes()
     assert measure_private_bytes(pid) > 8 << 20
-    world.pool.maintain(time.monotonic())
+    world.pool.run_maintenance(time.monotonic())
     until(lambda: not measure_private_bytes(pid))
     assert world.values(COUNT_QUERY) == [str(QUAD_COUNT)]
 
@@ -61,4 +61,4 @@ def test_no_memory_check_is_added_without_a_limit():
     def check():
         raise AssertionError
 
-    assert MemoryMonitor(0, 4).add_memory_check(1, check) is check
+    assert ReaderProcessMemoryMonitor(0, 4).wrap_with_memory_check(1, check) is check

@@ -19,7 +19,7 @@ from support.readers import EX, GRAPH, WORST, Answering, World, deadline, odd_ir
 from triplewire.broker.errors import DeadlineExceeded, ShuttingDown, StoreError
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers import forking
-from triplewire.broker.wire.media import CSV
+from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
 
 ALL_VALUES_QUERY = "SELECT ?s ?o { ?s :p ?o }"
 
@@ -58,12 +58,12 @@ def test_reader_far_behind_is_replaced_and_one_slightly_behind_catches_up(memory
         world.write([quad("s", str(number))])
     assert len(world.values(ALL_VALUES_QUERY)) == 8
     assert world.pool.statistics().forks == 1
-    world.source._last_fork_s = 0.003  # independent of this machine's speed
+    world.source._last_fork_duration_s = 0.003  # independent of this machine's speed
     for number in range(2000):
         world.write([quad("s", str(number))], [quad("s", str(number - 1))])
     assert len(world.values(ALL_VALUES_QUERY)) == 4
     assert world.pool.statistics().forks == 2
-    world.pool.maintain(time.monotonic())
+    world.pool.run_maintenance(time.monotonic())
     assert world.pool.statistics().children == 1
 
 
@@ -71,7 +71,7 @@ def test_reader_that_missed_a_long_literal_is_replaced(memory):
     """Serializing the literal would hold the GIL for too long."""
     world = memory()
     world.values(ALL_VALUES_QUERY)
-    world.source._last_fork_s = 0.003  # independent of this machine's speed
+    world.source._last_fork_duration_s = 0.003  # independent of this machine's speed
     world.write([quad("s", pyoxigraph.Literal("x" * 1_000_000), predicate="long")])
     assert world.values("SELECT (STRLEN(?o) AS ?n) { ?s :long ?o }") == ["1000000"]
     assert world.pool.statistics().forks == 2
@@ -80,12 +80,12 @@ def test_reader_that_missed_a_long_literal_is_replaced(memory):
 def test_idle_reader_is_retired_when_its_backlog_overflows(memory):
     world = memory(pending_quads=10)
     world.values(ALL_VALUES_QUERY)
-    (process,) = world.pool._live_processes
+    (process,) = world.pool._running_processes
     for number in range(4):
         world.write([quad("s", str(number))])
-    assert len(process.backlog._deltas) == 4
+    assert len(process.unsent_delta_backlog._deltas) == 4
     world.write([quad("t", str(number)) for number in range(4)])
-    assert process.backlog._deltas == []
+    assert process.unsent_delta_backlog._deltas == []
     assert world.pool.statistics().children == 0
     world.write([quad("u", "1")])
     assert len(world.values(ALL_VALUES_QUERY)) == 3 + 4 + 4 + 1
@@ -109,9 +109,9 @@ def test_replacing_the_store_retires_all_readers_after_their_queries(make, kind)
         with world.quiet:
             world.store = pyoxigraph.Store()
             world.store.add(quad("only", "this"))
-            world.pool.retire_all()
+            world.pool.retire_all_processes()
     else:
-        world.pool.retire_all()
+        world.pool.retire_all_processes()
     assert world.pool.statistics().children == 1
     assert len(world.values(ALL_VALUES_QUERY)) == (1 if kind == "memory" else 3)
     busy.finish()
@@ -141,11 +141,11 @@ def test_idle_reader_is_retired_after_the_idle_timeout(make):
     world = make(idle_s=500.0)
     world.answer("ASK {}")
     now = time.monotonic()
-    world.pool.maintain(now + 400)
+    world.pool.run_maintenance(now + 400)
     assert world.pool.statistics().children == 1
-    world.pool.maintain(now + 501)
+    world.pool.run_maintenance(now + 501)
     assert world.pool.statistics().children == 0
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
 def test_close_kills_all_readers_and_fails_running_and_later_queries(make):
@@ -181,7 +181,7 @@ def test_close_kills_all_readers_and_fails_running_and_later_queries(make):
 def test_write_without_readers_starts_no_process(memory):
     world = memory()
     world.write([quad("s", "1")])
-    assert world.pool._live_processes == set()
+    assert world.pool._running_processes == set()
 
 
 def test_failed_fork_raises_store_error_and_frees_its_pool_slot(memory, monkeypatch):
@@ -196,7 +196,7 @@ def test_failed_fork_raises_store_error_and_frees_its_pool_slot(memory, monkeypa
             world.answer("ASK {}")
     monkeypatch.undo()
     assert not world.quiet.locked()
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
 def test_reader_is_replaced_if_a_delta_cannot_be_serialized(memory):
@@ -267,6 +267,6 @@ def test_reader_returns_to_the_pool_if_it_cannot_undo_a_delta(memory):
     world = memory()
     undo = QuadDelta(frozenset([quad("s", odd_iri())]), frozenset())
     with world.quiet, pytest.raises(StoreError, match="undo"):
-        world.pool.reserve_frozen(undo)
+        world.pool.reserve_point_in_time_reader(undo)
     assert world.values(ALL_VALUES_QUERY)
     assert world.pool.statistics().forks == 1

@@ -31,4 +31,4 @@ def test_explicit_graphs_override_the_union_default_graph_option():
     ],
 )
 def test_query_form_is_guessed_from_the_first_keyword(text, form):
-    assert ValidatedQuery(text).guess_form() is form
+    assert ValidatedQuery(text).guess_query_form() is form

@@ -9,9 +9,16 @@ import pytest
 from pyoxigraph import BlankNode, NamedNode, QueryResultsFormat, parse_query_results
 from support.readers import EX, GRAPH, File, question, wanted
 
-from triplewire.broker.errors import EngineError, NotAcceptable, OverBudget
+from triplewire.broker.errors import EngineError, NotAcceptable, TimeBudgetExceeded
 from triplewire.broker.model import QueryForm
-from triplewire.broker.wire.media import CSV, GRAPH_FORMATS, JSON, N_TRIPLES, RESULTS_FORMATS, TURTLE
+from triplewire.broker.wire.media import (
+    CSV_RESULTS_FORMAT,
+    GRAPH_FORMATS,
+    JSON_RESULTS_FORMAT,
+    N_TRIPLES,
+    RESULTS_FORMATS,
+    TURTLE,
+)
 
 SELECTS = [
     "SELECT * { ?s ?p ?o } ORDER BY STR(?s) STR(?o)",
@@ -39,7 +46,7 @@ def evaluate_locally(world, text, format_, **options):
     """Return the serialized results that Oxigraph computes in this process."""
     query = question(text, **options)
     sink = File()
-    world.store.query(query.text, **query.build_oxigraph_options()).serialize(sink, format_.writer)
+    world.store.query(query.text, **query.build_oxigraph_options()).serialize(sink, format_.oxigraph_format)
     return sink.getvalue()
 
 
@@ -53,8 +60,8 @@ def test_select_and_ask_results_are_identical_in_every_format(world, format_):
 @pytest.mark.parametrize("format_", GRAPH_FORMATS, ids=lambda format_: format_.media_type)
 def test_graph_results_have_the_same_triples_in_every_format(world, format_):
     for text in CONSTRUCTS:
-        triples = pyoxigraph.parse(world.answer(text, format_), format=format_.writer)
-        expected = pyoxigraph.parse(evaluate_locally(world, text, format_), format=format_.writer)
+        triples = pyoxigraph.parse(world.answer(text, format_), format=format_.oxigraph_format)
+        expected = pyoxigraph.parse(evaluate_locally(world, text, format_), format=format_.oxigraph_format)
         assert sorted(map(str, triples)) == sorted(map(str, expected)), text
 
 
@@ -70,7 +77,7 @@ def test_graph_results_have_the_same_triples_in_every_format(world, format_):
 )
 def test_reader_honors_requested_graphs_and_the_union_default_graph(world, options):
     for text in SELECTS[:3]:
-        assert world.answer(text, **options) == evaluate_locally(world, text, JSON, **options)
+        assert world.answer(text, **options) == evaluate_locally(world, text, JSON_RESULTS_FORMAT, **options)
 
 
 def test_reader_preserves_blank_node_labels(world):
@@ -86,9 +93,14 @@ def test_sink_receives_the_query_form_despite_misleading_words(world):
         ("PREFIX ask: <http://x/> SELECT * {}", QueryForm.SELECT),
     ]:
         sink = File()
-        world.pool.run_query(question(text), lambda form: N_TRIPLES if form.is_graph else CSV, sink, wanted)
+        world.pool.run_query(
+            question(text),
+            lambda form: N_TRIPLES if form.returns_triples else CSV_RESULTS_FORMAT,
+            sink,
+            wanted,
+        )
         assert sink.form is form
-        assert sink.format is (N_TRIPLES if form.is_graph else CSV)
+        assert sink.format is (N_TRIPLES if form.returns_triples else CSV_RESULTS_FORMAT)
 
 
 @pytest.mark.parametrize(
@@ -103,12 +115,12 @@ def test_sink_receives_the_query_form_despite_misleading_words(world):
 )
 def test_reader_raises_the_same_errors_as_oxigraph_and_survives(world, text):
     with pytest.raises((SyntaxError, ValueError, RuntimeError, OSError)) as expected:
-        evaluate_locally(world, text, JSON)
+        evaluate_locally(world, text, JSON_RESULTS_FORMAT)
     with pytest.raises((SyntaxError, ValueError, RuntimeError, OSError)) as actual:
-        world.answer(text, JSON)
+        world.answer(text, JSON_RESULTS_FORMAT)
     assert type(actual.value).__name__ in {kind.__name__ for kind in type(expected.value).__mro__[:2]}
     assert str(actual.value) == str(expected.value)
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert world.pool.statistics().forks == 1
 
 
@@ -121,13 +133,13 @@ def test_error_during_serialization_is_raised_and_the_reader_survives(make):
     )
     with pytest.raises(RuntimeError, match="urn:f"):
         world.answer(text)
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
 def test_graph_format_for_rows_is_an_internal_error(world):
     with pytest.raises(EngineError, match="TypeError"):
         world.answer("SELECT * {}", TURTLE)
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
 @pytest.mark.parametrize("text", ["SELECT * { ?s ?p ?o }", "ASK {}", "CONSTRUCT WHERE { ?s ?p ?o }"])
@@ -172,8 +184,8 @@ def test_large_results_arrive_complete_in_large_chunks(make):
             return super().write(data)
 
     sink = Sink()
-    world.pool.run_query(question(text), lambda _: CSV, sink, wanted)
-    assert sink.getvalue() == evaluate_locally(world, text, CSV)
+    world.pool.run_query(question(text), lambda _: CSV_RESULTS_FORMAT, sink, wanted)
+    assert sink.getvalue() == evaluate_locally(world, text, CSV_RESULTS_FORMAT)
     assert len(sizes) > 10 and min(sizes[:-1]) >= 64 * 1024
 
 
@@ -183,11 +195,11 @@ def test_forks_generate_different_uuids_and_random_numbers(make):
     text = "SELECT (STRUUID() AS ?a) (STR(RAND()) AS ?b) {}"
     BlankNode()  # initializes the generator
     with world.quiet:
-        frozen_readers = [world.pool.reserve_frozen() for _ in range(3)]
+        frozen_readers = [world.pool.reserve_point_in_time_reader() for _ in range(3)]
     values = [value for row in world.store.query(text) for value in row]
     for reader in frozen_readers:
         sink = File()
-        reader.run_query(question(text), lambda _: JSON, sink, wanted)
+        reader.run_query(question(text), lambda _: JSON_RESULTS_FORMAT, sink, wanted)
         (row,) = parse_query_results(sink.getvalue(), format=QueryResultsFormat.JSON)
         values += row
         reader.close()
@@ -199,10 +211,10 @@ def test_query_over_its_cpu_limit_raises_over_budget(make, late_s):
     """On a busy machine, the exit status may be reported late."""
     world = make()
     assert world.answer("ASK {}")
-    (reader,) = world.pool._live_processes
+    (reader,) = world.pool._running_processes
     poll, known_at = reader._process.poll, time.monotonic() + late_s
     reader._process.poll = lambda: poll() if time.monotonic() > known_at else None
     endless = f"SELECT (COUNT(*) AS ?n) {{ {' '.join(f'VALUES ?{name} {{ 0 1 2 3 4 5 6 7 8 9 }}' for name in 'abcdefghij')} }}"
-    with pytest.raises(OverBudget):
+    with pytest.raises(TimeBudgetExceeded):
         world.answer(endless, max_cpu_s=0.1)
     assert world.answer("ASK {}", max_cpu_s=30)

@@ -10,7 +10,7 @@ import pytest
 from support.readers import WORST, File, World, children, deadline, question, ring, wanted, watch_for_work
 
 from triplewire.broker.errors import DeadlineExceeded, RequestError
-from triplewire.broker.wire.media import CSV
+from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
 
 
 @pytest.mark.parametrize("name", WORST)
@@ -27,10 +27,10 @@ def test_canceled_query_kills_its_process_and_the_next_query_works(make, name):
 
     with pytest.raises(DeadlineExceeded, match="too late"):
         world.answer(WORST[name], check=check)
-    world.pool.maintain(time.monotonic())
+    world.pool.run_maintenance(time.monotonic())
     assert not world.processes()
     assert world.pool.statistics().killed == 1
-    assert world.answer("ASK { :n0 :p 'value 0' }", CSV) == b"true"
+    assert world.answer("ASK { :n0 :p 'value 0' }", CSV_RESULTS_FORMAT) == b"true"
     assert world.pool.statistics().deaths == 0
 
 
@@ -43,7 +43,7 @@ def test_query_over_the_memory_limit_kills_only_its_process(make):
         with pytest.raises(RequestError, match=r"more than 50331648 bytes.*limits.query_bytes") as caught:
             world.answer(text, check=deadline(100))
         assert caught.value.code == "query_failed"
-        assert world.answer("ASK {}", CSV) == b"true"
+        assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert world.pool.statistics().deaths == 2
     numbers = " ".join(map(str, range(40)))
     smaller_query = f"SELECT DISTINCT ?x ?y ?z {{ VALUES ?x {{ {numbers} }} VALUES ?y {{ {numbers} }} VALUES ?z {{ {numbers} }} }}"
@@ -56,7 +56,7 @@ def test_stack_overflow_kills_only_the_reader_and_prints_nothing(make, capfd):
     deep = "SELECT * { " + "{" * 100_000 + "}" * 100_000 + " }"
     with pytest.raises(RequestError, match=r"SIGSEGV|SIGABRT"):
         world.answer(deep, check=deadline(100))
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert world.pool.statistics().deaths == 1
     assert capfd.readouterr().err == ""
 
@@ -76,7 +76,7 @@ def test_reader_killed_during_a_query_reports_the_signal_name(make, number):
 
     with pytest.raises(RequestError, match=rf"the query made the engine fail.*{number.name}"):
         world.answer(WORST["count"], check=signal_once_working)
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert (world.pool.statistics().deaths, world.pool.statistics().killed) == (1, 0)
 
 
@@ -86,7 +86,7 @@ def test_reader_that_dies_while_idle_is_replaced_silently(make):
     (pid,) = world.processes()
     os.kill(pid, signal.SIGKILL)
     os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert world.pool.statistics().deaths == 1
     assert pid not in world.processes()
 
@@ -98,7 +98,7 @@ def test_reader_ignores_signals_sent_to_the_process_group(make, number):
     world.answer("ASK {}")
     (pid,) = world.processes()
     os.kill(pid, number)
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert world.processes() == {pid}
 
 
@@ -121,11 +121,13 @@ def test_sink_error_propagates_and_kills_the_reader(world):
             return len(data)
 
     with pytest.raises(Abandoned):
-        world.pool.run_query(question(cross_product_query(1000)), lambda _: CSV, Sink(), wanted)
-    world.pool.maintain(time.monotonic())
+        world.pool.run_query(
+            question(cross_product_query(1000)), lambda _: CSV_RESULTS_FORMAT, Sink(), wanted
+        )
+    world.pool.run_maintenance(time.monotonic())
     assert not world.processes()
     assert world.pool.statistics().killed == 1
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
 def test_slow_sink_applies_backpressure_and_can_be_canceled(make):
@@ -143,9 +145,9 @@ def test_slow_sink_applies_backpressure_and_can_be_canceled(make):
             raise DeadlineExceeded("too late")
 
     with pytest.raises(DeadlineExceeded):
-        world.pool.run_query(question(cross_product_query(1000)), lambda _: CSV, Sink(), check)
+        world.pool.run_query(question(cross_product_query(1000)), lambda _: CSV_RESULTS_FORMAT, Sink(), check)
     assert sum(chunk_sizes) < 2_000_000
-    world.pool.maintain(time.monotonic())
+    world.pool.run_maintenance(time.monotonic())
     assert not world.processes()
 
 
@@ -154,7 +156,7 @@ def test_deadline_ends_the_wait_for_the_store_lock(memory):
     with world.quiet, pytest.raises(DeadlineExceeded):
         world.answer("ASK {}", check=deadline(0.1))
     assert world.pool.statistics().forks == 0
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
 def test_deadline_kills_a_disk_reader_that_is_still_starting(tmp_path):
@@ -163,7 +165,7 @@ def test_deadline_kills_a_disk_reader_that_is_still_starting(tmp_path):
     with pytest.raises(DeadlineExceeded):
         world.answer("ASK {}", check=deadline(0))
     assert world.pool.statistics().killed == 1
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     world.pool.close()
     assert children() == before
 
@@ -172,11 +174,11 @@ def test_missing_store_files_raise_and_are_opened_once_they_exist(tmp_path):
     import pyoxigraph
 
     world = World(tmp_path / "store", [])
-    world.source._path, world.source._create_private_files = tmp_path / "other", lambda _: False
+    world.source._store_path, world.source._create_private_store_copy = tmp_path / "other", lambda _: False
     with pytest.raises(OSError, match="No such file"):
         world.answer("ASK {}")
     store = pyoxigraph.Store(str(tmp_path / "other"))
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert world.pool.statistics().forks == 1
     world.pool.close()
     del store
@@ -197,5 +199,5 @@ def test_panic_in_a_reader_is_an_engine_error_and_the_reader_is_replaced(memory,
     with pytest.raises(EngineError, match="Panic: at the disco"):
         world.answer("ASK {}")
     monkeypatch.undo()
-    assert world.answer("ASK {}", CSV) == b"true"
+    assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert world.pool.statistics().deaths == 1

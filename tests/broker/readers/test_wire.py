@@ -9,7 +9,12 @@ import pytest
 from support.readers import deadline
 
 from triplewire.broker.errors import DeadlineExceeded
-from triplewire.broker.readers.wire import DATA, END, ChannelClosed, FrameChannel
+from triplewire.broker.readers.wire import (
+    END_OF_RESULTS_FRAME,
+    RESULT_DATA_FRAME,
+    ChannelClosed,
+    FrameChannel,
+)
 
 
 @pytest.fixture
@@ -25,7 +30,7 @@ def pair():
 
 def test_empty_and_large_frames_arrive_unchanged_and_in_order(pair):
     local, remote, *_ = pair
-    frames = [(DATA, b"x" * 1_000_000), (DATA, b""), (END, b"y")]
+    frames = [(RESULT_DATA_FRAME, b"x" * 1_000_000), (RESULT_DATA_FRAME, b""), (END_OF_RESULTS_FRAME, b"y")]
     sender = threading.Thread(target=remote.send, args=frames)
     sender.start()
     assert [local.receive() for _ in frames] == frames
@@ -34,10 +39,10 @@ def test_empty_and_large_frames_arrive_unchanged_and_in_order(pair):
 
 def test_frame_is_reassembled_from_single_bytes(pair):
     local, remote, _, raw = pair
-    frames = [(DATA, b"abc"), (END, b"")]
+    frames = [(RESULT_DATA_FRAME, b"abc"), (END_OF_RESULTS_FRAME, b"")]
     for byte in b"\x0c\x03\x00\x00\x00abc":
-        raw.send(bytes([byte + (DATA - 12) if byte == 12 else byte]))
-    remote.send((END, b""))
+        raw.send(bytes([byte + (RESULT_DATA_FRAME - 12) if byte == 12 else byte]))
+    remote.send((END_OF_RESULTS_FRAME, b""))
     assert [local.receive() for _ in frames] == frames
 
 
@@ -48,7 +53,7 @@ def test_closed_peer_raises_channel_closed_on_send_and_receive(pair):
     with pytest.raises(ChannelClosed):
         local.receive()
     with pytest.raises(ChannelClosed):
-        local.send((END, b""))
+        local.send((END_OF_RESULTS_FRAME, b""))
 
 
 def test_blocked_send_and_receive_can_be_canceled(pair):
@@ -56,4 +61,4 @@ def test_blocked_send_and_receive_can_be_canceled(pair):
     with pytest.raises(DeadlineExceeded):
         local.receive(deadline(0.03))
     with pytest.raises(DeadlineExceeded):
-        local.send((DATA, b"x" * 10_000_000), check_canceled=deadline(0.03))
+        local.send((RESULT_DATA_FRAME, b"x" * 10_000_000), check_canceled=deadline(0.03))

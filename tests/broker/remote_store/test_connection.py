@@ -42,7 +42,7 @@ def test_request_is_retried_after_retry_after_or_a_conflict(stub, stub_store, st
     fail_next_request(stub, status, text)
     assert len(stub_store.evaluate(SELECT).rows) == 1
     fail_next_request(stub, status, text)
-    stub_store.apply(INSERT)
+    stub_store.apply_update(INSERT)
     assert len(stub.asked) == 4
 
 
@@ -50,14 +50,14 @@ def test_long_retry_after_fails_the_request_immediately(stub, stub_store):
     """Other clients would wait for the core meanwhile."""
     stub.headers, stub.answer = {"Retry-After": "60"}, (503, "text/plain", "busy")
     with pytest.raises(EndpointUnavailable, match="answered 503: busy"):
-        stub_store.apply(INSERT)
+        stub_store.apply_update(INSERT)
     assert len(stub.asked) == 1
 
 
 def test_status_403_is_not_retried(stub, stub_store):
     stub.answer = (403, "text/plain", "no")
     with pytest.raises(EndpointError, match="answered 403: no"):
-        stub_store.apply(INSERT)
+        stub_store.apply_update(INSERT)
     assert len(stub.asked) == 1
 
 
@@ -74,7 +74,7 @@ def test_basic_password_is_sent_only_after_a_challenge(stub, tmp_path):
     stub.headers = {"WWW-Authenticate": 'Basic realm="store"'}
     fail_next_request(stub, 401)
     store.evaluate(SELECT)
-    store.apply(INSERT)
+    store.apply_update(INSERT)
     basic = "Basic " + base64.b64encode(b"ann:pass:word").decode()
     assert authorization_headers(stub) == [None, basic, basic]
     store.close()
@@ -89,7 +89,7 @@ def test_digest_authentication_never_sends_the_password(stub, tmp_path):
         answer if (authorization_headers(stub)[-1] or "").startswith("Digest ") else (401, "text/plain", "")
     )
     assert len(store.evaluate(SELECT).rows) == 1
-    store.apply(INSERT)
+    store.apply_update(INSERT)
     assert 'username="ann"' in authorization_headers(stub)[-1]
     assert "password" not in str(stub.asked)
     store.close()
@@ -116,7 +116,7 @@ def test_password_in_the_url_is_used_but_never_logged(stub, caplog):
     url = stub.url.replace("//", "//ann:password@")
     store = remote(f"{url}/q", f"{url}/u", query_method="GET")
     store.evaluate(SELECT)
-    store.apply(INSERT)
+    store.apply_update(INSERT)
     basic = "Basic " + base64.b64encode(b"ann:password").decode()
     assert authorization_headers(stub) == [basic, basic]
     assert "password" not in caplog.text

@@ -8,8 +8,8 @@ import pytest
 from support.stores import MemoryResultSink, remote
 
 from triplewire.broker.errors import EndpointError, RequestError, StoreError
-from triplewire.broker.model import GraphEdit, GraphWrite, Query, Update
-from triplewire.broker.wire.media import CSV, JSON, TURTLE
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query, Update
+from triplewire.broker.wire.media import CSV_RESULTS_FORMAT, JSON_RESULTS_FORMAT, TURTLE
 
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
 CONSTRUCT = Query("CONSTRUCT WHERE { ?s ?p ?o }")
@@ -18,10 +18,12 @@ INSERT = Update("INSERT DATA { <a> <b> 1 }")
 
 OPERATIONS = {
     "evaluate": lambda store: store.evaluate(SELECT),
-    "answer": lambda store: store.write_results(SELECT, lambda _: JSON, MemoryResultSink()),
-    "apply": lambda store: store.apply(INSERT),
+    "answer": lambda store: store.write_query_results(
+        SELECT, lambda _: JSON_RESULTS_FORMAT, MemoryResultSink()
+    ),
+    "apply": lambda store: store.apply_update(INSERT),
     "has_graph": lambda store: store.has_graph("http://x/g"),
-    "write_graph": lambda store: store.write_graph(GraphWrite(GraphEdit.REPLACE, None)),
+    "write_graph": lambda store: store.write_graph(GraphStoreWrite(GraphStoreOperation.REPLACE, None)),
 }
 
 
@@ -75,14 +77,14 @@ def test_unparsable_rows_raise_endpoint_error(stub, stub_store, kind, text):
     with pytest.raises(EndpointError, match="can't be read"):
         stub_store.evaluate(SELECT)
     with pytest.raises(EndpointError, match="can't be read"):
-        stub_store.write_results(SELECT, lambda _: CSV, MemoryResultSink())
+        stub_store.write_query_results(SELECT, lambda _: CSV_RESULTS_FORMAT, MemoryResultSink())
 
 
 @pytest.mark.parametrize("text", ["garbage", "<a> <b>", b"\xff\xfe"])
 def test_unparsable_triples_raise_endpoint_error_on_conversion(stub, stub_store, text):
     stub.answer = (200, "application/n-triples", text)
     with pytest.raises(EndpointError, match="can't be read"):
-        stub_store.write_results(CONSTRUCT, lambda _: TURTLE, MemoryResultSink())
+        stub_store.write_query_results(CONSTRUCT, lambda _: TURTLE, MemoryResultSink())
 
 
 def test_html_response_to_construct_raises_endpoint_error(stub, stub_store):
@@ -94,16 +96,16 @@ def test_html_response_to_construct_raises_endpoint_error(stub, stub_store):
 @pytest.mark.parametrize("operation", ["evaluate", "apply"])
 def test_lone_surrogates_are_rejected_before_sending(stub_store, operation):
     with pytest.raises(RequestError):
-        stub_store.evaluate(Query("ASK { ?s ?p '\ud800' }")) if operation == "evaluate" else stub_store.apply(
-            Update("INSERT DATA { <a> <b> '\ud800' }")
-        )
+        stub_store.evaluate(
+            Query("ASK { ?s ?p '\ud800' }")
+        ) if operation == "evaluate" else stub_store.apply_update(Update("INSERT DATA { <a> <b> '\ud800' }"))
 
 
-@pytest.mark.parametrize("format_", [JSON, CSV])
+@pytest.mark.parametrize("format_", [JSON_RESULTS_FORMAT, CSV_RESULTS_FORMAT])
 def test_streamed_response_that_breaks_off_raises_endpoint_error(stub, stub_store, format_):
     stub.missing = 100
     with pytest.raises(EndpointError, match="broke off"):
-        stub_store.write_results(SELECT, lambda _: format_, MemoryResultSink())
+        stub_store.write_query_results(SELECT, lambda _: format_, MemoryResultSink())
 
 
 @pytest.mark.parametrize("operation", ["evaluate", "has_graph"])

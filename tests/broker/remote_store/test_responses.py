@@ -10,7 +10,14 @@ from support.stores import MemoryResultSink
 
 from triplewire.broker.errors import EndpointError
 from triplewire.broker.model import Query
-from triplewire.broker.wire.media import CSV, JSON, N_TRIPLES, TSV, TURTLE, XML
+from triplewire.broker.wire.media import (
+    CSV_RESULTS_FORMAT,
+    JSON_RESULTS_FORMAT,
+    N_TRIPLES,
+    TSV_RESULTS_FORMAT,
+    TURTLE,
+    XML_RESULTS_FORMAT,
+)
 
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
 ASK = Query("ASK {}")
@@ -32,7 +39,7 @@ def test_partial_results_from_virtuoso_are_an_error(stub, stub_store, status, he
     with pytest.raises(EndpointError, match=why):
         stub_store.evaluate(SELECT)
     with pytest.raises(EndpointError, match=why):
-        stub_store.write_results(SELECT, lambda _: JSON, MemoryResultSink())
+        stub_store.write_query_results(SELECT, lambda _: JSON_RESULTS_FORMAT, MemoryResultSink())
 
 
 FUSEKI_TIMEOUT_TRAILER = "\n##  Query cancelled due to timeout during execution   ##\n##  ****          Incomplete results           ****   ##\n"
@@ -41,21 +48,21 @@ FUSEKI_TIMEOUT_TRAILER = "\n##  Query cancelled due to timeout during execution 
 @pytest.mark.parametrize(
     ("kind", "text", "format_"),
     [
-        ("text/csv", f"x\r\n1\r\n{FUSEKI_TIMEOUT_TRAILER}", CSV),
-        ("text/tab-separated-values", f"?x\n1\n{FUSEKI_TIMEOUT_TRAILER}", TSV),
+        ("text/csv", f"x\r\n1\r\n{FUSEKI_TIMEOUT_TRAILER}", CSV_RESULTS_FORMAT),
+        ("text/tab-separated-values", f"?x\n1\n{FUSEKI_TIMEOUT_TRAILER}", TSV_RESULTS_FORMAT),
         (
             JSON_RESULTS_TYPE,
             '{"head":{"vars":["x"]},"results":{"bindings":[{"x":{"type":"literal","value":"1"',
-            JSON,
+            JSON_RESULTS_FORMAT,
         ),
         (
             JSON_RESULTS_TYPE,
             f'{{"head":{{"vars":["x"]}},"results":{{"bindings":[{{}}{FUSEKI_TIMEOUT_TRAILER}',
-            JSON,
+            JSON_RESULTS_FORMAT,
         ),
-        ("application/sparql-results+xml", "<sparql><head/><results><result", XML),
+        ("application/sparql-results+xml", "<sparql><head/><results><result", XML_RESULTS_FORMAT),
         ("application/n-triples", f"<urn:a> <urn:b> <urn:c> .{FUSEKI_TIMEOUT_TRAILER}", N_TRIPLES),
-        (JSON_RESULTS_TYPE, '{"head":{"vars":["x"]},"results":{"bindings":[', CSV),
+        (JSON_RESULTS_TYPE, '{"head":{"vars":["x"]},"results":{"bindings":[', CSV_RESULTS_FORMAT),
     ],
 )
 def test_response_that_ends_midway_is_an_error(stub, stub_store, kind, text, format_):
@@ -63,11 +70,11 @@ def test_response_that_ends_midway_is_an_error(stub, stub_store, kind, text, for
     stub.answer = (200, kind, text)
     query = CONSTRUCT if format_ is N_TRIPLES else SELECT
     with pytest.raises(EndpointError, match=r"broke off|can.t be read"):
-        stub_store.write_results(query, lambda _: format_, MemoryResultSink())
+        stub_store.write_query_results(query, lambda _: format_, MemoryResultSink())
 
 
 @pytest.mark.parametrize("rows", [0, 1])
-@pytest.mark.parametrize("format_", [JSON, XML, CSV])
+@pytest.mark.parametrize("format_", [JSON_RESULTS_FORMAT, XML_RESULTS_FORMAT, CSV_RESULTS_FORMAT])
 def test_select_style_ask_result_of_virtuoso_becomes_a_boolean(stub, stub_store, rows, format_):
     true_row = {
         "__ASK_RETVAL": {
@@ -81,7 +88,7 @@ def test_select_style_ask_result_of_virtuoso_becomes_a_boolean(stub, stub_store,
     assert stub_store.evaluate(ASK).rows == ((Literal(bool(rows)),),)
     assert stub_store.has_graph("http://x/g") is bool(rows)
     sink = MemoryResultSink()
-    stub_store.write_results(ASK, lambda _: format_, sink)
+    stub_store.write_query_results(ASK, lambda _: format_, sink)
     assert (b"true" if rows else b"false") in sink.getvalue()
 
 
@@ -90,10 +97,10 @@ def test_turtle_response_is_parsed_although_ntriples_was_requested(stub, stub_st
     stub.answer = (200, "text/turtle", "@prefix x: <http://x/> . x:a x:b 1, 2 .")
     assert len(stub_store.evaluate(CONSTRUCT).rows) == 2
     sink = MemoryResultSink()
-    stub_store.write_results(CONSTRUCT, lambda _: N_TRIPLES, sink)
+    stub_store.write_query_results(CONSTRUCT, lambda _: N_TRIPLES, sink)
     assert len(sink.getvalue().splitlines()) == 2
     sink = MemoryResultSink()
-    stub_store.write_results(CONSTRUCT, lambda _: TURTLE, sink)
+    stub_store.write_query_results(CONSTRUCT, lambda _: TURTLE, sink)
     assert sink.getvalue() == stub.answer[2].encode()
 
 
@@ -105,5 +112,5 @@ def test_xml_results_are_parsed_although_json_was_requested(stub, stub_store):
     stub.answer = (200, "application/sparql-results+xml", xml)
     assert stub_store.evaluate(SELECT).rows == ((Literal("1"),),)
     sink = MemoryResultSink()
-    stub_store.write_results(SELECT, lambda _: JSON, sink)
+    stub_store.write_query_results(SELECT, lambda _: JSON_RESULTS_FORMAT, sink)
     assert json.loads(sink.getvalue())["results"]["bindings"] == [{"x": {"type": "literal", "value": "1"}}]

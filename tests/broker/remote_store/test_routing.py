@@ -23,13 +23,13 @@ from support.sparql_strategies import (
 from support.stores import EX
 
 from triplewire.broker.errors import BrokerError, EndpointError
-from triplewire.broker.model import GraphEdit, GraphWrite, Query, SubscribeRequest, Update
-from triplewire.spu.units.construct_template import StableConstruct
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query, SubscribeRequest, Update
+from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 
 pytestmark = pytest.mark.slow
 GRAPH_WRITES = st.builds(
-    GraphWrite,
-    st.sampled_from(GraphEdit),
+    GraphStoreWrite,
+    st.sampled_from(GraphStoreOperation),
     st.sampled_from([None, *(f"{EX}{graph[1:]}" for graph in GRAPHS)]),
     st.sampled_from(["", f"<{EX}a> <{EX}p> _:x .", f'_:x <{EX}p> "1" .']),
 )
@@ -68,7 +68,7 @@ def connect(oxigraph):
     def core(**config):
         store, core = remote_core(oxigraph.query, oxigraph.update, **config)
         stores.append(store)
-        store.apply(Update("DROP ALL"))
+        store.apply_update(Update("DROP ALL"))
         return store, core
 
     yield core
@@ -90,7 +90,7 @@ def record_queries(store):
 
 
 def subscribe(core, text, subscriber=1):
-    ((_, notification),) = core.handle(SubscribeRequest(Query(text), subscriber)).messages
+    ((_, notification),) = core.execute_request(SubscribeRequest(Query(text), subscriber)).subscriber_messages
     return notification
 
 
@@ -98,7 +98,7 @@ def subscribe(core, text, subscriber=1):
 
 
 def evaluate_fresh(store, query):
-    construct = StableConstruct.from_query(query)
+    construct = StableBlankNodeConstruct.from_query(query)
     return (store.evaluate(query) if construct is None else construct.evaluate(store)).bag()
 
 
@@ -117,9 +117,9 @@ def test_initial_results_plus_notifications_equal_a_fresh_evaluation(connect, co
     @HYPOTHESIS_SETTINGS
     @given(st.lists(data_blocks(), min_size=2, max_size=6), QUERIES, REQUEST_LISTS)
     def run(data, texts, changes):
-        core.handle(Update("DROP ALL"))
+        core.execute_request(Update("DROP ALL"))
         for block in data:
-            core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
+            core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
         bags = {}
         for text in texts:
             try:
@@ -129,7 +129,7 @@ def test_initial_results_plus_notifications_equal_a_fresh_evaluation(connect, co
             bags[notification.spuid] = (Query(text), Counter(notification.delta.added))
         for change in changes:
             try:
-                messages = core.handle(change).messages
+                messages = core.execute_request(change).subscriber_messages
             except BrokerError:
                 messages = ()
             for _, notification in messages:
@@ -157,7 +157,7 @@ UPDATES = {
 def subscribe_to_sensors(connect, **config):
     store, core = connect(endpoint_graphs_apart=True, **config)
     names = " . ".join(f"<urn:s{number}> <urn:name> 'sensor {number}'" for number in range(SENSORS))
-    core.handle(Update(f"INSERT DATA {{ {names} }}"))
+    core.execute_request(Update(f"INSERT DATA {{ {names} }}"))
     notifications = [
         subscribe(core, f"SELECT ?o {{ <urn:s{number}> <urn:value> ?o }}") for number in range(SENSORS)
     ]
@@ -169,23 +169,23 @@ def test_update_reevaluates_only_the_affected_subscription(connect):
     core, spuids, sent_queries = subscribe_to_sensors(connect)
     for number, (kind, text) in enumerate(UPDATES.items(), 1):
         sensor = 7 * number
-        outcome = core.handle(Update(text.format(sensor=sensor, number=number)))
-        assert [notification.spuid for _, notification in outcome.messages] == [spuids[sensor]]
-        assert outcome.reply.delta is None, "the exact change is not known"
-        assert outcome.reply.notified_count == 1
+        outcome = core.execute_request(Update(text.format(sensor=sensor, number=number)))
+        assert [notification.spuid for _, notification in outcome.subscriber_messages] == [spuids[sensor]]
+        assert outcome.update_result.delta is None, "the exact change is not known"
+        assert outcome.update_result.notification_count == 1
         assert len(sent_queries) == (2 if kind == "by name" else 1)
         sent_queries.clear()
-    core.handle(Update("INSERT DATA { <urn:s1> <urn:other> 1 }"))
+    core.execute_request(Update("INSERT DATA { <urn:s1> <urn:other> 1 }"))
     assert sent_queries == []
 
 
 def test_all_candidates_are_reevaluated_if_solutions_exceed_the_limit(connect):
     core, _, sent_queries = subscribe_to_sensors(connect, endpoint_solutions=10)
     everywhere = "INSERT { ?s <urn:value> 0 } WHERE { ?s <urn:name> ?n }"
-    assert len(core.handle(Update(everywhere)).messages) == SENSORS
+    assert len(core.execute_request(Update(everywhere)).subscriber_messages) == SENSORS
     assert len(sent_queries) == SENSORS + 1
     core, _, sent_queries = subscribe_to_sensors(connect, endpoint_routing=False)
-    core.handle(Update("INSERT DATA { <urn:s1> <urn:other> 1 }"))
+    core.execute_request(Update("INSERT DATA { <urn:s1> <urn:other> 1 }"))
     assert len(sent_queries) in {SENSORS, SENSORS + 1}
 
 
@@ -202,18 +202,18 @@ def test_possible_changes_of_a_failed_update_are_checked_with_the_next(stub):
     def send_failing_update(text):
         stub.answer = (500, "text/plain", "no")
         with pytest.raises(EndpointError):
-            core.handle(Update(text))
+            core.execute_request(Update(text))
         stub.answer = normal_response
         sent_queries.clear()
 
     send_failing_update("INSERT DATA { <urn:a> <urn:p> 1 }")
-    core.handle(Update("INSERT DATA { <urn:b> <urn:p> 1 }"))
+    core.execute_request(Update("INSERT DATA { <urn:b> <urn:p> 1 }"))
     assert [text[13:18] for text in sent_queries] == ["urn:a", "urn:b"]
     sent_queries.clear()
-    core.handle(Update("INSERT DATA { <urn:b> <urn:p> 1 }"))
+    core.execute_request(Update("INSERT DATA { <urn:b> <urn:p> 1 }"))
     assert len(sent_queries) == 1, "once is enough"
     send_failing_update("INSERT DATA { <urn:a> <urn:p> 1, 2, 3 }")
-    core.handle(Update("INSERT DATA { <urn:x> <urn:p> 1 }"))
+    core.execute_request(Update("INSERT DATA { <urn:x> <urn:p> 1 }"))
     assert len(sent_queries) == 3
     store.close()
 
@@ -227,10 +227,10 @@ def test_failed_solutions_query_falls_back_to_the_prediction_from_the_text(stub)
     with pytest.raises(BrokerError):
         store.evaluate(Query("SELECT ?x { ?s ?p ?x }"))
     sent_queries.clear()
-    outcome = core.handle(Update("DELETE { ?s <urn:p> ?o } WHERE { ?s <urn:p> ?o }"))
+    outcome = core.execute_request(Update("DELETE { ?s <urn:p> ?o } WHERE { ?s <urn:p> ?o }"))
     assert ["DISTINCT" in text for text in sent_queries] == [True, False]
     assert initial_results["results"]["bindings"], (
         "the subscription had an answer, and has ended with an error"
     )
-    assert outcome.reply.notified_count == 1
+    assert outcome.update_result.notification_count == 1
     store.close()

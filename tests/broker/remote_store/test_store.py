@@ -11,9 +11,17 @@ from pyoxigraph import Literal
 from support.stores import EX, PROLOGUE, MemoryResultSink, ask, fill, remote, serialize_query_results
 
 from triplewire.broker.errors import BrokerError, MalformedRequest, RequestError
-from triplewire.broker.model import GraphEdit, GraphWrite, Query, QueryForm, Update
-from triplewire.broker.remote_store.store import translate_graph_write
-from triplewire.broker.wire.media import CSV, JSON, N_TRIPLES, RDF_XML, TSV, TURTLE, XML
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query, QueryForm, Update
+from triplewire.broker.remote_store.store import translate_graph_write_to_sparql
+from triplewire.broker.wire.media import (
+    CSV_RESULTS_FORMAT,
+    JSON_RESULTS_FORMAT,
+    N_TRIPLES,
+    RDF_XML,
+    TSV_RESULTS_FORMAT,
+    TURTLE,
+    XML_RESULTS_FORMAT,
+)
 
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
 CONSTRUCT = Query("CONSTRUCT WHERE { ?s ?p ?o }")
@@ -62,7 +70,7 @@ def test_query_parameters_of_the_endpoint_url_are_preserved(stub, method):
 @pytest.mark.parametrize("method", ["POST", "URL_ENCODED_POST"])
 def test_update_is_sent_with_its_dataset_by_each_method(stub, method):
     store = remote(f"{stub.url}/q", f"{stub.url}/u", update_method=method)
-    assert store.apply(Update("DELETE WHERE { ?s ?p 'ü&' }", ("http://x/g",), ("http://x/h",))) is None
+    assert store.apply_update(Update("DELETE WHERE { ?s ?p 'ü&' }", ("http://x/g",), ("http://x/h",))) is None
     store.close()
     ((verb, path, _, body),) = stub.asked
     pairs = parse_qsl(urlsplit(path).query) + (
@@ -81,7 +89,7 @@ def test_oxigraph_server_accepts_every_request_method(oxigraph, query_method, up
     store = fill(
         remote(oxigraph.query, oxigraph.update, query_method=query_method, update_method=update_method)
     )
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :é :q 'ü+&%20' }}"))
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :é :q 'ü+&%20' }}"))
     assert ask(store, "SELECT ?s ?o { ?s :q ?o }") == [f"{EX}é ü+&%20"]
     assert ask(store, "SELECT ?o { ?s :p ?o }", default_graphs=(f"{EX}g", f"{EX}h")) == ["1", "1", "2"]
     store.close()
@@ -91,7 +99,7 @@ def test_invalid_requests_never_reach_the_endpoint(stub, stub_store):
     with pytest.raises(MalformedRequest, match="a query is expected here; this is an update"):
         stub_store.evaluate(Query(INSERT.sparql))
     with pytest.raises(MalformedRequest, match="an update is expected here"):
-        stub_store.apply(Update(SELECT.sparql))
+        stub_store.apply_update(Update(SELECT.sparql))
     for text in ("ASK { SERVICE <http://x/> {} }", "ASK {" + "{" * 500 + "}" * 500 + "}"):
         with pytest.raises(RequestError):
             stub_store.evaluate(Query(text))
@@ -101,16 +109,18 @@ def test_invalid_requests_never_reach_the_endpoint(stub, stub_store):
 # --- formats ----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("format_", [JSON, XML, CSV, TSV])
+@pytest.mark.parametrize(
+    "format_", [JSON_RESULTS_FORMAT, XML_RESULTS_FORMAT, CSV_RESULTS_FORMAT, TSV_RESULTS_FORMAT]
+)
 def test_json_results_are_converted_to_every_requested_format(stub, stub_store, format_):
     sink = MemoryResultSink()
-    stub_store.write_results(SELECT, lambda _: format_, sink)
+    stub_store.write_query_results(SELECT, lambda _: format_, sink)
     assert stub.asked[0][2]["Accept"] == f"{format_.media_type}, application/sparql-results+json;q=0.5"
     assert (sink.form, sink.format) == (QueryForm.SELECT, format_)
-    if format_ is CSV:
+    if format_ is CSV_RESULTS_FORMAT:
         assert sink.getvalue().split() == [b"x", b"1"]
     else:
-        solutions = pyoxigraph.parse_query_results(sink.getvalue(), format=format_.writer)
+        solutions = pyoxigraph.parse_query_results(sink.getvalue(), format=format_.oxigraph_format)
         assert [row["x"] for row in solutions] == [Literal("1")]
 
 
@@ -118,18 +128,18 @@ def test_json_results_are_converted_to_every_requested_format(stub, stub_store, 
 def test_ntriples_results_are_converted_to_every_requested_format(stub, stub_store, format_):
     stub.answer = (200, "application/n-triples", "<urn:a> <http://x/b> _:c .\n" * 2)
     sink = serialize_query_results(stub_store, CONSTRUCT.sparql, format_)
-    assert {quad.subject.value for quad in pyoxigraph.parse(sink.getvalue(), format=format_.writer)} == {
-        "urn:a"
-    }
+    assert {
+        quad.subject.value for quad in pyoxigraph.parse(sink.getvalue(), format=format_.oxigraph_format)
+    } == {"urn:a"}
     assert len(stub_store.evaluate(CONSTRUCT).rows) == 1, "each triple once"
 
 
 @pytest.mark.parametrize(
     ("kind", "text", "format_"),
     [
-        ("Text/CSV; charset=utf-8", "as it is", CSV),
-        ("application/json", "{}", JSON),
-        ("text/xml", "<x/>", XML),
+        ("Text/CSV; charset=utf-8", "as it is", CSV_RESULTS_FORMAT),
+        ("application/json", "{}", JSON_RESULTS_FORMAT),
+        ("text/xml", "<x/>", XML_RESULTS_FORMAT),
     ],
 )
 def test_response_in_the_requested_format_is_forwarded_unchanged(stub, stub_store, kind, text, format_):
@@ -153,13 +163,13 @@ def test_unacceptable_format_fails_before_contacting_the_endpoint(stub, stub_sto
         raise BrokerError("none")
 
     with pytest.raises(BrokerError, match="none"):
-        stub_store.write_results(SELECT, choose, MemoryResultSink())
+        stub_store.write_query_results(SELECT, choose, MemoryResultSink())
     assert stub.asked == []
 
 
 def test_graph_write_is_translated_into_a_sparql_update():
-    write = GraphWrite(GraphEdit.REPLACE, "http://x/g", "<a> <b> <c> .")
-    assert translate_graph_write(write, graph_exists=True) == (
+    write = GraphStoreWrite(GraphStoreOperation.REPLACE, "http://x/g", "<a> <b> <c> .")
+    assert translate_graph_write_to_sparql(write, graph_exists=True) == (
         "DROP SILENT GRAPH <http://x/g> ; CREATE SILENT GRAPH <http://x/g> ; "
         "INSERT DATA { GRAPH <http://x/g> { <a> <b> <c> . } }"
     )

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from triplewire.broker.replication.shared_writes import WriterElection
 
-TOPIC = SimpleNamespace(name="topic", server="nowhere")
+TOPIC = SimpleNamespace(topic_name="topic", server_display_url="nowhere")
 
 
 def elect(members):
@@ -28,7 +28,7 @@ def test_writer_stays_elected_when_members_join():
 def test_returning_former_writer_loses_to_the_current_writer():
     old, new = WriterElection(TOPIC, "http://old"), WriterElection(TOPIC, "http://new")
     elect({"z": old, "a": new})
-    changed = old.writer_changed
+    changed = old.writer_changed_event
     assert elect({"a": new}) == ["a"]
     assert old.is_elected
     assert elect({"z": old, "a": new}) == ["a"]

@@ -55,7 +55,7 @@ def test_leader_auth_exists_only_if_an_identity_is_set(tmp_path):
     config = FollowConfig(url="https://leader:8443/", identity="me", credentials=str(tmp_path / "c.json"))
     auth = create_leader_auth(config, PathsConfig())
 
-    assert (auth._tokens.identity, auth._tokens.at) == ("me", "https://leader:8443/oauth/token")
+    assert (auth._token_source.identity, auth._token_source.at) == ("me", "https://leader:8443/oauth/token")
 
 
 async def test_leader_client_uses_the_given_timeout_and_auth():

@@ -10,7 +10,7 @@ from support.following import following, rows, update
 from support.kafka import PASSWORD, USER, RunningKafka
 from support.sharing import SharedDatasetCluster
 
-from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.journal.options import JournalSourceOptions
 from triplewire.clients.historic.journal.origin import JournalPosition, JournalReadError
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -41,11 +41,11 @@ def test_brokers_log_in_to_kafka_over_tls_with_either_sasl_mechanism(tmp_path):
         update(second, "INSERT DATA { :a :p 2 }")
         assert rows(second, "SELECT ?o { :a :p ?o }") == ["1", "2"]
         assert PASSWORD not in second.log
-        options = JournalOptions(url=f"{url}/{sharing.topic}", secret=str(secret), ca=str(authority.ca))
-        assert options.create_origin().find_batch_end(JournalPosition(0, ""), 1 << 30).sequence == 2
+        options = JournalSourceOptions(url=f"{url}/{sharing.topic}", secret=str(secret), ca=str(authority.ca))
+        assert options.create_journal_source().find_batch_end(JournalPosition(0, ""), 1 << 30).sequence == 2
         secret.write_text("wrong")
         with pytest.raises(JournalReadError, match=r"login|Authentication"):
-            options.create_origin().find_start()
+            options.create_journal_source().find_oldest_state()
     finally:
         sharing.stop()
         kafka.kill()

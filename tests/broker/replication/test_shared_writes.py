@@ -5,11 +5,17 @@ from __future__ import annotations
 import httpx
 import pytest
 
-from triplewire.broker.errors import EndpointError, NotTheWriter, OutcomeUnknown, Overloaded, TooManyRequests
-from triplewire.broker.model import GraphEdit, GraphWrite, Update
+from triplewire.broker.errors import (
+    EndpointError,
+    NotTheJournalWriter,
+    Overloaded,
+    TooManyRequests,
+    UpdateOutcomeUnknown,
+)
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
 from triplewire.broker.replication.shared_writes import is_safe_to_retry
 
-UPDATE, WRITE = Update("CLEAR ALL", key="a:1"), GraphWrite(GraphEdit.DROP, None)
+UPDATE, WRITE = Update("CLEAR ALL", idempotency_key="a:1"), GraphStoreWrite(GraphStoreOperation.DROP, None)
 
 
 def endpoint_error_from(cause):
@@ -21,11 +27,11 @@ def endpoint_error_from(cause):
 @pytest.mark.parametrize(
     ("error", "update", "write"),
     [
-        (NotTheWriter("x"), True, True),
+        (NotTheJournalWriter("x"), True, True),
         (Overloaded("x", code="shutting_down"), True, True),
         (endpoint_error_from(httpx.ConnectError("x")), True, True),
         (endpoint_error_from(httpx.ReadError("x")), True, False),
-        (OutcomeUnknown("x"), True, False),
+        (UpdateOutcomeUnknown("x"), True, False),
         (TooManyRequests("x"), False, False),
     ],
 )
@@ -35,4 +41,6 @@ def test_write_without_a_key_is_retried_only_if_surely_not_applied(error, update
 
 
 def test_graph_write_with_a_key_is_sent_again():
-    assert is_safe_to_retry(GraphWrite(GraphEdit.DROP, None, key="a:1"), OutcomeUnknown("x"))
+    assert is_safe_to_retry(
+        GraphStoreWrite(GraphStoreOperation.DROP, None, idempotency_key="a:1"), UpdateOutcomeUnknown("x")
+    )

@@ -14,8 +14,8 @@ def test_file_content_and_folder_are_fsynced(tmp_path, monkeypatch):
     monkeypatch.setattr(
         files.os, "fsync", lambda fd: synced.append(str(Path(f"/proc/self/fd/{fd}").readlink()))
     )
-    files.write_synced(tmp_path / "x", b"content")
-    files.sync_folder(tmp_path)
+    files.write_and_fsync(tmp_path / "x", b"content")
+    files.fsync_folder(tmp_path)
     assert (tmp_path / "x").read_bytes() == b"content"
     assert synced == [str(tmp_path / "x"), str(tmp_path)]
 

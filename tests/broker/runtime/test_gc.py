@@ -10,7 +10,7 @@ from operator import mul
 
 import pytest
 
-from triplewire.broker.runtime.gc import HeapFreezer, tune_garbage_collector
+from triplewire.broker.runtime.gc import GcFreezePolicy, tune_garbage_collector
 
 
 @pytest.fixture(autouse=True)
@@ -22,29 +22,29 @@ def thawed():
 
 
 def test_heap_is_frozen_at_each_step_of_subscriptions():
-    heap = HeapFreezer(step=100)
-    heap.adjust(99)
+    heap = GcFreezePolicy(step=100)
+    heap.adjust_to_subscription_count(99)
     assert gc.get_freeze_count() == 0
-    heap.adjust(100)
+    heap.adjust_to_subscription_count(100)
     frozen = gc.get_freeze_count()
     assert frozen > 0
     more = [[] for _ in range(1000)]
-    heap.adjust(199)
+    heap.adjust_to_subscription_count(199)
     assert gc.get_freeze_count() <= frozen
-    heap.adjust(200)
+    heap.adjust_to_subscription_count(200)
     assert gc.get_freeze_count() > frozen + len(more) // 2
 
 
 def test_heap_is_unfrozen_when_subscriptions_halve():
-    heap = HeapFreezer(step=100)
-    heap.adjust(100)
-    heap.adjust(50)
+    heap = GcFreezePolicy(step=100)
+    heap.adjust_to_subscription_count(100)
+    heap.adjust_to_subscription_count(50)
     assert gc.get_freeze_count() > 0
-    heap.adjust(49)
+    heap.adjust_to_subscription_count(49)
     assert gc.get_freeze_count() == 0
-    heap.adjust(99)
+    heap.adjust_to_subscription_count(99)
     assert gc.get_freeze_count() == 0
-    heap.adjust(100)
+    heap.adjust_to_subscription_count(100)
     assert gc.get_freeze_count() > 0
 
 
@@ -62,7 +62,7 @@ def test_garbage_cycles_are_collected_before_freezing():
     try:
         Node()
         assert not deleted
-        HeapFreezer(step=1).adjust(1)
+        GcFreezePolicy(step=1).adjust_to_subscription_count(1)
         assert deleted
     finally:
         gc.enable()

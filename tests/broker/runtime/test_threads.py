@@ -9,7 +9,7 @@ import threading
 import pytest
 from support.faults import until
 
-from triplewire.broker.runtime.threads import STACK_BYTES, FairLock, WorkerThreads
+from triplewire.broker.runtime.threads import THREAD_STACK_BYTES, FairLock, WorkerThreads
 
 
 def test_single_worker_runs_work_in_order():
@@ -63,7 +63,7 @@ def test_large_stack_size_applies_only_to_worker_threads():
     before = threading.stack_size()
     workers = WorkerThreads(2, "reader")
     assert threading.stack_size() == before
-    assert STACK_BYTES == 64 * 1024 * 1024
+    assert THREAD_STACK_BYTES == 64 * 1024 * 1024
     assert [thread.name for thread in workers._threads] == ["reader-0", "reader-1"]
     workers.stop()
     workers.join(30)
@@ -74,7 +74,7 @@ import sys, threading
 from triplewire.broker.config import JournalConfig, LimitsConfig, SparqlConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.sparql.guard import check_query
+from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.model import Query, Update
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.runtime.threads import WorkerThreads
@@ -100,11 +100,11 @@ KINDS = {
 }
 LIMITS = LimitsConfig()
 store = EmbeddedStore(open_dataset(StoreConfig(), JournalConfig()), SparqlConfig(), LIMITS)
-store.apply(Update("INSERT DATA { <s> <a> 1 }"))
+store.apply_update(Update("INSERT DATA { <s> <a> 1 }"))
 
 def passes(text):
     try:
-        check_query(text, LIMITS)
+        check_query_limits(text, LIMITS)
     except BrokerError:
         return False
     return True
@@ -178,7 +178,7 @@ def test_fair_lock_goes_to_waiter_before_holder_reacquires():
     waiter = threading.Thread(target=wait_for_lock)
     with lock:
         waiter.start()
-        until(lock._turnstile.locked)
+        until(lock._next_waiter_lock.locked)
     with lock:
         turns.append("holder")
     waiter.join()

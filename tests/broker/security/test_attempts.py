@@ -17,7 +17,7 @@ class ManualClock:
 
 def is_refused(attempts, address):
     try:
-        attempts.check(address)
+        attempts.check_address_not_blocked(address)
     except TooManyRequests:
         return True
     return False
@@ -27,14 +27,14 @@ def test_address_is_blocked_after_the_failure_limit_with_retry_after():
     clock = ManualClock()
     attempts = FailedAttemptLimiter(3, clock)
     for _ in range(3):
-        attempts.check("192.0.2.1")
+        attempts.check_address_not_blocked("192.0.2.1")
         attempts.record_failure("192.0.2.1")
         clock.now += 10
     with pytest.raises(TooManyRequests, match=r"security\.attempts") as refused:
-        attempts.check("192.0.2.1")
+        attempts.check_address_not_blocked("192.0.2.1")
     assert refused.value.status == 429
     assert refused.value.retry_after_s == 30
-    attempts.check("192.0.2.2")
+    attempts.check_address_not_blocked("192.0.2.2")
 
 
 def test_failures_expire_one_by_one_in_a_sliding_window():
@@ -55,7 +55,7 @@ def test_limit_of_zero_disables_tracking():
     attempts = FailedAttemptLimiter(0)
     for _ in range(1000):
         attempts.record_failure("192.0.2.1")
-        attempts.check("192.0.2.1")
+        attempts.check_address_not_blocked("192.0.2.1")
     assert len(attempts) == 0
 
 
@@ -95,7 +95,7 @@ def test_tracked_addresses_are_bounded_and_the_oldest_is_evicted():
     for _ in range(100):
         attempts.record_failure("10.0.47.249")
     assert len(attempts) == 10_000
-    assert max(len(failures) for failures in attempts._failures.values()) == 2
+    assert max(len(failures) for failures in attempts._failure_times_by_address.values()) == 2
     assert is_refused(attempts, "10.0.47.249")
     assert is_refused(attempts, "192.0.2.1")
     assert not is_refused(attempts, "192.0.2.2")

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from triplewire.broker.rights import OPEN_ACCESS
-from triplewire.broker.security.authority import OpenAuthority, authenticate
+from triplewire.broker.rights import UNRESTRICTED_ACCESS
+from triplewire.broker.security.authority import AllowAllAuthority, authenticate
 
 
 async def test_open_authority_grants_full_access_with_or_without_a_token():
-    authority = OpenAuthority()
-    assert authority.cached_access("anything") is OPEN_ACCESS
-    assert await authority.access(None) is OPEN_ACCESS
-    assert authority.revalidate(OPEN_ACCESS) is OPEN_ACCESS
-    authority.listen(lambda: None)()
+    authority = AllowAllAuthority()
+    assert authority.get_cached_token_access("anything") is UNRESTRICTED_ACCESS
+    assert await authority.verify_token(None) is UNRESTRICTED_ACCESS
+    assert authority.revalidate_access(UNRESTRICTED_ACCESS) is UNRESTRICTED_ACCESS
+    authority.add_permission_change_listener(lambda: None)()
 
 
 class RecordingAuthenticator:
@@ -20,17 +20,17 @@ class RecordingAuthenticator:
     def __init__(self):
         self.asked = []
 
-    def cached_access(self, token):
-        return OPEN_ACCESS if token == "known" else None
+    def get_cached_token_access(self, token):
+        return UNRESTRICTED_ACCESS if token == "known" else None
 
-    async def access(self, token):
+    async def verify_token(self, token):
         self.asked.append(token)
-        return OPEN_ACCESS
+        return UNRESTRICTED_ACCESS
 
 
 async def test_cached_token_is_not_verified_again():
     authenticator = RecordingAuthenticator()
     assert [await authenticate(authenticator, token) for token in ("known", "other", None)] == [
-        OPEN_ACCESS
+        UNRESTRICTED_ACCESS
     ] * 3
     assert authenticator.asked == ["other", None]

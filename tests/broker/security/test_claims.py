@@ -7,10 +7,10 @@ import pytest
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.claims import (
-    check_times,
     parse_scopes,
     require_string_claim,
     require_time_claim,
+    validate_time_claims,
 )
 
 VALID_TIME_CLAIMS = {"exp": 100, "nbf": 50, "iat": 40}
@@ -37,29 +37,29 @@ def test_time_claim_may_have_fractional_seconds():
 
 def test_token_is_valid_from_nbf_until_just_before_exp():
     """RFC 7519, 4.1.4 and 4.1.5."""
-    assert check_times(VALID_TIME_CLAIMS, 50) == 100
-    assert check_times(VALID_TIME_CLAIMS, 99.999) == 100
+    assert validate_time_claims(VALID_TIME_CLAIMS, 50) == 100
+    assert validate_time_claims(VALID_TIME_CLAIMS, 99.999) == 100
     for now, keyword in ((100, "expired"), (1e9, "expired"), (49.999, "not yet")):
         with pytest.raises(Unauthorized, match=keyword):
-            check_times(VALID_TIME_CLAIMS, now)
+            validate_time_claims(VALID_TIME_CLAIMS, now)
 
 
 def test_iat_in_the_future_is_rejected():
     with pytest.raises(Unauthorized, match="future"):
-        check_times({"exp": 100, "iat": 60}, 50)
+        validate_time_claims({"exp": 100, "iat": 60}, 50)
 
 
 def test_leeway_extends_both_ends_of_the_validity():
-    assert check_times(VALID_TIME_CLAIMS, 105, leeway=10) == 110
-    assert check_times(VALID_TIME_CLAIMS, 41, leeway=10) == 110
+    assert validate_time_claims(VALID_TIME_CLAIMS, 105, leeway=10) == 110
+    assert validate_time_claims(VALID_TIME_CLAIMS, 41, leeway=10) == 110
     with pytest.raises(Unauthorized, match="expired"):
-        check_times(VALID_TIME_CLAIMS, 110, leeway=10)
+        validate_time_claims(VALID_TIME_CLAIMS, 110, leeway=10)
 
 
 def test_exp_is_the_only_required_time_claim():
-    assert check_times({"exp": 100}, 50) == 100
+    assert validate_time_claims({"exp": 100}, 50) == 100
     with pytest.raises(Unauthorized, match="claim exp"):
-        check_times({}, 50)
+        validate_time_claims({}, 50)
 
 
 @pytest.mark.parametrize(

@@ -65,7 +65,10 @@ def test_malformed_token_is_rejected_as_invalid_request(token):
         Jws.parse(token)
     assert caught.value.code == "invalid_request"
     assert caught.value.status == 401
-    assert caught.value.challenge == f'Bearer error="invalid_token", error_description="{caught.value}"'
+    assert (
+        caught.value.www_authenticate_challenge
+        == f'Bearer error="invalid_token", error_description="{caught.value}"'
+    )
 
 
 def test_critical_extensions_are_rejected():
@@ -87,7 +90,7 @@ def test_header_cannot_choose_the_verification_algorithm():
     key = SigningKey.generate("ES256", 0)
     jws = Jws.parse(build_compact_token({"alg": "ES384"}, {}))
     with pytest.raises(Unauthorized, match="algorithm"):
-        jws.verify(key.public, "ES256")
+        jws.verify(key.public_key, "ES256")
 
 
 def test_repr_and_errors_do_not_reveal_the_token():
@@ -100,7 +103,7 @@ def test_repr_and_errors_do_not_reveal_the_token():
 
 
 def test_challenge_has_the_format_of_rfc_6750():
-    challenge = invalid_token_error("the token has expired").challenge
+    challenge = invalid_token_error("the token has expired").www_authenticate_challenge
     assert challenge == 'Bearer error="invalid_token", error_description="the token has expired"'
 
 

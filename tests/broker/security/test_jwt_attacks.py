@@ -45,23 +45,23 @@ def stranger(shared_world):
 async def assert_rejected(world, token, message_pattern=None, code="invalid_grant"):
     """Assert that a token is rejected with SEPA's code and RFC 6750's challenge, and that the error hides the token."""
     with pytest.raises(Unauthorized, match=message_pattern) as caught:
-        await world.guarded.access(token)
+        await world.guarded.verify_token(token)
     error = caught.value
     assert (error.status, error.code) == (401, code)
-    assert error.challenge.startswith('Bearer error="invalid_token", error_description="')
-    printed = f"{error!r} {error} {error.challenge}"
+    assert error.www_authenticate_challenge.startswith('Bearer error="invalid_token", error_description="')
+    printed = f"{error!r} {error} {error.www_authenticate_challenge}"
     assert all(part not in printed for part in token.split(".") if len(part) > 8)
-    assert world.guarded.cached_access(token) is None
+    assert world.guarded.get_cached_token_access(token) is None
 
 
 async def test_valid_token_is_accepted(world):
     """Without this control, the other tests would prove nothing."""
-    assert (await world.guarded.access(world.signed())).client == "a-client"
+    assert (await world.guarded.verify_token(world.signed())).client_id == "a-client"
 
 
 @pytest.mark.parametrize("none", ["none", "None", "NONE", "nOnE", ""])
 async def test_algorithm_none_is_rejected(world, none):
-    header = {"alg": none, "kid": world.keys.current.kid, "typ": "at+jwt"}
+    header = {"alg": none, "kid": world.keys.current_signing_key.kid, "typ": "at+jwt"}
     unsigned = f"{encode_jwt_segment(header)}.{encode_jwt_segment(world.claims())}"
     await assert_rejected(world, f"{unsigned}.", code="invalid_request")
     await assert_rejected(world, unsigned, code="invalid_request")
@@ -72,12 +72,12 @@ async def test_algorithm_none_is_rejected(world, none):
 
 @pytest.mark.parametrize("algorithm", ["HS256", "HS384", "HS512"])
 async def test_public_key_used_as_hmac_secret_is_rejected(world, algorithm):
-    key = world.keys.current
+    key = world.keys.current_signing_key
     header = {"alg": algorithm, "kid": key.kid, "typ": "at+jwt"}
     secrets = [
-        key.public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo),
-        key.public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).rstrip(),
-        key.public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo),
+        key.public_key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo),
+        key.public_key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).rstrip(),
+        key.public_key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo),
         json.dumps(key.jwk()).encode(),
         b"",
     ]
@@ -87,7 +87,7 @@ async def test_public_key_used_as_hmac_secret_is_rejected(world, algorithm):
 
 async def test_other_algorithm_of_the_same_family_is_rejected(world):
     """A key serves one algorithm (RFC 8725, 3.1)."""
-    key = world.keys.current
+    key = world.keys.current_signing_key
     for algorithm in ("RS384", "PS256") if key.algorithm == "RS256" else ("ES384", "ES512"):
         header = {"alg": algorithm, "kid": key.kid, "typ": "at+jwt"}
         await assert_rejected(
@@ -97,12 +97,12 @@ async def test_other_algorithm_of_the_same_family_is_rejected(world):
 
 async def test_signature_with_another_key_type_is_rejected(world, tmp_path):
     other = SigningKey.generate("ES256" if world.config.algorithm == "RS256" else "RS256", 0)
-    await assert_rejected(world, world.signed(key=other, kid=world.keys.current.kid), "algorithm")
+    await assert_rejected(world, world.signed(key=other, kid=world.keys.current_signing_key.kid), "algorithm")
 
 
 async def test_token_is_rejected_exactly_at_its_expiry(world):
     token = world.signed()
-    await world.guarded.access(token)
+    await world.guarded.verify_token(token)
     world.clock.now += 60
     await assert_rejected(world, token, "expired")
 
@@ -116,7 +116,7 @@ async def test_token_is_rejected_until_its_nbf(world):
     token = world.signed(world.claims(nbf=world.clock() + 10))
     await assert_rejected(world, token, "not yet valid")
     world.clock.now += 10
-    assert await world.guarded.access(token)
+    assert await world.guarded.verify_token(token)
 
 
 async def test_future_or_contradictory_iat_is_rejected(world):
@@ -146,7 +146,9 @@ async def test_unknown_kid_is_rejected(world, stranger):
 
 
 async def test_foreign_signature_with_the_broker_kid_is_rejected(world, stranger):
-    await assert_rejected(world, world.signed(key=stranger, kid=world.keys.current.kid), "signature")
+    await assert_rejected(
+        world, world.signed(key=stranger, kid=world.keys.current_signing_key.kid), "signature"
+    )
 
 
 @pytest.mark.parametrize(
@@ -173,7 +175,9 @@ async def test_kid_with_a_path_or_injection_is_rejected(world, kid):
 
 async def test_token_without_kid_is_rejected(world):
     header = {"alg": world.config.algorithm, "typ": "at+jwt"}
-    token = PyJWS().encode(json.dumps(world.claims()).encode(), world.keys.current.private, headers=header)
+    token = PyJWS().encode(
+        json.dumps(world.claims()).encode(), world.keys.current_signing_key.private_key, headers=header
+    )
     assert "kid" not in jwt.get_unverified_header(token)
     await assert_rejected(world, token, "key is not known")
 
@@ -188,7 +192,7 @@ async def test_key_embedded_or_linked_in_the_header_is_ignored(world, stranger, 
         "x5u": "http://127.0.0.1:9/cert",
         "x5c": ["MIIB"],
     }
-    kid = world.keys.current.kid if named else stranger.kid
+    kid = world.keys.current_signing_key.kid if named else stranger.kid
     token = world.signed(key=stranger, kid=kid, **{member: values[member]})
     await assert_rejected(world, token, "signature" if named else "key is not known")
 
@@ -221,7 +225,7 @@ async def test_truncated_token_is_rejected(world):
     token = world.signed()
     for end in range(0, len(token), 7):
         with pytest.raises(Unauthorized):
-            await world.guarded.access(token[:end])
+            await world.guarded.verify_token(token[:end])
 
 
 async def test_token_spliced_from_two_tokens_is_rejected(world):
@@ -288,33 +292,33 @@ async def test_nan_or_infinite_expiry_is_rejected(world):
 async def test_cached_token_is_rejected_after_its_revocation(world):
     issued = world.tokens.issue("a-client", QUERY_AND_UPDATE, 60)
     other = world.tokens.issue("a-client", QUERY_AND_UPDATE, 60)
-    assert await world.guarded.access(issued.token)
-    assert await world.guarded.access(other.token)
+    assert await world.guarded.verify_token(issued.token)
+    assert await world.guarded.verify_token(other.token)
     world.revoked.tokens.add(issued.jti)
-    world.guarded.notify_changed()
+    world.guarded.notify_permissions_changed()
     await assert_rejected(world, issued.token, "revoked")
-    assert await world.guarded.access(other.token)
+    assert await world.guarded.verify_token(other.token)
     world.revoked.tokens.clear()
 
 
 async def test_client_revocation_rejects_earlier_tokens_but_not_later_tokens(world):
     before = world.tokens.issue("a-client", QUERY_AND_UPDATE, 60)
-    assert await world.guarded.access(before.token)
+    assert await world.guarded.verify_token(before.token)
     world.revoked.clients["a-client"] = world.clock()
-    world.guarded.notify_changed()
+    world.guarded.notify_permissions_changed()
     await assert_rejected(world, before.token, "revoked")
-    assert await world.guarded.access(world.tokens.issue("another", QUERY_AND_UPDATE, 60).token)
+    assert await world.guarded.verify_token(world.tokens.issue("another", QUERY_AND_UPDATE, 60).token)
     world.clock.now += 0.01
-    assert await world.guarded.access(world.tokens.issue("a-client", QUERY_AND_UPDATE, 60).token)
+    assert await world.guarded.verify_token(world.tokens.issue("a-client", QUERY_AND_UPDATE, 60).token)
     world.revoked.clients.clear()
 
 
 async def test_old_key_verifies_only_until_its_tokens_expire(tmp_path):
     world = SecurityHarness(tmp_path, token_s=60.0)
-    old = copy.copy(world.keys.current)
+    old = copy.copy(world.keys.current_signing_key)
     issued = world.tokens.issue("a-client", QUERY_AND_UPDATE, 60)
     world.keys.rotate()
-    assert await world.guarded.access(issued.token)
+    assert await world.guarded.verify_token(issued.token)
     world.clock.now += 59
     assert world.tokens.verify(issued.token)
     world.clock.now += 2
@@ -323,14 +327,14 @@ async def test_old_key_verifies_only_until_its_tokens_expire(tmp_path):
 
 
 async def test_token_scopes_cannot_exceed_the_permissions(world):
-    access = await world.guarded.access(world.signed(world.claims(scope="query admin root *")))
+    access = await world.guarded.verify_token(world.signed(world.claims(scope="query admin root *")))
     assert access.scopes == {Scope.QUERY}
 
 
 async def test_no_part_of_a_token_is_logged(world, caplog):
     good, bad = world.signed(), world.signed(world.claims(aud="other"))
     with caplog.at_level(logging.DEBUG):
-        await world.guarded.access(good)
+        await world.guarded.verify_token(good)
         await assert_rejected(world, bad)
     assert all(part not in caplog.text for token in (good, bad) for part in token.split("."))
 
@@ -395,5 +399,5 @@ def test_arbitrary_claims_are_accepted_or_raise_unauthorized(shared_world, chang
         claims = shared_world.tokens.verify(token)
     except Unauthorized:
         return
-    assert isinstance(claims.client, str)
-    assert claims.expires > shared_world.clock()
+    assert isinstance(claims.client_id, str)
+    assert claims.expires_at > shared_world.clock()

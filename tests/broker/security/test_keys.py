@@ -36,8 +36,8 @@ def published_kids(keys):
 def test_key_created_at_first_start_is_reused(tmp_path, clock):
     first = open_key_store(tmp_path / "security", clock)
     reopened = open_key_store(tmp_path / "security", clock)
-    assert first.current.kid == reopened.current.kid
-    assert published_kids(reopened) == [first.current.kid]
+    assert first.current_signing_key.kid == reopened.current_signing_key.kid
+    assert published_kids(reopened) == [first.current_signing_key.kid]
 
 
 def test_key_files_are_private_regardless_of_the_umask(tmp_path, clock):
@@ -53,21 +53,21 @@ def test_key_files_are_private_regardless_of_the_umask(tmp_path, clock):
 
 def test_readable_key_file_is_restricted_with_a_warning(tmp_path, clock, caplog):
     """A copy or a volume driver may have loosened the permissions."""
-    kid = open_key_store(tmp_path, clock).current.kid
+    kid = open_key_store(tmp_path, clock).current_signing_key.kid
     path = next((tmp_path / "keys").glob("*.pem"))
     path.chmod(0o644)
     with caplog.at_level(logging.WARNING):
-        assert open_key_store(tmp_path, clock).current.kid == kid
+        assert open_key_store(tmp_path, clock).current_signing_key.kid == kid
     assert file_mode(path) == 0o600
     assert str(path) in caplog.text
 
 
 def test_rotated_key_verifies_until_its_tokens_expire_and_is_then_deleted(tmp_path, clock):
     keys = open_key_store(tmp_path, clock, token_s=60.0)
-    old = keys.current
+    old = keys.current_signing_key
     clock.now += 5
     new = keys.rotate()
-    assert keys.current is new
+    assert keys.current_signing_key is new
     assert published_kids(keys) == [new.kid, old.kid]
     clock.now += 59.9
     assert keys.find(old.kid) is not None
@@ -78,7 +78,7 @@ def test_rotated_key_verifies_until_its_tokens_expire_and_is_then_deleted(tmp_pa
 
 
 def test_rotated_key_still_verifies_after_a_restart(tmp_path, clock):
-    old = open_key_store(tmp_path, clock, token_s=60.0).current
+    old = open_key_store(tmp_path, clock, token_s=60.0).current_signing_key
     open_key_store(tmp_path, clock, token_s=60.0).rotate()
     reopened = open_key_store(tmp_path, clock, token_s=60.0)
     assert reopened.find(old.kid) is not None
@@ -88,25 +88,25 @@ def test_rotated_key_still_verifies_after_a_restart(tmp_path, clock):
 
 def test_key_rotates_automatically_after_its_lifetime(tmp_path, clock):
     keys = open_key_store(tmp_path, clock, key_s=100.0, token_s=10.0)
-    first = keys.current
+    first = keys.current_signing_key
     clock.now += 99
-    assert keys.current is first
+    assert keys.current_signing_key is first
     clock.now += 1
-    assert keys.current is not first
+    assert keys.current_signing_key is not first
     assert first.kid in published_kids(keys)
 
 
 def test_key_lifetime_of_zero_disables_automatic_rotation(tmp_path, clock):
     keys = open_key_store(tmp_path, clock, key_s=0.0)
-    first = keys.current
+    first = keys.current_signing_key
     clock.now += 1e9
-    assert keys.current is first
+    assert keys.current_signing_key is first
 
 
 def test_changed_algorithm_creates_a_new_key_and_keeps_the_old_key(tmp_path, clock):
-    old = open_key_store(tmp_path, clock).current
+    old = open_key_store(tmp_path, clock).current_signing_key
     keys = open_key_store(tmp_path, clock, algorithm="RS256")
-    assert keys.current.algorithm == "RS256"
+    assert keys.current_signing_key.algorithm == "RS256"
     assert keys.find(old.kid) is not None
 
 
@@ -126,8 +126,8 @@ def test_new_key_is_current_even_if_the_clock_went_back(tmp_path, clock):
     keys = open_key_store(tmp_path, clock)
     clock.now -= 1000
     new = keys.rotate()
-    assert keys.current is new
-    assert open_key_store(tmp_path, clock).current.kid == new.kid
+    assert keys.current_signing_key is new
+    assert open_key_store(tmp_path, clock).current_signing_key.kid == new.kid
 
 
 def test_unknown_kid_reloads_a_shared_folder_at_a_limited_rate(tmp_path, clock):
@@ -137,7 +137,7 @@ def test_unknown_kid_reloads_a_shared_folder_at_a_limited_rate(tmp_path, clock):
     assert first.find(new.kid) is None  # the folder was just reloaded
     clock.now += 1.1
     assert first.find(new.kid) is not None
-    assert first.current.kid == new.kid
+    assert first.current_signing_key.kid == new.kid
 
 
 @pytest.mark.parametrize("kid", ["", "../../etc/passwd", "/etc/passwd", "x\0y", "*", "a" * 8000])
@@ -147,9 +147,15 @@ def test_kid_is_never_used_as_a_path(tmp_path, clock, kid):
 
 def test_sepa_jwk_has_only_the_public_members_and_kid(tmp_path, clock):
     keys = open_key_store(tmp_path, clock, algorithm="RS256")
-    assert set(keys.sepa_jwk()) == {"kty", "e", "n", "kid"}
-    assert keys.sepa_jwk()["kid"] == keys.current.kid
-    assert set(open_key_store(tmp_path / "ec", clock).sepa_jwk()) == {"kty", "crv", "x", "y", "kid"}
+    assert set(keys.public_jwk_for_registration()) == {"kty", "e", "n", "kid"}
+    assert keys.public_jwk_for_registration()["kid"] == keys.current_signing_key.kid
+    assert set(open_key_store(tmp_path / "ec", clock).public_jwk_for_registration()) == {
+        "kty",
+        "crv",
+        "x",
+        "y",
+        "kid",
+    }
 
 
 def test_invalid_key_file_raises_config_error_with_its_path(tmp_path, clock):
@@ -167,15 +173,15 @@ def test_unwritable_key_folder_raises_config_error(tmp_path, clock):
 
 
 def test_partly_written_and_unrelated_files_are_ignored(tmp_path, clock):
-    kid = open_key_store(tmp_path, clock).current.kid
+    kid = open_key_store(tmp_path, clock).current_signing_key.kid
     (tmp_path / "keys" / f"{2_000_000_000_000}-{'a' * 43}.new").write_bytes(b"-----BEGIN")
     (tmp_path / "keys" / "README").write_text("hello")
-    assert open_key_store(tmp_path, clock).current.kid == kid
+    assert open_key_store(tmp_path, clock).current_signing_key.kid == kid
 
 
 def test_failed_key_write_keeps_the_old_key_and_delays_the_retry(tmp_path, clock, monkeypatch):
     keys = open_key_store(tmp_path, clock, key_s=100.0)
-    first, write_attempts = keys.current, []
+    first, write_attempts = keys.current_signing_key, []
 
     def full(*_, **__):
         write_attempts.append(1)
@@ -183,12 +189,12 @@ def test_failed_key_write_keeps_the_old_key_and_delays_the_retry(tmp_path, clock
 
     monkeypatch.setattr("triplewire.broker.security.keys.write_atomically", full)
     clock.now += 101
-    assert keys.current is first
-    assert keys.current is first
+    assert keys.current_signing_key is first
+    assert keys.current_signing_key is first
     assert len(write_attempts) == 1
     monkeypatch.undo()
     clock.now += 61
-    assert keys.current is not first
+    assert keys.current_signing_key is not first
 
 
 STARTUP_SCRIPT = """
@@ -228,7 +234,7 @@ def test_concurrent_rotation_and_lookup_never_miss_a_key(tmp_path, clock):
     def checks():
         while not done.is_set():
             keys.jwks()
-            kid = keys.current.kid
+            kid = keys.current_signing_key.kid
             if keys.find(kid) is None:
                 missed.append(kid)
             checked.set()
@@ -240,14 +246,14 @@ def test_concurrent_rotation_and_lookup_never_miss_a_key(tmp_path, clock):
         checked.clear()
         assert checked.wait(30)  # no key expires in the middle of a check
         clock.now += 101
-        key = keys.current
+        key = keys.current_signing_key
         if not signing_keys or signing_keys[-1] is not key:
             signing_keys.append(key)
     done.set()
     checking.join()
     assert missed == []
     assert len(signing_keys) > 20
-    assert [key.created for key in signing_keys] == sorted(key.created for key in signing_keys)
+    assert [key.created_at for key in signing_keys] == sorted(key.created_at for key in signing_keys)
     assert len({key.kid for key in signing_keys}) == len(signing_keys)
 
 
@@ -255,5 +261,5 @@ def test_automatic_rotation_stops_at_the_key_limit(tmp_path, clock):
     keys = open_key_store(tmp_path, clock, key_s=1.0, token_s=3600.0)
     for _ in range(40):
         clock.now += 1
-        assert keys.find(keys.current.kid)
+        assert keys.find(keys.current_signing_key.kid)
     assert len(published_kids(keys)) == 16

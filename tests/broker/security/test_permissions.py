@@ -28,11 +28,11 @@ def permissions(tmp_path):
 
 def test_example_file_grants_what_its_comments_describe():
     permissions = Permissions(EXAMPLE_FILE)
-    assert permissions.for_client("anybody") == (
+    assert permissions.get_client_scopes_and_rights("anybody") == (
         {Scope.QUERY},
         Rights(frozenset({PUBLIC_GRAPH}), frozenset(), frozenset()),
     )
-    scopes, rights = permissions.for_client("thermometer-1")
+    scopes, rights = permissions.get_client_scopes_and_rights("thermometer-1")
     assert scopes == {Scope.UPDATE, Scope.PUBLISH}
     assert (
         rights.may_read(MEASUREMENTS_GRAPH),
@@ -44,16 +44,19 @@ def test_example_file_grants_what_its_comments_describe():
         False,
     )
     assert (rights.may_publish("events"), rights.may_publish("other")) == (True, False)
-    scopes, rights = permissions.for_client("gateway")
+    scopes, rights = permissions.get_client_scopes_and_rights("gateway")
     assert scopes == {Scope.QUERY, Scope.SUBSCRIBE, Scope.UPDATE, Scope.PUBLISH}
     assert rights.may_read(DEFAULT_GRAPH)
     assert rights.may_append(MEASUREMENTS_GRAPH)
     assert rights.may_append("http://example.org/commands")
-    scopes, rights = permissions.for_client("operator")
+    scopes, rights = permissions.get_client_scopes_and_rights("operator")
     assert scopes == set(Scope)
-    assert (rights.read, rights.write) == (None, None)
+    assert (rights.readable_graphs, rights.writable_graphs) == (None, None)
     assert rights.may_append("http://example.org/anything")
-    assert [permissions.is_listed(name) for name in ("gateway", "anybody", "sensors", "reporting")] == [
+    assert [
+        permissions.is_listed_for_registration(name)
+        for name in ("gateway", "anybody", "sensors", "reporting")
+    ] == [
         True,
         False,
         False,
@@ -63,8 +66,8 @@ def test_example_file_grants_what_its_comments_describe():
 
 def test_without_a_file_every_client_has_all_scopes_but_admin():
     permissions = Permissions(None)
-    assert permissions.for_client("anybody") == (set(Scope) - {Scope.ADMIN}, ALL_RIGHTS)
-    assert not permissions.is_listed("anybody")
+    assert permissions.get_client_scopes_and_rights("anybody") == (set(Scope) - {Scope.ADMIN}, ALL_RIGHTS)
+    assert not permissions.is_listed_for_registration("anybody")
     assert permissions.reload()
 
 
@@ -78,8 +81,8 @@ def test_stream_lists_restrict_publishing_and_following(permissions):
     )
 
     def stream_rights(name):
-        rights = loaded.for_client(name)[1]
-        return rights.publish, rights.follow
+        rights = loaded.get_client_scopes_and_rights(name)[1]
+        return rights.publishable_streams, rights.consumable_streams
 
     assert stream_rights("x") == ({"a", "b"}, set())
     assert stream_rights("y") == ({"a", "b"}, None)
@@ -88,13 +91,13 @@ def test_stream_lists_restrict_publishing_and_following(permissions):
 
 
 def test_empty_file_allows_nothing(permissions):
-    assert permissions("").for_client("anybody") == (frozenset(), NO_RIGHTS)
+    assert permissions("").get_client_scopes_and_rights("anybody") == (frozenset(), NO_RIGHTS)
 
 
 def test_listed_client_does_not_inherit_the_default(permissions):
     loaded = permissions("[default]\nscopes = ['query']\nread = ['*']\n[clients.a]\n")
-    assert loaded.for_client("a") == (frozenset(), NO_RIGHTS)
-    assert loaded.for_client("b") == ({Scope.QUERY}, Rights(None, frozenset(), frozenset()))
+    assert loaded.get_client_scopes_and_rights("a") == (frozenset(), NO_RIGHTS)
+    assert loaded.get_client_scopes_and_rights("b") == ({Scope.QUERY}, Rights(None, frozenset(), frozenset()))
 
 
 def test_known_provider_groups_add_to_the_client_permissions(permissions):
@@ -102,25 +105,28 @@ def test_known_provider_groups_add_to_the_client_permissions(permissions):
         "[default]\nscopes = ['admin']\n[groups.g]\nscopes = ['query']\nread = ['urn:g']\n"
         "[groups.h]\nscopes = ['update']\nwrite = ['default']\n[clients.a]\nread = ['urn:a']\ngroups = ['g']\n"
     )
-    assert loaded.for_client("a", ["h", "unknown"], provider=True) == (
+    assert loaded.get_client_scopes_and_rights("a", ["h", "unknown"], provider=True) == (
         {Scope.QUERY, Scope.UPDATE},
         Rights(frozenset({"urn:a", "urn:g"}), frozenset(), frozenset({DEFAULT_GRAPH})),
     )
-    assert loaded.for_client("b", ["h"], provider=True)[0] == {Scope.UPDATE}
-    assert loaded.for_client("b", ["unknown"], provider=True)[0] == {Scope.ADMIN}
+    assert loaded.get_client_scopes_and_rights("b", ["h"], provider=True)[0] == {Scope.UPDATE}
+    assert loaded.get_client_scopes_and_rights("b", ["unknown"], provider=True)[0] == {Scope.ADMIN}
 
 
 def test_provider_entry_does_not_apply_to_a_local_client(permissions):
     """Otherwise the first client to register that name would get the entry's rights."""
     loaded = permissions("[clients.a]\nprovider = true\nscopes = ['query']\nread = ['*']\n")
-    assert loaded.for_client("a") == (frozenset(), NO_RIGHTS)
-    assert loaded.for_client("a", provider=True)[0] == {Scope.QUERY}
-    assert not loaded.is_listed("a")
+    assert loaded.get_client_scopes_and_rights("a") == (frozenset(), NO_RIGHTS)
+    assert loaded.get_client_scopes_and_rights("a", provider=True)[0] == {Scope.QUERY}
+    assert not loaded.is_listed_for_registration("a")
 
 
 def test_clients_with_the_same_groups_share_one_rights_object(permissions):
     loaded = permissions("[groups.g]\nread = ['urn:g']\n")
-    assert loaded.for_client("a", ["g"])[1] is loaded.for_client("b", ["g", "x"])[1]
+    assert (
+        loaded.get_client_scopes_and_rights("a", ["g"])[1]
+        is loaded.get_client_scopes_and_rights("b", ["g", "x"])[1]
+    )
 
 
 @pytest.mark.parametrize(
@@ -160,11 +166,11 @@ def test_missing_file_raises_config_error(tmp_path):
 
 def test_reload_applies_the_new_permissions(permissions, tmp_path):
     loaded = permissions("[clients.a]\nscopes = ['query']\n")
-    assert loaded.for_client("a")[0] == {Scope.QUERY}
+    assert loaded.get_client_scopes_and_rights("a")[0] == {Scope.QUERY}
     write_file(tmp_path / "permissions.toml", "[clients.a]\nscopes = ['update']\n[clients.b]\n")
     assert loaded.reload()
-    assert loaded.for_client("a")[0] == {Scope.UPDATE}
-    assert loaded.is_listed("b")
+    assert loaded.get_client_scopes_and_rights("a")[0] == {Scope.UPDATE}
+    assert loaded.is_listed_for_registration("b")
 
 
 @pytest.mark.parametrize("text", ["[", "[clients.a]\nread = ['x']", None])
@@ -174,5 +180,5 @@ def test_failed_reload_keeps_the_old_permissions_and_logs_the_error(permissions,
     path.unlink() if text is None else write_file(path, text)
     with caplog.at_level(logging.ERROR):
         assert not loaded.reload()
-    assert loaded.for_client("a")[0] == {Scope.QUERY}
+    assert loaded.get_client_scopes_and_rights("a")[0] == {Scope.QUERY}
     assert str(path) in caplog.text

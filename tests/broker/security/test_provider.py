@@ -18,7 +18,7 @@ from triplewire.broker.rights import Rights, Scope
 from triplewire.broker.security.jws import Jws
 from triplewire.broker.security.keys import SigningKey
 from triplewire.broker.security.permissions import Permissions
-from triplewire.broker.security.provider import IdentityProvider, ProviderKeys
+from triplewire.broker.security.provider import IdentityProvider, IdentityProviderKeyCache
 from triplewire.broker.security.token_authority import TokenAuthority
 
 PROVIDER_URL = "https://provider.example/realm"
@@ -40,7 +40,7 @@ def provider(running):
 
 
 class StaticProviderKeys:
-    """Replacement for `ProviderKeys` that has one fixed key and counts its lookups."""
+    """Replacement for `IdentityProviderKeyCache` that has one fixed key and counts its lookups."""
 
     asked = 0
 
@@ -63,7 +63,7 @@ def judge(clock):
         payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() + 60, "sub": "user"} | claims
         payload = {name: value for name, value in payload.items() if value is not None}
         header = {"alg": "ES256", "kid": PROVIDER_KEY.kid, "typ": "JWT"} | dict(header)
-        token = PyJWS().encode(json.dumps(payload).encode(), PROVIDER_KEY.private, headers=header)
+        token = PyJWS().encode(json.dumps(payload).encode(), PROVIDER_KEY.private_key, headers=header)
         return IdentityProvider(config, clock, StaticProviderKeys()).verify_jws(Jws.parse(token))
 
     return verify_token
@@ -74,7 +74,7 @@ async def test_provider_token_is_verified_through_discovery(provider):
     claims = await IdentityProvider(
         SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)
     ).verify_jws(Jws.parse(provider.token("query openid")))
-    assert (claims.issuer, claims.client, claims.scopes) == (provider.issuer, "app", {Scope.QUERY})
+    assert (claims.issuer, claims.client_id, claims.scopes) == (provider.issuer, "app", {Scope.QUERY})
     assert before <= claims.issued_at <= time.time()
     assert claims.jti
 
@@ -95,20 +95,20 @@ async def test_authority_combines_provider_groups_and_scopes_with_permissions(pr
         IdentityProvider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)),
     )
     token = provider.token("query subscribe")
-    access = await guarded.access(token)
-    assert (access.client, access.scopes) == ("app", {Scope.QUERY})
+    access = await guarded.verify_token(token)
+    assert (access.client_id, access.scopes) == ("app", {Scope.QUERY})
     assert access.rights == Rights(frozenset({"urn:a", "urn:g"}), frozenset(), frozenset())
     assert access.issuer == provider.issuer
-    assert guarded.cached_access(token) is access
-    own_access = await guarded.access(world.tokens.issue("app", frozenset(Scope), 60).token)
-    assert (own_access.client, own_access.scopes) == (
+    assert guarded.get_cached_token_access(token) is access
+    own_access = await guarded.verify_token(world.tokens.issue("app", frozenset(Scope), 60).token)
+    assert (own_access.client_id, own_access.scopes) == (
         "app",
         frozenset(),
     )  # the entry applies only to the provider's client
-    world.revoked.tokens.add(access.jti)
-    guarded.notify_changed()
+    world.revoked.tokens.add(access.token_id)
+    guarded.notify_permissions_changed()
     with pytest.raises(Unauthorized, match="revoked"):
-        await guarded.access(token)
+        await guarded.verify_token(token)
 
 
 async def test_token_without_broker_scopes_leaves_the_decision_to_permissions(provider):
@@ -120,13 +120,13 @@ async def test_token_without_broker_scopes_leaves_the_decision_to_permissions(pr
 async def test_provider_key_rotation_accepts_new_and_rejects_old_tokens(provider):
     keys_clock = ManualEpochClock()
     config = SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)
-    judge = IdentityProvider(config, keys=ProviderKeys(config, keys_clock))
+    judge = IdentityProvider(config, keys=IdentityProviderKeyCache(config, keys_clock))
     old = provider.token()
     await judge.verify_jws(Jws.parse(old))
     provider.control(rotate=True)
     new = provider.token()
     keys_clock.now += 6
-    assert (await judge.verify_jws(Jws.parse(new))).client == "app"
+    assert (await judge.verify_jws(Jws.parse(new))).client_id == "app"
     with pytest.raises(Unauthorized, match="key is not one of the provider's"):
         await judge.verify_jws(Jws.parse(old))
 
@@ -136,12 +136,12 @@ async def test_unreachable_provider_gives_503_after_the_cached_keys_expire(tmp_p
     running = RunningProvider.start()
     keys_clock = ManualEpochClock()
     config = SecurityConfig(provider=running.issuer)
-    judge = IdentityProvider(config, keys=ProviderKeys(config, keys_clock))
+    judge = IdentityProvider(config, keys=IdentityProviderKeyCache(config, keys_clock))
     token, another = running.token(), running.token("query")
     await judge.verify_jws(Jws.parse(token))
     running.stop()
     keys_clock.now += 1000
-    assert (await judge.verify_jws(Jws.parse(another))).client == "app"
+    assert (await judge.verify_jws(Jws.parse(another))).client_id == "app"
     keys_clock.now += 3600
     with pytest.raises(Overloaded) as caught:
         await judge.verify_jws(Jws.parse(token))
@@ -156,16 +156,18 @@ async def test_provider_tokens_are_cached_only_as_long_as_its_keys(tmp_path, clo
     guarded = TokenAuthority(world.tokens, world.permissions, FakeRevocations(), provider, now=world.clock)
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": world.clock() + 600, "sub": "user"}
     token = PyJWS().encode(
-        json.dumps(payload).encode(), PROVIDER_KEY.private, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid}
+        json.dumps(payload).encode(),
+        PROVIDER_KEY.private_key,
+        headers={"alg": "ES256", "kid": PROVIDER_KEY.kid},
     )
-    access = await guarded.access(token)
+    access = await guarded.verify_token(token)
     world.clock.now += 29
-    assert guarded.cached_access(token) is access
+    assert guarded.get_cached_token_access(token) is access
     world.clock.now += 2
-    assert guarded.cached_access(token) is None
-    assert guarded.revalidate(access) == access
-    assert (await guarded.access(token)).client == "user"
-    assert provider._keys.asked == 2
+    assert guarded.get_cached_token_access(token) is None
+    assert guarded.revalidate_access(access) == access
+    assert (await guarded.verify_token(token)).client_id == "user"
+    assert provider._public_key_cache.asked == 2
 
 
 async def test_unknown_issuer_is_rejected_without_fetching_keys(provider, tmp_path):
@@ -179,10 +181,10 @@ async def test_unknown_issuer_is_rejected_without_fetching_keys(provider, tmp_pa
     request_count = provider.asked(JWKS)
     payload = json.dumps(world.claims(iss="https://evil.example")).encode()
     token = PyJWS().encode(
-        payload, PROVIDER_KEY.private, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid, "typ": "at+jwt"}
+        payload, PROVIDER_KEY.private_key, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid, "typ": "at+jwt"}
     )
     with pytest.raises(Unauthorized, match="key is not known"):
-        await guarded.access(token)
+        await guarded.verify_token(token)
     assert provider.asked(JWKS) == request_count
 
 
@@ -191,17 +193,17 @@ async def test_broker_and_provider_cannot_sign_for_each_other(tmp_path):
     provider = IdentityProvider(SecurityConfig(provider=PROVIDER_URL), world.clock, StaticProviderKeys())
     guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, provider, now=world.clock)
     with pytest.raises(Unauthorized, match="key is not known"):
-        await guarded.access(world.signed(key=PROVIDER_KEY))
+        await guarded.verify_token(world.signed(key=PROVIDER_KEY))
     with pytest.raises(Unauthorized, match="key is not one of the provider's"):
-        await guarded.access(world.signed(world.claims(iss=PROVIDER_URL)))
+        await guarded.verify_token(world.signed(world.claims(iss=PROVIDER_URL)))
     assert (
-        await guarded.access(world.signed(world.claims(iss=PROVIDER_URL), key=PROVIDER_KEY))
+        await guarded.verify_token(world.signed(world.claims(iss=PROVIDER_URL), key=PROVIDER_KEY))
     ).issuer == PROVIDER_URL
 
 
 async def test_leeway_tolerates_clock_skew_and_extends_the_expiry(judge, clock):
     claims = await judge(exp=clock() - 5, nbf=clock() - 60, iat=clock() + 5)
-    assert claims.expires == clock() + 5
+    assert claims.expires_at == clock() + 5
     with pytest.raises(Unauthorized, match="expired"):
         await judge(exp=clock() - 10)
     with pytest.raises(Unauthorized, match="not yet valid"):
@@ -210,7 +212,7 @@ async def test_leeway_tolerates_clock_skew_and_extends_the_expiry(judge, clock):
 
 @pytest.mark.parametrize("aud", ["triplewire", ["triplewire"], ["account", "triplewire"]])
 async def test_audience_may_be_a_string_or_in_a_list(judge, aud):
-    assert (await judge(aud=aud)).client == "user"
+    assert (await judge(aud=aud)).client_id == "user"
 
 
 @pytest.mark.parametrize(
@@ -265,7 +267,7 @@ async def test_provider_audience_setting_overrides_the_audience(judge):
     ],
 )
 async def test_client_id_comes_from_the_configured_or_standard_claims(judge, settings, claims, client):
-    assert (await judge(settings, **claims)).client == client
+    assert (await judge(settings, **claims)).client_id == client
 
 
 @pytest.mark.parametrize(
@@ -355,11 +357,13 @@ async def test_only_configured_asymmetric_algorithms_are_accepted(clock):
     )
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() + 60, "sub": "user"}
     signed = PyJWS().encode(
-        json.dumps(payload).encode(), PROVIDER_KEY.private, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid}
+        json.dumps(payload).encode(),
+        PROVIDER_KEY.private_key,
+        headers={"alg": "ES256", "kid": PROVIDER_KEY.kid},
     )
     for token in (
         signed,
-        sign_with_hmac({"alg": "HS256", "kid": PROVIDER_KEY.kid}, payload, PROVIDER_KEY.pem()),
+        sign_with_hmac({"alg": "HS256", "kid": PROVIDER_KEY.kid}, payload, PROVIDER_KEY.private_key_pem()),
     ):
         with pytest.raises(Unauthorized, match="algorithm"):
             await judge.verify_jws(Jws.parse(token))
@@ -371,7 +375,7 @@ async def test_expired_token_does_not_cause_a_key_fetch(clock):
     judge = IdentityProvider(SecurityConfig(provider=PROVIDER_URL), clock, keys)
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() - 60, "sub": "user"}
     token = PyJWS().encode(
-        json.dumps(payload).encode(), PROVIDER_KEY.private, headers={"alg": "ES256", "kid": "new"}
+        json.dumps(payload).encode(), PROVIDER_KEY.private_key, headers={"alg": "ES256", "kid": "new"}
     )
     with pytest.raises(Unauthorized, match="expired"):
         await judge.verify_jws(Jws.parse(token))

@@ -24,7 +24,7 @@ from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Overloaded, Unauthorized
 from triplewire.broker.security.jws import Jws
 from triplewire.broker.security.keys import SigningKey
-from triplewire.broker.security.provider import ProviderKeys, _metadata_urls
+from triplewire.broker.security.provider import IdentityProviderKeyCache, _metadata_urls
 
 EC, RSA = SigningKey.generate("ES256", 0), SigningKey.generate("RS256", 0)
 
@@ -60,16 +60,16 @@ def provider(running):
 
 def keys_for_provider(provider, clock, **settings):
     settings = {"provider": provider.issuer, "provider_timeout_s": 30.0} | settings
-    return ProviderKeys(SecurityConfig(**settings), clock)
+    return IdentityProviderKeyCache(SecurityConfig(**settings), clock)
 
 
 def keys_from_stub(stub, keys, clock, **settings):
-    """Create a `ProviderKeys` that fetches the JWK Set `keys` from the stub server."""
+    """Create a `IdentityProviderKeyCache` that fetches the JWK Set `keys` from the stub server."""
     stub.answer = (200, "application/json", json.dumps({"keys": keys}))
     config = SecurityConfig(
         provider="https://x.example", provider_jwks=stub.url, provider_timeout_s=30.0, **settings
     )
-    return ProviderKeys(config, clock)
+    return IdentityProviderKeyCache(config, clock)
 
 
 def current_kid(provider):
@@ -252,7 +252,7 @@ async def test_silent_provider_times_out(clock, caplog):
             provider=f"http://127.0.0.1:{silent.getsockname()[1]}", provider_timeout_s=0.3
         )
         with pytest.raises(Overloaded):
-            await ProviderKeys(config, clock).find("k", "RS256")
+            await IdentityProviderKeyCache(config, clock).find("k", "RS256")
     assert "Timeout" in caplog.text
 
 
@@ -290,7 +290,7 @@ async def test_key_is_found_only_for_a_matching_algorithm(stub, clock):
 
 
 def private_jwk():
-    return RSAAlgorithm.to_jwk(RSA.private, as_dict=True) | {"kid": "k"}
+    return RSAAlgorithm.to_jwk(RSA.private_key, as_dict=True) | {"kid": "k"}
 
 
 @pytest.mark.parametrize(
@@ -343,7 +343,7 @@ async def test_token_without_kid_uses_the_only_key_for_its_algorithm(stub, clock
 )
 def test_insecure_provider_urls_and_algorithms_are_rejected(settings):
     with pytest.raises(ConfigError, match=r"security\.provider"):
-        ProviderKeys(SecurityConfig(**settings))
+        IdentityProviderKeyCache(SecurityConfig(**settings))
 
 
 async def test_short_rsa_key_fails_verification(stub, clock):
@@ -375,7 +375,7 @@ async def test_timeout_covers_the_entire_fetch_from_a_trickling_provider(clock):
 
     async with await asyncio.start_server(drip, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        keys = ProviderKeys(SecurityConfig(provider=url, provider_timeout_s=0.4), clock)
+        keys = IdentityProviderKeyCache(SecurityConfig(provider=url, provider_timeout_s=0.4), clock)
         with pytest.raises(Overloaded):
             await keys.find("k", "RS256")
         await until(lambda: not writers)
@@ -398,10 +398,10 @@ async def test_private_certificate_authority_is_trusted_only_if_configured(tmp_p
     async with await asyncio.start_server(answer, "127.0.0.1", 0, ssl=context) as server:
         url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"
         settings = {"provider": url, "provider_jwks": url, "provider_timeout_s": 30.0}
-        trusting = ProviderKeys(SecurityConfig(provider_ca=str(authority.ca), **settings), clock)
+        trusting = IdentityProviderKeyCache(SecurityConfig(provider_ca=str(authority.ca), **settings), clock)
         assert await trusting.find(EC.kid, "ES256")
         with pytest.raises(Overloaded):
-            await ProviderKeys(SecurityConfig(**settings), clock).find(EC.kid, "ES256")
+            await IdentityProviderKeyCache(SecurityConfig(**settings), clock).find(EC.kid, "ES256")
 
 
 @pytest.mark.parametrize("content", [None, "no certificate"])
@@ -410,4 +410,4 @@ def test_unreadable_provider_ca_raises_config_error(tmp_path, content):
     if content is not None:
         path.write_text(content)
     with pytest.raises(ConfigError, match=r"security\.provider_ca.*ca\.pem"):
-        ProviderKeys(SecurityConfig(provider="https://x", provider_ca=str(path)))
+        IdentityProviderKeyCache(SecurityConfig(provider="https://x", provider_ca=str(path)))

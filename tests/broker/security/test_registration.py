@@ -34,10 +34,10 @@ VALID_IDENTITIES = [
 class OneClientPermissions:
     """Fake permissions that list only the client `listed`."""
 
-    def for_client(self, *_):
+    def get_client_scopes_and_rights(self, *_):
         return frozenset(Scope), ALL_RIGHTS
 
-    def is_listed(self, identity):
+    def is_listed_for_registration(self, identity):
         return identity == "listed"
 
 
@@ -47,7 +47,7 @@ def make_policy(**settings):
 
 def is_admitted(policy, identity):
     try:
-        policy.check_identity(identity, local=True)
+        policy.check_identity_may_register(identity, local=True)
     except Unauthorized as error:
         refused = (error.code, error.status)
     else:
@@ -76,7 +76,7 @@ def test_open_policy_admits_any_printable_identity(identity):
 def test_invalid_identity_is_rejected_under_every_policy(identity, policy):
     """Such names would end up in logs, the database and headers."""
     with pytest.raises(RequestError, match="client_identity") as refused:
-        make_policy(registration=policy).check_identity(identity, local=True)
+        make_policy(registration=policy).check_identity_may_register(identity, local=True)
     assert (refused.value.code, refused.value.status) == ("invalid_client_metadata", 400)
 
 
@@ -99,9 +99,9 @@ def test_pattern_with_alternatives_must_match_the_entire_identity():
 def test_administrator_can_register_only_locally(policy):
     """The first caller to register a name gets that name."""
     policy = make_policy(registration=policy, identity_pattern=".*")
-    policy.check_identity("listed", local=True)
+    policy.check_identity_may_register("listed", local=True)
     with pytest.raises(Unauthorized) as refused:
-        policy.check_identity("listed", local=False)
+        policy.check_identity_may_register("listed", local=False)
     assert refused.value.code == "not_authorized_identity"
 
 
@@ -115,11 +115,11 @@ def test_sepa_test_client_exists_only_if_enabled_and_has_limited_tokens(policy):
     test_policy = make_policy(registration=policy, test_identity=True)
     assert is_admitted(test_policy, "SEPATest")
     assert test_policy.is_test_client("SEPATest") and not test_policy.is_test_client("sepatest")
-    assert test_policy.is_test_secret("SEPATest")
+    assert test_policy.is_test_client_secret("SEPATest")
     assert (
-        not test_policy.is_test_secret("SEPATest ")
-        and not test_policy.is_test_secret("")
-        and not test_policy.is_test_secret("\ud800")
+        not test_policy.is_test_client_secret("SEPATest ")
+        and not test_policy.is_test_client_secret("")
+        and not test_policy.is_test_client_secret("\ud800")
     )
     assert (test_policy.token_lifetime_s("SEPATest"), test_policy.token_lifetime_s("listed")) == (5, 3600)
     assert test_policy.allowed_scopes("SEPATest") == frozenset(Scope) - {Scope.ADMIN}

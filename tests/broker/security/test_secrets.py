@@ -46,7 +46,7 @@ def test_invalid_or_missing_hash_matches_nothing(secrets, hashed):
 @pytest.mark.parametrize("secret", ["", "\0", "\ud800", "x" * 100_000, "Ω" * 1000])
 def test_unusual_secrets_do_not_match_and_raise_no_error(secrets, secret):
     assert not secrets.matches(secrets.hash("right"), secret)
-    assert not secrets.matches_cached("client", secrets.hash("right"), secret)
+    assert not secrets.matches_cached_verification("client", secrets.hash("right"), secret)
 
 
 def test_unknown_client_costs_the_same_argon2_run(secrets, monkeypatch):
@@ -64,31 +64,33 @@ def test_unknown_client_costs_the_same_argon2_run(secrets, monkeypatch):
 
 def test_cached_match_applies_only_to_the_same_client_hash_and_secret(secrets):
     hashed = secrets.hash("right")
-    assert not secrets.matches_cached("client", hashed, "right")
-    secrets.cache_match("client", hashed, "right")
-    assert secrets.matches_cached("client", hashed, "right")
-    assert not secrets.matches_cached("client", hashed, "wrong")
-    assert not secrets.matches_cached("other", hashed, "right")
-    assert not secrets.matches_cached("client", secrets.hash("right"), "right")
-    secrets.evict("client")
-    assert not secrets.matches_cached("client", hashed, "right")
-    secrets.evict("client")
+    assert not secrets.matches_cached_verification("client", hashed, "right")
+    secrets.cache_successful_verification("client", hashed, "right")
+    assert secrets.matches_cached_verification("client", hashed, "right")
+    assert not secrets.matches_cached_verification("client", hashed, "wrong")
+    assert not secrets.matches_cached_verification("other", hashed, "right")
+    assert not secrets.matches_cached_verification("client", secrets.hash("right"), "right")
+    secrets.evict_cached_verification("client")
+    assert not secrets.matches_cached_verification("client", hashed, "right")
+    secrets.evict_cached_verification("client")
 
 
 def test_match_cache_evicts_the_oldest_entry():
     secrets = SecretHasher(KIB, ROUNDS, cache_size=3)
     for number in range(5):
-        secrets.cache_match(f"client {number}", "hash", "secret")
-    recalled = [secrets.matches_cached(f"client {number}", "hash", "secret") for number in range(5)]
+        secrets.cache_successful_verification(f"client {number}", "hash", "secret")
+    recalled = [
+        secrets.matches_cached_verification(f"client {number}", "hash", "secret") for number in range(5)
+    ]
     assert recalled == [False, False, True, True, True]
 
 
 def test_match_cache_holds_keyed_digests_instead_of_secrets(secrets):
-    secrets.cache_match("client", "hash", "the secret itself")
-    assert b"the secret itself" not in b"".join(secrets._verified_digests.values())
+    secrets.cache_successful_verification("client", "hash", "the secret itself")
+    assert b"the secret itself" not in b"".join(secrets._verified_secret_digests_by_client.values())
     other = SecretHasher(KIB, ROUNDS)
-    other.cache_match("client", "hash", "the secret itself")
-    assert other._verified_digests != secrets._verified_digests
+    other.cache_successful_verification("client", "hash", "the secret itself")
+    assert other._verified_secret_digests_by_client != secrets._verified_secret_digests_by_client
 
 
 @pytest.mark.parametrize(("kib", "rounds"), [(7, 1), (64, 0), (5 * 1024 * 1024, 1), (64, 100_000)])

@@ -27,8 +27,8 @@ def encode_pem(private, encryption=None):
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
 def test_key_round_trips_through_pem(algorithm):
     key = SigningKey.generate(algorithm, 12.5)
-    loaded = SigningKey.from_pem(key.pem(), 12.5)
-    assert (loaded.kid, loaded.algorithm, loaded.created, loaded.jwk()) == (
+    loaded = SigningKey.from_pem(key.private_key_pem(), 12.5)
+    assert (loaded.kid, loaded.algorithm, loaded.created_at, loaded.jwk()) == (
         key.kid,
         algorithm,
         12.5,
@@ -82,7 +82,7 @@ def test_unsuitable_key_is_rejected_without_revealing_it(pem, keyword):
 
 def test_repr_and_jwk_do_not_reveal_the_private_key():
     key = SigningKey.generate("ES256", 0)
-    secret = key.private.private_numbers().private_value
+    secret = key.private_key.private_numbers().private_value
     printed = repr(key) + json.dumps(key.jwk())
     assert str(secret) not in printed
     assert f"{secret:x}" not in printed
@@ -90,7 +90,7 @@ def test_repr_and_jwk_do_not_reveal_the_private_key():
 
 
 def test_openssl_reads_the_pem_file():
-    pem = SigningKey.generate("RS256", 0).pem()
+    pem = SigningKey.generate("RS256", 0).private_key_pem()
     result = subprocess.run(
         [program("openssl"), "pkey", "-noout", "-text"],
         input=pem,

@@ -8,7 +8,7 @@ import pytest
 from support.authorities import ISSUER, SecurityHarness
 
 from triplewire.broker.errors import ConfigError, Unauthorized
-from triplewire.broker.rights import ALL_RIGHTS, OPEN_ACCESS, Scope
+from triplewire.broker.rights import ALL_RIGHTS, UNRESTRICTED_ACCESS, Scope
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.token_authority import TokenAuthority
 
@@ -38,38 +38,42 @@ def issue_token(world, client="a", scopes=QUERY_AND_UPDATE, life_s=60):
 
 async def test_access_combines_token_scopes_with_client_permissions(listed):
     issued = listed.tokens.issue("a", QUERY_AND_UPDATE, 60)
-    access = await listed.guarded.access(issued.token)
-    assert (access.client, access.scopes, access.rights.read) == ("a", {Scope.QUERY}, {"urn:one"})
-    assert (access.expires_at, access.issuer, access.jti) == (issued.expires, ISSUER, issued.jti)
+    access = await listed.guarded.verify_token(issued.token)
+    assert (access.client_id, access.scopes, access.rights.readable_graphs) == (
+        "a",
+        {Scope.QUERY},
+        {"urn:one"},
+    )
+    assert (access.expires_at, access.issuer, access.token_id) == (issued.expires_at, ISSUER, issued.jti)
 
 
 @pytest.mark.parametrize("token", [None, ""])
 async def test_missing_token_gets_a_challenge_without_an_error_code(world, token):
     """RFC 6750, 3.1."""
     with pytest.raises(Unauthorized, match="Authorization: Bearer") as caught:
-        await world.guarded.access(token)
+        await world.guarded.verify_token(token)
     assert (caught.value.code, caught.value.status) == ("invalid_request", 401)
-    assert caught.value.challenge == 'Bearer realm="triplewire"'
+    assert caught.value.www_authenticate_challenge == 'Bearer realm="triplewire"'
 
 
 async def test_token_is_verified_only_once(world, monkeypatch):
     token = issue_token(world)
-    assert world.guarded.cached_access(token) is None
-    access = await world.guarded.access(token)
+    assert world.guarded.get_cached_token_access(token) is None
+    access = await world.guarded.verify_token(token)
     monkeypatch.setattr(world.tokens, "verify_jws", lambda _: pytest.fail("verified again"))
-    assert world.guarded.cached_access(token) is access
-    assert await world.guarded.access(token) is access
+    assert world.guarded.get_cached_token_access(token) is access
+    assert await world.guarded.verify_token(token) is access
 
 
 async def test_token_is_cached_exactly_until_it_expires(world):
     token = issue_token(world, life_s=5)
-    await world.guarded.access(token)
+    await world.guarded.verify_token(token)
     world.clock.now += 4.999
-    assert world.guarded.cached_access(token) is not None
+    assert world.guarded.get_cached_token_access(token) is not None
     world.clock.now += 0.001
-    assert world.guarded.cached_access(token) is None
+    assert world.guarded.get_cached_token_access(token) is None
     with pytest.raises(Unauthorized, match="expired"):
-        await world.guarded.access(token)
+        await world.guarded.verify_token(token)
 
 
 async def test_token_cache_evicts_the_least_recently_used_token(world):
@@ -78,10 +82,15 @@ async def test_token_cache_evicts_the_least_recently_used_token(world):
     )
     tokens = [issue_token(world) for _ in range(4)]
     for token in tokens[:3]:
-        await world.guarded.access(token)
-    assert world.guarded.cached_access(tokens[0])
-    await world.guarded.access(tokens[3])
-    assert [world.guarded.cached_access(token) is not None for token in tokens] == [True, False, True, True]
+        await world.guarded.verify_token(token)
+    assert world.guarded.get_cached_token_access(tokens[0])
+    await world.guarded.verify_token(tokens[3])
+    assert [world.guarded.get_cached_token_access(token) is not None for token in tokens] == [
+        True,
+        False,
+        True,
+        True,
+    ]
 
 
 async def test_cache_size_of_zero_disables_caching(world):
@@ -89,50 +98,54 @@ async def test_cache_size_of_zero_disables_caching(world):
         world.tokens, world.permissions, world.revoked, max_cached_tokens=0, now=world.clock
     )
     token = issue_token(world)
-    assert (await world.guarded.access(token)).client == "a"
-    assert world.guarded.cached_access(token) is None
+    assert (await world.guarded.verify_token(token)).client_id == "a"
+    assert world.guarded.get_cached_token_access(token) is None
 
 
 @pytest.mark.parametrize("token", ["", "x", "\ud800", "A" * 100_000, "ä" * 50])
 def test_cache_lookup_of_any_string_returns_none(world, token):
-    assert world.guarded.cached_access(token) is None
+    assert world.guarded.get_cached_token_access(token) is None
 
 
 async def test_revoked_token_is_evicted_from_the_cache(world):
     issued = world.tokens.issue("a", QUERY_AND_UPDATE, 60)
-    access = await world.guarded.access(issued.token)
+    access = await world.guarded.verify_token(issued.token)
     world.revoked.tokens.add(issued.jti)
-    world.guarded.notify_changed()
-    assert world.guarded.cached_access(issued.token) is None
-    assert world.guarded.revalidate(access) is None
+    world.guarded.notify_permissions_changed()
+    assert world.guarded.get_cached_token_access(issued.token) is None
+    assert world.guarded.revalidate_access(access) is None
     with pytest.raises(Unauthorized, match="revoked"):
-        await world.guarded.access(issued.token)
+        await world.guarded.verify_token(issued.token)
 
 
 async def test_cached_token_gets_the_reloaded_permissions(listed):
     token = issue_token(listed)
-    before = await listed.guarded.access(token)
+    before = await listed.guarded.verify_token(token)
     listed.write("[clients.a]\nscopes = ['update', 'query']\nwrite = ['*']\n")
-    assert listed.guarded.cached_access(token) is before
+    assert listed.guarded.get_cached_token_access(token) is before
     assert listed.guarded.reload_permissions()
-    after = listed.guarded.cached_access(token)
-    assert (after.scopes, after.rights.read, after.rights.write) == (QUERY_AND_UPDATE, set(), None)
-    assert listed.guarded.revalidate(before) == after
+    after = listed.guarded.get_cached_token_access(token)
+    assert (after.scopes, after.rights.readable_graphs, after.rights.writable_graphs) == (
+        QUERY_AND_UPDATE,
+        set(),
+        None,
+    )
+    assert listed.guarded.revalidate_access(before) == after
 
 
 async def test_failed_reload_does_not_notify_listeners(listed):
     calls = []
-    listed.guarded.listen(lambda: calls.append(1))
+    listed.guarded.add_permission_change_listener(lambda: calls.append(1))
     listed.write("[")
     assert not listed.guarded.reload_permissions()
     assert calls == []
 
 
 async def test_revalidate_returns_the_access_until_it_expires(world):
-    access = await world.guarded.access(issue_token(world, life_s=5))
-    assert world.guarded.revalidate(access) == access
+    access = await world.guarded.verify_token(issue_token(world, life_s=5))
+    assert world.guarded.revalidate_access(access) == access
     world.clock.now += 5
-    assert world.guarded.revalidate(access) is None
+    assert world.guarded.revalidate_access(access) is None
 
 
 async def test_revalidate_works_after_the_token_was_evicted(world):
@@ -140,13 +153,13 @@ async def test_revalidate_works_after_the_token_was_evicted(world):
     world.guarded = TokenAuthority(
         world.tokens, world.permissions, world.revoked, max_cached_tokens=1, now=world.clock
     )
-    access = await world.guarded.access(issue_token(world))
-    await world.guarded.access(issue_token(world, "b"))
-    assert world.guarded.revalidate(access) == access
+    access = await world.guarded.verify_token(issue_token(world))
+    await world.guarded.verify_token(issue_token(world, "b"))
+    assert world.guarded.revalidate_access(access) == access
 
 
 def test_revalidate_rejects_access_from_another_authority(world):
-    assert world.guarded.revalidate(OPEN_ACCESS) is None
+    assert world.guarded.revalidate_access(UNRESTRICTED_ACCESS) is None
 
 
 async def test_listeners_are_notified_until_they_unregister_even_if_one_fails(world):
@@ -156,15 +169,15 @@ async def test_listeners_are_notified_until_they_unregister_even_if_one_fails(wo
         calls.append("fails")
         raise RuntimeError("oh")
 
-    end_one = world.guarded.listen(lambda: calls.append("one"))
-    end_fails = world.guarded.listen(fails)
-    end_two = world.guarded.listen(lambda: calls.append("two"))
-    world.guarded.notify_changed()
+    end_one = world.guarded.add_permission_change_listener(lambda: calls.append("one"))
+    end_fails = world.guarded.add_permission_change_listener(fails)
+    end_two = world.guarded.add_permission_change_listener(lambda: calls.append("two"))
+    world.guarded.notify_permissions_changed()
     assert calls == ["one", "fails", "two"]
     end_one()
     end_one()
     end_fails()
-    world.guarded.notify_changed()
+    world.guarded.notify_permissions_changed()
     assert calls[3:] == ["two"]
     end_two()
 
@@ -172,9 +185,9 @@ async def test_listeners_are_notified_until_they_unregister_even_if_one_fails(wo
 async def test_listener_can_unregister_during_a_notification(world):
     calls = []
     ends = []
-    ends.append(world.guarded.listen(lambda: (calls.append(1), ends[0]())))
-    world.guarded.notify_changed()
-    world.guarded.notify_changed()
+    ends.append(world.guarded.add_permission_change_listener(lambda: (calls.append(1), ends[0]())))
+    world.guarded.notify_permissions_changed()
+    world.guarded.notify_permissions_changed()
     assert calls == [1]
 
 
@@ -186,7 +199,7 @@ def test_provider_with_the_broker_issuer_name_is_rejected(world):
 
 async def test_cache_and_access_do_not_contain_the_token(world):
     token = issue_token(world)
-    access = await world.guarded.access(token)
+    access = await world.guarded.verify_token(token)
     printed = repr(world.guarded._token_cache) + repr(access)
     assert all(part not in printed for part in token.split("."))
     assert access.rights == ALL_RIGHTS

@@ -25,10 +25,10 @@ def world(tmp_path, request):
 def test_issued_token_verifies_with_its_claims(world):
     issued = world.tokens.issue("a-client", QUERY_AND_UPDATE, 5)
     claims = world.tokens.verify(issued.token)
-    assert (claims.issuer, claims.client, claims.scopes) == (ISSUER, "a-client", QUERY_AND_UPDATE)
-    assert (claims.jti, claims.expires) == (issued.jti, issued.expires)
+    assert (claims.issuer, claims.client_id, claims.scopes) == (ISSUER, "a-client", QUERY_AND_UPDATE)
+    assert (claims.jti, claims.expires_at) == (issued.jti, issued.expires_at)
     assert claims.issued_at == world.clock()
-    assert issued.expires == world.clock() + 5
+    assert issued.expires_at == world.clock() + 5
 
 
 def test_token_has_the_header_and_claims_of_rfc_9068(world):
@@ -36,7 +36,7 @@ def test_token_has_the_header_and_claims_of_rfc_9068(world):
     header = jwt.get_unverified_header(token)
     assert header == {
         "alg": world.config.algorithm,
-        "kid": world.keys.current.kid,
+        "kid": world.keys.current_signing_key.kid,
         "typ": "at+jwt",
     }
     claims = jwt.decode(token, options={"verify_signature": False})
@@ -74,7 +74,7 @@ def test_joserfc_verifies_the_token_with_the_published_key(world):
 def test_token_lifetime_is_exact_to_the_millisecond(world):
     world.clock.now += 0.9876
     issued = world.tokens.issue("a-client", QUERY_AND_UPDATE, 5)
-    assert world.clock() + 4.999 < issued.expires <= world.clock() + 5
+    assert world.clock() + 4.999 < issued.expires_at <= world.clock() + 5
     assert world.tokens.verify(issued.token)
     world.clock.now += 4.99
     assert world.tokens.verify(issued.token)
@@ -95,7 +95,7 @@ def test_token_without_scopes_verifies_with_no_scopes(world):
 
 @pytest.mark.parametrize("client", ["SEPATest", "ünïcode 🦉", 'with "quotes" and \\', "x" * 256, "a\nb"])
 def test_any_client_id_round_trips_through_a_token(world, client):
-    assert world.tokens.verify(world.tokens.issue(client, QUERY_AND_UPDATE, 5).token).client == client
+    assert world.tokens.verify(world.tokens.issue(client, QUERY_AND_UPDATE, 5).token).client_id == client
 
 
 def test_repr_does_not_reveal_the_token(world):
@@ -108,4 +108,4 @@ def test_token_stays_valid_after_key_rotation(world):
     world.keys.rotate()
     assert world.tokens.verify(issued.token).jti == issued.jti
     later = world.tokens.issue("a-client", QUERY_AND_UPDATE, 5)
-    assert jwt.get_unverified_header(later.token)["kid"] == world.keys.current.kid
+    assert jwt.get_unverified_header(later.token)["kid"] == world.keys.current_signing_key.kid

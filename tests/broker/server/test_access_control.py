@@ -6,8 +6,8 @@ import pytest
 
 from triplewire.broker.config import Config, SecurityConfig, StoreConfig
 from triplewire.broker.errors import ConfigError, Unauthorized
-from triplewire.broker.rights import OPEN_ACCESS
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.rights import UNRESTRICTED_ACCESS
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.broker.server.wiring import open_access_control
 
@@ -16,9 +16,13 @@ FAST_SECURITY_SETTINGS = {"enabled": True, "secret_kib": 1024}
 
 async def test_without_security_every_client_has_full_access():
     with open_access_control(Config()) as access_control:
-        assert isinstance(access_control.authority, OpenAuthority)
-        assert await access_control.authority.access(None) is OPEN_ACCESS
-        assert (access_control.routes, access_control.open_paths, access_control.reload()) == (
+        assert isinstance(access_control.token_authority, AllowAllAuthority)
+        assert await access_control.token_authority.verify_token(None) is UNRESTRICTED_ACCESS
+        assert (
+            access_control.oauth_routes,
+            access_control.unauthenticated_paths,
+            access_control.reload_permissions(),
+        ) == (
             (),
             frozenset(),
             True,
@@ -29,10 +33,10 @@ async def test_with_security_only_the_oauth_paths_are_open(tmp_path):
     with open_access_control(
         Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS, directory=str(tmp_path)))
     ) as access_control:
-        assert isinstance(access_control.authority, TokenAuthority)
+        assert isinstance(access_control.token_authority, TokenAuthority)
         with pytest.raises(Unauthorized):
-            await access_control.authority.access(None)
-        assert access_control.open_paths == {
+            await access_control.token_authority.verify_token(None)
+        assert access_control.unauthenticated_paths == {
             "/oauth/register",
             "/oauth/token",
             "/oauth/revoke",
@@ -52,8 +56,8 @@ async def test_security_files_default_to_the_data_directory(tmp_path):
 async def test_external_provider_alone_adds_no_oauth_routes():
     config = Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS, provider="https://provider.example"))
     with open_access_control(config) as access_control:
-        assert isinstance(access_control.authority, TokenAuthority)
-        assert (access_control.routes, access_control.open_paths) == ((), frozenset())
+        assert isinstance(access_control.token_authority, TokenAuthority)
+        assert (access_control.oauth_routes, access_control.unauthenticated_paths) == ((), frozenset())
 
 
 async def test_invalid_permissions_file_raises_config_error(tmp_path):

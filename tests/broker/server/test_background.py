@@ -26,7 +26,7 @@ class FlakyStore:
             RuntimeError("no thread"),
         ]
         self.synced = threading.Event()
-        self.maintain, self.is_maintenance_due = self.sync, lambda: False
+        self.run_maintenance, self.is_maintenance_due = self.sync, lambda: False
 
     def is_sync_due(self):
         return True
@@ -61,11 +61,11 @@ def test_start_and_end_of_a_problem_are_each_logged_once(caplog):
     health = HealthMonitor(lambda: problems)
     assert health.report() == {"status": "ok", "problems": {}}
     problems["updates"] = "full"
-    since = health.problems()["updates"].since
+    since = health.poll_component_failures()["updates"].failing_since
     problems["updates"] = "still full"
     report = health.report()
     assert (report["status"], report["problems"]["updates"]["reason"]) == ("degraded", "still full")
-    assert health.problems()["updates"].since == since
+    assert health.poll_component_failures()["updates"].failing_since == since
     problems["core"] = "busy"
     assert health.report()["status"] == "stuck"
     problems.clear()

@@ -7,15 +7,15 @@ import pytest
 from triplewire.broker.config import Config
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ConfigError, ShuttingDown
-from triplewire.broker.security.authority import OpenAuthority
-from triplewire.broker.server.overlay_node import OverlayNode
+from triplewire.broker.security.authority import AllowAllAuthority
+from triplewire.broker.server.overlay_node import MonitoredRelayNode
 
 pytestmark = pytest.mark.slow
 
 
 def make_overlay_node(**settings):
     config = Config(relay=RelayConfig(trackers=("http://127.0.0.1:9",), port=0, **settings))
-    return OverlayNode(config, None, OpenAuthority(), lambda: {"status": "ok"})
+    return MonitoredRelayNode(config, None, AllowAllAuthority(), lambda: {"status": "ok"})
 
 
 async def test_unreadable_ca_file_raises_an_error_that_names_the_setting():
@@ -37,4 +37,4 @@ async def test_node_reports_its_actual_or_configured_link_url_and_closes():
     try:
         assert await configured.start("") == "wss://here.example:1/links"
     finally:
-        await configured.node.close()
+        await configured.relay_node.close()

@@ -10,7 +10,7 @@ import pytest
 from support.certificates import LocalAuthority
 
 from triplewire.broker.config import Config, HttpConfig, StreamGateConfig, TlsConfig, WebSocketConfig
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.server.ports import open_http_ports, open_stream_ports, open_websocket_ports
 from triplewire.gates.http.router import Router
 from triplewire.gates.quotas import Quotas
@@ -21,7 +21,7 @@ from triplewire.gates.tls import ServerCertificate
 class ClosingGate:
     """A WebSocket gate that closes every connection immediately."""
 
-    async def handle(self, connection):
+    async def execute_request(self, connection):
         await connection.close()
 
 
@@ -41,7 +41,7 @@ def make_router(config):
     async def fallback_app(scope, receive, send):
         pass
 
-    return Router(config.http, config.limits, OpenAuthority(), fallback_app)
+    return Router(config.http, config.limits, AllowAllAuthority(), fallback_app)
 
 
 @pytest.mark.parametrize("secure", [False, True])
@@ -68,7 +68,7 @@ async def test_http_and_websocket_ports_listen_at_their_reported_addresses_until
 @pytest.mark.parametrize("secure", [False, True])
 async def test_stream_ports_listen_at_their_reported_addresses_until_closed(config, secure):
     tls = ServerCertificate(config.tls) if secure else None
-    server = StreamServer({}, OpenAuthority(), config.limits, config.stream)
+    server = StreamServer({}, AllowAllAuthority(), config.limits, config.stream)
     async with open_stream_ports(config, server, None, tls) as (plain, over_tls):
         assert bool(over_tls) is secure
         context = ssl.create_default_context(cafile=config.tls.certificate)

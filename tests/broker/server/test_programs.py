@@ -36,7 +36,7 @@ def test_program_reloads_on_sighup_and_drains_on_sigterm_or_sigint(number, capsy
     async def program():
         assert isinstance(asyncio.get_running_loop(), uvloop.Loop)
         asyncio.get_running_loop().call_soon(os.kill, os.getpid(), signal.SIGHUP)
-        yield SimpleNamespace(reload=reread)
+        yield SimpleNamespace(reload_certificate_and_permissions=reread)
         steps.append("drained")
 
     programs.run(program(), lambda _: ["here", "ready"])
@@ -58,6 +58,6 @@ def restored_limits():
 def test_process_setup_raises_the_open_file_limit_and_quiets_library_loggers(restored_limits):
     hard = restored_limits[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(1000, hard), hard))
-    programs.prepare_process(LogConfig())
+    programs.configure_server_process(LogConfig())
     assert resource.getrlimit(resource.RLIMIT_NOFILE) == (hard, hard)
     assert logging.getLogger("httpx").level == logging.WARNING

@@ -17,9 +17,9 @@ from triplewire.broker.errors import BrokerRefused, ConfigError
 from triplewire.broker.server import relay as relaying
 from triplewire.broker.server import tracker
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher, new_item
-from triplewire.gates.relay.chains.counts import NodeCounts
+from triplewire.gates.relay.chains.counts import RelayNodeCounters
 from triplewire.gates.stream.history.history import StreamHistory
-from triplewire.gates.web.metrics import RELAY_METRICS
+from triplewire.gates.web.metrics import RELAY_METRIC_DEFINITIONS
 
 
 @pytest.fixture
@@ -125,13 +125,13 @@ async def test_relay_reports_its_health_metrics_and_directory(start_relay):
         )
         assert health["streams"]["of"]["news"]["followers"] == 1
         assert health["streams"]["of"]["news"]["came"] == health["streams"]["taken"] > 0
-        assert {field.name for field in fields(NodeCounts)} <= {
-            health_path.partition(".")[2] for health_path, *_ in RELAY_METRICS
+        assert {field.name for field in fields(RelayNodeCounters)} <= {
+            health_path.partition(".")[2] for health_path, *_ in RELAY_METRIC_DEFINITIONS
         }
         page = await client.get(f"{get_pages_url(r2)}/metrics")
         assert page.headers["content-type"].startswith("text/plain")
         families = {family.name: family for family in text_string_to_metric_families(page.text)}
-        for _, name, _ in RELAY_METRICS:
+        for _, name, _ in RELAY_METRIC_DEFINITIONS:
             family = families[f"triplewire_{name.removesuffix('_total')}"]
             assert family.type == ("counter" if name.endswith("_total") else "gauge")
             assert family.documentation
@@ -141,7 +141,7 @@ async def test_relay_reports_its_health_metrics_and_directory(start_relay):
 
 
 async def test_relay_reports_a_stream_whose_history_cannot_be_stored(start_relay, monkeypatch):
-    monkeypatch.setattr(StreamHistory, "last_error", "the disk is full")
+    monkeypatch.setattr(StreamHistory, "last_persistence_error", "the disk is full")
     relay = await start_relay("r1")
     async with httpx.AsyncClient(timeout=60) as client:
         streams_health = (await client.get(f"{get_pages_url(relay)}/health")).json()["streams"]
@@ -217,7 +217,7 @@ async def test_invalid_relay_settings_raise_config_error_before_the_start(config
 async def test_banner_lists_the_addresses_and_ends_with_ready(start_relay, tracker_url):
     relay = await start_relay("r1")
     config = Config(relay=RelayConfig(trackers=(tracker_url,)))
-    assert relaying.format_banner(config, relay) == [
+    assert relaying.format_startup_banner(config, relay) == [
         f"streams    http://{relay.addresses.stream}/   (news)",
         f"links      {relay.addresses.links}   (the node r1)",
         f"trackers   {tracker_url}",

@@ -8,8 +8,8 @@ from support.scheduling import SchedulerHarness
 
 from triplewire.broker.config import Config, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.security.authority import OpenAuthority
-from triplewire.broker.server.streams import BrokerStreams
+from triplewire.broker.security.authority import AllowAllAuthority
+from triplewire.broker.server.streams import BrokerEventStreams
 
 
 @pytest.fixture
@@ -18,7 +18,7 @@ async def make_streams():
 
     def make(host="127.0.0.1", **streams):
         config = Config(stream=StreamGateConfig(host=host, port=0), streams=streams)
-        return BrokerStreams(config, broker.scheduler, broker.scheduler, OpenAuthority())
+        return BrokerEventStreams(config, broker.scheduler, broker.scheduler, AllowAllAuthority())
 
     yield make
     await broker.scheduler.close()

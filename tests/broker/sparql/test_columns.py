@@ -13,7 +13,7 @@ from triplewire.broker.model import Update
 @pytest.fixture(scope="module")
 def store():
     store = embedded()
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1, 2 . :b :p 'x' }}"))
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1, 2 . :b :p 'x' }}"))
     yield store
     store.close()
 

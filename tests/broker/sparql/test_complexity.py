@@ -14,7 +14,7 @@ FREE = LimitsConfig(nesting=10**6, operators=10**6, joins=10**4)
 
 def passes(text, **limits):
     try:
-        ComplexityMeter(LimitsConfig(**limits)).measure(text)
+        ComplexityMeter(LimitsConfig(**limits)).measure_and_check_limits(text)
     except QueryTooComplex:
         return False
     return True
@@ -28,7 +28,7 @@ def smallest_passing_limit(text, limit):
 
 def cost(text):
     counter = ComplexityMeter(FREE)
-    counter.measure(text)
+    counter.measure_and_check_limits(text)
     return counter.planning_cost
 
 

@@ -96,7 +96,7 @@ def store():
 def test_error_has_the_position_and_advice(store, marked, advice, is_update):
     before, _, after = marked.partition("¦")
     with pytest.raises(SparqlSyntaxError) as caught:
-        store.apply(Update(before + after)) if is_update else store.evaluate(Query(before + after))
+        store.apply_update(Update(before + after)) if is_update else store.evaluate(Query(before + after))
     assert advice in caught.value.description
     assert (caught.value.line, caught.value.column) == (
         before.count("\n") + 1,

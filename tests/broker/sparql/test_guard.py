@@ -14,7 +14,12 @@ from support.worst_texts import EXPRESSIONS, GROUPS, JOINS, OPERATORS, TERMS, TO
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import QueryTooComplex, RequestTooLarge
-from triplewire.broker.sparql.guard import ComplexityMeter, _check_complexity, check_query, check_update
+from triplewire.broker.sparql.guard import (
+    ComplexityMeter,
+    _check_complexity,
+    check_query_limits,
+    check_update_limits,
+)
 
 LIMITS = LimitsConfig()
 
@@ -27,7 +32,9 @@ def refused_by(check, text):
     return str(caught.value)
 
 
-@pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
+@pytest.mark.parametrize(
+    ("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)]
+)
 @pytest.mark.parametrize(
     "family", [*EXPRESSIONS.values(), *GROUPS.values(), *TERMS.values()], ids=[*EXPRESSIONS, *GROUPS, *TERMS]
 )
@@ -36,14 +43,18 @@ def test_nesting_5000_deep_is_rejected(check, around, family):
     refused_by(check, around(family(5000)))
 
 
-@pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
+@pytest.mark.parametrize(
+    ("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)]
+)
 @pytest.mark.parametrize("family", OPERATORS.values(), ids=OPERATORS)
 def test_chain_of_20000_operators_is_rejected(check, around, family):
     """A chain makes a deep tree although the text has no nesting."""
     refused_by(check, around(family(20_000)))
 
 
-@pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
+@pytest.mark.parametrize(
+    ("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)]
+)
 @pytest.mark.parametrize("family", JOINS.values(), ids=JOINS)
 @pytest.mark.parametrize("patterns", [160, 320])
 def test_too_many_joins_are_rejected(check, around, family, patterns):
@@ -51,7 +62,9 @@ def test_too_many_joins_are_rejected(check, around, family, patterns):
     refused_by(check, around(family(patterns)))
 
 
-@pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
+@pytest.mark.parametrize(
+    ("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)]
+)
 @pytest.mark.parametrize("family", TOGETHER.values(), ids=TOGETHER)
 def test_many_small_scopes_together_are_rejected(check, around, family):
     with pytest.raises(QueryTooComplex):
@@ -75,7 +88,7 @@ def test_many_small_scopes_together_are_rejected(check, around, family):
     ids=lambda text: text[:40],
 )
 def test_too_complex_update_data_templates_and_later_operations_are_rejected(text):
-    refused_by(check_update, text)
+    refused_by(check_update_limits, text)
 
 
 @pytest.mark.parametrize(
@@ -92,28 +105,28 @@ def test_too_complex_update_data_templates_and_later_operations_are_rejected(tex
     ids=lambda text: text[:40],
 )
 def test_limits_apply_to_every_query_form(text):
-    refused_by(check_query, text)
+    refused_by(check_query_limits, text)
 
 
 def test_length_limit_applies_to_queries_but_not_updates():
     text = f"ASK {{ }} # {'x' * LIMITS.query_chars}"
     with pytest.raises(RequestTooLarge, match=r"limits\.query_chars") as caught:
-        check_query(text, LIMITS)
+        check_query_limits(text, LIMITS)
     assert caught.value.status == 413
-    check_update(text, LIMITS)
+    check_update_limits(text, LIMITS)
 
 
 def test_limit_error_names_its_setting():
     cases = {
-        "nesting": refused_by(check_query, as_query(EXPRESSIONS["parentheses"](5000))),
-        "operators": refused_by(check_query, as_query(OPERATORS["&&"](20_000))),
-        "joins": refused_by(check_query, as_query(JOINS["star"](320))),
+        "nesting": refused_by(check_query_limits, as_query(EXPRESSIONS["parentheses"](5000))),
+        "operators": refused_by(check_query_limits, as_query(OPERATORS["&&"](20_000))),
+        "joins": refused_by(check_query_limits, as_query(JOINS["star"](320))),
     }
     assert all(f"limits.{name}" in description for name, description in cases.items())
     more = LimitsConfig(nesting=10_000, operators=100_000, joins=1000)
-    check_query(as_query(EXPRESSIONS["parentheses"](5000)), more)
-    check_query(as_query(OPERATORS["&&"](20_000)), more)
-    check_query(as_query(JOINS["star"](320)), more)
+    check_query_limits(as_query(EXPRESSIONS["parentheses"](5000)), more)
+    check_query_limits(as_query(OPERATORS["&&"](20_000)), more)
+    check_query_limits(as_query(JOINS["star"](320)), more)
 
 
 def star(patterns):
@@ -139,8 +152,8 @@ def star(patterns):
     ids=lambda body: body[:30],
 )  # fmt: skip
 def test_realistic_large_queries_pass_the_guard(body):
-    check_query(as_query(body), LIMITS)
-    check_update(as_update(body), LIMITS)
+    check_query_limits(as_query(body), LIMITS)
+    check_update_limits(as_update(body), LIMITS)
 
 
 @pytest.mark.parametrize(
@@ -156,7 +169,7 @@ def test_realistic_large_queries_pass_the_guard(body):
 @pytest.mark.slow
 def test_large_updates_pass(text):
     """Size alone is no reason to refuse an update. Quadratic work would hit the test timeout."""
-    check_update(text(50_000), LIMITS)
+    check_update_limits(text(50_000), LIMITS)
 
 
 def sparql_texts_in(document):
@@ -176,8 +189,8 @@ def test_sepa_application_profiles_pass_the_guard():
     ]
     assert len(texts) > 150
     for text in texts:
-        check_query(text, LIMITS)
-        check_update(text, LIMITS)
+        check_query_limits(text, LIMITS)
+        check_update_limits(text, LIMITS)
 
 
 @pytest.mark.needs_data("w3c")
@@ -185,7 +198,7 @@ def test_w3c_test_suite_passes_the_guard():
     """This includes the syntax errors, which are the parser's concern."""
     checked_count = 0
     for path in W3C_DATA.rglob("*.r[qu]"):
-        (check_query if path.suffix == ".rq" else check_update)(
+        (check_query_limits if path.suffix == ".rq" else check_update_limits)(
             path.read_bytes().decode(errors="replace"), LIMITS
         )
         checked_count += 1
@@ -195,10 +208,10 @@ def test_w3c_test_suite_passes_the_guard():
 @settings(max_examples=examples(100))
 @given(queries, updates)
 def test_random_texts_pass_the_fast_and_the_full_check(query, update):
-    check_query(query, LIMITS)
-    check_update(update, LIMITS)
-    ComplexityMeter(LIMITS).measure(query)
-    ComplexityMeter(LIMITS).measure(update)
+    check_query_limits(query, LIMITS)
+    check_update_limits(update, LIMITS)
+    ComplexityMeter(LIMITS).measure_and_check_limits(query)
+    ComplexityMeter(LIMITS).measure_and_check_limits(update)
 
 
 @pytest.mark.parametrize(
@@ -210,13 +223,13 @@ def test_fast_check_accepts_only_what_the_full_check_accepts(family):
     for number in range(1, 20):
         text = as_query(family(number))
         try:
-            check_query(text, LIMITS)
+            check_query_limits(text, LIMITS)
         except QueryTooComplex:
             return
-        ComplexityMeter(around).measure(text)
+        ComplexityMeter(around).measure_and_check_limits(text)
 
 
-@pytest.mark.parametrize("check", [check_query, check_update])
+@pytest.mark.parametrize("check", [check_query_limits, check_update_limits])
 def test_prefix_declarations_do_not_count_as_operators(check):
     declarations = " ".join(f"PREFIX p{number}: <http://x/{number}>" for number in range(3000))
     check(f"{declarations} DELETE WHERE {{ ?s p1:p ?o }}", LIMITS)
@@ -241,7 +254,9 @@ def verdict(check, text, limits):
 @given(queries | updates, st.integers(1, 12))
 def test_cached_result_for_a_shape_equals_the_result_for_the_text(text, most):
     limits = LimitsConfig(nesting=most, operators=most, joins=most)
-    counted = verdict(lambda text, limits: ComplexityMeter(limits).measure(text), text, limits)
+    counted = verdict(
+        lambda text, limits: ComplexityMeter(limits).measure_and_check_limits(text), text, limits
+    )
     for other in (
         text,
         text.replace("'x'", "'(((' "),
@@ -255,12 +270,12 @@ def test_brackets_in_an_iri_lookalike_are_counted_for_each_text():
     """Oxigraph reads `1<((2))&&3>0` as two comparisons, whose content differs between texts of one shape."""
     around = "SELECT * {{ ?s ?p ?o FILTER(1<{0}2{1}&&3>0) }}".format
     for _ in range(2):
-        check_query(around("((", "))"), LIMITS)
-        refused_by(check_query, around("(" * 300, ")" * 300))
+        check_query_limits(around("((", "))"), LIMITS)
+        refused_by(check_query_limits, around("(" * 300, ")" * 300))
 
 
 def test_complexity_of_a_shape_is_measured_once(monkeypatch):
     text = "SELECT * {{ ?s ?p ?o FILTER(?o > {} && ?p != <http://x/{}>) }}".format
-    check_query(text(1, "once"), LIMITS)
+    check_query_limits(text(1, "once"), LIMITS)
     monkeypatch.setattr("triplewire.broker.sparql.guard.ComplexityMeter", None)
-    check_query(text(27, "more"), LIMITS)
+    check_query_limits(text(27, "more"), LIMITS)

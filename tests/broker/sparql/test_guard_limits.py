@@ -28,7 +28,7 @@ from support.worst_texts import (
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.sparql.guard import check_query, check_update
+from triplewire.broker.sparql.guard import check_query_limits, check_update_limits
 
 pytestmark = pytest.mark.slow
 
@@ -96,7 +96,7 @@ def passes(check, text):
 def largest_passing_queries():
     """Build the largest query of each pattern family that the guard accepts."""
     numbers = {
-        name: find_largest_accepted_size(family, lambda body: passes(check_query, as_query(body)))
+        name: find_largest_accepted_size(family, lambda body: passes(check_query_limits, as_query(body)))
         for name, family in FAMILIES.items()
     }
     assert all(numbers.values()), "each is allowed at all"
@@ -108,7 +108,7 @@ def largest_passing_updates():
     for name in FAMILIES.keys() - TOGETHER.keys():
         for number in range(largest_passing_queries()[name] + 2, 0, -1):
             text = as_update(FAMILIES[name](number))
-            if passes(check_update, text):
+            if passes(check_update_limits, text):
                 yield name, "update", text
                 break
 

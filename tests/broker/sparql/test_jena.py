@@ -25,9 +25,9 @@ def test_jena_extension_in_a_query_is_rejected(memory, text, told):
 
 def test_jena_extension_in_an_update_is_rejected(memory):
     with pytest.raises(UnsupportedOperation, match="means something to Jena only"):
-        memory.apply(Update("INSERT { ?s ?p ?o } WHERE { GRAPH <urn:x-arq:UnionGraph> { ?s ?p ?o } }"))
+        memory.apply_update(Update("INSERT { ?s ?p ?o } WHERE { GRAPH <urn:x-arq:UnionGraph> { ?s ?p ?o } }"))
 
 
 def test_jena_iri_inside_a_string_is_accepted(memory):
-    memory.apply(Update("INSERT DATA { <urn:a> <urn:b> 'urn:x-arq:UnionGraph', 'ARQ' }"))
+    memory.apply_update(Update("INSERT DATA { <urn:a> <urn:b> 'urn:x-arq:UnionGraph', 'ARQ' }"))
     assert len(memory.evaluate(Query("SELECT * { ?s ?p ?o }")).rows) == 2

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from support.examples import examples
 from support.sparql_strategies import PROLOGUE, data_blocks, queries, updates
 
-from triplewire.broker.sparql.lexer import STRING, is_variable_name, splice, tokens
+from triplewire.broker.sparql.lexer import STRING_REGEX, is_variable_name, replace_text_spans, tokens
 
 SKIPPED = re.compile(r"(?:[ \t\r\n]+|#[^\r\n]*)*")
 PIECES = st.sampled_from(
@@ -106,17 +106,17 @@ def test_update_keywords_need_no_space_between_them(text):
 
 def test_non_ascii_word_is_not_a_keyword_even_if_its_upper_case_is():
     assert "\u017fELECT".upper() == "SELECT"
-    assert not any(token.is_word("SELECT") for token in tokens("\u017fELECT * {}"))
-    assert next(tokens("sElEcT")).is_word("ASK", "SELECT")
+    assert not any(token.is_keyword("SELECT") for token in tokens("\u017fELECT * {}"))
+    assert next(tokens("sElEcT")).is_keyword("ASK", "SELECT")
 
 
 @given(texts)
 def test_tokens_and_skipped_text_reconstruct_the_input(text):
     position = 0
     for token in tokens(text):
-        assert SKIPPED.fullmatch(text, position, token.start)
-        assert text[token.start : token.end] == token.text != ""
-        position = token.end
+        assert SKIPPED.fullmatch(text, position, token.start_offset)
+        assert text[token.start_offset : token.end_offset] == token.text != ""
+        position = token.end_offset
     assert SKIPPED.fullmatch(text, position)
 
 
@@ -126,7 +126,7 @@ def test_scan_from_any_token_gives_the_same_remaining_tokens(text, number):
     if (
         number < len(all_tokens) and all_tokens[number].kind != "word"
     ):  # a word may have been cut from one with another
-        assert list(tokens(text, all_tokens[number].start)) == all_tokens[number:]
+        assert list(tokens(text, all_tokens[number].start_offset)) == all_tokens[number:]
 
 
 @settings(max_examples=examples(200))
@@ -225,7 +225,7 @@ def test_splice_replaces_only_the_given_spans(parts, rest):
     for unchanged, old, new in parts:
         changes.append((len(text) + len(unchanged), len(text) + len(unchanged) + len(old), new))
         text, expected = text + unchanged + old, expected + unchanged + new
-    assert splice(text + rest, changes) == expected + rest
+    assert replace_text_spans(text + rest, changes) == expected + rest
 
 
 @given(
@@ -239,8 +239,10 @@ def test_chunked_string_scan_matches_the_single_regex(parts):
     text = "".join(parts)
     for token in tokens(text):
         if token.text[0] in "\"'":
-            match = re.compile(STRING, re.DOTALL).match(text, token.start)
-            assert (token.kind, token.end) == (("string", match.end()) if match else ("other", len(text)))
+            match = re.compile(STRING_REGEX, re.DOTALL).match(text, token.start_offset)
+            assert (token.kind, token.end_offset) == (
+                ("string", match.end()) if match else ("other", len(text))
+            )
 
 
 def test_scanning_a_long_string_lets_other_threads_run():
@@ -250,5 +252,5 @@ def test_scanning_a_long_string_lets_other_threads_run():
         (string,) = tokens("'" + "a" * 3_000_000 + "'")
     finally:
         sys.setprofile(None)
-    assert (string.kind, string.end) == ("string", 3_000_002)
+    assert (string.kind, string.end_offset) == ("string", 3_000_002)
     assert calls.count("match") >= 10

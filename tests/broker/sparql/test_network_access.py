@@ -165,7 +165,7 @@ def test_rejected_service_or_load_sends_no_request(knocks, hosts):
             store.evaluate(Query(text.replace("URL", url)))
     for text in [*UPDATES, *(text.replace("LOAD", "LOAD SILENT ", 1) for text in UPDATES)]:
         try:
-            store.apply(Update(text.replace("URL", url)))
+            store.apply_update(Update(text.replace("URL", url)))
         except BrokerError:
             continue
         assert "LOAD" in text, "only a silent load may seem to succeed"

@@ -14,9 +14,9 @@ from support.examples import examples
 from support.stores import EX, PROLOGUE
 
 from triplewire.broker.model import Query
-from triplewire.broker.sparql.ordering import make_restrictable, order_exists_patterns
-from triplewire.broker.sparql.parser import Rewriter, parse_query
-from triplewire.spu.units.construct_template import StableConstruct
+from triplewire.broker.sparql.ordering import order_exists_patterns, rewrite_for_given_variables
+from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query
+from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 
 RELAXED = settings(max_examples=examples(1500), deadline=None, suppress_health_check=list(HealthCheck))
 EXISTING = (
@@ -58,20 +58,20 @@ absent = st.builds(
 
 
 def normal_spelling(text):
-    return Rewriter(parse_query(text)).text()
+    return SparqlTextRewriter(parse_query(text)).text()
 
 
 def ordered(text):
     """Return the query with its EXISTS patterns ordered, or the same text if nothing is rewritten."""
     parsed = parse_query(text)
-    rewriter = Rewriter(parsed)
+    rewriter = SparqlTextRewriter(parsed)
     order_exists_patterns(parsed, rewriter)
-    return rewriter.text() if rewriter.text() != Rewriter(parsed).text() else text
+    return rewriter.text() if rewriter.text() != SparqlTextRewriter(parsed).text() else text
 
 
 def is_deterministic(text):
     """Return whether a query gives the same results twice, unlike a template that creates blank nodes."""
-    return StableConstruct.from_query(Query(text)) is None
+    return StableBlankNodeConstruct.from_query(Query(text)) is None
 
 
 texts = st.one_of(
@@ -139,7 +139,7 @@ def test_restrictable_query_without_given_values_has_the_same_results(text, seed
     if plain is None or "LIMIT" in text or "CONSTRUCT" in text:
         return
     names = [name for name in ("s", "v", "n", "o", "r") if draw.random() < 0.5]
-    rewritten = make_restrictable(parse_query(text), names)
+    rewritten = rewrite_for_given_variables(parse_query(text), names)
     assert rewritten is None or evaluate(store, rewritten.sparql) == plain
 
 

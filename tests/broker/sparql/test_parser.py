@@ -13,10 +13,10 @@ from support.stores import EX, PROLOGUE, ask, embedded
 from triplewire.broker.errors import EngineError, QueryTooComplex, SparqlSyntaxError
 from triplewire.broker.model import Query, Update
 from triplewire.broker.sparql import placeholders
-from triplewire.broker.sparql.lexer import splice, tokens
+from triplewire.broker.sparql.lexer import replace_text_spans, tokens
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import check_syntax
-from triplewire.broker.update.authorization import HIDDEN_GRAPH
+from triplewire.broker.update.authorization import UNREADABLE_GRAPH_PLACEHOLDER
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
@@ -24,7 +24,9 @@ XSD = "http://www.w3.org/2001/XMLSchema#"
 @pytest.fixture
 def store():
     store = embedded()
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p :b ; a :C . :b :p 5 . <{EX}x.y.z> :q true }}"))
+    store.apply_update(
+        Update(f"{PROLOGUE} INSERT DATA {{ :a :p :b ; a :C . :b :p 5 . <{EX}x.y.z> :q true }}")
+    )
     yield store
     store.close()
 
@@ -51,7 +53,7 @@ def store():
 def test_query_has_its_standard_meaning(store, text, rows):
     for _ in range(2):
         assert ask(store, text) == rows
-        looked_up = store.answer_by_lookup(Query(PROLOGUE + text))
+        looked_up = store.answer_query_by_index_lookup(Query(PROLOGUE + text))
         assert looked_up is None or looked_up.bag() == store.evaluate(Query(PROLOGUE + text)).bag()
 
 
@@ -73,28 +75,28 @@ def test_query_has_its_standard_meaning(store, text, rows):
 def test_space_before_a_datatype_changes_nothing(store, insertion, five):
     quad = Quad(NamedNode(f"{EX}s"), NamedNode(f"{EX}v"), Literal(5), DefaultGraph())
     for deletion in ("DELETE WHERE { :s :v FIVE }", "DELETE DATA { :s :v FIVE } ; DELETE DATA { :s :v 4 }"):
-        assert set(store.apply(Update(PROLOGUE + insertion.replace("FIVE", five))).inserted) == {quad}
-        assert set(store.apply(Update(PROLOGUE + deletion.replace("FIVE", five))).deleted) == {quad}
+        assert set(store.apply_update(Update(PROLOGUE + insertion.replace("FIVE", five))).inserted) == {quad}
+        assert set(store.apply_update(Update(PROLOGUE + deletion.replace("FIVE", five))).deleted) == {quad}
 
 
 @pytest.mark.parametrize(
     "text",
     [
-        f"INSERT {{ :s :v 'x'^^<{placeholders.CONSTANT}0> }} WHERE {{}}",
-        f"INSERT {{ :s :v ?o }} WHERE {{ BIND(IRI(CONCAT('{placeholders.NAMESPACE}', 'x')) AS ?o) }}",
-        f"INSERT {{ GRAPH {HIDDEN_GRAPH} {{ :s :v 1 }} }} WHERE {{}}",
+        f"INSERT {{ :s :v 'x'^^<{placeholders.CONSTANT_IRI_PREFIX}0> }} WHERE {{}}",
+        f"INSERT {{ :s :v ?o }} WHERE {{ BIND(IRI(CONCAT('{placeholders.IRI_NAMESPACE}', 'x')) AS ?o) }}",
+        f"INSERT {{ GRAPH {UNREADABLE_GRAPH_PLACEHOLDER} {{ :s :v 1 }} }} WHERE {{}}",
     ],
     ids=["datatype", "solution", "graph"],
 )
 def test_update_fails_rather_than_store_a_placeholder(store, text):
     before = set(store.dataset.store)
     with pytest.raises(EngineError):
-        store.apply(Update(PROLOGUE + text))
+        store.apply_update(Update(PROLOGUE + text))
     assert set(store.dataset.store) == before
 
 
 def test_optional_with_not_bound_keeps_the_scope_of_its_filter(store):
-    store.apply(Update(f"{PROLOGUE} DROP ALL ; INSERT DATA {{ :a :p 1 ; :q 5 ; :r 3 }}"))
+    store.apply_update(Update(f"{PROLOGUE} DROP ALL ; INSERT DATA {{ :a :p 1 ; :q 5 ; :r 3 }}"))
     assert ask(
         store, "SELECT ?a { ?a :p ?b OPTIONAL { ?a :q ?x FILTER(?x > ?z) } ?a :r ?z FILTER(!BOUND(?x)) }"
     ) == [f"{EX}a"]
@@ -119,7 +121,7 @@ def accepted_by_oxigraph(text, is_update):
 
 def accepted_by_parser(text, is_update):
     try:
-        check_syntax(text, Prologue.shared("http://base/"), update=is_update)
+        check_syntax(text, Prologue.get_cached("http://base/"), update=is_update)
     except SparqlSyntaxError:
         return False
     return True
@@ -137,7 +139,14 @@ def test_parser_and_oxigraph_agree_on_w3c_queries_with_a_token_dropped_or_double
     ]
     for text in rng.choices(texts, k=examples(5000)):
         token = rng.choice(list(tokens(text)))
-        changed = splice(
-            text, [(token.start, token.end, rng.choice(["", token.text, f"{token.text} {token.text}"]))]
+        changed = replace_text_spans(
+            text,
+            [
+                (
+                    token.start_offset,
+                    token.end_offset,
+                    rng.choice(["", token.text, f"{token.text} {token.text}"]),
+                )
+            ],
         )
         assert accepted_by_parser(changed, False) == accepted_by_oxigraph(changed, False), changed

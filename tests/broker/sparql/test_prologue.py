@@ -7,16 +7,16 @@ from pyoxigraph import Store
 
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import Update
-from triplewire.broker.sparql.parser import Rewriter, parse_query, parse_update
+from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query, parse_update
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.update.general_planner import GeneralPlanner
+from triplewire.broker.update.general_planner import GeneralUpdatePlanner
 
 BASE = "http://base/"
 
 
 def planned_quads(text):
     """Return the quads that the broker inserts into an empty store for this request."""
-    return GeneralPlanner(BASE, {}, lambda _: []).compute_delta(Store(), Update(text)).inserted
+    return GeneralUpdatePlanner(BASE, {}, lambda _: []).compute_delta(Store(), Update(text)).inserted
 
 
 def quads_after(*updates):
@@ -95,7 +95,7 @@ def test_error_line_refers_to_the_original_text():
 )
 def test_declarations_are_read_in_linear_time(text):
     """Quadratic work on these texts would hit the test timeout."""
-    assert parse_update(text(300_000), Prologue(BASE)).root
+    assert parse_update(text(300_000), Prologue(BASE)).syntax_tree
 
 
 def test_prefix_may_be_redeclared_many_times():
@@ -110,7 +110,9 @@ def test_prefix_may_be_redeclared_many_times():
 def prologue(*declarations):
     """Build a prologue from these declarations, on top of one default prefix."""
     result = Prologue("http://base/x", {"set": "http://set/"})
-    result.read(" ".join(f"PREFIX {name} {iri}" if name else f"BASE {iri}" for name, iri in declarations))
+    result.apply_declarations(
+        " ".join(f"PREFIX {name} {iri}" if name else f"BASE {iri}" for name, iri in declarations)
+    )
     return result
 
 
@@ -139,12 +141,17 @@ def test_last_declaration_wins_and_relative_iris_use_the_preceding_base():
 )
 def test_prefixed_names_are_expanded_outside_strings_iris_and_comments(pattern, spelling):
     declared = prologue(*((f"{name}:", f"<http://{name}/>") for name in ("a", "b", "ab")))
-    assert Rewriter(parse_query(f"ASK {{ {pattern}\n}}", declared)).text() == f"ASK {{ {spelling} }}"
+    assert (
+        SparqlTextRewriter(parse_query(f"ASK {{ {pattern}\n}}", declared)).text() == f"ASK {{ {spelling} }}"
+    )
 
 
 def test_invalid_iri_is_left_unresolved():
     declared = prologue(("a:", "<http://[>"), ("b:", "<//[>"))
-    assert (declared.expand("a:"), declared.expand("b:")) == ("<http://[>", "<//[>")
+    assert (declared.expand_prefixed_name("a:"), declared.expand_prefixed_name("b:")) == (
+        "<http://[>",
+        "<//[>",
+    )
 
 
 def test_long_prefixed_name_is_read_in_linear_time():

@@ -12,7 +12,7 @@ from support.sparql_strategies import data_blocks, queries
 from triplewire.broker.model import Query
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.shapes import split_shape
+from triplewire.broker.sparql.shapes import split_into_shape_and_constants
 from triplewire.spu.analysis import analyze_query
 
 DECLARED = {"xsd": "http://www.w3.org/2001/XMLSchema#"}
@@ -29,8 +29,8 @@ def kinds(text):
 
 def in_full(text, prefixes):
     """Rebuild a text from its shape, in which prefixed names are written in full."""
-    shaped = split_shape(text, Prologue.shared(None, prefixes))
-    return text if shaped is None else shaped[0].fill(shaped[1])
+    shaped = split_into_shape_and_constants(text, Prologue.get_cached(None, prefixes))
+    return text if shaped is None else shaped[0].fill_in_constants(shaped[1])
 
 
 # --- shapes -----------------------------------------------------------------------------------------------------
@@ -72,15 +72,15 @@ SHAPED = st.lists(
 @settings(max_examples=examples(1000))
 @given(SHAPED | texts)
 def test_shape_constants_are_whole_tokens_and_rebuild_the_text(text):
-    split = split_shape(text)
+    split = split_into_shape_and_constants(text)
     if split is None:
         return
     text_shape, constants = split
-    assert text_shape.fill(constants) == text
-    terminals = {(token.start, token.end): token.kind for token in tokens(text)}
-    end = len(text_shape.declarations)
+    assert text_shape.fill_in_constants(constants) == text
+    terminals = {(token.start_offset, token.end_offset): token.kind for token in tokens(text)}
+    end = len(text_shape.prologue_text)
     for part, constant, kind in zip(
-        text_shape.skeleton.split("\0"), constants, text_shape.constant_kinds, strict=False
+        text_shape.text_without_constants.split("\0"), constants, text_shape.constant_kinds, strict=False
     ):
         start = end + len(part)
         end = start + len(constant)
@@ -96,15 +96,15 @@ def test_shape_constants_are_whole_tokens_and_rebuild_the_text(text):
 @settings(max_examples=examples(300))
 @given(SHAPED | texts, SHAPED | texts)
 def test_texts_of_one_shape_differ_only_in_constant_tokens(first, second):
-    split = split_shape(first)
+    split = split_into_shape_and_constants(first)
     if split is None:
         return
-    swapped = split[0].fill(
+    swapped = split[0].fill_in_constants(
         {"<": "<other>", '"': "'other'", "0": "7", "-": "-7", "#": "#other"}.get(kind, kind)
         for kind in split[0].constant_kinds
     )
     assert [kind for kind, _ in kinds(swapped)] == [kind for kind, _ in kinds(first)]
-    again = split_shape(swapped)
+    again = split_into_shape_and_constants(swapped)
     assert again is None or again[0] == split[0]
 
 
@@ -126,34 +126,42 @@ def test_texts_of_one_shape_differ_only_in_constant_tokens(first, second):
     ],
 )
 def test_unambiguous_constants_are_extracted_from_the_text(text, between, constants):
-    split = split_shape(text)
+    split = split_into_shape_and_constants(text)
     assert (
         (between, constants) == (None, None)
         if split is None
-        else (split[0].skeleton, [*split[1]]) == (between, constants)
+        else (split[0].text_without_constants, [*split[1]]) == (between, constants)
     )
 
 
 def test_different_prefix_declarations_give_different_shapes():
     text = "# a\nPREFIX a: <{}> BASE<b> prefix c: <c> INSERT DATA {{ <s> a:b 1 }}"
-    one, other = (split_shape(text.format(name)) for name in ("x", "y"))
-    assert one[0].declarations == "# a\nPREFIX a: <x> BASE<b> prefix c: <c> "
+    one, other = (split_into_shape_and_constants(text.format(name)) for name in ("x", "y"))
+    assert one[0].prologue_text == "# a\nPREFIX a: <x> BASE<b> prefix c: <c> "
     assert one[1] == other[1] == ("<s>", "1")
     assert one[0] != other[0]
 
 
 def test_different_constant_kinds_give_different_shapes():
     constants = ["'a'", "1", "-1", "+1", "<a>", "'a'^^<b>", "'a'^^<c>"]
-    assert len({split_shape(f"s p {constant} .")[0] for constant in constants}) == len(constants)
+    assert len({split_into_shape_and_constants(f"s p {constant} .")[0] for constant in constants}) == len(
+        constants
+    )
     assert (
-        len({split_shape(f"s p {constant} .")[0] for constant in ("'a'", '"b"', "'''c'''", '"""d"""')}) == 1
+        len(
+            {
+                split_into_shape_and_constants(f"s p {constant} .")[0]
+                for constant in ("'a'", '"b"', "'''c'''", '"""d"""')
+            }
+        )
+        == 1
     )
 
 
 def test_long_texts_have_no_shape():
     """This bounds the size of the caches."""
-    assert split_shape(" " * 4096) is not None
-    assert split_shape(" " * 4097) is None
+    assert split_into_shape_and_constants(" " * 4096) is not None
+    assert split_into_shape_and_constants(" " * 4097) is None
 
 
 @pytest.mark.parametrize(
@@ -162,7 +170,7 @@ def test_long_texts_have_no_shape():
 )
 def test_a_shape_is_found_without_runaway_backtracking(piece):
     """Each text starts a constant and never ends it. Exponential work would hit the test timeout."""
-    split_shape((piece * 4096)[:4096])
+    split_into_shape_and_constants((piece * 4096)[:4096])
 
 
 # --- prefixed names ---------------------------------------------------------------------------------------------
@@ -217,10 +225,10 @@ def test_last_prefix_declaration_overrides_earlier_ones_and_defaults():
 
 def test_queries_that_differ_in_prefixed_names_share_a_shape():
     one, two = (analyze_query(Query(f"{P}SELECT ?m {{ ?m s:to :{name} }}")) for name in "ab")
-    assert one.parameterized.query == two.parameterized.query
-    assert one.parameterized.parameter_values != two.parameterized.parameter_values
+    assert one.parameterized_query.template_query == two.parameterized_query.template_query
+    assert one.parameterized_query.parameter_values != two.parameterized_query.parameter_values
     written = analyze_query(Query("SELECT ?m { ?m <http://s/to> <http://e/a> }"))
-    assert written.parameterized.parameter_values == one.parameterized.parameter_values
+    assert written.parameterized_query.parameter_values == one.parameterized_query.parameter_values
 
 
 @settings(max_examples=examples(400), deadline=None)

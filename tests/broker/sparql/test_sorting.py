@@ -11,8 +11,8 @@ from support.sparql import Sparql
 from support.subscriber import Subscriber, values
 
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.sorting import may_have_order_by, sort_by_kind_first
-from triplewire.broker.sparql.translation import translate_query
+from triplewire.broker.sparql.sorting import may_have_order_by, rewrite_to_sort_by_type_first
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 
 NUMBERS = Random(1).sample(range(300), 300)
 MIXED = {
@@ -39,10 +39,10 @@ def test_sorting_by_kind_keeps_the_order_within_each_kind(order, around):
         f"SELECT ?v {{ VALUES ?v {{ {' '.join(map(str, NUMBERS))} 1.5 2.5e0 <urn:a> }} }} {order}"
     )
     store = pyoxigraph.Store()
-    translated = translate_query(text, Prologue.shared()).text()
+    translated = translate_query_for_oxigraph(text, Prologue.get_cached()).build_text()
     assert may_have_order_by(translated)
-    assert sort_by_kind_first(translated) != translated
-    assert list(store.query(sort_by_kind_first(translated))) == list(store.query(text))
+    assert rewrite_to_sort_by_type_first(translated) != translated
+    assert list(store.query(rewrite_to_sort_by_type_first(translated))) == list(store.query(text))
 
 
 @pytest.mark.parametrize("kind", MIXED)

@@ -9,9 +9,9 @@ from support.sparql_strategies import queries, updates
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import QueryForm
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.texts import first_word, is_update, query_form, read_dataset_clauses
+from triplewire.broker.sparql.texts import first_keyword, is_update, query_form, read_dataset_clauses
 
-DEFAULTS = Prologue.shared("http://localhost/", {"ex": "urn:ex:"})
+DEFAULTS = Prologue.get_cached("http://localhost/", {"ex": "urn:ex:"})
 
 
 # --- what a text is ---------------------------------------------------------------------------------------------
@@ -37,7 +37,7 @@ DEFAULTS = Prologue.shared("http://localhost/", {"ex": "urn:ex:"})
     ],
 )
 def test_first_word_skips_declarations_and_comments(text, word):
-    assert first_word(text) == word
+    assert first_keyword(text) == word
 
 
 @pytest.mark.parametrize(

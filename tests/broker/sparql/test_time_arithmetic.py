@@ -13,7 +13,7 @@ from support.stores import PROLOGUE, ask, embedded
 
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.translation import translate_query
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 
 NAMES = ["t", "ts", "since", "seen", "ttl", "timeout", "a", "expires"]
 OLD = '"2020-01-01T00:00:00Z"^^xsd:dateTime'
@@ -22,7 +22,7 @@ OLD = '"2020-01-01T00:00:00Z"^^xsd:dateTime'
 @pytest.fixture
 def store():
     store = embedded()
-    store.apply(Update(f'{PROLOGUE} INSERT DATA {{ :o :at {OLD} ; :ttl "P1D"^^xsd:duration }}'))
+    store.apply_update(Update(f'{PROLOGUE} INSERT DATA {{ :o :at {OLD} ; :ttl "P1D"^^xsd:duration }}'))
     yield store
     store.close()
 
@@ -58,14 +58,14 @@ def test_sum_has_its_value_under_any_names(store, expression, value):
 @pytest.mark.parametrize("before", ["", "INSERT DATA { :x :y 1 } ; "], ids=["alone", "second operation"])
 def test_update_deletes_what_has_expired(store, name, duration, before):
     pattern = f"?o :at ?{name} ; :ttl ?stored FILTER(?{name} + {duration} < NOW())"
-    store.apply(Update(f"{PROLOGUE} {before} DELETE {{ ?o :at ?{name} }} WHERE {{ {pattern} }}"))
+    store.apply_update(Update(f"{PROLOGUE} {before} DELETE {{ ?o :at ?{name} }} WHERE {{ {pattern} }}"))
     assert ask(store, "SELECT ?t { ?o :at ?t }") == []
 
 
 @pytest.mark.parametrize("duration", ["PT30M", "PT1H", "P1D", "PT10S"])
 def test_update_stores_now_plus_a_duration(store, duration):
     bind = f'BIND(NOW() + "{duration}"^^xsd:dayTimeDuration AS ?new)'
-    store.apply(
+    store.apply_update(
         Update(
             f"{PROLOGUE} INSERT DATA {{ :s :expires {OLD} }} ; "
             f"DELETE {{ :s :expires ?old }} INSERT {{ :s :expires ?new }} WHERE {{ :s :expires ?old {bind} }}"
@@ -134,7 +134,7 @@ sums = st.recursive(
 @given(sums, numbers, numbers, numbers)
 def test_sums_of_numbers_keep_their_value(expression, a, b, c):
     text = f"SELECT ({expression} AS ?sum) {{ VALUES (?a ?b ?c) {{ ({a} {b} {c}) }} }}"
-    translated = translate_query(text, Prologue.shared()).text()
+    translated = translate_query_for_oxigraph(text, Prologue.get_cached()).build_text()
     assert [*map(tuple, Store().query(translated))] == [*map(tuple, Store().query(text))]
 
 

@@ -11,14 +11,14 @@ from support.sparql_strategies import PROLOGUE, data_blocks, queries
 
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.sparql.now import format_now_literal
-from triplewire.broker.sparql.parser import Rewriter, parse_query
+from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.translation import translate_query
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 
 MOMENT = 1_800_000_000_123_456_789
 LITERAL = '"2027-01-15T08:00:00.123456789Z"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
 BASE = "http://localhost/"
-DEFAULTS = Prologue.shared(BASE, {"ex": "http://x/"})
+DEFAULTS = Prologue.get_cached(BASE, {"ex": "http://x/"})
 RELAXED = settings(
     max_examples=examples(150),
     deadline=None,
@@ -28,7 +28,7 @@ RELAXED = settings(
 
 def translated(text):
     """Return the query text that Oxigraph evaluates in place of `text`."""
-    return translate_query(text, DEFAULTS).text()
+    return translate_query_for_oxigraph(text, DEFAULTS).build_text()
 
 
 def columns(text):
@@ -38,7 +38,7 @@ def columns(text):
 
 
 def normal_spelling(text):
-    return Rewriter(parse_query(text, DEFAULTS)).text()
+    return SparqlTextRewriter(parse_query(text, DEFAULTS)).text()
 
 
 # --- NOW() ------------------------------------------------------------------------------------------------------
@@ -52,8 +52,10 @@ def test_timestamp_is_formatted_as_a_literal_with_nanoseconds():
 @pytest.mark.parametrize("now", ["NOW()", "now()", "Now ( )", "NOW #(\n()"])
 def test_now_call_is_replaced_in_any_spelling(now):
     text = f"SELECT ({now} AS ?now) {{}}"
-    assert translate_query(text, DEFAULTS).reads_clock
-    ((now_value,),) = pyoxigraph.Store().query(translate_query(text, DEFAULTS).text(MOMENT))
+    assert translate_query_for_oxigraph(text, DEFAULTS).calls_now_function
+    ((now_value,),) = pyoxigraph.Store().query(
+        translate_query_for_oxigraph(text, DEFAULTS).build_text(MOMENT)
+    )
     assert str(now_value) == LITERAL
 
 
@@ -67,8 +69,11 @@ def test_now_call_is_replaced_in_any_spelling(now):
     ],
 )
 def test_now_in_strings_names_and_comments_is_not_replaced(text):
-    assert not translate_query(text, DEFAULTS).reads_clock
-    assert translate_query(text, DEFAULTS).text(MOMENT).split() == normal_spelling(text).split()
+    assert not translate_query_for_oxigraph(text, DEFAULTS).calls_now_function
+    assert (
+        translate_query_for_oxigraph(text, DEFAULTS).build_text(MOMENT).split()
+        == normal_spelling(text).split()
+    )
 
 
 # --- SELECT * ---------------------------------------------------------------------------------------------------

@@ -18,9 +18,9 @@ from triplewire.broker.errors import (
     StoreError,
     UnsupportedOperation,
 )
-from triplewire.broker.model import Bindings, GraphEdit, GraphWrite, Query, Update
+from triplewire.broker.model import Bindings, GraphStoreOperation, GraphStoreWrite, Query, Update
 from triplewire.broker.update.validation import parse_absolute_iri
-from triplewire.broker.wire.media import JSON
+from triplewire.broker.wire.media import JSON_RESULTS_FORMAT
 from triplewire.broker.wire.results import parse_results
 
 # --- queries ----------------------------------------------------------------------------------------------------
@@ -72,17 +72,17 @@ def test_protocol_dataset_acts_like_from_and_overrides_it(any_store, pattern, de
 
 def test_union_default_graph_applies_unless_request_gives_a_dataset():
     store = embedded(union_default_graph=True)
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {DATA} }}"))
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {DATA} }}"))
     assert ask(store, "SELECT ?o { :a :p ?o }") == ["0", "1", "2"]
     assert ask(store, "SELECT ?o { :a :p ?o }", default_graphs=(f"{EX}g",)) == ["1"]
 
 
 def test_default_base_iri_and_prefixes_apply_unless_text_declares_its_own(any_store):
-    any_store.apply(Update('INSERT DATA { <r> a rdfs:Class ; rdfs:label "1"^^xsd:int }'))
+    any_store.apply_update(Update('INSERT DATA { <r> a rdfs:Class ; rdfs:label "1"^^xsd:int }'))
     assert ask(any_store, "SELECT ?s { ?s a rdfs:Class }") == ["http://localhost/r"]
     assert ask(any_store, f"BASE <{EX}> SELECT ?o {{ <a> :p ?o }}") == ["0"]
     assert ask(any_store, "SELECT ?o { </r> rdfs:label ?o }") == ["1"]
-    any_store.apply(Update(f"BASE <{EX}> DELETE DATA {{ <a> <p> 0 }}"))
+    any_store.apply_update(Update(f"BASE <{EX}> DELETE DATA {{ <a> <p> 0 }}"))
     assert ask(any_store, "SELECT ?o { :a :p ?o }") == []
 
 
@@ -115,7 +115,7 @@ def test_syntax_error_reports_line_and_column_in_the_client_text(memory, text, l
 def test_invalid_update_is_rejected_and_changes_nothing(any_store, text):
     before = ask(any_store, "SELECT * { ?s ?p ?o }")
     with pytest.raises(RequestError) as caught:
-        any_store.apply(Update(PROLOGUE + text))
+        any_store.apply_update(Update(PROLOGUE + text))
     assert (caught.value.code, caught.value.status) == ("parsing failed", 400)
     assert ask(any_store, "SELECT * { ?s ?p ?o }") == before
 
@@ -125,7 +125,10 @@ def test_invalid_update_is_rejected_and_changes_nothing(any_store, text):
 )
 def test_invalid_query_is_rejected_before_any_output(any_store, text):
     sink = MemoryResultSink()
-    for run_query in (any_store.evaluate, lambda query: any_store.write_results(query, lambda _: JSON, sink)):
+    for run_query in (
+        any_store.evaluate,
+        lambda query: any_store.write_query_results(query, lambda _: JSON_RESULTS_FORMAT, sink),
+    ):
         with pytest.raises(RequestError) as caught:
             run_query(Query(text))
         assert (caught.value.code, caught.value.status) == ("parsing failed", 400)
@@ -136,7 +139,7 @@ def test_error_says_when_query_and_update_are_mixed_up(memory):
     with pytest.raises(SparqlSyntaxError, match="is an update"):
         memory.evaluate(Query("INSERT DATA {}"))
     with pytest.raises(SparqlSyntaxError, match="is a query"):
-        memory.apply(Update("SELECT * {}"))
+        memory.apply_update(Update("SELECT * {}"))
 
 
 @pytest.mark.parametrize(
@@ -147,10 +150,10 @@ def test_graph_name_that_is_not_an_absolute_iri_is_rejected(any_store, graph):
     requests = [
         lambda: any_store.evaluate(Query("ASK {}", (graph,))),
         lambda: any_store.evaluate(Query("ASK {}", (), (graph,))),
-        lambda: any_store.apply(Update("INSERT {} WHERE {}", (graph,))),
-        lambda: any_store.apply(Update("INSERT {} WHERE {}", (), (graph,))),
+        lambda: any_store.apply_update(Update("INSERT {} WHERE {}", (graph,))),
+        lambda: any_store.apply_update(Update("INSERT {} WHERE {}", (), (graph,))),
         lambda: any_store.has_graph(graph),
-        lambda: any_store.write_graph(GraphWrite(GraphEdit.MERGE, graph)),
+        lambda: any_store.write_graph(GraphStoreWrite(GraphStoreOperation.MERGE, graph)),
         lambda: parse_absolute_iri(graph),
     ]
     for request in requests:
@@ -163,20 +166,20 @@ def test_graph_name_that_is_not_an_absolute_iri_is_rejected(any_store, graph):
 
 def test_failing_operation_rolls_back_the_whole_update(any_store):
     with pytest.raises(BrokerError):
-        any_store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :new :p 1 }} ; CREATE GRAPH :g"))
+        any_store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :new :p 1 }} ; CREATE GRAPH :g"))
     assert ask(any_store, "SELECT ?s { ?s :p ?o }") == [f"{EX}a"]
 
 
 def test_update_honors_using_graph_parameters(any_store):
     text = f"{PROLOGUE} INSERT {{ :new ?p ?o }} WHERE {{ ?s ?p ?o }} ; INSERT {{ ?g :has ?o }} WHERE {{ GRAPH ?g {{ ?s ?p ?o }} }}"
-    any_store.apply(Update(text, (f"{EX}g",), (f"{EX}h",)))
+    any_store.apply_update(Update(text, (f"{EX}g",), (f"{EX}h",)))
     assert ask(any_store, "SELECT ?o { :new :p ?o }") == ["1"]
     assert ask(any_store, "SELECT ?s ?o { ?s :has ?o }") == [f"{EX}h 2"]
 
 
 def test_load_and_service_are_rejected_by_default(any_store):
     with pytest.raises(UnsupportedOperation, match="load_hosts"):
-        any_store.apply(Update("LOAD <http://127.0.0.1:9/>"))
+        any_store.apply_update(Update("LOAD <http://127.0.0.1:9/>"))
     with pytest.raises(UnsupportedOperation, match="service_hosts"):
         any_store.evaluate(Query("ASK { SERVICE <http://127.0.0.1:9/> {} }"))
 
@@ -186,19 +189,23 @@ def test_load_and_service_are_rejected_by_default(any_store):
 
 def test_row_limit_applies_to_evaluate_but_not_to_serialized_results():
     store = embedded(limits=LimitsConfig(answer_rows=2))
-    store.apply(Update("INSERT DATA { <a> <b> 1, 2, 3 }"))
+    store.apply_update(Update("INSERT DATA { <a> <b> 1, 2, 3 }"))
     assert len(store.evaluate(Query("SELECT ?o { ?s ?p ?o } LIMIT 2")).rows) == 2
     with pytest.raises(RequestTooLarge, match="more than 2 rows"):
         store.evaluate(Query("SELECT ?o { ?s ?p ?o }"))
     assert (
-        len(parse_results(serialize_query_results(store, "SELECT ?o { ?s ?p ?o }", JSON).getvalue()).rows)
+        len(
+            parse_results(
+                serialize_query_results(store, "SELECT ?o { ?s ?p ?o }", JSON_RESULTS_FORMAT).getvalue()
+            ).rows
+        )
         == 3
     )
 
 
 def test_row_limit_applies_to_construct_results():
     store = embedded(limits=LimitsConfig(answer_rows=2))
-    store.apply(Update("INSERT DATA { <a> <b> 1, 2, 3 }"))
+    store.apply_update(Update("INSERT DATA { <a> <b> 1, 2, 3 }"))
     with pytest.raises(RequestTooLarge):
         store.evaluate(Query("CONSTRUCT WHERE { ?s ?p ?o }"))
 
@@ -214,7 +221,7 @@ def test_unknown_function_fails_the_query_with_status_400(memory):
 )
 def test_lone_surrogates_are_rejected(memory, request_):
     with pytest.raises(RequestError):
-        (memory.evaluate if isinstance(request_, Query) else memory.apply)(request_)
+        (memory.evaluate if isinstance(request_, Query) else memory.apply_update)(request_)
 
 
 # --- on disk ----------------------------------------------------------------------------------------------------
@@ -226,7 +233,7 @@ def test_data_survives_reopening_and_missing_directories_are_created(tmp_path, e
     for number in range(3):
         store = embedded(data=str(folder), engine=engine)
         assert len(ask(store, "SELECT ?o { ?s ?p ?o }")) == number
-        store.apply(Update(f"INSERT DATA {{ <a> <b> {number} }}"))
+        store.apply_update(Update(f"INSERT DATA {{ <a> <b> {number} }}"))
         store.close()
     assert embedded(data=str(folder), engine=engine).has_graph("http://x/") is False
 
@@ -242,7 +249,7 @@ def test_locked_or_invalid_data_directory_raises_store_error(tmp_path):
 
 
 def test_sync_is_harmless_on_an_in_memory_store(memory):
-    memory.apply(Update("INSERT DATA { <a> <b> 1 }"))
+    memory.apply_update(Update("INSERT DATA { <a> <b> 1 }"))
     memory.sync()
     assert memory.evaluate(Query("ASK { <a> <b> 1 }")).rows == ((Literal(True),),)
 
@@ -250,7 +257,7 @@ def test_sync_is_harmless_on_an_in_memory_store(memory):
 def test_variable_values_use_values_clause_except_blank_nodes():
     """VALUES lets Oxigraph plan joins. It can't hold a blank node, which is substituted instead."""
     store = embedded()
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1, 'x' . :b :p 1 . _:n :p 1 }}"))
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1, 'x' . :b :p 1 . _:n :p 1 }}"))
     text = f"{PROLOGUE}SELECT ?s ?o {{ ?s :p ?o }}"
     all_rows = store.evaluate(Query(text)).rows
     assert len(all_rows) == 4
@@ -262,7 +269,7 @@ def test_variable_values_use_values_clause_except_blank_nodes():
                 assert sorted(map(str, results.rows)) == expected
     oxigraph_calls = []
     query = store.dataset.store.query
-    store.dataset._current_store.store = SimpleNamespace(
+    store.dataset._store_holder.store = SimpleNamespace(
         query=lambda text, **options: oxigraph_calls.append((text, options)) or query(text)
     )
     for term in (NamedNode(f"{EX}a"), BlankNode("n")):

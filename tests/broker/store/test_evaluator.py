@@ -11,7 +11,7 @@ from pyoxigraph import NamedNode, Quad, Variable
 
 from triplewire.broker.config import Config
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
-from triplewire.broker.model import QuadDelta, Query, ReplayRequest, Update
+from triplewire.broker.model import JournalReplayRequest, QuadDelta, Query, Update
 from triplewire.broker.server.app import open_store
 
 HUNDRED_ROWS_QUERY = f"SELECT ?x {{ VALUES ?x {{ {' '.join(map(str, range(100)))} }} }}"
@@ -34,7 +34,7 @@ def store():
 
 def test_all_where_clauses_of_an_update_share_one_deadline(store):
     """A huge VALUES block is solved in parts, which must not get the full limit each."""
-    solve = store.evaluator.make_solver("form")
+    solve = store.query_evaluator.make_where_clause_solver("form")
     assert len(list(solve(HUNDRED_ROWS_QUERY, {}))) == 100
     later = time.perf_counter() + Config().limits.update_s + 1
     with patch.object(time, "perf_counter", lambda: later), pytest.raises(DeadlineExceeded, match="update_s"):
@@ -43,35 +43,41 @@ def test_all_where_clauses_of_an_update_share_one_deadline(store):
 
 def test_cost_before_an_insertion_does_not_predict_the_cost_after_it(store):
     """Before the insertion, the subject's results are empty and fast. Afterward they are a large join."""
-    store.apply(Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(100))} }}"))
-    run_query = store.evaluator.pool.run_query
+    store.apply_update(
+        Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(100))} }}")
+    )
+    run_query = store.query_evaluator.reader_pool.run_query
     observations = []
 
     def evaluate(_=None):
-        with patch.object(store.evaluator.pool, "run_query", side_effect=run_query) as pool_call:
+        with patch.object(store.query_evaluator.reader_pool, "run_query", side_effect=run_query) as pool_call:
             rows = store.evaluate(JOIN_QUERY, [{Variable("a"): NamedNode(f"{EX}new")}]).rows
         observations.append((len(rows), pool_call.called))
 
     for number in range(2):
-        store.apply(Update(f"INSERT DATA {{ <{EX}new> <{EX}p> {number} }}"), evaluate)
+        store.apply_update(Update(f"INSERT DATA {{ <{EX}new> <{EX}p> {number} }}"), evaluate)
         evaluate()
-        store.apply(Update(f"DELETE DATA {{ <{EX}new> <{EX}p> {number} }}"))
+        store.apply_update(Update(f"DELETE DATA {{ <{EX}new> <{EX}p> {number} }}"))
     in_reader, on_core = True, False
     assert observations == [(0, in_reader), (101, in_reader), (0, on_core), (101, on_core)]
 
 
 def test_too_many_solutions_error_names_the_answer_bytes_setting(store):
-    store.apply(Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(1000))} }}"))
+    store.apply_update(
+        Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(1000))} }}")
+    )
     with pytest.raises(RequestTooLarge, match=r"limits\.answer_bytes"):
-        store.apply(Update("DELETE { ?s ?p ?o } WHERE { ?s ?p ?o . ?s ?p ?q }"))
+        store.apply_update(Update("DELETE { ?s ?p ?o } WHERE { ?s ?p ?o . ?s ?p ?q }"))
 
 
 def test_frozen_view_can_undo_a_replayed_delta_and_its_new_graph(store):
     graph, term = NamedNode(f"{EX}graph"), NamedNode(EX)
     changes = []
     delta = QuadDelta(frozenset([Quad(term, term, term, graph)]), frozenset())
-    store.replay(ReplayRequest(delta, store.dataset.sequence + 1), changes.append)
+    store.apply_replicated_delta(
+        JournalReplayRequest(delta, store.dataset.last_sequence_number + 1), changes.append
+    )
     for undo, graphs in ((changes[0], 0), (None, 1)):
-        view = store.copy(lambda: None, undo)
+        view = store.take_snapshot(lambda: None, undo)
         assert len(view.evaluate(Query("SELECT ?g { GRAPH ?g {} }")).rows) == graphs
         view.close()

@@ -10,10 +10,10 @@ from pyoxigraph import NamedNode, Quad
 from support.stores import embedded
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.errors import AlreadyApplied
+from triplewire.broker.errors import UpdateAlreadyApplied
 from triplewire.broker.journal.backup import back_up
-from triplewire.broker.journal.receipts import encode_origin, read_checkpoint_sequence
-from triplewire.broker.model import QuadDelta, Receipt, ReplayRequest, Update
+from triplewire.broker.journal.receipts import encode_receipt_for_record, read_checkpoint_sequence_number
+from triplewire.broker.model import IdempotencyReceipt, JournalReplayRequest, QuadDelta, Update
 from triplewire.broker.store import idempotency
 
 SMALL_JOURNAL = JournalConfig(segment_bytes=500, keep_bytes=0, keep_s=0, snapshots_kept=1, fsync="never")
@@ -22,16 +22,18 @@ SMALL_JOURNAL = JournalConfig(segment_bytes=500, keep_bytes=0, keep_s=0, snapsho
 def try_update(store, key="", sender="", text="INSERT DATA { [] <urn:p> 1 }"):
     """Send an update, and return whether it was applied."""
     try:
-        store.apply(Update(text, key=key, sender=sender, fingerprint="f" if key else ""))
-    except AlreadyApplied:
+        store.apply_update(
+            Update(text, idempotency_key=key, sender_client_id=sender, request_digest="f" if key else "")
+        )
+    except UpdateAlreadyApplied:
         return False
     return True
 
 
 def simulate_kill(store):
     """Leave the directory as the death of the process would."""
-    store.dataset.storage.journal.close()
-    store.dataset._current_store.store = None  # releases the files of the disk engine
+    store.dataset.persistent_storage.journal.close()
+    store.dataset._store_holder.store = None  # releases the files of the disk engine
 
 
 @pytest.fixture(params=["memory", "disk"])
@@ -67,9 +69,9 @@ def test_keys_outlive_snapshots_and_retention(open_store, tmp_path, checkpoints)
     for number in range(30):
         try_update(store, f"key-{number}")
         if checkpoints and number == 20:
-            store.maintain()
+            store.run_maintenance()
     store.dataset.write_snapshot()
-    assert (store.dataset.storage.journal.first_sequence > 1) is checkpoints
+    assert (store.dataset.persistent_storage.journal.first_sequence_number > 1) is checkpoints
     back_up(tmp_path / "data", tmp_path / "backup")
     simulate_kill(store)
     for name in ("data", "backup"):
@@ -79,13 +81,13 @@ def test_keys_outlive_snapshots_and_retention(open_store, tmp_path, checkpoints)
 
 
 def test_damaged_checkpoint_is_rebuilt_from_the_journal(open_store, monkeypatch, tmp_path):
-    monkeypatch.setattr(idempotency, "CHECKPOINT_RECORDS", 10)
+    monkeypatch.setattr(idempotency, "MAX_RECORDS_BETWEEN_CHECKPOINTS", 10)
     store = open_store()
     for number in range(25):
         try_update(store, f"a:{number}")
-        store.maintain()
+        store.run_maintenance()
     simulate_kill(store)
-    assert read_checkpoint_sequence(tmp_path / "data") == 20
+    assert read_checkpoint_sequence_number(tmp_path / "data") == 20
     (tmp_path / "data" / "repeats.json").write_text("damaged")
     store = open_store()
     assert [try_update(store, "a:24"), try_update(store, "a:25")] == [False, True]
@@ -108,12 +110,12 @@ def test_damage_before_the_snapshot_does_not_stop_the_start(tmp_path):
 
 def test_receipt_of_a_lost_record_is_forgotten(monkeypatch, tmp_path):
     """The checkpoint is newer than the journal, as after a repair."""
-    monkeypatch.setattr(idempotency, "CHECKPOINT_RECORDS", 1)
+    monkeypatch.setattr(idempotency, "MAX_RECORDS_BETWEEN_CHECKPOINTS", 1)
     store = embedded(data=str(tmp_path / "data"))
     try_update(store, "kept")
     back_up(tmp_path / "data", tmp_path / "short")
     try_update(store, "lost")
-    store.maintain()
+    store.run_maintenance()
     store.close()
     shutil.copy(tmp_path / "data" / "repeats.json", tmp_path / "short")
     for expected in ([False, True], [False, False]):
@@ -125,23 +127,31 @@ def test_receipt_of_a_lost_record_is_forgotten(monkeypatch, tmp_path):
 def test_keys_of_an_earlier_version_are_known(open_store, tmp_path):
     store = open_store()
     node = NamedNode("urn:x")
-    store.dataset.write(QuadDelta(frozenset({Quad(node, node, node)}), frozenset()), "Ann B late:3")
+    store.dataset.write_delta(QuadDelta(frozenset({Quad(node, node, node)}), frozenset()), "Ann B late:3")
     store.close()
     (tmp_path / "data" / "repeats.json").write_text(json.dumps({"record": 0, "last": {"early": 5}}))
     store = open_store()
     assert [try_update(store, "early:5"), try_update(store, "late:3", "Ann B")] == [False, False]
     assert [try_update(store, "early:6"), try_update(store, "late:4", "Ann B")] == [True, True]
-    assert [record.client for record in store.dataset.storage.journal.read(1)] == ["early:6", "Ann B late:4"]
+    assert [record.client for record in store.dataset.persistent_storage.journal.read(1)] == [
+        "early:6",
+        "Ann B late:4",
+    ]
     store.close()
 
 
 @pytest.mark.parametrize("key", ["a:7", "uuid"])
 def test_rolled_back_change_loses_its_receipt(key):
     store = embedded()
-    nothing, origin = QuadDelta(frozenset(), frozenset()), encode_origin(Receipt("Ann", key, "f"))
-    store.replay(ReplayRequest(nothing, 1, client=origin))
+    nothing, origin = (
+        QuadDelta(frozenset(), frozenset()),
+        encode_receipt_for_record(IdempotencyReceipt("Ann", key, "f")),
+    )
+    store.apply_replicated_delta(JournalReplayRequest(nothing, 1, origin_client_id=origin))
     assert not try_update(store, key, "Ann")
-    store.replay(ReplayRequest(nothing, 0, skips_records=True, client=origin, is_rollback=True))
+    store.apply_replicated_delta(
+        JournalReplayRequest(nothing, 0, allows_sequence_gap=True, origin_client_id=origin, is_rollback=True)
+    )
     assert try_update(store, key, "Ann")
 
 

@@ -12,8 +12,8 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.translation import translate_query
-from triplewire.broker.store.prepared_queries import PreparedQueries
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.store.prepared_queries import PreparedQueryCache
 
 IRIS = ["<urn:a>", "<urn:b>", "<urn:c>"]
 LITERALS = [
@@ -54,9 +54,11 @@ def test_prepared_query_returns_the_same_rows_as_oxigraph(quads, patterns, all_o
     names = "*" if all_of_them else " ".join(name for name in VARIABLES if name in " ".join(patterns)) or "*"
     text = f"SELECT {names} {{ {in_graph.format(' . '.join(patterns))} }}"
     store = make_store(quads)
-    results = PreparedQueries(SparqlConfig()).answer(text, store)
+    results = PreparedQueryCache(SparqlConfig()).try_answer_query(text, store)
     if results is not None:
-        expected = store.query(translate_query(text, Prologue.shared("http://localhost/")).text())
+        expected = store.query(
+            translate_query_for_oxigraph(text, Prologue.get_cached("http://localhost/")).build_text()
+        )
         assert results.vars == tuple(variable.value for variable in expected.variables)
         assert Counter(results.rows) == Counter(map(tuple, expected))
 
@@ -64,14 +66,14 @@ def test_prepared_query_returns_the_same_rows_as_oxigraph(quads, patterns, all_o
 def test_typical_lookup_queries_are_prepared():
     """Otherwise the comparison with Oxigraph would prove nothing."""
     store = make_store(quad for quad in QUADS if isinstance(quad.subject, NamedNode))
-    queries = PreparedQueries(SparqlConfig())
+    queries = PreparedQueryCache(SparqlConfig())
     for text in (
         "SELECT ?v { <urn:a> <urn:b> ?v }",
         "SELECT ?v { GRAPH <urn:g> { <urn:a> <urn:b> ?v } }",
         "PREFIX : <urn:> SELECT ?p ?o WHERE { :a ?p ?o . }",
         "SELECT ?s ?v { ?s <urn:a> <urn:b> ; <urn:b> ?v } ORDER BY ?s",
     ):
-        results = queries.answer(text, store)
+        results = queries.try_answer_query(text, store)
         assert results is not None, text
         assert Counter(results.rows) == Counter(map(tuple, store.query(text)))
 
@@ -80,11 +82,14 @@ def test_order_by_sorts_iris_like_oxigraph_and_declines_literals():
     store = make_store(
         Quad(NamedNode(f"urn:{name}"), NamedNode("urn:p"), NamedNode("urn:o")) for name in "bäaZ\U0001f600z"
     )
-    queries = PreparedQueries(SparqlConfig())
+    queries = PreparedQueryCache(SparqlConfig())
     text = "SELECT ?s { ?s <urn:p> <urn:o> } ORDER BY ?s"
-    assert list(queries.answer(text, store).rows) == list(map(tuple, store.query(text)))
-    assert queries.answer("SELECT ?o { <urn:a> <urn:p> ?o } ORDER BY ?o", make_store(QUADS)) is not None
-    assert queries.answer("SELECT ?o { <urn:a> <urn:a> ?o } ORDER BY ?o", make_store(QUADS)) is None
+    assert list(queries.try_answer_query(text, store).rows) == list(map(tuple, store.query(text)))
+    assert (
+        queries.try_answer_query("SELECT ?o { <urn:a> <urn:p> ?o } ORDER BY ?o", make_store(QUADS))
+        is not None
+    )
+    assert queries.try_answer_query("SELECT ?o { <urn:a> <urn:a> ?o } ORDER BY ?o", make_store(QUADS)) is None
 
 
 @pytest.mark.parametrize(
@@ -107,17 +112,17 @@ def test_order_by_sorts_iris_like_oxigraph_and_declines_literals():
     ],
 )
 def test_unsupported_query_is_left_to_the_general_path(text):
-    assert PreparedQueries(SparqlConfig()).answer(text, make_store(QUADS)) is None
+    assert PreparedQueryCache(SparqlConfig()).try_answer_query(text, make_store(QUADS)) is None
 
 
 def test_shape_is_skipped_for_a_while_after_too_many_matches():
     hub = [Quad(NamedNode("urn:hub"), NamedNode("urn:p"), Literal(number)) for number in range(2000)]
-    store, queries = make_store([*hub, *QUADS]), PreparedQueries(SparqlConfig())
+    store, queries = make_store([*hub, *QUADS]), PreparedQueryCache(SparqlConfig())
     query_for = "SELECT ?o {{ <urn:{}> <urn:p> ?o }}".format
-    assert queries.answer(query_for("a"), store) is not None
-    assert queries.answer(query_for("hub"), store) is None
-    assert queries.answer(query_for("a"), store) is None
-    assert any(queries.answer(query_for("a"), store) is not None for _ in range(100))
+    assert queries.try_answer_query(query_for("a"), store) is not None
+    assert queries.try_answer_query(query_for("hub"), store) is None
+    assert queries.try_answer_query(query_for("a"), store) is None
+    assert any(queries.try_answer_query(query_for("a"), store) is not None for _ in range(100))
 
 
 def test_join_without_results_is_bounded_too():
@@ -126,4 +131,4 @@ def test_join_without_results_is_bounded_too():
     store = make_store(Quad(person, NamedNode("urn:knows"), other) for person in people for other in people)
     steps = " ".join(f"?p{number} <urn:knows> ?p{number + 1} ." for number in range(8))
     text = f"SELECT ?mail {{ <urn:0> <urn:knows> ?p0 . {steps} ?p8 <urn:mail> ?mail }}"
-    assert PreparedQueries(SparqlConfig()).answer(text, store) is None
+    assert PreparedQueryCache(SparqlConfig()).try_answer_query(text, store) is None

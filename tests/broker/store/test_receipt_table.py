@@ -10,38 +10,42 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.config import IdempotencyConfig
-from triplewire.broker.errors import KeyOutOfOrder
-from triplewire.broker.journal.receipts import receipts_from_counters
-from triplewire.broker.model import Receipt
-from triplewire.broker.store.receipt_table import RECEIPTS_PER_NAME, FairCache, ReceiptTable
+from triplewire.broker.errors import IdempotencyKeyOutOfOrder
+from triplewire.broker.journal.receipts import convert_legacy_key_counters
+from triplewire.broker.model import IdempotencyReceipt
+from triplewire.broker.store.receipt_table import (
+    MAX_RECEIPTS_PER_KEY_PREFIX,
+    IdempotencyReceiptTable,
+    PerSenderFairCache,
+)
 
 
 def test_opaque_keys_expire_and_numbered_keys_do_not():
     now = 0
-    table = ReceiptTable(IdempotencyConfig(keep_s=100), lambda: now)
-    table.add(Receipt("ann", "key", "f"))
-    table.add(Receipt("ann", "name:1", "f"))
+    table = IdempotencyReceiptTable(IdempotencyConfig(keep_s=100), lambda: now)
+    table.add(IdempotencyReceipt("ann", "key", "f"))
+    table.add(IdempotencyReceipt("ann", "name:1", "f"))
     now = 100
     assert table.find("ann", "key", "f")
     now = 101
     assert table.find("ann", "key", "other") is None
-    table.add(Receipt("bob", "key", "f", time_ms=101_000))
-    assert [(receipt.sender, receipt.key) for receipt in table.export()] == [
+    table.add(IdempotencyReceipt("bob", "key", "f", applied_at_ms=101_000))
+    assert [(receipt.sender_client_id, receipt.key) for receipt in table.list_receipts()] == [
         ("ann", "name:1"),
         ("bob", "key"),
     ]
 
 
 def test_busy_client_does_not_evict_the_keys_of_others():
-    table = ReceiptTable(IdempotencyConfig(keys=4), lambda: 0)
-    table.add(Receipt("ann", "rare"))
+    table = IdempotencyReceiptTable(IdempotencyConfig(keys=4), lambda: 0)
+    table.add(IdempotencyReceipt("ann", "rare"))
     for number in range(100):
-        table.add(Receipt("bob", f"key-{number}"))
-    assert [receipt.key for receipt in table.export()] == ["rare", "key-97", "key-98", "key-99"]
+        table.add(IdempotencyReceipt("bob", f"key-{number}"))
+    assert [receipt.key for receipt in table.list_receipts()] == ["rare", "key-97", "key-98", "key-99"]
 
 
 def test_fair_cache_lists_and_evicts_by_last_use():
-    cache = FairCache(2)
+    cache = PerSenderFairCache(2)
     for key in "aba":
         cache.put("", key, key)
     assert list(cache.values()) == ["b", "a"]
@@ -50,24 +54,24 @@ def test_fair_cache_lists_and_evicts_by_last_use():
 
 
 def test_name_keeps_its_latest_receipts_and_refuses_older_numbers():
-    table = ReceiptTable(IdempotencyConfig())
+    table = IdempotencyReceiptTable(IdempotencyConfig())
     for number in range(100):
-        table.add(Receipt("", f"name:{number}"))
-    assert table.find("", f"name:{100 - RECEIPTS_PER_NAME}", "")
-    with pytest.raises(KeyOutOfOrder):
-        table.find("", f"name:{99 - RECEIPTS_PER_NAME}", "fingerprint")
+        table.add(IdempotencyReceipt("", f"name:{number}"))
+    assert table.find("", f"name:{100 - MAX_RECEIPTS_PER_KEY_PREFIX}", "")
+    with pytest.raises(IdempotencyKeyOutOfOrder):
+        table.find("", f"name:{99 - MAX_RECEIPTS_PER_KEY_PREFIX}", "fingerprint")
 
 
 def test_older_number_of_an_input_counts_as_applied():
-    table = ReceiptTable(IdempotencyConfig())
-    table.add(Receipt("", "input:500"))
+    table = IdempotencyReceiptTable(IdempotencyConfig())
+    table.add(IdempotencyReceipt("", "input:500"))
     assert table.find("", "input:1", "")
     assert table.find("", "input:501", "") is None
 
 
 def test_counter_from_a_kafka_topic_of_an_earlier_version_is_found():
-    table = ReceiptTable(IdempotencyConfig())
-    (receipt,) = receipts_from_counters({hashlib.blake2b(b"ann name", digest_size=16).hexdigest(): 7})
+    table = IdempotencyReceiptTable(IdempotencyConfig())
+    (receipt,) = convert_legacy_key_counters({hashlib.blake2b(b"ann name", digest_size=16).hexdigest(): 7})
     table.add(receipt)
     assert table.find("ann", "name:7", "any") == receipt
     assert table.find("bob", "name:7", "any") is None
@@ -75,7 +79,7 @@ def test_counter_from_a_kafka_topic_of_an_earlier_version_is_found():
 
 @given(st.lists(st.tuples(st.booleans(), st.sampled_from("abc"), st.sampled_from("uvwxyz")), max_size=60))
 def test_fair_cache_evicts_only_from_a_largest_sender(operations):
-    cache = FairCache(5)
+    cache = PerSenderFairCache(5)
     for is_put, sender, key in operations:
         expected = set(cache.values())
         if is_put:

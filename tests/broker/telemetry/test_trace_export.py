@@ -8,7 +8,7 @@ import pytest
 from opentelemetry.sdk.trace.export import SpanExporter, SpanExportResult
 
 from triplewire.broker.config import TracingConfig
-from triplewire.broker.readers.forking import run_forked
+from triplewire.broker.readers.forking import run_job_in_forked_process
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.trace_export import Tracer, traces_url
 
@@ -122,7 +122,7 @@ def test_forked_process_starts_no_exporter_thread(monkeypatch):
     start = threading.Thread.start
     monkeypatch.setattr(threading.Thread, "start", lambda thread: (started.append(thread), start(thread)))
     try:
-        assert run_forked(threading.Lock(), lambda: b"%d" % len(started), lambda: None) == b"0"
+        assert run_job_in_forked_process(threading.Lock(), lambda: b"%d" % len(started), lambda: None) == b"0"
     finally:
         tracer.close()
 

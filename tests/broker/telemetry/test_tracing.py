@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextvars import copy_context
 
-from triplewire.broker.telemetry.tracing import CURRENT_TRACE, Trace, parent_headers
+from triplewire.broker.telemetry.tracing import CURRENT_TRACE, Trace, build_traceparent_headers
 
 PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
@@ -13,7 +13,7 @@ def test_each_span_starts_where_the_previous_ended_unless_resumed():
     trace = Trace(10)
     trace.end_span("first", quads=3)
     trace.end_span("second")
-    trace.resume()
+    trace.restart_span_timer()
     trace.end_span("third")
     first, second, third = trace.spans
     assert [span.name for span in trace.spans] == ["first", "second", "third"]
@@ -25,7 +25,7 @@ def test_spans_beyond_the_limit_are_counted_as_dropped():
     trace = Trace(2)
     for _ in range(5):
         trace.end_span("notification")
-    assert (len(trace.spans), trace.dropped_spans) == (2, 3)
+    assert (len(trace.spans), trace.dropped_span_count) == (2, 3)
 
 
 def test_clock_set_back_gives_no_negative_duration(monkeypatch):
@@ -39,11 +39,11 @@ def test_clock_set_back_gives_no_negative_duration(monkeypatch):
 
 
 def test_parent_headers_carry_the_current_trace():
-    assert parent_headers() == {}
+    assert build_traceparent_headers() == {}
 
     def read_in_trace():
         CURRENT_TRACE.set(Trace(10, PARENT))
-        return parent_headers(), CURRENT_TRACE.get().trace_id
+        return build_traceparent_headers(), CURRENT_TRACE.get().trace_id
 
     assert copy_context().run(read_in_trace) == ({"traceparent": PARENT}, "4bf92f3577b34da6a3ce929d0e0e4736")
     assert Trace(10).trace_id == ""

@@ -6,9 +6,9 @@ import pytest
 from support.stores import PROLOGUE, ask, embedded, fill
 
 from triplewire.broker.errors import Forbidden, GraphNotFound, RequestError
-from triplewire.broker.model import GraphEdit, GraphWrite, Update
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
 from triplewire.broker.rights import DEFAULT_GRAPH, Rights
-from triplewire.broker.update.authorization import HIDDEN_GRAPH, restrict_named_graphs
+from triplewire.broker.update.authorization import UNREADABLE_GRAPH_PLACEHOLDER, restrict_named_graphs
 
 G, H = "http://example.org/g", "http://example.org/h"
 # Reads and writes the default graph and :g, appends to :box, and has no access to :h.
@@ -25,7 +25,7 @@ def store():
 
 
 def apply_as_client(store, text, rights=CLIENT_RIGHTS):
-    return store.apply(Update(PROLOGUE + text, rights=rights))
+    return store.apply_update(Update(PROLOGUE + text, rights=rights))
 
 
 @pytest.mark.parametrize(
@@ -155,32 +155,33 @@ def test_prefix_that_starts_like_the_graph_keyword_is_accepted(store):
 
 def test_graph_variables_are_limited_and_unreadable_names_replaced():
     text = restrict_named_graphs(
-        f"{{ GRAPH ?g {{ ?s ?p 'GRAPH ?x' }} GRAPH <{H}> {{ }} GRAPH <{G}> {{ }} }}", {HIDDEN_GRAPH}
+        f"{{ GRAPH ?g {{ ?s ?p 'GRAPH ?x' }} GRAPH <{H}> {{ }} GRAPH <{G}> {{ }} }}",
+        {UNREADABLE_GRAPH_PLACEHOLDER},
     )
-    assert f"VALUES ?g {{ {HIDDEN_GRAPH} }} GRAPH ?g" in " ".join(text.split())
-    assert text.count(str(HIDDEN_GRAPH)) == 3
+    assert f"VALUES ?g {{ {UNREADABLE_GRAPH_PLACEHOLDER} }} GRAPH ?g" in " ".join(text.split())
+    assert text.count(str(UNREADABLE_GRAPH_PLACEHOLDER)) == 3
     assert "'GRAPH ?x'" in text
 
 
-@pytest.mark.parametrize("edit", GraphEdit)
+@pytest.mark.parametrize("edit", GraphStoreOperation)
 def test_graph_store_writes_are_authorized_without_revealing_existence(store, edit):
     triple = "<urn:s> <urn:p> <urn:o> ."
     with pytest.raises(Forbidden):
-        store.write_graph(GraphWrite(edit, H, triple, CLIENT_RIGHTS))
+        store.write_graph(GraphStoreWrite(edit, H, triple, CLIENT_RIGHTS))
     with pytest.raises(Forbidden):
-        store.write_graph(GraphWrite(edit, "urn:unknown", triple, CLIENT_RIGHTS))
+        store.write_graph(GraphStoreWrite(edit, "urn:unknown", triple, CLIENT_RIGHTS))
     write_only = Rights(frozenset(), frozenset(), None)
     created_flags = {
-        store.write_graph(GraphWrite(edit, graph, triple, write_only)) for graph in (H, "urn:unknown")
+        store.write_graph(GraphStoreWrite(edit, graph, triple, write_only)) for graph in (H, "urn:unknown")
     }
     assert created_flags == {False}
 
 
 def test_dataset_write_needs_rights_on_all_affected_graphs(store):
-    for edit, graph in ((GraphEdit.REPLACE, ""), (GraphEdit.MERGE, f"<{H}>")):
+    for edit, graph in ((GraphStoreOperation.REPLACE, ""), (GraphStoreOperation.MERGE, f"<{H}>")):
         with pytest.raises(Forbidden):
             store.write_graph(
-                GraphWrite(
+                GraphStoreWrite(
                     edit, None, f"<urn:s> <urn:p> <urn:o> {graph} .", CLIENT_RIGHTS, is_whole_dataset=True
                 )
             )
@@ -189,7 +190,7 @@ def test_dataset_write_needs_rights_on_all_affected_graphs(store):
 def test_dropping_a_missing_readable_graph_raises_not_found(store):
     rights = Rights(None, None, None)
     with pytest.raises(GraphNotFound):
-        store.write_graph(GraphWrite(GraphEdit.DROP, "urn:unknown", "", rights))
+        store.write_graph(GraphStoreWrite(GraphStoreOperation.DROP, "urn:unknown", "", rights))
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,11 @@ from support.stores import embedded
 
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Update
-from triplewire.broker.update.canonical import _CANONICAL_PATTERNS, are_canonical, canonicalize_quads
+from triplewire.broker.update.canonical import (
+    _CANONICAL_LITERAL_PATTERNS,
+    are_quads_canonical,
+    canonicalize_quads,
+)
 
 P = NamedNode(f"{EX}p")
 digits = st.text("0123456789", max_size=20)
@@ -67,14 +71,14 @@ def test_canonical_quads_equal_those_that_the_store_returns(quads):
     assert set(canonicalize_quads(quads)) == store_and_read_back(quads)
 
 
-@pytest.mark.parametrize("name", _CANONICAL_PATTERNS)
+@pytest.mark.parametrize("name", _CANONICAL_LITERAL_PATTERNS)
 @given(data=st.data())
 @examples(200)
 def test_literal_matching_a_canonical_pattern_is_stored_unchanged(name, data):
-    text = data.draw(st.from_regex(_CANONICAL_PATTERNS[name], fullmatch=True))
+    text = data.draw(st.from_regex(_CANONICAL_LITERAL_PATTERNS[name], fullmatch=True))
     quads = [quad_with_object(Literal(text, datatype=NamedNode(f"{XSD}{name}")))]
     assert set(quads) == store_and_read_back(quads)
-    assert are_canonical(quads)
+    assert are_quads_canonical(quads)
 
 
 misleading_texts = st.lists(st.sampled_from(['"', "> ", "\\", "\n", "1", f'"^^<{XSD}integer>'])).map("".join)
@@ -89,7 +93,7 @@ misleading_texts = st.lists(st.sampled_from(['"', "> ", "\\", "\n", "1", f'"^^<{
 )
 @examples(400)
 def test_quick_check_never_accepts_a_noncanonical_literal(quads):
-    assert not are_canonical(quads) or set(quads) == store_and_read_back(quads)
+    assert not are_quads_canonical(quads) or set(quads) == store_and_read_back(quads)
 
 
 @given(st.lists(literals.map(quad_with_object), max_size=8))
@@ -168,7 +172,7 @@ def test_expression_cannot_store_a_term_that_is_too_long(before, made, isolation
     store = embedded(isolation=isolation)
     try:
         with pytest.raises(TermTooLong):
-            store.apply(
+            store.apply_update(
                 Update(
                     f"{before} INSERT {{ <urn:a> <urn:b> ?o }} WHERE {{ {long_bindings} BIND({made} AS ?o) }}"
                 )

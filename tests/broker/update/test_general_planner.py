@@ -10,10 +10,12 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
 from triplewire.broker.model import Update
-from triplewire.broker.update.general_planner import GeneralPlanner
-from triplewire.broker.update.plain_data import PlainDataPlanner
+from triplewire.broker.update.general_planner import GeneralUpdatePlanner
+from triplewire.broker.update.plain_data import InsertOrDeleteDataPlanner
 
-PLAIN_DATA_PLANNER = PlainDataPlanner(SparqlConfig(base_iri="http://localhost/", prefixes={}), LimitsConfig())
+PLAIN_DATA_PLANNER = InsertOrDeleteDataPlanner(
+    SparqlConfig(base_iri="http://localhost/", prefixes={}), LimitsConfig()
+)
 PROLOGUE = "PREFIX : <http://example.org/> "
 
 DATA = f"""{PROLOGUE} INSERT DATA {{
@@ -31,7 +33,9 @@ def quads_after_oxigraph(text):
 
 def quads_after_new_planner(update):
     """Return the quads of the test store after applying the delta that a new planner computes."""
-    return quads_after_planner(GeneralPlanner("http://localhost/", {}, lambda _: []), update.sparql, update)
+    return quads_after_planner(
+        GeneralUpdatePlanner("http://localhost/", {}, lambda _: []), update.sparql, update
+    )
 
 
 def quads_after_planner(planner, text, update=None):
@@ -39,7 +43,7 @@ def quads_after_planner(planner, text, update=None):
     store = pyoxigraph.Store()
     store.update(DATA)
     update = update or Update(text)
-    plain_delta = PLAIN_DATA_PLANNER.plan(store, update)
+    plain_delta = PLAIN_DATA_PLANNER.compute_delta(store, update)
     write_delta(store, planner.compute_delta(store, update) if plain_delta is None else plain_delta)
     return set(store)
 
@@ -195,7 +199,7 @@ def test_thousands_of_operations_and_prefixes_are_planned_in_time(text, name):
 
 
 def test_cached_shape_does_not_leak_constants_of_earlier_updates():
-    planner = GeneralPlanner("http://localhost/", {}, lambda _: [])
+    planner = GeneralUpdatePlanner("http://localhost/", {}, lambda _: [])
     planned_store, reference_store = pyoxigraph.Store(), pyoxigraph.Store()
     text = (
         "PREFIX : <http://example.org/> DELETE {{ {0} :value ?old }} INSERT {{ {0} :value {1} ; :said {2} }} "
@@ -213,7 +217,7 @@ def test_cached_shape_does_not_leak_constants_of_earlier_updates():
 
 def test_prefixed_name_between_comparisons_is_not_cached_as_an_iri():
     """Oxigraph reads two comparisons where the standard's longest match is an IRI."""
-    planner = GeneralPlanner("http://localhost/", {}, lambda _: [])
+    planner = GeneralUpdatePlanner("http://localhost/", {}, lambda _: [])
     text = "PREFIX c: <http://c/> PREFIX x: <http://x/> INSERT {{ ?s x:{0} ?o }} WHERE {{ ?s ?p ?o FILTER(1<{1}>0) }}"
     for name, between in (("a", "2&&c:a!=x:a&&3"), ("a", "2&&x:b!=c:b&&3"), ("a", "2&&c:b=x:b&&3")):
         update = text.format(name, between)
@@ -221,7 +225,7 @@ def test_prefixed_name_between_comparisons_is_not_cached_as_an_iri():
 
 
 def test_error_position_is_correct_for_a_cached_shape():
-    planner = GeneralPlanner("http://localhost/", {}, lambda _: [])
+    planner = GeneralUpdatePlanner("http://localhost/", {}, lambda _: [])
     text = "INSERT {{ <http://x/s> <http://x/p> {} }} WHERE {{ ?s <http://x/p> {} FILTER(?t) ?x }}".format
     for first, second in (("1", "2"), ("'long'", "'longer'"), ("22", "333")):
         with pytest.raises(SparqlSyntaxError) as caught:

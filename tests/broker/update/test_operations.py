@@ -26,12 +26,12 @@ from triplewire.broker.update import operations
 from triplewire.broker.update.operations import (
     ClearOperation,
     CreateOperation,
-    DataOperation,
+    GraphTransferOperation,
     GraphWildcard,
+    InsertOrDeleteDataOperation,
     LoadOperation,
     ModifyOperation,
-    OperationParser,
-    TransferOperation,
+    UpdateOperationParser,
     parse_operations,
 )
 
@@ -61,9 +61,9 @@ def parse_single(text):
         ("DROP SILENT GRAPH :g", ClearOperation(G, is_drop=True, silent=True)),
         ("CREATE GRAPH :g", CreateOperation(G, silent=False)),
         ("CREATESILENTGRAPH<http://example.org/g>", CreateOperation(G, silent=True)),
-        ("ADD DEFAULT TO :g", TransferOperation("ADD", DEFAULT, G, silent=False)),
-        ("COPY SILENT GRAPH :g TO DEFAULT", TransferOperation("COPY", G, DEFAULT, silent=True)),
-        ("move :g to graph :h", TransferOperation("MOVE", G, H, silent=False)),
+        ("ADD DEFAULT TO :g", GraphTransferOperation("ADD", DEFAULT, G, silent=False)),
+        ("COPY SILENT GRAPH :g TO DEFAULT", GraphTransferOperation("COPY", G, DEFAULT, silent=True)),
+        ("move :g to graph :h", GraphTransferOperation("MOVE", G, H, silent=False)),
         ("LOAD <http://x/doc>", LoadOperation(NamedNode("http://x/doc"), DEFAULT, silent=False)),
         ("LOAD SILENT <doc> INTO GRAPH :g", LoadOperation(NamedNode(f"{BASE}doc"), G, silent=True)),
     ],
@@ -75,10 +75,13 @@ def test_graph_operations_parse_with_resolved_names_in_any_spelling(text, operat
 @pytest.mark.parametrize(("word", "insert"), [("INSERT", True), ("delete", False)])
 def test_data_operation_holds_its_quads_in_a_template(word, insert):
     operation = parse_single(f"{word} DATA {{ :a :p 1 . GRAPH :g {{ :a :p 2 }} }}")
-    assert isinstance(operation, DataOperation)
+    assert isinstance(operation, InsertOrDeleteDataOperation)
     assert operation.is_insert is insert
     p = NamedNode(f"{EX}p")
-    assert set(operation.template.fill({}, DEFAULT)) == {Quad(A, p, Literal(1)), Quad(A, p, Literal(2), G)}
+    assert set(operation.quad_template.instantiate_quads({}, DEFAULT)) == {
+        Quad(A, p, Literal(1)),
+        Quad(A, p, Literal(2), G),
+    }
 
 
 def test_modify_operation_has_normalized_where_clause_and_dataset():
@@ -86,9 +89,9 @@ def test_modify_operation_has_normalized_where_clause_and_dataset():
         "WITH :g DELETE { ?s :p ?o } INSERT { ?s :q ?x } USING :h USING NAMED <n> WHERE { ?s :p ?o # }\n , '}' }"
     )
     assert isinstance(operation, ModifyOperation)
-    assert operation.where == f"{{ ?s <{EX}p> ?o , '}}' }}"
-    assert operation.variables == ("s", "o", "x")
-    assert (operation.with_graph, operation.using, operation.using_named) == (
+    assert operation.where_text == f"{{ ?s <{EX}p> ?o , '}}' }}"
+    assert operation.template_variables == ("s", "o", "x")
+    assert (operation.with_graph, operation.using_graphs, operation.using_named_graphs) == (
         G,
         (H,),
         (NamedNode(f"{BASE}n"),),
@@ -97,9 +100,9 @@ def test_modify_operation_has_normalized_where_clause_and_dataset():
 
 def test_delete_where_uses_its_pattern_as_the_delete_template():
     operation = parse_single("DELETE WHERE { ?s :p ?o . GRAPH ?g { ?o ?q 1 } }")
-    assert operation.insert is None
-    assert operation.where == f"{{ ?s <{EX}p> ?o . GRAPH ?g {{ ?o ?q 1 }} }}"
-    assert set(operation.variables) == {"s", "o", "g", "q"}
+    assert operation.insert_template is None
+    assert operation.where_text == f"{{ ?s <{EX}p> ?o . GRAPH ?g {{ ?o ?q 1 }} }}"
+    assert set(operation.template_variables) == {"s", "o", "g", "q"}
 
 
 def test_where_clause_needs_no_declaration_except_the_base():
@@ -108,7 +111,9 @@ def test_where_clause_needs_no_declaration_except_the_base():
         DELETE { ?s a:p ?o } INSERT { ?s b:p ?o } WHERE { ?s b:q ?o FILTER(?o<c:a&&d:b>?s) }"""
     (operation,) = parse_operations(text, {"d": "http://d/"}, BASE)
     assert operation.base_declaration == "BASE <http://b/>"
-    assert operation.where == "{ ?s <http://b/b#q> ?o FILTER ( ?o < <http://c/a> && <http://d/b> > ?s ) }"
+    assert (
+        operation.where_text == "{ ?s <http://b/b#q> ?o FILTER ( ?o < <http://c/a> && <http://d/b> > ?s ) }"
+    )
 
 
 # --- splitting into operations ---
@@ -208,8 +213,8 @@ def normalize_template(template):
     if template is None:
         return None
     values = {name: NamedNode(f"urn:v:{name}") for name in template.variables}
-    values |= {name: BlankNode() for name in template.blank_variables}
-    dataset = Dataset(template.fill(values, DEFAULT))
+    values |= {name: BlankNode() for name in template.blank_node_variables}
+    dataset = Dataset(template.instantiate_quads(values, DEFAULT))
     dataset.canonicalize(CanonicalizationAlgorithm.UNSTABLE)
     return set(dataset)
 
@@ -218,15 +223,15 @@ def normalize_operations(parsed):
     """Reduce operations to values that can be compared."""
     parts = []
     for operation in parsed:
-        if isinstance(operation, DataOperation):
-            parts.append((operation.is_insert, normalize_template(operation.template)))
+        if isinstance(operation, InsertOrDeleteDataOperation):
+            parts.append((operation.is_insert, normalize_template(operation.quad_template)))
         elif isinstance(operation, ModifyOperation):
-            graphs = (operation.with_graph, operation.using, operation.using_named)
+            graphs = (operation.with_graph, operation.using_graphs, operation.using_named_graphs)
             parts.append(
                 (
-                    normalize_template(operation.delete),
-                    normalize_template(operation.insert),
-                    operation.where,
+                    normalize_template(operation.delete_template),
+                    normalize_template(operation.insert_template),
+                    operation.where_text,
                     graphs,
                 )
             )
@@ -253,7 +258,7 @@ def parse_cached(reader, text):
 @given(updates, st.data())
 @examples(400)
 def test_cached_shape_parses_like_the_text_for_any_constants(text, data):
-    reader = OperationParser({"": EX}, BASE)
+    reader = UpdateOperationParser({"": EX}, BASE)
     parse_cached(reader, LITERAL.sub("<http://x/first>", text))
     parse_cached(reader, text)
     for _ in range(3):
@@ -271,7 +276,7 @@ def test_cached_shape_binds_constants_in_templates_patterns_and_datasets(first, 
         "PREFIX : <http://x/> WITH {} DELETE {{ ?s :p {} , 5 }} INSERT {{ GRAPH {} {{ ?s :p {} }} }} "
         "USING {} WHERE {{ ?s :p {} FILTER(?s != {}) }} ; DELETE DATA {{ {} :p {} }}"
     )
-    reader = OperationParser({"": EX}, BASE)
+    reader = UpdateOperationParser({"": EX}, BASE)
     for a, b, c, d in (first, second):
         sparql = text.format(a, b, c, d, a, b, c, d, a)
         assert parse_cached(reader, sparql) == parse_uncached(sparql), sparql
@@ -298,42 +303,46 @@ def test_cached_shape_binds_constants_in_templates_patterns_and_datasets(first, 
 )
 def test_tricky_texts_parse_the_same_with_and_without_the_cache(text):
     """They have declarations between operations, quotes in comments, escapes, or terms without spaces."""
-    reader = OperationParser({"": EX}, BASE)
+    reader = UpdateOperationParser({"": EX}, BASE)
     for constant in ("1", "'x'", "<http://x/o>", "'y'", "2", '"}"', "<o>", "'''\n'''"):
         sparql = text.format(constant)
         assert parse_cached(reader, sparql) == parse_uncached(sparql), sparql
 
 
 def test_shape_is_parsed_once_unless_a_constant_needs_oxigraph(monkeypatch):
-    reader = OperationParser({"": EX}, BASE)
+    reader = UpdateOperationParser({"": EX}, BASE)
     text = "INSERT {{ ?o <http://x/p> {} }} WHERE {{ ?o <http://x/p> {} }}".format
     first = reader.parse(text("'a'", "1"))
     monkeypatch.setattr(operations, "parse_update", None)
     assert reader.parse(text("'a'", "1")) == first
     (operation,) = reader.parse(text('"b"', "2"))
-    assert operation.where == "{ ?o <http://x/p> 2 }"
-    assert [quad.object for quad in operation.insert.fill({"o": A}, DEFAULT)] == [Literal("b")]
+    assert operation.where_text == "{ ?o <http://x/p> 2 }"
+    assert [quad.object for quad in operation.insert_template.instantiate_quads({"o": A}, DEFAULT)] == [
+        Literal("b")
+    ]
     monkeypatch.undo()
     (operation,) = reader.parse(text(r"'\u0041'", "2"))
-    assert [quad.object for quad in operation.insert.fill({"o": A}, DEFAULT)] == [Literal("A")]
+    assert [quad.object for quad in operation.insert_template.instantiate_quads({"o": A}, DEFAULT)] == [
+        Literal("A")
+    ]
 
 
 def test_shape_cache_evicts_least_recently_used_and_skips_long_texts(monkeypatch):
-    monkeypatch.setattr(operations, "_MAX_CACHED_SHAPES", 2)
-    reader = OperationParser({"": EX}, BASE)
+    monkeypatch.setattr(operations, "_MAX_CACHED_UPDATE_SHAPES", 2)
+    reader = UpdateOperationParser({"": EX}, BASE)
     texts = [f"INSERT {{ :s ?{name} 1 }} WHERE {{ :s ?{name} 1 }}" for name in "abc"]
     for number in (0, 1, 0, 2):
         reader.parse(PROLOGUE + texts[number])
     long_text = f"INSERT {{ :s :p '{'x' * 5000}' }} WHERE {{ :s :p 1 }}"
     reader.parse(long_text)
-    assert [reader.find_prepared(PROLOGUE + text) is not None for text in texts] == [True, False, True]
-    assert reader.find_prepared(long_text) is None
+    assert [reader.find_prepared_update(PROLOGUE + text) is not None for text in texts] == [True, False, True]
+    assert reader.find_prepared_update(long_text) is None
 
 
 @given(st.text("<>\"'#^+-.019 ,(){};?a:\\\n@_", max_size=30))
 @examples(300)
 def test_arbitrary_text_parses_the_same_with_and_without_the_cache(text):
     sparql = f"INSERT {{ ?s :p {text} }} WHERE {{ ?s :p {text} }}"
-    reader = OperationParser({"": EX}, BASE)
+    reader = UpdateOperationParser({"": EX}, BASE)
     for _ in range(2):
         assert parse_cached(reader, sparql) == parse_uncached(sparql)

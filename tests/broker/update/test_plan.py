@@ -13,20 +13,20 @@ from support.sparql_strategies import PROLOGUE, data_blocks, updates
 from w3c.isomorphism import isomorphic
 
 from triplewire.broker.errors import BrokerError, SparqlSyntaxError
-from triplewire.broker.update.operations import OperationParser
-from triplewire.broker.update.plan import UpdatePlan, WhereSolvers
+from triplewire.broker.update.operations import UpdateOperationParser
+from triplewire.broker.update.plan import UpdateDeltaBuilder, WhereClauseSolvers
 
 BASE = "http://localhost/"
 # Shared by all tests, so that most texts hit the cache of shapes.
-PARSER = OperationParser({"xsd": "http://www.w3.org/2001/XMLSchema#"}, BASE)
+PARSER = UpdateOperationParser({"xsd": "http://www.w3.org/2001/XMLSchema#"}, BASE)
 DATA = """
     INSERT DATA { <a> <v> 1, 2, 3 . <b> <v> _:x . _:x <w> "020.5"^^<http://www.w3.org/2001/XMLSchema#decimal>
                   GRAPH <g> { <a> <v> 9 . _:x <q> <a> } } ; CREATE GRAPH <e>"""
 
 
-def plan_delta(store: Store, text: str, solving: WhereSolvers | None = None):
+def plan_delta(store: Store, text: str, solving: WhereClauseSolvers | None = None):
     """Return the delta of an update."""
-    return UpdatePlan(store, "", PARSER.parse(text), BASE, solvers=solving).compute_delta()
+    return UpdateDeltaBuilder(store, "", PARSER.parse(text), BASE, solvers=solving).compute_delta()
 
 
 def clone_store(store: Store) -> Store:
@@ -223,7 +223,7 @@ def test_lookup_matches_oxigraph_and_sees_earlier_operations(data, texts):
     text = declared + " ; ".join(texts)
     assert_plan_matches_oxigraph(store, text)
     with suppress(SparqlSyntaxError):  # two data blocks share a blank node label
-        plan_delta(store, text, WhereSolvers(fail_if_called, fail_if_called))
+        plan_delta(store, text, WhereClauseSolvers(fail_if_called, fail_if_called))
 
 
 def test_empty_graph_pattern_matches_only_an_existing_graph():

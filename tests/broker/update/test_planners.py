@@ -10,10 +10,10 @@ import pytest
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import Update
-from triplewire.broker.update.lookups import LookupPattern
+from triplewire.broker.update.lookups import SingleTripleWhereClause
 from triplewire.broker.update.operations import parse_operations
-from triplewire.broker.update.plan import UpdatePlan
-from triplewire.broker.update.planners import build_planners
+from triplewire.broker.update.plan import UpdateDeltaBuilder
+from triplewire.broker.update.planners import build_update_planners
 
 CONFIG = SparqlConfig()
 UPDATES_PER_SEED = 300
@@ -46,8 +46,8 @@ def generate_update(rng):
 def plan_without_fast_paths(store, sparql):
     """Compute a delta without the shape cache, so that Oxigraph evaluates every WHERE clause."""
     operations = parse_operations(sparql, CONFIG.prefixes, CONFIG.base_iri)
-    assert not any(getattr(operation, "lookup", None) for operation in operations)
-    return UpdatePlan(store, "", operations, CONFIG.base_iri).compute_delta()
+    assert not any(getattr(operation, "single_triple_where", None) for operation in operations)
+    return UpdateDeltaBuilder(store, "", operations, CONFIG.base_iri).compute_delta()
 
 
 def summarize_delta(delta):
@@ -56,25 +56,25 @@ def summarize_delta(delta):
         set(delta.deleted),
         delta.created_graphs,
         delta.dropped_graphs,
-        delta.implied_graphs,
+        delta.implicitly_created_graphs,
     )
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_every_planner_agrees_with_planning_without_fast_paths(seed, monkeypatch):
-    """The last planner stands for `LookupPattern`, the fast path inside it."""
+    """The last planner stands for `SingleTripleWhereClause`, the fast path inside it."""
     rng, store = Random(seed), pyoxigraph.Store()
-    planners = build_planners(CONFIG, LimitsConfig())
+    planners = build_update_planners(CONFIG, LimitsConfig())
     used_planners, lookups = set(), []
-    find_solutions = LookupPattern.find_solutions
+    find_solutions = SingleTripleWhereClause.find_solutions
     monkeypatch.setattr(
-        LookupPattern, "find_solutions", lambda *args: lookups.append(args) or find_solutions(*args)
+        SingleTripleWhereClause, "find_solutions", lambda *args: lookups.append(args) or find_solutions(*args)
     )
     for _ in range(UPDATES_PER_SEED):
         sparql = generate_update(rng)
         expected = plan_without_fast_paths(store, sparql)
         for planner in planners:
-            delta = planner.plan(store, Update(sparql))
+            delta = planner.compute_delta(store, Update(sparql))
             if delta is not None:
                 assert summarize_delta(delta) == summarize_delta(expected), (planner, sparql)
                 used_planners.add(planner)

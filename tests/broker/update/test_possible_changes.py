@@ -13,7 +13,7 @@ from support.stores import EX, PROLOGUE, embedded
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.model import GraphEdit, GraphWrite, QuadPattern, Update
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, QuadPattern, Update
 from triplewire.broker.update.possible_changes import NO_CHANGES, ChangePredictor
 
 SPARQL = SparqlConfig()
@@ -29,7 +29,7 @@ def predicted_patterns(text, *, apart=True):
     """Return the predicted patterns as strings, with `*` for a wildcard, `_` for a blank node and `-` for the default graph."""
     prediction = make_predictor(apart=apart).predict_update(PROLOGUE + text)
     assert prediction is not None
-    return {" ".join(map(format_term, pattern)) for pattern in prediction.possible_changes.patterns}
+    return {" ".join(map(format_term, pattern)) for pattern in prediction.possible_changes.quad_patterns}
 
 
 def format_term(term):
@@ -67,7 +67,10 @@ def test_variables_and_cleared_graphs_become_wildcards(text, patterns):
 def test_create_graph_predicts_a_graph_but_no_quads():
     """CREATE changes only the solutions of `GRAPH ?g {}`."""
     prediction = make_predictor().predict_update("CREATE GRAPH <urn:g>")
-    assert (prediction.possible_changes.patterns, prediction.possible_changes.graphs) == (
+    assert (
+        prediction.possible_changes.quad_patterns,
+        prediction.possible_changes.created_or_dropped_graphs,
+    ) == (
         frozenset(),
         {NamedNode("urn:g")},
     )
@@ -92,7 +95,7 @@ def test_default_graph_is_a_wildcard_unless_configured_as_separate():
 def test_predicted_literals_are_canonical(text, written, kept, datatype):
     """The constants of subscriptions are canonical too."""
     prediction = make_predictor().predict_update(PROLOGUE + text.format(f'"{written}"^^<{XSD}{datatype}>'))
-    (pattern,) = prediction.possible_changes.patterns
+    (pattern,) = prediction.possible_changes.quad_patterns
     assert pattern.object == Literal(kept, datatype=NamedNode(XSD + datatype))
 
 
@@ -114,17 +117,19 @@ def test_text_that_cannot_be_analyzed_has_no_prediction(text):
 
 def test_graph_merge_predicts_its_triples_and_other_writes_the_whole_graph():
     triples = "<urn:a> <urn:p> _:b ."
-    merged = make_predictor().predict_graph_write(GraphWrite(GraphEdit.MERGE, "urn:g", triples))
-    ((subject, predicate, object_, graph),) = merged.patterns
+    merged = make_predictor().predict_graph_write(
+        GraphStoreWrite(GraphStoreOperation.MERGE, "urn:g", triples)
+    )
+    ((subject, predicate, object_, graph),) = merged.quad_patterns
     assert (subject.value, predicate.value, graph.value) == ("urn:a", "urn:p", "urn:g")
     assert isinstance(object_, BlankNode)
-    assert merged.graphs == {NamedNode("urn:g")}
-    for edit in (GraphEdit.REPLACE, GraphEdit.DROP):
-        changes = make_predictor().predict_graph_write(GraphWrite(edit, None, triples))
-        assert changes.patterns == {QuadPattern(None, None, None, DEFAULT)}
-    assert make_predictor(apart=False).predict_graph_write(GraphWrite(GraphEdit.DROP, None)).patterns == {
-        QuadPattern(None, None, None, None)
-    }
+    assert merged.created_or_dropped_graphs == {NamedNode("urn:g")}
+    for edit in (GraphStoreOperation.REPLACE, GraphStoreOperation.DROP):
+        changes = make_predictor().predict_graph_write(GraphStoreWrite(edit, None, triples))
+        assert changes.quad_patterns == {QuadPattern(None, None, None, DEFAULT)}
+    assert make_predictor(apart=False).predict_graph_write(
+        GraphStoreWrite(GraphStoreOperation.DROP, None)
+    ).quad_patterns == {QuadPattern(None, None, None, None)}
 
 
 # --- predictions from the solutions ---
@@ -133,7 +138,7 @@ def test_graph_merge_predicts_its_triples_and_other_writes_the_whole_graph():
 def solutions_query(text, *, using=(), named=()):
     predictor = make_predictor()
     prediction = predictor.predict_update(PROLOGUE + text)
-    return predictor.build_solutions_query(prediction, Update(text, using, named), 10)
+    return predictor.build_where_solutions_query(prediction, Update(text, using, named), 10)
 
 
 MODIFY = "DELETE { ?s :p ?o } WHERE { ?s :p ?o }"
@@ -178,17 +183,19 @@ def test_no_solutions_query_if_it_is_useless_or_not_equivalent(text, graphs):
 def predict_with_solutions(store, predictor, text, update):
     """Narrow a prediction by evaluating its solutions query on an embedded store."""
     prediction = predictor.predict_update(text)
-    query = predictor.build_solutions_query(prediction, update, 10**6) if prediction is not None else None
-    return None if query is None else predictor.narrow_prediction(prediction, store.evaluate(query))
+    query = (
+        predictor.build_where_solutions_query(prediction, update, 10**6) if prediction is not None else None
+    )
+    return None if query is None else predictor.narrow_with_where_solutions(prediction, store.evaluate(query))
 
 
 def test_solutions_narrow_the_prediction_to_the_matched_subjects():
     store = embedded()
-    store.apply(Update(PROLOGUE + "INSERT DATA { :a :name 'x' ; :value 1 . :b :name 'y' ; :value 2 }"))
+    store.apply_update(Update(PROLOGUE + "INSERT DATA { :a :name 'x' ; :value 1 . :b :name 'y' ; :value 2 }"))
     template = "DELETE { ?s :value ?v } INSERT { ?s :value 5 ; :by [] } WHERE { ?s :name '%s' ; :value ?v } ; CLEAR GRAPH :g"
     update = Update(PROLOGUE + template % "x")
     changes = predict_with_solutions(store, make_predictor(), update.sparql, update)
-    assert {" ".join(map(format_term, pattern)) for pattern in changes.patterns} == {
+    assert {" ".join(map(format_term, pattern)) for pattern in changes.quad_patterns} == {
         "a value 1 -",
         "a value 5 -",
         "a by _ -",
@@ -206,13 +213,13 @@ DATASETS = st.sampled_from([(), (), (f"{EX}g",), (f"{EX}g", f"{EX}h")])
 def test_exact_delta_is_always_within_the_prediction(data, text, using, named):
     store = embedded()
     for block in data:
-        store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
+        store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     update = Update(text, using, named)
     predictor = make_predictor()
     prediction = predictor.predict_update(text)
     try:
         narrowed = predict_with_solutions(store, predictor, text, update)
-        delta = store.apply(update)
+        delta = store.apply_update(update)
     except BrokerError:
         return  # a failed update changes nothing
     assert prediction is not None, "the planner has read it, too"

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.model import Update
-from triplewire.broker.update.general_planner import GeneralPlanner
+from triplewire.broker.update.general_planner import GeneralUpdatePlanner
 from triplewire.broker.update.prepared import PreparedUpdatePlanner
 
 IRIS = ["<urn:a>", "<urn:b>", "<urn:c>"]
@@ -68,17 +68,22 @@ def test_prepared_update_computes_the_same_delta_as_the_general_planner(
 ):
     store = make_store(quads)
     text = form.format(subject, predicate, object_)
-    planner = GeneralPlanner("http://localhost/", {}, lambda _: [])
+    planner = GeneralUpdatePlanner("http://localhost/", {}, lambda _: [])
     general_delta = planner.compute_delta(store, Update(text))
-    prepared_delta = PreparedUpdatePlanner(planner.parser.find_prepared).plan(store, Update(text))
-    assert prepared_delta is None or (prepared_delta, prepared_delta.implied_graphs) == (
+    prepared_delta = PreparedUpdatePlanner(planner.parser.find_prepared_update).compute_delta(
+        store, Update(text)
+    )
+    assert prepared_delta is None or (prepared_delta, prepared_delta.implicitly_created_graphs) == (
         general_delta,
-        general_delta.implied_graphs,
+        general_delta.implicitly_created_graphs,
     )
 
 
 def test_typical_updates_are_prepared_once_their_shape_was_parsed():
-    store, planner = make_store(QUADS), GeneralPlanner("http://localhost/", {"ex": "urn:"}, lambda _: [])
+    store, planner = (
+        make_store(QUADS),
+        GeneralUpdatePlanner("http://localhost/", {"ex": "urn:"}, lambda _: []),
+    )
     for template in (
         *UPDATE_TEMPLATES[:3],
         *UPDATE_TEMPLATES[5:],
@@ -86,4 +91,7 @@ def test_typical_updates_are_prepared_once_their_shape_was_parsed():
     ):
         planner.compute_delta(store, Update(template.format("<urn:a>", "<urn:b>", 5)))
         repeated = Update(template.format("<urn:c>", "<urn:a>", 6))
-        assert PreparedUpdatePlanner(planner.parser.find_prepared).plan(store, repeated) is not None, template
+        assert (
+            PreparedUpdatePlanner(planner.parser.find_prepared_update).compute_delta(store, repeated)
+            is not None
+        ), template

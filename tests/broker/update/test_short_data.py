@@ -14,10 +14,10 @@ from triplewire.broker.config import SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import Update
 from triplewire.broker.rights import Rights
-from triplewire.broker.update.short_data import ShortDataPlanner
+from triplewire.broker.update.short_data import ShortInsertDataPlanner
 
 CONFIG = SparqlConfig()
-PLANNER = ShortDataPlanner(CONFIG, max_nesting=10)
+PLANNER = ShortInsertDataPlanner(CONFIG, max_nesting=10)
 INITIAL_DATA = "INSERT DATA { <urn:a> <urn:p> 1, 'x' GRAPH <urn:g> { <urn:a> <urn:p> 1 } }"
 
 nodes = st.sampled_from(["<urn:a>", "<urn:b>", "<relative>", ":a", "rdf:type", "_:b", "[]", "[ <urn:p> 2 ]"])
@@ -90,7 +90,7 @@ def normalize_content(store):
 @examples(1500)
 def test_short_insert_has_the_same_effect_as_in_oxigraph(text):
     planned_store, reference_store = make_filled_store(), make_filled_store()
-    delta = PLANNER.plan(planned_store, Update(text))
+    delta = PLANNER.compute_delta(planned_store, Update(text))
     if delta is None:
         return
     before, graphs_before = set(planned_store), set(planned_store.named_graphs())
@@ -98,7 +98,7 @@ def test_short_insert_has_the_same_effect_as_in_oxigraph(text):
     reference_store.update(text, base_iri=CONFIG.base_iri, prefixes=CONFIG.prefixes)
     assert normalize_content(planned_store) == normalize_content(reference_store)
     assert (delta.inserted, delta.deleted) == (set(planned_store) - before, set())
-    assert delta.implied_graphs == set(planned_store.named_graphs()) - graphs_before
+    assert delta.implicitly_created_graphs == set(planned_store.named_graphs()) - graphs_before
 
 
 @pytest.mark.parametrize(
@@ -110,7 +110,7 @@ def test_short_insert_has_the_same_effect_as_in_oxigraph(text):
     ],
 )
 def test_typical_sensor_inserts_take_the_fast_path(text):
-    assert PLANNER.plan(make_filled_store(), Update(text))
+    assert PLANNER.compute_delta(make_filled_store(), Update(text))
 
 
 @pytest.mark.parametrize(
@@ -124,19 +124,19 @@ def test_typical_sensor_inserts_take_the_fast_path(text):
     ],
 )
 def test_long_or_possibly_forbidden_insert_is_declined(update):
-    assert PLANNER.plan(make_filled_store(), update) is None
+    assert PLANNER.compute_delta(make_filled_store(), update) is None
 
 
 def test_restricted_client_gets_a_delta_only_for_its_own_graph():
     rights = Rights(frozenset(), frozenset({"urn:g"}), frozenset())
     text = "INSERT DATA {{ GRAPH <{}> {{ <urn:a> <urn:p> 2 }} }}".format
-    (quad,) = PLANNER.plan(make_filled_store(), Update(text("urn:g"), rights=rights)).inserted
+    (quad,) = PLANNER.compute_delta(make_filled_store(), Update(text("urn:g"), rights=rights)).inserted
     assert quad.graph_name == NamedNode("urn:g")
-    assert PLANNER.plan(make_filled_store(), Update(text("urn:other"), rights=rights)) is None
+    assert PLANNER.compute_delta(make_filled_store(), Update(text("urn:other"), rights=rights)) is None
 
 
 @pytest.mark.parametrize("words", ["INSERT DATA", "insert data", "Insert\n\tData"])
 def test_store_uses_the_fast_path_for_any_keyword_spelling(words):
     store = embedded()
-    store._planners = store._planners[:1]
-    assert len(store.apply(Update(f"{words} {{ <urn:a> <urn:p> 1, 2 }}")).inserted) == 2
+    store._update_planners = store._update_planners[:1]
+    assert len(store.apply_update(Update(f"{words} {{ <urn:a> <urn:p> 1, 2 }}")).inserted) == 2

@@ -10,7 +10,7 @@ from support.deltas import EX, XSD, ModelDataset, examples
 
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.update.staged import StagedChanges
+from triplewire.broker.update.staged import PendingQuadChanges
 
 S, P = NamedNode(f"{EX}s"), NamedNode(f"{EX}p")
 G, H = NamedNode(f"{EX}g"), NamedNode(f"{EX}h")
@@ -43,7 +43,7 @@ class StagedChangesMatchACopy(RuleBasedStateMachine):
     def start(self, quads, named):
         self.store, self.copy = make_store(quads, named), make_store(quads, named)
         self.before = ModelDataset.of(self.store)
-        self.staged = StagedChanges(self.store)
+        self.staged = PendingQuadChanges(self.store)
 
     @rule(quads=quad_lists)
     def insert(self, quads):
@@ -105,7 +105,7 @@ TestStagedChangesMatchACopy.settings = examples(150)
 
 def test_changes_that_cancel_out_give_an_empty_delta():
     old, new = Quad(S, P, Literal("old")), Quad(S, P, Literal("new"))
-    staged = StagedChanges(make_store([old], [G]))
+    staged = PendingQuadChanges(make_store([old], [G]))
     staged.delete([old])
     staged.insert([new])
     assert staged.build_delta() == QuadDelta(frozenset([new]), frozenset([old]))
@@ -120,25 +120,25 @@ def test_changes_that_cancel_out_give_an_empty_delta():
 
 
 def test_graph_created_by_a_quad_is_not_listed_as_created():
-    staged = StagedChanges(make_store([]))
+    staged = PendingQuadChanges(make_store([]))
     staged.insert([Quad(S, P, P, G)])
     staged.create_graph(H)
     assert staged.build_delta() == QuadDelta(frozenset([Quad(S, P, P, G)]), frozenset(), frozenset([H]))
 
 
 def test_new_graph_remains_after_its_last_quad_is_deleted():
-    staged = StagedChanges(make_store([]))
+    staged = PendingQuadChanges(make_store([]))
     staged.insert([Quad(S, P, P, G)])
     staged.delete([Quad(S, P, P, G)])
     assert staged.build_delta() == QuadDelta(frozenset(), frozenset(), frozenset([G]))
 
 
 def test_delete_matches_the_canonical_form_of_a_literal():
-    staged = StagedChanges(make_store([Quad(S, P, Literal(1))]))
+    staged = PendingQuadChanges(make_store([Quad(S, P, Literal(1))]))
     staged.delete([Quad(S, P, Literal("01", datatype=NamedNode(f"{XSD}integer")))])
     assert staged.build_delta().deleted == {Quad(S, P, Literal(1))}
 
 
 def test_staged_changes_match_a_copy_with_the_large_quad_sets(monkeypatch):
-    monkeypatch.setattr("triplewire.broker.update.staged._MAX_PLAIN_SET_QUADS", 1)
+    monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 1)
     run_state_machine_as_test(StagedChangesMatchACopy)

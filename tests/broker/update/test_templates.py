@@ -14,7 +14,7 @@ from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.shapes import split_shape
+from triplewire.broker.sparql.shapes import split_into_shape_and_constants
 from triplewire.broker.update.plain_data import convert_body_to_trig
 from triplewire.broker.update.templates import ConstantPlaceholder, QuadTemplate, parse_trig
 
@@ -27,8 +27,8 @@ def wrap_in_insert(body):
 
 
 def parse_insert_template(update, slots=None):
-    (operation,) = parse_update(update, Prologue(BASE), slots).root
-    return QuadTemplate.from_block(operation.insert, BASE)
+    (operation,) = parse_update(update, Prologue(BASE), slots).syntax_tree
+    return QuadTemplate.from_quad_block(operation.insert_template, BASE)
 
 
 def parse_body(body):
@@ -36,7 +36,7 @@ def parse_body(body):
 
 
 def fill_body(body, default=None, **values):
-    return list(parse_body(body).fill(values, default or DefaultGraph()))
+    return list(parse_body(body).instantiate_quads(values, default or DefaultGraph()))
 
 
 def canonicalize_blank_nodes(quads):
@@ -67,7 +67,7 @@ def test_template_lists_each_variable_and_blank_node_once(body, variables, blank
     template = parse_body(body)
     assert set(template.variables) == set(variables)
     assert len(template.variables) == len(variables)
-    assert len(template.blank_variables) == blanks
+    assert len(template.blank_node_variables) == blanks
 
 
 @pytest.mark.parametrize(
@@ -116,9 +116,9 @@ def test_data_block_yields_the_same_quads_as_oxigraph(block):
     store = pyoxigraph.Store()
     store.update(f"{PROLOGUE} INSERT DATA {{ {block} }}", base_iri=BASE)
     template = parse_body(block)
-    values = {name: BlankNode() for name in template.blank_variables}
+    values = {name: BlankNode() for name in template.blank_node_variables}
     scratch = pyoxigraph.Store()
-    scratch.extend(template.fill(values, DefaultGraph()))
+    scratch.extend(template.instantiate_quads(values, DefaultGraph()))
     assert canonicalize_blank_nodes(scratch) == canonicalize_blank_nodes(store)
 
 
@@ -163,17 +163,20 @@ def test_fill_substitutes_inside_triple_terms_and_omits_illegal_ones():
 def test_blank_node_label_is_one_node_within_a_solution():
     template = parse_body("_:x :b _:y . GRAPH :g { _:x :b _:x }")
     first, second = BlankNode(), BlankNode()
-    values = dict(zip(template.blank_variables, (first, second), strict=True))
-    assert set(template.fill(values, DefaultGraph())) == {Quad(first, B, second), Quad(first, B, first, G)}
+    values = dict(zip(template.blank_node_variables, (first, second), strict=True))
+    assert set(template.instantiate_quads(values, DefaultGraph())) == {
+        Quad(first, B, second),
+        Quad(first, B, first, G),
+    }
 
 
 def test_template_from_triples_puts_them_into_the_given_graph():
     node = BlankNode()
     template = QuadTemplate.from_triples([Quad(A, B, node), Quad(node, B, Literal("x"))], G)
     assert template.variables == ()
-    (name,) = template.blank_variables
+    (name,) = template.blank_node_variables
     other = BlankNode()
-    assert list(template.fill({name: other}, DefaultGraph())) == [
+    assert list(template.instantiate_quads({name: other}, DefaultGraph())) == [
         Quad(A, B, other, G),
         Quad(other, B, Literal("x"), G),
     ]
@@ -194,7 +197,7 @@ def test_serialized_template_parses_back_to_the_same_template(body):
 def test_blank_nodes_can_be_serialized_as_prefixed_variables():
     template = parse_body("_:x :b _:y . _:y :b _:x")
     reparsed = parse_body(template.to_sparql("made_"))
-    assert reparsed.blank_variables == ()
+    assert reparsed.blank_node_variables == ()
     assert reparsed.variables == ("made_0", "made_1")
 
 
@@ -259,7 +262,7 @@ def test_constant_becomes_the_same_term_as_in_oxigraph_or_is_declined(texts, con
     @given(texts)
     @examples(400)
     def check(text):
-        shaped = split_shape(f":a :b {text} .")
+        shaped = split_into_shape_and_constants(f":a :b {text} .")
         assume(shaped is not None)
         assume(shaped[1] == (text,))
         try:
@@ -288,11 +291,11 @@ def test_bind_fills_constants_in_every_position_including_triple_terms():
     )
     constants = ["<http://x/p>", "'t'", "<http://x/g>", "1.5", "<http://x/s>", '"2026-01-01"', "-7"]
     text = wrap_in_insert(body.format(*constants))
-    update_shape, shape_constants = split_shape(text)
+    update_shape, shape_constants = split_into_shape_and_constants(text)
     assert set(constants) <= set(shape_constants)
-    assert parse_insert_template(update_shape.example(), update_shape.slots()).bind(
-        shape_constants
-    ) == parse_insert_template(text)
+    assert parse_insert_template(
+        update_shape.build_example_text(), update_shape.constant_indexes_by_offset()
+    ).bind_constants(shape_constants) == parse_insert_template(text)
 
 
 @pytest.mark.parametrize("kind", ["iri", "string", "number"])

@@ -12,7 +12,12 @@ from hypothesis import strategies as st
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.errors import QueryTooComplex, RequestError
-from triplewire.broker.wire.depth import MAX_JSON_DEPTH, MAX_JSON_TOKENS, check_depth, parse_untrusted_json
+from triplewire.broker.wire.depth import (
+    MAX_JSON_DEPTH,
+    MAX_JSON_TOKENS,
+    check_rdf_nesting_depth,
+    parse_untrusted_json,
+)
 
 LIMIT = 200
 IRI = "<http://x/>"
@@ -59,9 +64,9 @@ KINDS = [
 
 @pytest.mark.parametrize(("format_", "build"), KINDS)
 def test_depth_at_limit_passes_and_one_more_is_rejected(format_, build):
-    check_depth(build(LIMIT).encode(), format_, LIMIT)
+    check_rdf_nesting_depth(build(LIMIT).encode(), format_, LIMIT)
     with pytest.raises(QueryTooComplex, match=r"more than 200 deep \(limits.nesting\)"):
-        check_depth(build(LIMIT + 1).encode(), format_, LIMIT)
+        check_rdf_nesting_depth(build(LIMIT + 1).encode(), format_, LIMIT)
 
 
 @pytest.mark.parametrize(("format_", "build"), KINDS)
@@ -69,7 +74,7 @@ def test_extreme_nesting_is_rejected_even_if_truncated(format_, build):
     document = build(100_000).encode()
     for data in (document, document[: len(document) // 2]):
         with pytest.raises(QueryTooComplex):
-            check_depth(data, format_, LIMIT)
+            check_rdf_nesting_depth(data, format_, LIMIT)
 
 
 @pytest.mark.parametrize(
@@ -87,7 +92,7 @@ def test_extreme_nesting_is_rejected_even_if_truncated(format_, build):
     ],
 )
 def test_brackets_in_strings_comments_and_siblings_do_not_add_depth(format_, text):
-    check_depth(text.encode(), format_, LIMIT)
+    check_rdf_nesting_depth(text.encode(), format_, LIMIT)
 
 
 def billion_laughs(lines=10):
@@ -108,17 +113,19 @@ def billion_laughs(lines=10):
 )
 def test_expanding_xml_entities_are_rejected(text):
     with pytest.raises(QueryTooComplex, match="entit"):
-        check_depth(text.encode(), RdfFormat.RDF_XML, LIMIT)
+        check_rdf_nesting_depth(text.encode(), RdfFormat.RDF_XML, LIMIT)
 
 
 def test_simple_xml_entities_are_accepted():
     """Real RDF/XML declares namespaces this way."""
-    check_depth(b'<!DOCTYPE a [<!ENTITY x "http://x/">]><a b="&x;c">&x;&amp;</a>', RdfFormat.RDF_XML, LIMIT)
+    check_rdf_nesting_depth(
+        b'<!DOCTYPE a [<!ENTITY x "http://x/">]><a b="&x;c">&x;&amp;</a>', RdfFormat.RDF_XML, LIMIT
+    )
 
 
 def test_external_entities_are_not_fetched():
     with suppress(RequestError):
-        check_depth(
+        check_rdf_nesting_depth(
             b'<!DOCTYPE a SYSTEM "http://127.0.0.1:9/x.dtd" [<!ENTITY x SYSTEM "file:///etc/passwd">]><a>&x;</a>',
             RdfFormat.RDF_XML,
             LIMIT,
@@ -128,7 +135,7 @@ def test_external_entities_are_not_fetched():
 @pytest.mark.parametrize("text", ["", "<a>", "<a></b>", "<a", "hello", "<a>&x;</a>"])
 def test_malformed_xml_raises_request_error(text):
     with pytest.raises(RequestError, match="not RDF/XML") as caught:
-        check_depth(text.encode(), RdfFormat.RDF_XML, LIMIT)
+        check_rdf_nesting_depth(text.encode(), RdfFormat.RDF_XML, LIMIT)
     assert caught.value.code == "parsing failed"
 
 
@@ -138,12 +145,12 @@ def test_malformed_xml_raises_request_error(text):
 )
 def test_arbitrary_bytes_pass_or_raise_request_error(data, format_):
     with suppress(RequestError):
-        check_depth(data, format_, 2)
+        check_rdf_nesting_depth(data, format_, 2)
 
 
 def test_unknown_xml_encoding_raises_request_error():
     with pytest.raises(RequestError, match="not RDF/XML"):
-        check_depth(b'<?xml version="1.0" encoding="x"?><a/>', RdfFormat.RDF_XML, LIMIT)
+        check_rdf_nesting_depth(b'<?xml version="1.0" encoding="x"?><a/>', RdfFormat.RDF_XML, LIMIT)
 
 
 @pytest.mark.parametrize(
@@ -158,7 +165,7 @@ def test_unknown_xml_encoding_raises_request_error():
 def test_unterminated_string_is_scanned_in_linear_time(format_, text):
     """Quadratic work on these texts would hit the test timeout."""
     with suppress(RequestError):
-        check_depth(text.encode(), format_, LIMIT)
+        check_rdf_nesting_depth(text.encode(), format_, LIMIT)
 
 
 DOCUMENTS = st.recursive(

@@ -12,7 +12,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat
 from support.examples import examples
 
 from triplewire.broker.errors import MalformedRequest, RequestError, UnsupportedMediaType
-from triplewire.broker.wire.documents import RdfDocument, extract_documents, to_ntriples
+from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_ntriples
 from triplewire.broker.wire.media import GRAPH_FORMATS
 
 BASE = "http://base/"
@@ -40,7 +40,7 @@ NAMED_GRAPH_DOCUMENTS = {
 
 def ntriples(body, content_type):
     """Convert a request body to N-Triples."""
-    return to_ntriples(extract_documents(body, content_type), BASE, NESTING)
+    return to_ntriples(extract_rdf_documents(body, content_type), BASE, NESTING)
 
 
 def multipart(*parts, boundary="cut"):
@@ -77,7 +77,7 @@ def test_multipart_form_may_mix_formats():
     body, kind = multipart(
         *((media_type, text.encode()) for media_type, text in DOCUMENT_BY_MEDIA_TYPE.items())
     )
-    assert [document.data.decode() for document in extract_documents(body, kind)] == list(
+    assert [document.data.decode() for document in extract_rdf_documents(body, kind)] == list(
         DOCUMENT_BY_MEDIA_TYPE.values()
     )
     assert set(ntriples(body, kind).splitlines(keepends=True)) == {TRIPLE}
@@ -86,7 +86,7 @@ def test_multipart_form_may_mix_formats():
 @given(st.binary())
 def test_multipart_part_preserves_arbitrary_bytes(data):
     body, kind = multipart(("text/turtle", data), boundary="3f1c9a77")
-    assert extract_documents(body, kind) == [RdfDocument(data, RdfFormat.TURTLE)]
+    assert extract_rdf_documents(body, kind) == [RdfDocument(data, RdfFormat.TURTLE)]
 
 
 def test_blank_nodes_of_two_documents_stay_different():
@@ -175,13 +175,13 @@ def test_arbitrary_bytes_give_triples_or_request_error(media_type, data):
 )
 def test_malformed_multipart_form_is_rejected(content_type, body, error):
     with pytest.raises(error):
-        extract_documents(body, content_type)
+        extract_rdf_documents(body, content_type)
 
 
 def test_multipart_form_may_lack_final_boundary():
     """The gate, not the parser, checks that the body is complete."""
     body, kind = multipart(("text/turtle", b"<a> <b> 1 ."))
-    assert extract_documents(body.replace(b"--cut--\r\n", b""), kind)
+    assert extract_rdf_documents(body.replace(b"--cut--\r\n", b""), kind)
 
 
 @settings(max_examples=examples(200))
@@ -192,10 +192,10 @@ def test_multipart_form_may_lack_final_boundary():
 )
 def test_arbitrary_form_gives_documents_or_request_error(data, boundary, kind):
     with suppress(RequestError):
-        extract_documents(data, f"multipart/form-data; boundary={boundary}")
+        extract_rdf_documents(data, f"multipart/form-data; boundary={boundary}")
     body, content_type = multipart((kind, data))
     with suppress(RequestError):
-        extract_documents(body, content_type)
+        extract_rdf_documents(body, content_type)
 
 
 def test_blank_nodes_datatypes_and_triple_terms_are_preserved():

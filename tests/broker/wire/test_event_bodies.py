@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from support.item_strategies import items
 
-from triplewire.broker.wire.event_bodies import check_body, parse_json_body
-from triplewire.broker.wire.items import TEST_SYNTAX, Item, ItemError, encode_event
+from triplewire.broker.wire.event_bodies import parse_json_body, validate_event_body
+from triplewire.broker.wire.items import ZTREAMY_TEST_EVENT_SYNTAX, Item, ItemError, encode_event
 
 
 def event_with_body(syntax, body):
@@ -18,7 +18,7 @@ def event_with_body(syntax, body):
 def error_location(event):
     """Return the location of the error in an event's body, or "" if the body is valid."""
     try:
-        check_body(event)
+        validate_event_body(event)
     except ItemError as error:
         return error.location
     return ""
@@ -39,7 +39,7 @@ def error_location(event):
         ("application/xml", b"<a"),
         ("application/vnd.x+json", b"{"),
         ("text/plain", b"\xff"),
-        (TEST_SYNTAX, b"{"),
+        (ZTREAMY_TEST_EVENT_SYNTAX, b"{"),
         ("ztreamy-command", b"Test-Connection"),
     ],
 )
@@ -47,7 +47,7 @@ def test_valid_or_unchecked_body_passes_unchanged(syntax, body):
     """Turtle is unchecked, because Ztreamy's client does not parse it."""
     value = event_with_body(syntax, body)
     wire = encode_event(value)
-    check_body(value)
+    validate_event_body(value)
     assert encode_event(value) is wire
     assert wire.endswith(b"\r\n\r\n" + body)
 
@@ -72,7 +72,7 @@ def test_valid_or_unchecked_body_passes_unchanged(syntax, body):
 )
 def test_body_that_would_break_ztreamy_client_is_rejected(syntax, body, why):
     with pytest.raises(ItemError, match=why) as caught:
-        check_body(event_with_body(syntax, body))
+        validate_event_body(event_with_body(syntax, body))
     assert len(str(caught.value).encode()) < 400
 
 

@@ -12,19 +12,19 @@ from support.item_strategies import bodies, items, random_chunks, syntaxes
 
 from triplewire.broker.wire.event_json import (
     JsonLinesReader,
-    decode_json,
-    encode_array,
-    encode_lines,
-    encode_object,
+    decode_json_events,
+    encode_event_as_json,
+    encode_events_as_json_array,
+    encode_events_as_json_lines,
 )
 from triplewire.broker.wire.items import (
-    COMMAND_SYNTAX,
-    PUBLISHER_LIMITS,
-    STANDARD_HEADER_FIELDS,
-    EventLimits,
+    COMMAND_EVENT_SYNTAX,
+    EVENT_FIELD_BY_HEADER_NAME,
+    PUBLISHED_EVENT_SIZE_LIMITS,
+    EventSizeLimits,
     Item,
     ItemError,
-    encode_head,
+    encode_event_headers,
 )
 
 ITEM = Item(
@@ -44,7 +44,7 @@ GOLDEN = (
     b'"X-Foo":"bar:baz","Body":"<a> <b> \'\\u00e9\\r\\n\'."}'
 )
 SMALL = {"Event-Id": "e", "Source-Id": "s", "Syntax": "text/plain", "Body": ""}
-LIMITS = EventLimits(header_bytes=90, header_count=5, body_bytes=20)
+LIMITS = EventSizeLimits(max_header_bytes=90, max_header_count=5, max_body_bytes=20)
 # Bodies that survive a round trip through JSON: text, and JSON as Python writes it.
 text_bodies = st.text(max_size=20, alphabet=st.characters(exclude_categories=["Cs"])).map(str.encode)
 json_bodies = st.recursive(
@@ -69,11 +69,11 @@ def small_object(**members):
 
 def decode_one(said):
     """Decode a JSON object into its single event."""
-    (item,) = decode_json(json.dumps(said).encode())
+    (item,) = decode_json_events(json.dumps(said).encode())
     return item
 
 
-def feed_chunks(parts, limits=PUBLISHER_LIMITS):
+def feed_chunks(parts, limits=PUBLISHED_EVENT_SIZE_LIMITS):
     """Feed chunks to a line reader, and return the events and the final error message, if any."""
     reader, items = JsonLinesReader(limits), []
     try:
@@ -85,7 +85,7 @@ def feed_chunks(parts, limits=PUBLISHER_LIMITS):
     return items, None
 
 
-def read_lines(data, limits=PUBLISHER_LIMITS):
+def read_lines(data, limits=PUBLISHED_EVENT_SIZE_LIMITS):
     """Parse lines both whole and byte by byte, check that the results agree, and return them."""
     whole = feed_chunks([data], limits)
     assert feed_chunks([data[place : place + 1] for place in range(len(data))], limits) == whole
@@ -93,17 +93,17 @@ def read_lines(data, limits=PUBLISHER_LIMITS):
 
 
 def test_event_encodes_as_single_line_ascii_object():
-    assert encode_object(ITEM) == GOLDEN
-    assert decode_json(GOLDEN) == [ITEM]
+    assert encode_event_as_json(ITEM) == GOLDEN
+    assert decode_json_events(GOLDEN) == [ITEM]
 
 
 def test_events_encode_as_array_and_as_crlf_lines():
-    assert encode_array([ITEM, ITEM]) == b"[" + GOLDEN + b"," + GOLDEN + b"]"
-    assert encode_array([]) == b"[]"
-    assert encode_lines([ITEM, ITEM]) == GOLDEN + b"\r\n" + GOLDEN + b"\r\n"
-    assert encode_lines([]) == b""
-    assert decode_json(encode_array([ITEM, ITEM])) == [ITEM, ITEM]
-    assert decode_json(b"[]") == []
+    assert encode_events_as_json_array([ITEM, ITEM]) == b"[" + GOLDEN + b"," + GOLDEN + b"]"
+    assert encode_events_as_json_array([]) == b"[]"
+    assert encode_events_as_json_lines([ITEM, ITEM]) == GOLDEN + b"\r\n" + GOLDEN + b"\r\n"
+    assert encode_events_as_json_lines([]) == b""
+    assert decode_json_events(encode_events_as_json_array([ITEM, ITEM])) == [ITEM, ITEM]
+    assert decode_json_events(b"[]") == []
 
 
 @pytest.mark.parametrize(
@@ -126,7 +126,7 @@ def test_events_encode_as_array_and_as_crlf_lines():
     ],
 )
 def test_body_is_embedded_as_json_only_for_valid_application_json(syntax, body, expected):
-    value = encode_object(Item("e", "s", syntax, body))
+    value = encode_event_as_json(Item("e", "s", syntax, body))
     assert value.endswith(f',"Body":{expected}}}'.encode())
     assert json.loads(value)["Syntax"] == syntax
 
@@ -143,7 +143,7 @@ def test_body_is_embedded_as_json_only_for_valid_application_json(syntax, body, 
         ("application/ld+json", [{"@id": "a"}], b'[{"@id":"a"}]'),
         ("application/ld+json", '{"@id": "a"}', b'{"@id": "a"}'),
         ("application/vnd.x+json", 1, b"1"),
-        (COMMAND_SYNTAX, "Test-Connection", b"Test-Connection"),
+        (COMMAND_EVENT_SYNTAX, "Test-Connection", b"Test-Connection"),
     ],
 )
 def test_body_field_decodes_from_string_or_json_value(syntax, said, body):
@@ -186,7 +186,7 @@ def test_decoder_tolerates_whitespace_null_fields_and_joined_ids(members, expect
         (small_object(Body=None), "Body: must be a string"),
         (small_object(Body="\ud800"), "Body: a lone surrogate"),
         (small_object(Syntax="application/json", Body=float("nan")), "Body: is not JSON"),
-        (small_object(Syntax=COMMAND_SYNTAX, Body="Set-Compression"), "one of the commands"),
+        (small_object(Syntax=COMMAND_EVENT_SYNTAX, Body="Set-Compression"), "one of the commands"),
         (small_object(Event_Id="e\r\nX-Evil: 1"), "Event-Id: must have no '\\r'"),
         (small_object(X="a\nb"), "X: must have no '\\n'"),
         (small_object(X="\ud800"), "X: must have no '\\ud800'"),
@@ -203,7 +203,7 @@ def test_invalid_object_is_rejected_with_its_position(said, why):
         decode_one(said)
     assert why in str(alone.value)
     with pytest.raises(ItemError) as second:
-        decode_json(json.dumps([SMALL, said]).encode())
+        decode_json_events(json.dumps([SMALL, said]).encode())
     assert str(second.value) == f"event 2, {alone.value}"
     items, error = read_lines(json.dumps(SMALL).encode() + b"\r\n" + json.dumps(said).encode() + b"\r\n")
     assert len(items) == 1
@@ -225,21 +225,21 @@ def test_invalid_object_is_rejected_with_its_position(said, why):
 )
 def test_malformed_or_too_complex_json_is_rejected(data, why):
     with pytest.raises(ItemError, match=why):
-        decode_json(data)
+        decode_json_events(data)
 
 
 def test_json_events_obey_native_format_limits():
     item = Item("e", "s", "text/plain", b"x" * 20)
-    length = len(encode_head(item))
-    fits = EventLimits(header_bytes=length, header_count=4, body_bytes=20)
-    assert decode_json(encode_object(item), fits) == [item]
+    length = len(encode_event_headers(item))
+    fits = EventSizeLimits(max_header_bytes=length, max_header_count=4, max_body_bytes=20)
+    assert decode_json_events(encode_event_as_json(item), fits) == [item]
     for limits, why in (
-        (EventLimits(length - 1, 4, 20), f"headers: longer than {length - 1} bytes"),
-        (EventLimits(length, 3, 20), "headers: more than 3"),
-        (EventLimits(length, 4, 19), "Body: 20 bytes.* 19"),
+        (EventSizeLimits(length - 1, 4, 20), f"headers: longer than {length - 1} bytes"),
+        (EventSizeLimits(length, 3, 20), "headers: more than 3"),
+        (EventSizeLimits(length, 4, 19), "Body: 20 bytes.* 19"),
     ):
         with pytest.raises(ItemError, match=why):
-            decode_json(encode_object(item), limits)
+            decode_json_events(encode_event_as_json(item), limits)
 
 
 def test_reader_accepts_lf_empty_lines_and_unterminated_last_line():
@@ -258,7 +258,7 @@ def test_truncated_last_line_is_an_error():
 
 
 def test_overlong_line_is_rejected_before_it_ends():
-    most = LIMITS.header_bytes + LIMITS.body_bytes
+    most = LIMITS.max_header_bytes + LIMITS.max_body_bytes
     with pytest.raises(ItemError, match=f"line 1, object: longer than {most} bytes"):
         JsonLinesReader(LIMITS).feed(b" " * (most + 1))
     assert read_lines(b" " * most + b"\n", LIMITS) == ([], None)
@@ -270,7 +270,7 @@ def test_overlong_line_is_rejected_before_it_ends():
 
 def test_line_in_many_chunks_is_buffered_once():
     item = Item("e", "s", "text/plain", b"x" * 1_000_000)
-    line = encode_lines([item])
+    line = encode_events_as_json_lines([item])
     reader, items = JsonLinesReader(), []
     for place in range(0, len(line), 64):
         items += reader.feed(line[place : place + 64])
@@ -300,28 +300,28 @@ def test_on_invalid_callback_skips_invalid_lines():
 
 @given(st.lists(same_in_json, max_size=3))
 def test_events_round_trip_through_json(said):
-    assert decode_json(encode_array(said)) == said
-    assert read_lines(encode_lines(said)) == (said, None)
+    assert decode_json_events(encode_events_as_json_array(said)) == said
+    assert read_lines(encode_events_as_json_lines(said)) == (said, None)
 
 
 @given(items(body=bodies))
 def test_any_event_encodes_as_one_json_line_with_its_headers(item):
-    line = encode_object(item)
+    line = encode_event_as_json(item)
     assert b"\n" not in line
     assert b"\r" not in line
     value = json.loads(line)
     assert list(value)[-1] == "Body"
     assert "Body-Length" not in value
-    (again,) = decode_json(line)
+    (again,) = decode_json_events(line)
     assert {
-        name: getattr(again, name) for name in STANDARD_HEADER_FIELDS.values() if name != "body_length"
-    } == {name: getattr(item, name) for name in STANDARD_HEADER_FIELDS.values() if name != "body_length"}
+        name: getattr(again, name) for name in EVENT_FIELD_BY_HEADER_NAME.values() if name != "body_length"
+    } == {name: getattr(item, name) for name in EVENT_FIELD_BY_HEADER_NAME.values() if name != "body_length"}
     assert again.headers == item.headers
 
 
 @given(st.data(), st.lists(same_in_json, max_size=3))
 def test_line_reader_result_is_independent_of_chunking(data, said):
-    lines = encode_lines(said)
+    lines = encode_events_as_json_lines(said)
     assert feed_chunks(data.draw(random_chunks(lines))) == (said, None)
     spoilt = data.draw(st.sampled_from([b"{\r\n", b"x", b" " * 111 + b"\n", b"[]\n", b""]))
     parts = data.draw(random_chunks(lines + spoilt + lines))

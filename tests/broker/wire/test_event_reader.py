@@ -9,12 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.item_strategies import nearly_items, random_chunks, streams
 
-from triplewire.broker.wire.event_reader import EventReader, parse_head
+from triplewire.broker.wire.event_reader import EventReader, parse_event_headers
 from triplewire.broker.wire.items import (
-    COMMANDS,
-    PUBLISHER_LIMITS,
-    STANDARD_HEADER_FIELDS,
-    EventLimits,
+    EVENT_FIELD_BY_HEADER_NAME,
+    PUBLISHED_EVENT_SIZE_LIMITS,
+    STREAM_COMMAND_NAMES,
+    EventSizeLimits,
     Item,
     ItemError,
     encode_event,
@@ -22,10 +22,10 @@ from triplewire.broker.wire.items import (
 
 FIRST = b"Event-Id: e1\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 1\r\n\r\na"
 HEAD = "Event-Id: e\r\nSource-Id: s\r\nSyntax: text/plain\r\n"
-LIMITS = EventLimits(header_bytes=100, header_count=5, body_bytes=20)
+LIMITS = EventSizeLimits(max_header_bytes=100, max_header_count=5, max_body_bytes=20)
 
 
-def feed_chunks(parts, limits=PUBLISHER_LIMITS):
+def feed_chunks(parts, limits=PUBLISHED_EVENT_SIZE_LIMITS):
     """Feed chunks to a reader, and return the events and the final error message, if any."""
     reader, items = EventReader(limits), []
     try:
@@ -42,7 +42,7 @@ def single_bytes(data):
     return [data[place : place + 1] for place in range(len(data))]
 
 
-def read(data, limits=PUBLISHER_LIMITS):
+def read(data, limits=PUBLISHED_EVENT_SIZE_LIMITS):
     """Parse data both whole and byte by byte, check that the results agree, and return them."""
     whole = feed_chunks([data], limits)
     assert feed_chunks(single_bytes(data), limits) == whole
@@ -57,7 +57,7 @@ def read_single_event(data):
     return items[0]
 
 
-def read_invalid(data, limits=PUBLISHER_LIMITS):
+def read_invalid(data, limits=PUBLISHED_EVENT_SIZE_LIMITS):
     """Parse data that must be invalid, and return the preceding events and the error message."""
     items, error = read(data, limits)
     assert error is not None
@@ -125,7 +125,7 @@ def test_bare_lf_line_endings_are_accepted():
     assert read_single_event(f"{lines}Body-Length: 1\r\n\n\n".encode()).body == b"\n"
 
 
-@pytest.mark.parametrize("name", sorted(COMMANDS))
+@pytest.mark.parametrize("name", sorted(STREAM_COMMAND_NAMES))
 def test_commands_are_parsed_with_empty_source(name):
     data = f"Event-Id: e\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nBody-Length: {len(name)}\r\n\r\n{name}"
     assert read_single_event(data.encode()).command == name
@@ -236,8 +236,8 @@ def test_events_before_an_error_are_returned_first():
 
 
 def test_header_size_and_count_are_limited():
-    fits = HEAD + "X: " + "x" * (LIMITS.header_bytes - len(HEAD) - 7) + "\r\n\r\n"
-    assert len(fits) == LIMITS.header_bytes
+    fits = HEAD + "X: " + "x" * (LIMITS.max_header_bytes - len(HEAD) - 7) + "\r\n\r\n"
+    assert len(fits) == LIMITS.max_header_bytes
     assert read(fits.encode(), LIMITS)[1] is None
     assert "longer than 100 bytes" in read_invalid(fits.replace("X: ", "X: x").encode(), LIMITS)[1]
     with pytest.raises(ItemError, match="longer than 100 bytes"):
@@ -270,19 +270,19 @@ def test_body_in_many_chunks_is_buffered_once():
 @pytest.mark.slow
 def test_head_in_tiny_chunks_is_parsed_in_linear_time():
     """Searching the whole head for each byte would hit the test timeout."""
-    limits = EventLimits(header_bytes=500_000)
+    limits = EventSizeLimits(max_header_bytes=500_000)
     reader = EventReader(limits)
-    for place in range(limits.header_bytes - 1):
+    for place in range(limits.max_header_bytes - 1):
         reader.feed(b"a\n"[place % 2 :][:1])
     with pytest.raises(ItemError, match="longer than 500000 bytes"):
         reader.feed(b"a")
 
 
 def test_parsed_head_has_fields_and_lengths():
-    head = parse_head(f"{HEAD}Body-Length: 7\r\n\r\n".encode(), PUBLISHER_LIMITS)
-    assert head.fields == {"event_id": "e", "source_id": "s", "syntax": "text/plain"}
-    assert (head.length, head.body_length) == (len(HEAD) + 18, 7)
-    assert set(STANDARD_HEADER_FIELDS.values()) > set(head.fields)
+    head = parse_event_headers(f"{HEAD}Body-Length: 7\r\n\r\n".encode(), PUBLISHED_EVENT_SIZE_LIMITS)
+    assert head.event_constructor_kwargs == {"event_id": "e", "source_id": "s", "syntax": "text/plain"}
+    assert (head.headers_length, head.body_length) == (len(HEAD) + 18, 7)
+    assert set(EVENT_FIELD_BY_HEADER_NAME.values()) > set(head.event_constructor_kwargs)
 
 
 def test_on_invalid_callback_skips_delimited_invalid_events():

@@ -10,16 +10,16 @@ from support.item_strategies import items
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.wire.items import (
-    COMMAND_SYNTAX,
-    COMMANDS,
-    STANDARD_HEADER_FIELDS,
-    TEST_CONNECTION,
-    TEST_SYNTAX,
+    COMMAND_EVENT_SYNTAX,
+    EVENT_FIELD_BY_HEADER_NAME,
+    HEARTBEAT_COMMAND,
+    STREAM_COMMAND_NAMES,
+    ZTREAMY_TEST_EVENT_SYNTAX,
     Item,
     ItemError,
-    create_command,
+    create_command_event,
     encode_event,
-    encode_head,
+    encode_event_headers,
 )
 
 FULL = Item(
@@ -74,7 +74,7 @@ def item(**fields):
 
 def test_headers_are_encoded_in_documented_order():
     assert encode_event(FULL) == FULL_WIRE
-    assert encode_head(FULL) == FULL_WIRE[:-13]
+    assert encode_event_headers(FULL) == FULL_WIRE[:-13]
 
 
 def test_absent_optional_headers_are_not_encoded():
@@ -84,12 +84,12 @@ def test_absent_optional_headers_are_not_encoded():
 
 
 def test_heartbeat_encoding_matches_ztreamy():
-    keep_alive = create_command(TEST_CONNECTION, "id", timestamp="now")
+    keep_alive = create_command_event(HEARTBEAT_COMMAND, "id", timestamp="now")
     assert encode_event(keep_alive) == (
         b"Event-Id: id\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nTimestamp: now\r\nBody-Length: 15\r\n\r\n"
         b"Test-Connection"
     )
-    assert keep_alive.command == TEST_CONNECTION
+    assert keep_alive.command == HEARTBEAT_COMMAND
 
 
 def test_body_length_counts_bytes_and_body_is_unchanged():
@@ -118,11 +118,11 @@ def test_events_are_immutable_and_compare_by_value():
     assert "secret" not in repr(item(body=b"secret"))
 
 
-@pytest.mark.parametrize("name", sorted(COMMANDS))
+@pytest.mark.parametrize("name", sorted(STREAM_COMMAND_NAMES))
 def test_command_property_recognizes_only_commands(name):
-    assert create_command(name, "id", "src").command == name
+    assert create_command_event(name, "id", "src").command == name
     assert FULL.command is None
-    assert item(syntax=TEST_SYNTAX, body=name.encode()).command is None
+    assert item(syntax=ZTREAMY_TEST_EVENT_SYNTAX, body=name.encode()).command is None
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_command_property_recognizes_only_commands(name):
 def test_unknown_command_is_rejected(name):
     """It would break every Ztreamy client."""
     with pytest.raises(ItemError, match="commands"):
-        create_command(name, "id")
+        create_command_event(name, "id")
 
 
 @pytest.mark.parametrize("field", FIELDS)
@@ -188,7 +188,7 @@ def test_whitespace_around_value_is_rejected(value):
         item(aggregator_ids=(value,))
 
 
-@pytest.mark.parametrize("name", [*STANDARD_HEADER_FIELDS, "Body"])
+@pytest.mark.parametrize("name", [*EVENT_FIELD_BY_HEADER_NAME, "Body"])
 def test_standard_header_names_are_rejected_as_extensions_in_any_case(name):
     with pytest.raises(ItemError, match="can't be an extension"):
         item(headers=((name, "a"),))
@@ -213,10 +213,10 @@ def test_empty_aggregator_id_or_one_with_comma_is_rejected(ids):
 def test_ids_must_not_be_empty_except_source_of_command():
     with pytest.raises(ItemError, match=r"^Event-Id: must not be empty"):
         item(event_id="")
-    for syntax in ("text/plain", TEST_SYNTAX):
+    for syntax in ("text/plain", ZTREAMY_TEST_EVENT_SYNTAX):
         with pytest.raises(ItemError, match=r"^Source-Id: must not be empty"):
             item(source_id="", syntax=syntax)
-    assert item(source_id="", syntax=COMMAND_SYNTAX, body=b"Test-Connection").source_id == ""
+    assert item(source_id="", syntax=COMMAND_EVENT_SYNTAX, body=b"Test-Connection").source_id == ""
 
 
 @pytest.mark.parametrize(
@@ -229,7 +229,7 @@ def test_ids_must_not_be_empty_except_source_of_command():
         "text/plain ; charset=utf-8; x=y",
         'text/plain; x="a;b\\"c"',
         "TEXT/N3",
-        TEST_SYNTAX,
+        ZTREAMY_TEST_EVENT_SYNTAX,
     ],
 )
 def test_media_types_are_accepted_as_syntax(syntax):

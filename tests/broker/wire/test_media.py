@@ -10,23 +10,23 @@ from pyoxigraph import RdfFormat
 from triplewire.broker.errors import NotAcceptable, UnsupportedMediaType
 from triplewire.broker.model import QueryForm
 from triplewire.broker.wire.media import (
-    CSV,
+    CSV_RESULTS_FORMAT,
     GRAPH_FORMATS,
-    JSON,
     JSON_LD,
+    JSON_RESULTS_FORMAT,
     N3,
     N_QUADS,
     N_TRIPLES,
     RDF_XML,
     RESULTS_FORMATS,
     TRIG,
-    TSV,
+    TSV_RESULTS_FORMAT,
     TURTLE,
-    XML,
+    XML_RESULTS_FORMAT,
     bare_media_type,
     formats_for_query,
     media_type_parameter,
-    negotiate,
+    negotiate_response_format,
     rdf_format,
 )
 
@@ -36,22 +36,22 @@ BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;
 @pytest.mark.parametrize(
     ("accept", "result", "graph"),
     [
-        (None, JSON, TURTLE),
-        ("", JSON, TURTLE),
-        ("   ", JSON, TURTLE),
-        ("*/*", JSON, TURTLE),
-        ("*/*;q=0.1", JSON, TURTLE),
-        ("application/*", JSON, N_TRIPLES),
-        ("text/*", CSV, TURTLE),
-        ("application/sparql-results+json", JSON, None),
-        ("APPLICATION/Sparql-Results+JSON", JSON, None),
-        ("application/json", JSON, JSON_LD),
-        ("text/json", JSON, None),
-        ("application/xml", XML, RDF_XML),
-        ("text/xml", XML, RDF_XML),
-        ("text/csv", CSV, None),
-        ("text/tab-separated-values", TSV, None),
-        ("text/tsv", TSV, None),
+        (None, JSON_RESULTS_FORMAT, TURTLE),
+        ("", JSON_RESULTS_FORMAT, TURTLE),
+        ("   ", JSON_RESULTS_FORMAT, TURTLE),
+        ("*/*", JSON_RESULTS_FORMAT, TURTLE),
+        ("*/*;q=0.1", JSON_RESULTS_FORMAT, TURTLE),
+        ("application/*", JSON_RESULTS_FORMAT, N_TRIPLES),
+        ("text/*", CSV_RESULTS_FORMAT, TURTLE),
+        ("application/sparql-results+json", JSON_RESULTS_FORMAT, None),
+        ("APPLICATION/Sparql-Results+JSON", JSON_RESULTS_FORMAT, None),
+        ("application/json", JSON_RESULTS_FORMAT, JSON_LD),
+        ("text/json", JSON_RESULTS_FORMAT, None),
+        ("application/xml", XML_RESULTS_FORMAT, RDF_XML),
+        ("text/xml", XML_RESULTS_FORMAT, RDF_XML),
+        ("text/csv", CSV_RESULTS_FORMAT, None),
+        ("text/tab-separated-values", TSV_RESULTS_FORMAT, None),
+        ("text/tsv", TSV_RESULTS_FORMAT, None),
         ("text/turtle", None, TURTLE),
         ("application/x-turtle", None, TURTLE),
         ("application/n-triples", None, N_TRIPLES),
@@ -63,37 +63,41 @@ BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;
         ("application/trig", None, TRIG),
         ("application/n-quads", None, N_QUADS),
         # The highest quality wins, and the server's order breaks ties.
-        ("text/csv, application/sparql-results+json", JSON, None),
-        ("text/csv, application/sparql-results+json;q=0.9", CSV, None),
-        ("text/csv;q=0.5, text/tab-separated-values;q=0.6", TSV, None),
-        ("text/turtle;q=0.8, application/rdf+xml;q=0.9, */*;q=0.1", JSON, RDF_XML),
+        ("text/csv, application/sparql-results+json", JSON_RESULTS_FORMAT, None),
+        ("text/csv, application/sparql-results+json;q=0.9", CSV_RESULTS_FORMAT, None),
+        ("text/csv;q=0.5, text/tab-separated-values;q=0.6", TSV_RESULTS_FORMAT, None),
+        ("text/turtle;q=0.8, application/rdf+xml;q=0.9, */*;q=0.1", JSON_RESULTS_FORMAT, RDF_XML),
         ("application/n-triples, text/turtle", None, TURTLE),
-        ("text/csv ; q = 0.5 , text/tab-separated-values ;Q=0.6", TSV, None),
-        ("text/csv;charset=utf-8;q=0.2, application/xml;charset=utf-8;q=0.3", XML, RDF_XML),
-        ("text/csv;q=1.000, application/json;q=0.999", CSV, JSON_LD),
+        ("text/csv ; q = 0.5 , text/tab-separated-values ;Q=0.6", TSV_RESULTS_FORMAT, None),
+        ("text/csv;charset=utf-8;q=0.2, application/xml;charset=utf-8;q=0.3", XML_RESULTS_FORMAT, RDF_XML),
+        ("text/csv;q=1.000, application/json;q=0.999", CSV_RESULTS_FORMAT, JSON_LD),
         # the more specific range decides, whatever the order
-        ("*/*;q=1, application/sparql-results+json;q=0.1, text/turtle;q=0.1", XML, N_TRIPLES),
-        ("application/sparql-results+json;q=0.1, */*", XML, TURTLE),
-        ("text/*;q=0.9, text/csv;q=0.2, */*;q=0.1", TSV, TURTLE),
-        ("application/*;q=0.5, */*;q=0.9", CSV, TURTLE),
-        ("application/json;q=0.2, application/sparql-results+json;q=0.7, text/csv;q=0.5", JSON, JSON_LD),
+        ("*/*;q=1, application/sparql-results+json;q=0.1, text/turtle;q=0.1", XML_RESULTS_FORMAT, N_TRIPLES),
+        ("application/sparql-results+json;q=0.1, */*", XML_RESULTS_FORMAT, TURTLE),
+        ("text/*;q=0.9, text/csv;q=0.2, */*;q=0.1", TSV_RESULTS_FORMAT, TURTLE),
+        ("application/*;q=0.5, */*;q=0.9", CSV_RESULTS_FORMAT, TURTLE),
+        (
+            "application/json;q=0.2, application/sparql-results+json;q=0.7, text/csv;q=0.5",
+            JSON_RESULTS_FORMAT,
+            JSON_LD,
+        ),
         # q=0 excludes
-        ("application/sparql-results+json;q=0, */*", XML, TURTLE),
-        ("application/json;q=0, */*", XML, TURTLE),
-        ("text/turtle;q=0, text/*;q=0, */*", JSON, N_TRIPLES),
-        ("application/*;q=0, */*", CSV, TURTLE),
-        ("*/*;q=0, text/csv;q=0.1, text/turtle;q=0.1", CSV, TURTLE),
+        ("application/sparql-results+json;q=0, */*", XML_RESULTS_FORMAT, TURTLE),
+        ("application/json;q=0, */*", XML_RESULTS_FORMAT, TURTLE),
+        ("text/turtle;q=0, text/*;q=0, */*", JSON_RESULTS_FORMAT, N_TRIPLES),
+        ("application/*;q=0, */*", CSV_RESULTS_FORMAT, TURTLE),
+        ("*/*;q=0, text/csv;q=0.1, text/turtle;q=0.1", CSV_RESULTS_FORMAT, TURTLE),
         # Unusual headers
-        (BROWSER, XML, RDF_XML),
-        ("text/csv,,", CSV, None),
-        (";q=1, text/csv", CSV, None),
-        ("text/csv;q=5, application/json", JSON, JSON_LD),
-        ("application/json;q=nonsense, text/csv;q=0.1", CSV, None),
-        ("application/json;q=nan, text/csv;q=0.1", CSV, None),
-        ("application/json;q=-1, text/csv;q=0.1", CSV, None),
+        (BROWSER, XML_RESULTS_FORMAT, RDF_XML),
+        ("text/csv,,", CSV_RESULTS_FORMAT, None),
+        (";q=1, text/csv", CSV_RESULTS_FORMAT, None),
+        ("text/csv;q=5, application/json", JSON_RESULTS_FORMAT, JSON_LD),
+        ("application/json;q=nonsense, text/csv;q=0.1", CSV_RESULTS_FORMAT, None),
+        ("application/json;q=nan, text/csv;q=0.1", CSV_RESULTS_FORMAT, None),
+        ("application/json;q=-1, text/csv;q=0.1", CSV_RESULTS_FORMAT, None),
         # Separators in quoted strings are ignored.
-        ('application/ld+json;profile="a,b";q=0.1, text/turtle;q=0.5, text/csv', CSV, TURTLE),
-        ('application/ld+json;profile="a;q=0", */*;q=0.1', JSON, JSON_LD),
+        ('application/ld+json;profile="a,b";q=0.1, text/turtle;q=0.5, text/csv', CSV_RESULTS_FORMAT, TURTLE),
+        ('application/ld+json;profile="a;q=0", */*;q=0.1', JSON_RESULTS_FORMAT, JSON_LD),
         ('application/ld+json;profile="\\",text/turtle', None, JSON_LD),
         # No acceptable format
         ("text/html", None, None),
@@ -108,17 +112,17 @@ def test_accept_header_selects_expected_format(accept, result, graph):
     for formats, wanted in ((RESULTS_FORMATS, result), (GRAPH_FORMATS, graph)):
         if wanted is None:
             with pytest.raises(NotAcceptable, match="Accept") as caught:
-                negotiate(accept, formats)
+                negotiate_response_format(accept, formats)
             assert formats[0].media_type in caught.value.description
         else:
-            assert negotiate(accept, formats) is wanted
+            assert negotiate_response_format(accept, formats) is wanted
 
 
 @given(st.text() | st.text('*/;=,q.0159aptexcsv+ \t"-'))
 def test_arbitrary_accept_header_gives_format_or_not_acceptable(accept):
     for formats in (RESULTS_FORMATS, GRAPH_FORMATS):
         try:
-            assert negotiate(accept, formats) in formats
+            assert negotiate_response_format(accept, formats) in formats
         except NotAcceptable:
             assert accept.strip()
 
@@ -127,15 +131,15 @@ def test_arbitrary_accept_header_gives_format_or_not_acceptable(accept):
 def test_each_format_is_selected_by_its_own_media_type(format_):
     for formats in (RESULTS_FORMATS, GRAPH_FORMATS):
         if format_ in formats:
-            assert negotiate(format_.media_type, formats) is format_
-            assert negotiate(format_.content_type, formats) is format_
+            assert negotiate_response_format(format_.media_type, formats) is format_
+            assert negotiate_response_format(format_.content_type, formats) is format_
 
 
 def test_only_text_formats_declare_a_charset():
     """JSON and XML define their own encoding (RFC 8259, RFC 7303)."""
     assert [format_.has_charset for format_ in RESULTS_FORMATS] == [False, False, True, True]
-    assert CSV.content_type == "text/csv; charset=utf-8"
-    assert JSON.content_type == "application/sparql-results+json"
+    assert CSV_RESULTS_FORMAT.content_type == "text/csv; charset=utf-8"
+    assert JSON_RESULTS_FORMAT.content_type == "application/sparql-results+json"
 
 
 @pytest.mark.parametrize("form", list(QueryForm))

@@ -16,10 +16,10 @@ from support.examples import examples
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.model import Bindings, BindingsDelta
 from triplewire.broker.wire.results import (
+    decode_added_and_removed_rows,
     decode_bindings,
-    decode_delta,
     decode_term,
-    encode_delta,
+    encode_added_and_removed_rows,
     encode_rows,
     encode_term,
     parse_results,
@@ -99,13 +99,13 @@ def test_encoding_agrees_with_oxigraph_parser_and_writer(rows):
 @given(row_lists, row_lists)
 def test_delta_round_trips_with_multiplicities(added, removed):
     delta = BindingsDelta.between(VARS, Counter(removed), Counter(added))
-    assert decode_delta(json.loads(b"{%b}" % encode_delta(delta))) == delta
+    assert decode_added_and_removed_rows(json.loads(b"{%b}" % encode_added_and_removed_rows(delta))) == delta
 
 
 def test_delta_encoding_is_cached():
     delta = BindingsDelta(("x",), Counter([(Literal("1"),)]), Counter())
-    first, kept = encode_delta(delta), delta.encoded
-    assert encode_delta(delta) is first
+    first, kept = encode_added_and_removed_rows(delta), delta.encoded
+    assert encode_added_and_removed_rows(delta) is first
     assert delta.encoded is kept
     assert kept == [first]
 
@@ -155,7 +155,7 @@ def test_arbitrary_json_gives_rows_or_protocol_error(value):
     for read in (
         decode_bindings,
         decode_term,
-        lambda found: decode_delta({"addedResults": found, "removedResults": {}}),
+        lambda found: decode_added_and_removed_rows({"addedResults": found, "removedResults": {}}),
     ):
         with suppress(ProtocolError):
             read(value)
@@ -221,9 +221,9 @@ def test_malformed_results_raise_protocol_error(document):
 @pytest.mark.parametrize("member", ["addedResults", "removedResults"])
 def test_notification_requires_added_and_removed_results(member):
     empty = {"addedResults": {}, "removedResults": {}}
-    assert not decode_delta(empty)
+    assert not decode_added_and_removed_rows(empty)
     with pytest.raises(ProtocolError, match=member):
-        decode_delta({name: side for name, side in empty.items() if name != member})
+        decode_added_and_removed_rows({name: side for name, side in empty.items() if name != member})
 
 
 @pytest.mark.parametrize("text", ["[" * 100_000, '{"head":' * 100_000])

@@ -14,12 +14,19 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 from support.examples import examples
 
 from triplewire.broker.errors import BrokerRefused, ProtocolError
-from triplewire.broker.model import BindingsDelta, Failure, Notification, Query, ResumePoint, Unsubscribed
+from triplewire.broker.model import (
+    BindingsDelta,
+    Failure,
+    Notification,
+    Query,
+    SubscriptionResumePoint,
+    Unsubscribed,
+)
 from triplewire.broker.wire.subscribe import (
-    MessageError,
-    RenewedMessage,
-    RenewMessage,
+    InvalidClientMessageError,
+    RenewTokenMessage,
     SubscribeMessage,
+    TokenRenewedMessage,
     UnsubscribeMessage,
     decode_broker_message,
     decode_client_message,
@@ -88,7 +95,7 @@ def test_messages_of_real_clients_are_decoded(entry):
 
 @pytest.mark.parametrize("entry", golden("refused"))
 def test_invalid_client_message_is_rejected_with_sepa_code_and_alias(entry):
-    with pytest.raises(MessageError) as caught:
+    with pytest.raises(InvalidClientMessageError) as caught:
         decode_client_message(entry["text"])
     assert (caught.value.code, caught.value.alias) == (entry["code"], entry["alias"])
     assert str(caught.value)
@@ -182,7 +189,7 @@ client_messages = st.one_of(
         st.none() | words,
         tokens,
         st.just(value=True),
-        st.none() | st.builds(ResumePoint, st.text(), st.integers()),
+        st.none() | st.builds(SubscriptionResumePoint, st.text(), st.integers()),
     ),
     st.builds(UnsubscribeMessage, st.text(), st.none() | words, tokens),
 )
@@ -215,7 +222,7 @@ def test_broker_messages_round_trip(message):
     ("said", "resumable", "resume"),
     [
         ("{}", True, None),
-        ('{"spuid":"s","sequence":3}', True, ResumePoint("s", 3)),
+        ('{"spuid":"s","sequence":3}', True, SubscriptionResumePoint("s", 3)),
         ('{"spuid":"s"}', True, None),
         ('{"spuid":"s","sequence":"3"}', True, None),
         ('{"spuid":"s","sequence":true}', True, None),
@@ -228,7 +235,7 @@ def test_broker_messages_round_trip(message):
 def test_resume_field_sets_resumable_and_position(said, resumable, resume):
     message = decode_client_message(f'{{"subscribe":{{"sparql":"ASK {{}}","resume":{said}}}}}')
     assert isinstance(message, SubscribeMessage)
-    assert (message.resumable, message.resume) == (resumable, resume)
+    assert (message.is_resumable, message.resume_point) == (resumable, resume)
 
 
 @pytest.mark.parametrize(
@@ -289,7 +296,7 @@ json_texts = st.recursive(
 @settings(max_examples=examples(300))
 @given(st.text(st.characters()) | json_texts)
 def test_arbitrary_client_text_gives_message_or_message_error(text):
-    with suppress(MessageError):
+    with suppress(InvalidClientMessageError):
         assert isinstance(decode_client_message(text), SubscribeMessage | UnsubscribeMessage)
 
 
@@ -304,7 +311,7 @@ def test_arbitrary_broker_text_gives_message_or_protocol_error(text):
     "text", ["[" * 100_000, '{"subscribe":' * 100_000, '{"subscribe":{"sparql":"x","y":' + "[" * 100_000]
 )
 def test_deeply_nested_client_message_is_rejected(text):
-    with pytest.raises(MessageError, match="nested too deeply") as caught:
+    with pytest.raises(InvalidClientMessageError, match="nested too deeply") as caught:
         decode_client_message(text)
     assert caught.value.code == "JsonParseException"
 
@@ -317,7 +324,7 @@ def test_deeply_nested_broker_message_raises_protocol_error():
 def test_lone_surrogates_are_decoded_unchanged():
     value = decode_client_message('{"subscribe":{"sparql":"ASK {} # \\ud800","alias":"\\udc00"}}')
     assert value == SubscribeMessage(Query("ASK {} # \ud800"), "\udc00")
-    with pytest.raises(MessageError) as caught:
+    with pytest.raises(InvalidClientMessageError) as caught:
         decode_client_message('{"\\ud800":{},"alias":"\\udc00"}')
     assert caught.value.alias == "\udc00"
     assert str(caught.value).encode(), "the description can be sent"
@@ -332,7 +339,7 @@ def test_escaped_surrogate_pair_decodes_to_one_character():
 
 def test_overlong_integer_is_rejected():
     """Python does not parse integers with more than 4,300 digits."""
-    with pytest.raises(MessageError, match="not JSON"):
+    with pytest.raises(InvalidClientMessageError, match="not JSON"):
         decode_client_message('{"subscribe":{"sparql":"ASK {}","timeout":' + "9" * 5000 + "}}")
 
 
@@ -346,23 +353,27 @@ def test_overlong_integer_is_rejected():
     ],
 )
 def test_renew_token_is_found_inside_or_beside_the_request(text, token, alias):
-    assert decode_client_message(text) == RenewMessage(token, alias)
+    assert decode_client_message(text) == RenewTokenMessage(token, alias)
 
 
 @pytest.mark.parametrize("body", ["7", "null", '"Bearer x"', "[]"])
 def test_renew_that_is_not_an_object_is_rejected_with_its_alias(body):
-    with pytest.raises(MessageError) as refused:
+    with pytest.raises(InvalidClientMessageError) as refused:
         decode_client_message(f'{{"renew":{body},"alias":"x"}}')
 
     assert (refused.value.code, refused.value.alias) == ("Exception", "x")
 
 
-@pytest.mark.parametrize("message", [RenewMessage("a.b.c"), RenewMessage("a.b.c", "x"), RenewMessage(None)])
+@pytest.mark.parametrize(
+    "message", [RenewTokenMessage("a.b.c"), RenewTokenMessage("a.b.c", "x"), RenewTokenMessage(None)]
+)
 def test_renew_request_round_trips(message):
     assert decode_client_message(encode_client_message(message)) == message
 
 
-@pytest.mark.parametrize("message", [RenewedMessage(5), RenewedMessage(0, 'x"\ud800'), RenewedMessage(None)])
+@pytest.mark.parametrize(
+    "message", [TokenRenewedMessage(5), TokenRenewedMessage(0, 'x"\ud800'), TokenRenewedMessage(None)]
+)
 def test_renew_response_round_trips(message):
     assert decode_broker_message(encode_broker_message(message)) == message
 
@@ -375,7 +386,7 @@ def test_malformed_renew_response_raises_protocol_error(body):
 
 def test_message_repr_does_not_contain_token():
     messages = (
-        RenewMessage("secret"),
+        RenewTokenMessage("secret"),
         SubscribeMessage(Query("ASK {}"), authorization="secret"),
         UnsubscribeMessage("s", authorization="secret"),
     )

@@ -8,7 +8,7 @@ import pytest
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.clients.auth import oauth
-from triplewire.clients.protocol.flows import HttpCall, HttpReply, Wait
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, SleepStep
 from triplewire.clients.settings import ClientSettings
 
 URL = "https://broker:8443/oauth/token"
@@ -28,7 +28,7 @@ def finish(flow, response):
 
 def first_call(flow):
     call = next(flow)
-    assert isinstance(call, HttpCall)
+    assert isinstance(call, HttpRequestStep)
     return call
 
 
@@ -39,7 +39,7 @@ def decode_basic_auth(call):
 
 
 def test_registration_uses_sepa_headers_and_body():
-    flow = oauth.register("https://broker/oauth/register", "Ann", SETTINGS)
+    flow = oauth.register_client("https://broker/oauth/register", "Ann", SETTINGS)
 
     call = first_call(flow)
 
@@ -54,7 +54,7 @@ def test_registration_uses_sepa_headers_and_body():
 
 
 def test_refused_registration_names_identity_url_and_reason():
-    flow = oauth.register("https://broker/oauth/register", "Ann", SETTINGS)
+    flow = oauth.register_client("https://broker/oauth/register", "Ann", SETTINGS)
     next(flow)
 
     with pytest.raises(BrokerRefused, match=r"'Ann' can't register at https://broker.*no such") as raised:
@@ -97,7 +97,7 @@ def test_token_without_expires_in_has_infinite_lifetime():
 
 def test_standard_token_request_is_a_form_with_encoded_credentials():
     """RFC 6749, 4.4.2 and 2.3.1."""
-    flow = oauth.request_standard_token(URL, oauth.ClientSecret("the:id", "a b%"), SETTINGS, "query update")
+    flow = oauth.request_oauth2_token(URL, oauth.ClientSecret("the:id", "a b%"), SETTINGS, "query update")
 
     call = first_call(flow)
 
@@ -138,7 +138,7 @@ def test_unreachable_token_endpoint_is_retried_with_doubling_delays():
     call, waits = first_call(flow), []
     for _ in range(3):
         wait = flow.throw(ConnectionLost("away"))
-        assert isinstance(wait, Wait)
+        assert isinstance(wait, SleepStep)
         waits.append(wait.seconds)
         assert next(flow) == call
 
@@ -151,13 +151,13 @@ def test_busy_token_endpoint_is_retried_after_retry_after():
     flow = oauth.request_sepa_token(URL, SECRET, SETTINGS)
     call = first_call(flow)
 
-    assert flow.send(HttpReply(429, {"retry-after": "7"})) == Wait(7)
+    assert flow.send(HttpReply(429, {"retry-after": "7"})) == SleepStep(7)
     assert next(flow) == call
 
 
 def test_revocation_request_has_token_and_type_hint():
     """RFC 7009, 2.1."""
-    flow = oauth.revoke("https://broker/oauth/revoke", SECRET, "abc", SETTINGS)
+    flow = oauth.revoke_token("https://broker/oauth/revoke", SECRET, "abc", SETTINGS)
 
     assert first_call(flow).body == b"token=abc&token_type_hint=access_token"
     assert finish(flow, HttpReply(200)) is None
@@ -165,7 +165,7 @@ def test_revocation_request_has_token_and_type_hint():
 
 @pytest.mark.parametrize("issuer", ["https://idp/realms/one", "https://idp/realms/one/"])
 def test_discovery_tries_openid_metadata_then_rfc_8414(issuer):
-    flow = oauth.discover(issuer, SETTINGS)
+    flow = oauth.discover_provider_endpoints(issuer, SETTINGS)
     document = {
         "issuer": "https://idp/realms/one",
         "token_endpoint": "https://idp/t",
@@ -175,7 +175,9 @@ def test_discovery_tries_openid_metadata_then_rfc_8414(issuer):
     assert first_call(flow).url == "https://idp/realms/one/.well-known/openid-configuration"
     second = flow.send(HttpReply(404))
     assert second.url == "https://idp/.well-known/oauth-authorization-server/realms/one"
-    assert finish(flow, reply(200, document)) == oauth.ProviderEndpoints("https://idp/t", "https://idp/r")
+    assert finish(flow, reply(200, document)) == oauth.IdentityProviderEndpoints(
+        "https://idp/t", "https://idp/r"
+    )
 
 
 @pytest.mark.parametrize(
@@ -189,7 +191,7 @@ def test_discovery_tries_openid_metadata_then_rfc_8414(issuer):
 )
 def test_metadata_with_wrong_issuer_or_invalid_endpoint_is_rejected(document):
     """RFC 8414, 3.3."""
-    flow = oauth.discover("https://idp", SETTINGS)
+    flow = oauth.discover_provider_endpoints("https://idp", SETTINGS)
     next(flow)
 
     with pytest.raises(BrokerMisbehaved, match="the metadata of https://idp"):

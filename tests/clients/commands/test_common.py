@@ -4,7 +4,7 @@ import click
 import pytest
 
 from triplewire.clients import ClientSettings, cli
-from triplewire.clients.commands.common import AccessOptions, read_sparql
+from triplewire.clients.commands.common import CredentialAndTlsOptions, read_sparql
 from triplewire.clients.protocol.addresses import EndpointUrls
 
 
@@ -23,22 +23,22 @@ def test_both_or_neither_sparql_source_is_a_usage_error():
 def test_token_takes_precedence_over_identity():
     at = EndpointUrls.from_url("http://localhost:8000")
 
-    assert AccessOptions("Ann", "token").authorization_for(at)() == "token"
-    assert AccessOptions().authorization_for(at) is None
-    found = AccessOptions("Ann").authorization_for(at)
+    assert CredentialAndTlsOptions("Ann", "token").create_token_source(at)() == "token"
+    assert CredentialAndTlsOptions().create_token_source(at) is None
+    found = CredentialAndTlsOptions("Ann").create_token_source(at)
     assert (found.identity, found.at) == ("Ann", "http://localhost:8000/oauth/token")
 
 
 def test_tls_options_override_client_settings():
-    assert AccessOptions().apply_to() == ClientSettings()
-    assert AccessOptions(ca_file="ca.pem").apply_to().ca_file == "ca.pem"
-    assert not AccessOptions(insecure=True).apply_to().verify
-    assert not AccessOptions().apply_to(ClientSettings(verify=False)).verify
-    assert AccessOptions(ca_file="ca.pem").apply_to(ClientSettings(urgency=6)).urgency == 6
+    assert CredentialAndTlsOptions().apply_tls_options() == ClientSettings()
+    assert CredentialAndTlsOptions(ca_file="ca.pem").apply_tls_options().ca_file == "ca.pem"
+    assert not CredentialAndTlsOptions(insecure=True).apply_tls_options().verify
+    assert not CredentialAndTlsOptions().apply_tls_options(ClientSettings(verify=False)).verify
+    assert CredentialAndTlsOptions(ca_file="ca.pem").apply_tls_options(ClientSettings(urgency=6)).urgency == 6
 
 
 def test_token_is_hidden_in_repr():
-    assert "t0ken" not in repr(AccessOptions("Ann", "t0ken"))
+    assert "t0ken" not in repr(CredentialAndTlsOptions("Ann", "t0ken"))
 
 
 @pytest.mark.parametrize("command", ["query", "update"])

@@ -10,11 +10,11 @@ import pytest
 from support.book_blocks import check_shell_block
 
 from triplewire.clients import cli
-from triplewire.clients.commands.help import load_commands
+from triplewire.clients.commands.help import import_group_commands
 
 
 def commands(group, words=()):
-    for name, command in load_commands(group):
+    for name, command in import_group_commands(group):
         yield (*words, name), command
         if isinstance(command, click.Group):
             yield from commands(command, (*words, name))
@@ -26,7 +26,7 @@ ALL = dict(commands(cli.cli))
 def test_main_help_has_sections_and_no_truncated_lines(capsys):
     assert cli.run(["--help"]) == 0
     lines = capsys.readouterr().out.splitlines()
-    assert {f"{section}:" for section in cli.COMMAND_SECTIONS} <= set(lines)
+    assert {f"{section}:" for section in cli.COMMANDS_BY_HELP_SECTION} <= set(lines)
     assert max(map(len, lines)) <= 80
     assert not [line for line in lines if line.endswith("...") and "Usage" not in line]
 
@@ -36,7 +36,7 @@ def test_main_help_has_sections_and_no_truncated_lines(capsys):
     [
         words
         for words, command in ALL.items()
-        if words[0] not in cli.LEGACY_NAMES and not isinstance(command, click.Group)
+        if words[0] not in cli.LEGACY_COMMANDS_AND_OPTIONS and not isinstance(command, click.Group)
     ],
 )
 def test_each_command_has_a_valid_example(words, capsys):

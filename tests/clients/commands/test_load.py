@@ -5,7 +5,7 @@ import pytest
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.journal.inspection import dump
+from triplewire.broker.journal.inspection import iter_journal_records
 from triplewire.clients import cli
 
 FILES = {
@@ -147,8 +147,10 @@ def test_second_offline_load_journals_only_new_quads(write, tmp_path):
     assert cli.run(["load", "--data", str(data), write("a.nt", FILES["a.nt"])]) == 0
     assert cli.run(["load", "--data", str(data), write("a.nt", both)]) == 0
 
-    records = list(dump(data))
-    assert [(record.client, record.inserted) for record in records] == [("load", b'<a:s> <a:p> "y" .\n')]
+    records = list(iter_journal_records(data))
+    assert [(record.client, record.inserted_nquads) for record in records] == [
+        ("load", b'<a:s> <a:p> "y" .\n')
+    ]
 
 
 def test_offline_load_puts_default_graph_triples_into_target_graph(write, tmp_path):

@@ -41,7 +41,7 @@ def test_value_sums_over_unspecified_labels(page):
     assert reading.value("triplewire_errors_total") == 12
     assert reading.value("triplewire_nothing") is None
     assert reading.value("triplewire_errors_total", status="404") is None
-    assert reading.sum_by("triplewire_errors_total", "gate") == {("http",): 9, ("stream",): 3}
+    assert reading.sum_by_labels("triplewire_errors_total", "gate") == {("http",): 9, ("stream",): 3}
 
 
 def test_rate_is_the_increase_per_second_between_readings(page):
@@ -51,11 +51,13 @@ def test_rate_is_the_increase_per_second_between_readings(page):
     page.errors.labels("http", "401").inc(6)
     page.errors.labels("http", "429").inc(3)
     between = MetricsInterval(before, page.read(13))
-    assert between.rate("triplewire_errors_total") == pytest.approx(3)
-    assert between.rate("triplewire_errors_total", status="401") == pytest.approx(2)
-    assert between.rates("triplewire_errors_total", "status") == pytest.approx({"401": 2.0, "429": 1.0})
-    assert between.rate("triplewire_nothing") is None
-    assert MetricsInterval(between.latest, before).rate("triplewire_errors_total") is None
+    assert between.counter_rate("triplewire_errors_total") == pytest.approx(3)
+    assert between.counter_rate("triplewire_errors_total", status="401") == pytest.approx(2)
+    assert between.counter_rates_by_label("triplewire_errors_total", "status") == pytest.approx(
+        {"401": 2.0, "429": 1.0}
+    )
+    assert between.counter_rate("triplewire_nothing") is None
+    assert MetricsInterval(between.end_snapshot, before).counter_rate("triplewire_errors_total") is None
 
 
 def test_quantile_covers_only_observations_between_readings(page):
@@ -65,19 +67,19 @@ def test_quantile_covers_only_observations_between_readings(page):
     for value in [0.05] * 50 + [0.15] * 50:
         page.times.observe(value)
     between = MetricsInterval(before, page.read(1))
-    assert between.quantile(0.5, "triplewire_update_seconds") == pytest.approx(0.1)
-    assert between.quantile(0.25, "triplewire_update_seconds") == pytest.approx(0.05)
-    assert between.quantile(0.99, "triplewire_update_seconds") == pytest.approx(0.198)
+    assert between.histogram_quantile(0.5, "triplewire_update_seconds") == pytest.approx(0.1)
+    assert between.histogram_quantile(0.25, "triplewire_update_seconds") == pytest.approx(0.05)
+    assert between.histogram_quantile(0.99, "triplewire_update_seconds") == pytest.approx(0.198)
 
 
 def test_quantile_is_capped_at_the_highest_finite_bucket(page):
     before = page.read(0)
-    assert MetricsInterval(before, page.read(1)).quantile(0.5, "triplewire_update_seconds") is None
+    assert MetricsInterval(before, page.read(1)).histogram_quantile(0.5, "triplewire_update_seconds") is None
     page.times.observe(77)
-    assert MetricsInterval(before, page.read(1)).quantile(0.5, "triplewire_update_seconds") == pytest.approx(
-        0.4
-    )
-    assert MetricsInterval(page.read(1), before).quantile(0.5, "triplewire_update_seconds") is None
+    assert MetricsInterval(before, page.read(1)).histogram_quantile(
+        0.5, "triplewire_update_seconds"
+    ) == pytest.approx(0.4)
+    assert MetricsInterval(page.read(1), before).histogram_quantile(0.5, "triplewire_update_seconds") is None
 
 
 @pytest.mark.parametrize(
@@ -96,8 +98,8 @@ def test_client_reads_metrics_of_a_real_broker():
     finally:
         client.close()
         broker.stop()
-    assert between.seconds > 0
-    assert between.rate("triplewire_updates_total") == 0
-    assert between.latest.value("triplewire_requests_waiting_limit") == 1000
+    assert between.duration_s > 0
+    assert between.counter_rate("triplewire_updates_total") == 0
+    assert between.end_snapshot.sum_matching_samples("triplewire_requests_waiting_limit") == 1000
     with pytest.raises(ConnectionLost):
         MetricsClient(broker.http).read()

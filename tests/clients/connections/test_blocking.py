@@ -12,7 +12,7 @@ from support.running import RunningBroker, free_port
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost, ProfileError
 from triplewire.clients import ClientSettings, Iri, connect
-from triplewire.clients.protocol.loop_thread import SHARED_LOOP
+from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
 from triplewire.jsap import Profile
 
 EX = "http://example.org/"
@@ -109,7 +109,7 @@ def test_abandoned_follow_generator_can_be_closed_on_the_loop_thread(profile):
         async def collected():
             changes.close()
 
-        SHARED_LOOP.run(asyncio.wait_for(collected(), 30))
+        SHARED_EVENT_LOOP_THREAD.run(asyncio.wait_for(collected(), 30))
         assert app.query("ROOMS") == []
 
 

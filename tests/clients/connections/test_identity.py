@@ -50,7 +50,9 @@ def registered(secure):
     addresses = EndpointUrls.from_url(broker.https)
 
     def register(identity):
-        ClientCredentials(identity, addresses.register, addresses.token, settings=settings).register()
+        ClientCredentials(
+            identity, addresses.oauth_register, addresses.oauth_token, settings=settings
+        ).register()
         return identity
 
     return register

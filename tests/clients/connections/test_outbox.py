@@ -6,13 +6,13 @@ import pytest
 
 from triplewire.broker.errors import ClientError, OutboxFull
 from triplewire.broker.model import Update
-from triplewire.clients.application import AddressedOperation
+from triplewire.clients.application import OperationWithEndpoint
 from triplewire.clients.connections.outbox import UpdateOutbox
 from triplewire.clients.protocol.flows import Method
 
 
 def update(text, **graphs):
-    return AddressedOperation(Update(text, **graphs), "http://b/update", Method.URL_ENCODED_POST)
+    return OperationWithEndpoint(Update(text, **graphs), "http://b/update", Method.URL_ENCODED_POST)
 
 
 @pytest.mark.parametrize("is_file", [True, False])
@@ -23,34 +23,35 @@ def test_updates_come_out_in_order_with_ascending_keys(tmp_path, is_file):
     outbox.remove(update_numbers[1])
     update_numbers.append(outbox.put(updates[1]))
     queued_updates = []
-    while (queued := outbox.peek()) is not None:
+    while (queued := outbox.peek_oldest_update()) is not None:
         queued_updates.append(queued)
-        outbox.remove(queued.number)
+        outbox.remove(queued.sequence_number)
     outbox.close()
 
     assert [queued.update.operation.sparql for queued in queued_updates] == ["a", "c", "b"]
     assert queued_updates[0].update.operation.using_graphs == ("urn:g",)
-    assert (queued_updates[0].update.url, queued_updates[0].update.method) == (
+    assert (queued_updates[0].update.url, queued_updates[0].update.http_method) == (
         updates[0].url,
-        updates[0].method,
+        updates[0].http_method,
     )
-    numbers = [int(queued.update.operation.key.rpartition(":")[2]) for queued in queued_updates]
+    numbers = [int(queued.update.operation.idempotency_key.rpartition(":")[2]) for queued in queued_updates]
     assert numbers == sorted(set(numbers)) == update_numbers[:1] + update_numbers[2:]
 
 
 def test_file_keeps_keys_across_runs_and_new_updates_get_new_run_id(tmp_path):
     outbox = UpdateOutbox(tmp_path / "out", 100)
     outbox.put(update("a"))
-    queued = outbox.peek()
+    queued = outbox.peek_oldest_update()
     outbox.close()
 
     outbox = UpdateOutbox(tmp_path / "out", 100)
     assert len(outbox) == 1
-    assert outbox.peek() == queued
+    assert outbox.peek_oldest_update() == queued
     outbox.put(update("b"))
-    outbox.remove(queued.number)
+    outbox.remove(queued.sequence_number)
     assert (
-        outbox.peek().update.operation.key.partition(":")[0] != queued.update.operation.key.partition(":")[0]
+        outbox.peek_oldest_update().update.operation.idempotency_key.partition(":")[0]
+        != queued.update.operation.idempotency_key.partition(":")[0]
     )
     outbox.close()
 
@@ -61,7 +62,7 @@ def test_full_outbox_raises_until_an_update_is_removed(tmp_path):
     with pytest.raises(OutboxFull, match="outbox_bytes"):
         outbox.put(update("y" * 41))
     outbox.put(update("y" * 40))
-    outbox.remove(outbox.peek().number)
+    outbox.remove(outbox.peek_oldest_update().sequence_number)
     outbox.put(update("z" * 60))
     assert len(outbox) == 2
     outbox.close()

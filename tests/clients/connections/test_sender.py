@@ -73,7 +73,7 @@ async def test_cancelled_update_is_withdrawn_if_not_yet_sent(fake):
 
 
 async def test_temporary_file_error_resends_update_with_same_key(fake, tmp_path, monkeypatch):
-    monkeypatch.setattr("triplewire.clients.connections.sender.FILE_RETRY_DELAY_S", 0.01)
+    monkeypatch.setattr("triplewire.clients.connections.sender.OUTBOX_FILE_ERROR_RETRY_DELAY_S", 0.01)
     drop, failures = UpdateOutbox.remove, [ClientError("no space")] * 2
 
     def failing(self, place):
@@ -98,7 +98,7 @@ def test_unsent_updates_stay_in_file_for_next_run(tmp_path):
 
     with connect(unreachable_url, outbox=tmp_path / "out", settings=settings) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
-        assert len(app._async_connection._sender._outbox) == 2
+        assert len(app._async_connection._update_sender._outbox) == 2
 
 
 @pytest.mark.slow

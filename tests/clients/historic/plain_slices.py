@@ -20,9 +20,9 @@ _NUMBER = re.compile(r'"([+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?)"(\^\^<[^>]*>)?
 
 
 class Change(NamedTuple):
-    sequence: int
+    sequence_number: int
     time: datetime
-    added: bool
+    is_addition: bool
     quad: tuple[str | None, str, str, str]
 
 

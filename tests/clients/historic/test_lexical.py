@@ -10,7 +10,12 @@ from hypothesis import strategies as st
 from pyoxigraph import NamedNode
 from support.examples import examples
 
-from triplewire.clients.historic.lexical import IRI_PATTERN, IUNRESERVED, LANGUAGE_TAG_PATTERN, UNRESERVED
+from triplewire.clients.historic.lexical import (
+    IRI_PATTERN,
+    IRI_UNRESERVED_CHARACTERS,
+    LANGUAGE_TAG_PATTERN,
+    URI_UNRESERVED_CHARACTERS,
+)
 
 PIECES = [
     *(
@@ -109,9 +114,9 @@ def test_language_tag_pattern_follows_bcp_47(tag, is_one):
 
 def test_non_ascii_letters_are_unreserved_in_iris_but_not_in_uris():
     """See RFC 3987 2.2 and RFC 3986 2.3."""
-    assert re.fullmatch(f"[{IUNRESERVED}]+", "aZ9-._~é日\U00010000")
-    assert re.fullmatch(f"[{UNRESERVED}]+", "aZ9-._~")
+    assert re.fullmatch(f"[{IRI_UNRESERVED_CHARACTERS}]+", "aZ9-._~é日\U00010000")
+    assert re.fullmatch(f"[{URI_UNRESERVED_CHARACTERS}]+", "aZ9-._~")
     for character in "é/ %\ue000\ufdd0":
-        assert not re.fullmatch(f"[{UNRESERVED}]", character)
+        assert not re.fullmatch(f"[{URI_UNRESERVED_CHARACTERS}]", character)
     for character in "/ %\ue000\ufdd0\u0080":
-        assert not re.fullmatch(f"[{IUNRESERVED}]", character)
+        assert not re.fullmatch(f"[{IRI_UNRESERVED_CHARACTERS}]", character)

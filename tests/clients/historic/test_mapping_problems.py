@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.errors import MappingError, ProblemCollector, suggest_names
+from triplewire.clients.historic.errors import MappingError, MappingProblemCollector, format_did_you_mean
 
 
 def test_collector_without_problems_raises_nothing():
-    ProblemCollector("a.ttl").raise_if_any()
+    MappingProblemCollector("a.ttl").raise_if_any()
 
 
 def test_single_problem_is_reported_on_one_line():
-    problems = ProblemCollector("a.ttl")
+    problems = MappingProblemCollector("a.ttl")
     problems.add("<#A>", "there is no subject")
     with pytest.raises(MappingError, match=r"^a\.ttl: <#A>: there is no subject$"):
         problems.raise_if_any()
 
 
 def test_all_problems_are_reported_without_duplicates():
-    problems = ProblemCollector("a.ttl")
+    problems = MappingProblemCollector("a.ttl")
     problems.add("<#A>", "x")
     problems.add("", "y")
     problems.add("<#A>", "x")
@@ -29,5 +29,5 @@ def test_all_problems_are_reported_without_duplicates():
 
 
 def test_only_similar_names_are_suggested():
-    assert suggest_names("temlate", {"template", "constant"}) == "; did you mean template?"
-    assert suggest_names("xyz", {"template"}) == ""
+    assert format_did_you_mean("temlate", {"template", "constant"}) == "; did you mean template?"
+    assert format_did_you_mean("xyz", {"template"}) == ""

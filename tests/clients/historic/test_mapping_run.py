@@ -9,20 +9,20 @@ import pytest
 from pyoxigraph import RdfFormat, parse
 
 from triplewire.clients.historic.errors import HistoryError, SourceError
-from triplewire.clients.historic.mapping_run import RunSettings, run_mapping
-from triplewire.clients.historic.parts.report import RejectionLimit, TooManyRejected
+from triplewire.clients.historic.mapping_run import MappingRunSettings, run_mapping
+from triplewire.clients.historic.parts.report import RejectedRowLimit, TooManyRejectedRows
 from triplewire.clients.historic.plan import (
     ConstantTerm,
+    LookupTableExpression,
     MappingPlan,
     MappingSource,
     NumberFormat,
-    QuadRule,
-    Reference,
+    QuadMappingRule,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TermType,
     TimeFormat,
-    ValueLookup,
 )
 
 SOSA = "http://www.w3.org/ns/sosa/"
@@ -52,13 +52,26 @@ def constant_iri(text):
 def observation_mapping(path, **source):
     time = TimeFormat(zone="Europe/Berlin")
     subject = TermMap(
-        StringTemplate(("http://e/", Reference("sensor"), "/", Reference("time", value_format=time))),
+        StringTemplate(
+            (
+                "http://e/",
+                SourceFieldReference("sensor"),
+                "/",
+                SourceFieldReference("time", value_format=time),
+            )
+        ),
         TermType.IRI,
     )
-    names = ValueLookup(Reference("property"), (("temperature", "http://e/temperature"),))
-    value = TermMap(Reference("value"), TermType.LITERAL, f"{XSD}decimal", value_format=NumberFormat())
-    note = TermMap(Reference("property"), TermType.LITERAL, language=Reference("language"))
-    sensor = TermMap(StringTemplate(("http://e/sensor/", Reference("sensor"))), TermType.IRI)
+    names = LookupTableExpression(
+        SourceFieldReference("property"), (("temperature", "http://e/temperature"),)
+    )
+    value = TermMap(
+        SourceFieldReference("value"), TermType.LITERAL, f"{XSD}decimal", value_format=NumberFormat()
+    )
+    note = TermMap(
+        SourceFieldReference("property"), TermType.LITERAL, language=SourceFieldReference("language")
+    )
+    sensor = TermMap(StringTemplate(("http://e/sensor/", SourceFieldReference("sensor"))), TermType.IRI)
     predicate_objects = (
         (constant_iri(f"{SOSA}madeBySensor"), sensor, True),
         (
@@ -70,14 +83,14 @@ def observation_mapping(path, **source):
         (constant_iri(f"{SOSA}observedProperty"), TermMap(names, TermType.IRI), False),
         (
             constant_iri(f"{SOSA}resultTime"),
-            TermMap(Reference("time"), TermType.LITERAL, value_format=time),
+            TermMap(SourceFieldReference("time"), TermType.LITERAL, value_format=time),
             False,
         ),
-        (constant_iri("http://e/link"), TermMap(Reference("link"), TermType.IRI), False),
+        (constant_iri("http://e/link"), TermMap(SourceFieldReference("link"), TermType.IRI), False),
         (constant_iri("http://e/note"), note, False),
     )
     rules = tuple(
-        QuadRule("s", subject, predicate, object_map, required=is_required)
+        QuadMappingRule("s", subject, predicate, object_map, rejects_row_on_null_term=is_required)
         for predicate, object_map, is_required in predicate_objects
     )
     return MappingPlan((MappingSource("s", str(path), "csv", **source),), rules, "http://e/")
@@ -181,8 +194,8 @@ def test_run_over_rejection_limit_writes_quarantine_but_no_manifest(spark, tmp_p
     )
     left = tmp_path / "out" / "records-of-a-run-that-was-cut-off"
     left.mkdir(parents=True)
-    settings = RunSettings(max_rejected=RejectionLimit(count=1))
-    with pytest.raises(TooManyRejected, match="2 of 3 rows") as raised:
+    settings = MappingRunSettings(rejected_row_limit=RejectedRowLimit(max_count=1))
+    with pytest.raises(TooManyRejectedRows, match="2 of 3 rows") as raised:
         run_mapping(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"), settings)
     assert raised.value.report.reasons == {"bad number": 2}
     assert not (tmp_path / "out" / "manifest.json").exists()

@@ -10,7 +10,7 @@ import pytest
 from support.plain_mapping import plain_mapping
 
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.plan import RejectionReason
+from triplewire.clients.historic.plan import RowRejectionReason
 
 EXAMPLES = Path(__file__).parents[3] / "conf" / "historic"
 WEATHER = """date,precipitation,temp_max,temp_min,wind,weather
@@ -67,6 +67,6 @@ def test_time_in_skipped_spring_hour_is_rejected():
     """The real file has such a row: March 14, 2010, 2:00 in Seattle."""
     text = "date,temp\n2010/03/14 01:00,40.1\n2010/03/14 02:00,40.0\n2010/03/14 03:00,39.8\n"
     lines, rejections = plain_mapping(parse_csv_rows(text), read_mapping(EXAMPLES / "seattle-temps.toml"))
-    assert rejections == [(1, RejectionReason.IMPOSSIBLE_TIME)]
+    assert rejections == [(1, RowRejectionReason.IMPOSSIBLE_TIME)]
     times = sorted(line.split('"')[1] for line in lines if "resultTime" in line)
     assert times == ["2010-03-14T09:00:00Z", "2010-03-14T10:00:00Z"]

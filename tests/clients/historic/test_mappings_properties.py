@@ -13,7 +13,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, Triple, parse, 
 from support.examples import examples
 from support.rml_case import cases
 
-from triplewire.clients.historic.errors import MappingError, ProblemCollector
+from triplewire.clients.historic.errors import MappingError, MappingProblemCollector
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.short_mapping.table import ConfigTable
@@ -125,14 +125,14 @@ def test_any_changed_rml_triple_gives_consistent_plan_or_mapping_error(tmp_path,
         assert str(path) in result
         return
     names = {source.name for source in result.sources}
-    assert all(rule.source in names for rule in result.rules)
-    assert all(rule.join is None or rule.join.parent in names for rule in result.rules)
+    assert all(rule.source_name in names for rule in result.rules)
+    assert all(rule.join is None or rule.join.parent_source_name in names for rule in result.rules)
 
 
 @PROPERTY_SETTINGS
 @given(st.dictionaries(st.text(max_size=3), ANY_VALUE, max_size=4), st.text(max_size=3))
 def test_table_getters_return_the_requested_type_for_any_value(values, name):
-    table = ConfigTable(values, "", ProblemCollector("f.toml"))
+    table = ConfigTable(values, "", MappingProblemCollector("f.toml"))
     assert isinstance(table.get_string(name), str)
     assert isinstance(table.get_boolean(name, default=True), bool)
     assert all(isinstance(text, str) for text in table.get_strings(name))

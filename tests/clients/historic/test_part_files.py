@@ -6,7 +6,12 @@ from io import BytesIO
 import pytest
 from support.hand_made_parts import observations, write_parts
 
-from triplewire.clients.historic.part_files import PartFiles, PartsError, is_local_path, to_local_path
+from triplewire.clients.historic.part_files import (
+    NQuadsPartFiles,
+    PartFilesError,
+    is_local_path,
+    to_local_path,
+)
 
 LINES = observations(20)
 
@@ -15,7 +20,7 @@ LINES = observations(20)
 def test_parts_are_read_in_manifest_order(tmp_path, gzipped):
     files = write_parts(tmp_path, LINES, 4, gzipped=gzipped)
     result = []
-    for part in files.parts:
+    for part in files.manifest_entries:
         with files.open(part) as lines:
             result += list(lines)
 
@@ -51,7 +56,7 @@ def test_remote_parts_are_fetched_one_at_a_time_and_removed(tmp_path):
         here.append(to)
         to.write_bytes((tmp_path / "there" / name).read_bytes())
 
-    files = PartFiles("hdfs://somewhere/there", fetch)
+    files = NQuadsPartFiles("hdfs://somewhere/there", fetch)
     stream = files.open_concatenated(lambda _: None)
     result = b"".join(iter(stream.read, b""))
 
@@ -62,8 +67,8 @@ def test_remote_parts_are_fetched_one_at_a_time_and_removed(tmp_path):
 
 def test_directory_without_manifest_is_reported_as_unfinished(tmp_path):
     (tmp_path / "part-0.nq").write_bytes(b"")
-    with pytest.raises(PartsError, match="never finished"):
-        PartFiles(str(tmp_path))
+    with pytest.raises(PartFilesError, match="never finished"):
+        NQuadsPartFiles(str(tmp_path))
 
 
 @pytest.mark.parametrize(
@@ -81,20 +86,23 @@ def test_directory_without_manifest_is_reported_as_unfinished(tmp_path):
 )
 def test_invalid_manifest_is_rejected_with_its_path(tmp_path, text):
     (tmp_path / "manifest.json").write_text(text)
-    with pytest.raises(PartsError, match=r"manifest\.json is not a valid manifest"):
-        PartFiles(str(tmp_path))
+    with pytest.raises(PartFilesError, match=r"manifest\.json is not a valid manifest"):
+        NQuadsPartFiles(str(tmp_path))
 
 
 @pytest.mark.parametrize("damage", ["missing", "torn", "not gzip"])
 def test_damaged_part_is_reported_by_name(tmp_path, damage):
     files = write_parts(tmp_path, LINES, 1, gzipped=True)
-    part = tmp_path / files.parts[0].name
+    part = tmp_path / files.manifest_entries[0].name
     if damage == "missing":
         part.unlink()
     else:
         part.write_bytes(gzip.compress(b"x" * 99)[:-9] if damage == "torn" else b"not gzip")
 
-    with pytest.raises(PartsError, match=r"part-00000\.nq\.gz"), files.open(files.parts[0]) as lines:
+    with (
+        pytest.raises(PartFilesError, match=r"part-00000\.nq\.gz"),
+        files.open(files.manifest_entries[0]) as lines,
+    ):
         lines.read()
 
 

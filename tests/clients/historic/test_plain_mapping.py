@@ -15,18 +15,18 @@ from support.plain_terms import XSD, RowRejected, double, encode_template_value,
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import (
     ConstantTerm,
+    LookupTableExpression,
     MappingPlan,
     MappingSource,
     NumberFormat,
     PercentEncoding,
-    QuadRule,
-    Reference,
-    RejectionReason,
+    QuadMappingRule,
+    RowRejectionReason,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TermType,
     TimeFormat,
-    ValueLookup,
 )
 
 SOURCE = MappingSource("a.csv", "a.csv", "csv")
@@ -36,7 +36,7 @@ PREDICATE = TermMap(ConstantTerm("urn:p"), TermType.IRI)
 
 def evaluate_object_map(row, term: TermMap, **more):
     """Return the objects that a term map produces from a row, and the rejection reasons."""
-    rule = QuadRule("a.csv", SUBJECT, PREDICATE, term, **more)
+    rule = QuadMappingRule("a.csv", SUBJECT, PREDICATE, term, **more)
     lines, rejections = plain_mapping([row], MappingPlan((SOURCE,), (rule,), "http://example.com/base/"))
     return {line.removeprefix("<urn:s> <urn:p> ").removesuffix(" .") for line in lines}, [
         reason for _, reason in rejections
@@ -81,7 +81,7 @@ def test_numbers_are_written_in_canonical_form(text, kind, expected):
     ],
 )
 def test_invalid_or_overflowing_number_is_rejected(text, kind):
-    with pytest.raises(RowRejected, match=RejectionReason.BAD_NUMBER):
+    with pytest.raises(RowRejected, match=RowRejectionReason.BAD_NUMBER):
         number(text, NumberFormat(), XSD + kind)
 
 
@@ -149,7 +149,7 @@ def test_canonical_double_round_trips(value):
 )
 def test_times_are_converted_to_utc_and_nonexistent_times_rejected(text, reading, expected):
     if expected is None:
-        with pytest.raises(RowRejected, match=RejectionReason.IMPOSSIBLE_TIME):
+        with pytest.raises(RowRejected, match=RowRejectionReason.IMPOSSIBLE_TIME):
             moment(text, reading)
     else:
         assert moment(text, reading) == expected
@@ -173,7 +173,7 @@ def test_percent_encoding_matches_r2rml_examples(text, expected):
 
 def test_relative_iri_is_appended_to_base_without_normalization():
     """See R2RML 7.3."""
-    term = TermMap(Reference("v"), TermType.IRI)
+    term = TermMap(SourceFieldReference("v"), TermType.IRI)
     assert evaluate_object_map({"v": "path/../Danny"}, term) == (
         {"<http://example.com/base/path/../Danny>"},
         [],
@@ -181,12 +181,12 @@ def test_relative_iri_is_appended_to_base_without_normalization():
     assert evaluate_object_map({"v": "http://example.com/company/Alice"}, term)[0] == {
         "<http://example.com/company/Alice>"
     }
-    assert evaluate_object_map({"v": "Bob Charles"}, term) == (set(), [RejectionReason.BAD_IRI])
+    assert evaluate_object_map({"v": "Bob Charles"}, term) == (set(), [RowRejectionReason.BAD_IRI])
 
 
 @given(st.text())
 def test_any_text_gives_a_literal_that_oxigraph_reads_back(text):
-    (result,), broken = evaluate_object_map({"v": text}, TermMap(Reference("v"), TermType.LITERAL))
+    (result,), broken = evaluate_object_map({"v": text}, TermMap(SourceFieldReference("v"), TermType.LITERAL))
     assert not broken
     assert not set(result) & set("\n\r\t\b\f\x7f\x00")
     (quad,) = parse(f"<urn:s> <urn:p> {result} .\n".encode(), format=RdfFormat.N_QUADS)
@@ -196,7 +196,7 @@ def test_any_text_gives_a_literal_that_oxigraph_reads_back(text):
 @given(st.text(min_size=1))
 def test_any_text_in_template_gives_an_iri_that_oxigraph_reads_back(text):
     (result,), broken = evaluate_object_map(
-        {"v": text}, TermMap(StringTemplate(("urn:x:", Reference("v"))), TermType.IRI)
+        {"v": text}, TermMap(StringTemplate(("urn:x:", SourceFieldReference("v"))), TermType.IRI)
     )
     assert not broken
     (quad,) = parse(f"<urn:s> <urn:p> {result} .\n".encode(), format=RdfFormat.N_QUADS)
@@ -204,58 +204,63 @@ def test_any_text_in_template_gives_an_iri_that_oxigraph_reads_back(text):
 
 
 def test_rejected_row_produces_no_quads_and_lists_each_reason_once():
-    number_ = QuadRule(
+    number_ = QuadMappingRule(
         "a.csv",
         SUBJECT,
         PREDICATE,
-        TermMap(Reference("n"), TermType.LITERAL, XSD + "double", value_format=NumberFormat()),
+        TermMap(SourceFieldReference("n"), TermType.LITERAL, XSD + "double", value_format=NumberFormat()),
     )
-    iri = QuadRule(
-        "a.csv", TermMap(Reference("i"), TermType.IRI), PREDICATE, TermMap(Reference("z"), TermType.LITERAL)
+    iri = QuadMappingRule(
+        "a.csv",
+        TermMap(SourceFieldReference("i"), TermType.IRI),
+        PREDICATE,
+        TermMap(SourceFieldReference("z"), TermType.LITERAL),
     )
-    good = QuadRule("a.csv", SUBJECT, PREDICATE, TermMap(ConstantTerm("x"), TermType.LITERAL))
+    good = QuadMappingRule("a.csv", SUBJECT, PREDICATE, TermMap(ConstantTerm("x"), TermType.LITERAL))
     rows = [{"n": "x", "i": "<>", "z": None}, {"n": "1", "i": "y", "z": None}]
     lines, rejections = plain_mapping(rows, MappingPlan((SOURCE,), (number_, iri, good)))
-    assert rejections == [(0, RejectionReason.BAD_IRI), (0, RejectionReason.BAD_NUMBER)]
+    assert rejections == [(0, RowRejectionReason.BAD_IRI), (0, RowRejectionReason.BAD_NUMBER)]
     assert len(lines) == 2
 
 
 def test_rule_is_skipped_if_a_precondition_is_null():
     bad = TermMap(ConstantTerm("no IRI"), TermType.IRI)
-    assert evaluate_object_map({"v": None}, bad, preconditions=(Reference("v"),)) == (set(), [])
-    assert evaluate_object_map({"v": "1"}, bad, preconditions=(Reference("v"),)) == (
+    assert evaluate_object_map({"v": None}, bad, skip_if_null_fields=(SourceFieldReference("v"),)) == (set(), [])
+    assert evaluate_object_map({"v": "1"}, bad, skip_if_null_fields=(SourceFieldReference("v"),)) == (
         set(),
-        [RejectionReason.BAD_IRI],
+        [RowRejectionReason.BAD_IRI],
     )
 
 
 def test_lookups_languages_and_datatypes_from_the_row_are_validated():
-    table = TermMap(ValueLookup(Reference("v"), (("a", "urn:a"),)), TermType.IRI)
+    table = TermMap(LookupTableExpression(SourceFieldReference("v"), (("a", "urn:a"),)), TermType.IRI)
     assert evaluate_object_map({"v": "a"}, table) == ({"<urn:a>"}, [])
     assert evaluate_object_map({"v": None}, table) == (set(), [])
-    assert evaluate_object_map({"v": "A"}, table) == (set(), [RejectionReason.UNKNOWN_NAME])
-    tagged = TermMap(Reference("v"), TermType.LITERAL, language=Reference("l"))
+    assert evaluate_object_map({"v": "A"}, table) == (set(), [RowRejectionReason.UNKNOWN_NAME])
+    tagged = TermMap(SourceFieldReference("v"), TermType.LITERAL, language=SourceFieldReference("l"))
     assert evaluate_object_map({"v": "a", "l": "en-GB"}, tagged) == ({'"a"@en-GB'}, [])
     assert evaluate_object_map({"v": "a", "l": "english"}, tagged) == (
         set(),
-        [RejectionReason.BAD_LANGUAGE_TAG],
+        [RowRejectionReason.BAD_LANGUAGE_TAG],
     )
     assert evaluate_object_map({"v": None, "l": "english"}, tagged) == (set(), [])
-    typed = TermMap(Reference("v"), TermType.LITERAL, datatype=Reference("d"))
+    typed = TermMap(SourceFieldReference("v"), TermType.LITERAL, datatype=SourceFieldReference("d"))
     assert evaluate_object_map({"v": "a", "d": "x"}, typed) == ({'"a"^^<http://example.com/base/x>'}, [])
     assert evaluate_object_map({"v": "a", "d": XSD + "string"}, typed) == ({'"a"'}, [])
 
 
 def test_json_object_rejects_row_and_missing_column_raises_source_error():
-    path = TermMap(Reference("$.v", ("v",)), TermType.LITERAL)
-    assert evaluate_object_map({"v": {"w": 1}}, path) == (set(), [RejectionReason.NOT_A_VALUE])
+    path = TermMap(SourceFieldReference("$.v", ("v",)), TermType.LITERAL)
+    assert evaluate_object_map({"v": {"w": 1}}, path) == (set(), [RowRejectionReason.NOT_A_VALUE])
     assert evaluate_object_map({}, path) == (set(), [])
     with pytest.raises(SourceError, match="there is no column 'v'"):
-        evaluate_object_map({}, TermMap(Reference("v"), TermType.LITERAL))
+        evaluate_object_map({}, TermMap(SourceFieldReference("v"), TermType.LITERAL))
 
 
 def test_blank_node_becomes_iri_derived_from_its_label():
-    term = TermMap(StringTemplate((Reference("a"), " ", Reference("b"))), TermType.BLANK)
+    term = TermMap(
+        StringTemplate((SourceFieldReference("a"), " ", SourceFieldReference("b"))), TermType.BLANK
+    )
     assert evaluate_object_map({"a": "x", "b": "y"}, term)[0] == {
         "<http://example.com/.well-known/genid/x%20y>"
     }

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from triplewire.clients.historic.plan import (
     ConstantTerm,
-    QuadRule,
-    Reference,
+    QuadMappingRule,
+    SourceFieldReference,
     TermMap,
     TermType,
     TimeFormat,
@@ -14,9 +14,11 @@ from triplewire.clients.historic.plan import (
 
 def test_equal_rules_hash_equally():
 
-    def rule() -> QuadRule:
-        when = Reference("t", value_format=TimeFormat(("yyyy",), "UTC"))
+    def rule() -> QuadMappingRule:
+        when = SourceFieldReference("t", value_format=TimeFormat(("yyyy",), "UTC"))
         term = TermMap(when, TermType.IRI)
-        return QuadRule("a", term, TermMap(ConstantTerm("urn:p"), TermType.IRI), term, preconditions=(when,))
+        return QuadMappingRule(
+            "a", term, TermMap(ConstantTerm("urn:p"), TermType.IRI), term, skip_if_null_fields=(when,)
+        )
 
     assert len({rule(), rule()}) == 1

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from triplewire.clients.historic.plan import RejectionReason
+from triplewire.clients.historic.plan import RowRejectionReason
 
 
 def test_reason_formats_as_its_text():
-    assert f"{RejectionReason.BAD_NUMBER}" == "bad number"
-    assert RejectionReason("impossible time") is RejectionReason.IMPOSSIBLE_TIME
+    assert f"{RowRejectionReason.BAD_NUMBER}" == "bad number"
+    assert RowRejectionReason("impossible time") is RowRejectionReason.IMPOSSIBLE_TIME
 
 
 def test_reason_texts_are_lowercase_words():
-    assert all(reason.replace("IRI", "iri").islower() and "_" not in reason for reason in RejectionReason)
+    assert all(reason.replace("IRI", "iri").islower() and "_" not in reason for reason in RowRejectionReason)

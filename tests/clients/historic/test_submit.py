@@ -11,11 +11,11 @@ from support.histories import MAPPING, environment, find_documented_block
 from support.spark import SMALL_JOBS, write_worker_launcher
 
 from triplewire.clients.historic import submit
-from triplewire.clients.historic.generator import generate_rows
-from triplewire.clients.historic.mapping_run import RunSettings, run_mapping
+from triplewire.clients.historic.generator import generate_sensor_csv_rows
+from triplewire.clients.historic.mapping_run import MappingRunSettings, run_mapping
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.part_files import PartFiles
-from triplewire.clients.historic.parts.report import RejectionLimit
+from triplewire.clients.historic.part_files import NQuadsPartFiles
+from triplewire.clients.historic.parts.report import RejectedRowLimit
 
 ROWS = 500
 # For so few rows, generating code takes longer than running it.
@@ -35,14 +35,14 @@ def test_path_option_prints_the_scripts_location(capsys):
 
 def test_script_runs_history_commands_with_their_exit_codes(capsys):
     assert submit.main(["generate", "--rows", "2", "-"]) == 0
-    assert capsys.readouterr().out == "".join(generate_rows(2))
+    assert capsys.readouterr().out == "".join(generate_sensor_csv_rows(2))
     assert submit.main(["nonsense"]) == 2
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_documented_spark_submit_command_writes_same_parts_as_local_threads(spark, tmp_path):
-    (tmp_path / "rows.csv").write_text("".join(generate_rows(ROWS, 7, 0.05)))
+    (tmp_path / "rows.csv").write_text("".join(generate_sensor_csv_rows(ROWS, 7, 0.05)))
     (tmp_path / "mapping.ttl").write_text(MAPPING)
     home = Path(pyspark.__file__).parent
     submitted, _ = find_documented_block("spark-submit").split("triplewire history parts")
@@ -75,7 +75,11 @@ def test_documented_spark_submit_command_writes_same_parts_as_local_threads(spar
     assert process.returncode == 0, process.stderr
     mapping = read_mapping(tmp_path / "mapping.ttl")
     expected = run_mapping(
-        spark, mapping, {}, str(tmp_path / "threads"), RunSettings(max_rejected=RejectionLimit(count=ROWS))
+        spark,
+        mapping,
+        {},
+        str(tmp_path / "threads"),
+        MappingRunSettings(rejected_row_limit=RejectedRowLimit(max_count=ROWS)),
     )
     report = json.loads((tmp_path / "report.json").read_text())
     assert expected.quads > ROWS
@@ -90,9 +94,9 @@ def test_documented_spark_submit_command_writes_same_parts_as_local_threads(spar
 
 def read_parts(folder):
     """Return the lines of all parts in a folder, in order."""
-    files = PartFiles(str(folder))
+    files = NQuadsPartFiles(str(folder))
     lines = []
-    for part in files.parts:
+    for part in files.manifest_entries:
         with files.open(part) as file:
             lines += file
     return lines

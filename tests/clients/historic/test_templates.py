@@ -7,28 +7,31 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.clients.historic.errors import MappingProblem
-from triplewire.clients.historic.plan import ConstantTerm, Reference, StringTemplate
+from triplewire.clients.historic.plan import ConstantTerm, SourceFieldReference, StringTemplate
 from triplewire.clients.historic.references import parse_template
 
 
 @pytest.mark.parametrize(
     ("text", "parts"),
     [
-        ("http://example.com/{ID}/{Name}", ("http://example.com/", Reference("ID"), "/", Reference("Name"))),
-        ("{a}{b}", (Reference("a"), Reference("b"))),
-        (r"\{\{ {ISO 3166} \}\}", ("{{ ", Reference("ISO 3166"), " }}")),
-        (r"a\\{b}", ("a\\", Reference("b"))),
-        (r"{$['\{Name\}']}", (Reference("$['{Name}']"),)),
-        ("{größe}", (Reference("größe"),)),
+        (
+            "http://example.com/{ID}/{Name}",
+            ("http://example.com/", SourceFieldReference("ID"), "/", SourceFieldReference("Name")),
+        ),
+        ("{a}{b}", (SourceFieldReference("a"), SourceFieldReference("b"))),
+        (r"\{\{ {ISO 3166} \}\}", ("{{ ", SourceFieldReference("ISO 3166"), " }}")),
+        (r"a\\{b}", ("a\\", SourceFieldReference("b"))),
+        (r"{$['\{Name\}']}", (SourceFieldReference("$['{Name}']"),)),
+        ("{größe}", (SourceFieldReference("größe"),)),
     ],
 )
 def test_template_is_parsed_into_texts_and_references(text, parts):
     """See R2RML 7.3 for the braces and escapes."""
-    assert parse_template(text, Reference) == StringTemplate(parts)
+    assert parse_template(text, SourceFieldReference) == StringTemplate(parts)
 
 
 def test_template_without_reference_is_a_constant():
-    assert parse_template(r"a\{b\}", Reference) == ConstantTerm("a{b}")
+    assert parse_template(r"a\{b\}", SourceFieldReference) == ConstantTerm("a{b}")
 
 
 @pytest.mark.parametrize(
@@ -36,12 +39,13 @@ def test_template_without_reference_is_a_constant():
 )
 def test_malformed_template_is_rejected(text):
     with pytest.raises(MappingProblem, match="is not a valid template"):
-        parse_template(text, Reference)
+        parse_template(text, SourceFieldReference)
 
 
 @given(
     st.lists(
-        st.text(max_size=6) | st.text(min_size=1, max_size=6).filter(str.strip).map(Reference), max_size=6
+        st.text(max_size=6) | st.text(min_size=1, max_size=6).filter(str.strip).map(SourceFieldReference),
+        max_size=6,
     )
 )
 def test_any_escaped_template_round_trips(parts):
@@ -50,11 +54,14 @@ def test_any_escaped_template_round_trips(parts):
         return "".join(f"\\{c}" if c in "{}\\" else c for c in text)
 
     text = "".join(
-        f"{{{escaped(part.name)}}}" if isinstance(part, Reference) else escaped(part) for part in parts
+        f"{{{escaped(part.name)}}}" if isinstance(part, SourceFieldReference) else escaped(part)
+        for part in parts
     )
-    result = parse_template(text, Reference)
+    result = parse_template(text, SourceFieldReference)
     again = (result.value,) if isinstance(result, ConstantTerm) else result.parts
-    assert [p for p in again if isinstance(p, Reference)] == [p for p in parts if isinstance(p, Reference)]
+    assert [p for p in again if isinstance(p, SourceFieldReference)] == [
+        p for p in parts if isinstance(p, SourceFieldReference)
+    ]
     assert "".join(p if isinstance(p, str) else "\0" for p in again) == "".join(
         p if isinstance(p, str) else "\0" for p in parts
     )

@@ -6,7 +6,7 @@ import pytest
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.broker.model import Query, Update
-from triplewire.clients.application import AddressedOperation
+from triplewire.clients.application import OperationWithEndpoint
 from triplewire.clients.mcp.broker_client import McpBrokerClient
 from triplewire.clients.mcp.errors import ToolRefused
 from triplewire.clients.mcp.limits import McpLimits
@@ -23,24 +23,26 @@ async def link():
 
 async def test_queries_and_updates_carry_token_of_caller(fake, link):
     await link.update(
-        AddressedOperation(
+        OperationWithEndpoint(
             Update("INSERT DATA { <x:s> <x:p> 1 }"), f"{fake.http}/update", Method.URL_ENCODED_POST
         )
     )
     assert fake.requests[-1]["form"]["update"] == ["INSERT DATA { <x:s> <x:p> 1 }"]
-    answer = await link.query(AddressedOperation(Query("SELECT ?o { ?s ?p ?o }"), f"{fake.http}/query"), 10)
+    answer = await link.query(
+        OperationWithEndpoint(Query("SELECT ?o { ?s ?p ?o }"), f"{fake.http}/query"), 10
+    )
     assert answer["rows"] == [["1"]]
     assert [request["headers"]["Authorization"] for request in fake.requests] == ["Bearer the-token"] * 2
 
 
 async def test_reading_results_stops_at_scanned_bytes(fake, link):
     fake.replies.append((200, {"Content-Type": "text/tab-separated-values"}, b"?a\n" + b"1\n" * 500_000))
-    answer = await link.query(AddressedOperation(Query("SELECT"), f"{fake.http}/query"), 3)
+    answer = await link.query(OperationWithEndpoint(Query("SELECT"), f"{fake.http}/query"), 3)
     assert (answer["rows"], answer["count_is_exact"]) == ([["1"]] * 3, False)
 
 
 async def test_html_page_refusal_and_unreachable_broker_raise(fake, link):
-    request = AddressedOperation(Query("ASK {}"), f"{fake.http}/query")
+    request = OperationWithEndpoint(Query("ASK {}"), f"{fake.http}/query")
     fake.replies.append((200, {"Content-Type": "text/html"}, b"<p>"))
     with pytest.raises(BrokerMisbehaved, match="but text/html"):
         await link.query(request, 1)
@@ -48,7 +50,7 @@ async def test_html_page_refusal_and_unreachable_broker_raise(fake, link):
     with pytest.raises(BrokerRefused, match="no"):
         await link.query(request, 1)
     with pytest.raises(ConnectionLost):
-        await link.query(AddressedOperation(Query("ASK {}"), "http://127.0.0.1:1/query"), 1)
+        await link.query(OperationWithEndpoint(Query("ASK {}"), "http://127.0.0.1:1/query"), 1)
 
 
 @pytest.mark.parametrize(
@@ -63,8 +65,8 @@ async def test_invalid_stream_catalog_raises_broker_misbehaved(fake, link, body)
 async def test_invalid_or_oversized_events_raise_and_stream_name_is_quoted(fake, link):
     fake.replies.append((200, {}, b"no item"))
     with pytest.raises(BrokerMisbehaved, match="items can't be read"):
-        await link.read_events(fake.http, "a/../b", 5, None)
+        await link.read_stream_events(fake.http, "a/../b", 5, None)
     assert fake.requests[-1]["path"] == "/a%2F..%2Fb/long-polling"
     fake.replies.append((200, {}, b"x" * 2000))
     with pytest.raises(ToolRefused, match="more than the 1000 bytes"):
-        await link.read_events(fake.http, "s", 5, None)
+        await link.read_stream_events(fake.http, "s", 5, None)

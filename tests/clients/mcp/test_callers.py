@@ -12,7 +12,7 @@ from support.applications import run_service, until
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.model import Failure, Query
-from triplewire.clients.application import AddressedOperation
+from triplewire.clients.application import OperationWithEndpoint
 from triplewire.clients.mcp.callers import McpCallerRegistry
 from triplewire.clients.mcp.errors import ToolRefused
 from triplewire.clients.mcp.limits import McpLimits
@@ -54,7 +54,7 @@ async def make(published):
 
 
 def subscription_request(fake, sparql=ALL):
-    return AddressedOperation(Query(sparql), fake.ws)
+    return OperationWithEndpoint(Query(sparql), fake.ws)
 
 
 async def test_changes_within_notify_s_are_published_once(fake, make, published, monkeypatch):
@@ -64,11 +64,11 @@ async def test_changes_within_notify_s_are_published_once(fake, make, published,
     subscription = await make(notify_s=notify_s).get_or_create(None).subscribe(subscription_request(fake))
     for number in range(10):
         await asyncio.to_thread(fake.update, f"INSERT DATA {{ <x:s> <x:p> {number} }}")
-    await until(lambda: subscription.read(0, 100)["number"] == 10)
+    await until(lambda: subscription.read_changes_and_results(0, 100)["number"] == 10)
     assert published == []
     interval_over.set()
     await until(lambda: published)
-    assert published == [subscription.uri]
+    assert published == [subscription.resource_uri]
 
 
 async def test_each_token_gets_one_caller_and_idle_caller_is_evicted_at_limit(fake, make):
@@ -78,7 +78,7 @@ async def test_each_token_gets_one_caller_and_idle_caller_is_evicted_at_limit(fa
     assert first is not second
     await first.subscribe(subscription_request(fake))
     assert callers.get_or_create(None) not in {first, second}  # replaces "b"
-    callers.get_or_create(None).active_calls += 1
+    callers.get_or_create(None).active_tool_call_count += 1
     with pytest.raises(ToolRefused, match="too many callers"):
         callers.get_or_create("b")
     assert callers.get_or_create("a") is first
@@ -101,7 +101,7 @@ async def test_abandoned_subscription_is_evicted_for_new_one(fake, make, monkeyp
         await caller.subscribe(subscription_request(fake)),
         await caller.subscribe(subscription_request(fake)),
     )
-    caller.adjust_listener_count(listened.id, 1)
+    caller.adjust_resource_listener_count(listened.id, 1)
     with pytest.raises(ToolRefused, match="there are 2 subscriptions already"):
         await caller.subscribe(subscription_request(fake))
     clock.monotonic = lambda: 301.0
@@ -114,14 +114,14 @@ async def test_abandoned_subscription_is_evicted_for_new_one(fake, make, monkeyp
 async def test_idle_subscription_ends_unless_pinned_or_listened_to(fake, make, published):
     caller = make().get_or_create(None)
     pinned, listened, idle = [await caller.subscribe(subscription_request(fake)) for _ in range(3)]
-    caller.pin(pinned.id)
-    caller.adjust_listener_count(listened.id, 1)
+    caller.exempt_from_idle_expiry(pinned.id)
+    caller.adjust_resource_listener_count(listened.id, 1)
     await caller.end_idle_subscriptions(time.monotonic() + 1)
     assert caller.subscriptions == (pinned, listened)
     assert "not read" in idle.end_reason
-    await until(lambda: published.gone == [idle.uri])
+    await until(lambda: published.gone == [idle.resource_uri])
     await until(lambda: fake.subscriptions == 2)
-    caller.adjust_listener_count(listened.id, -1)
+    caller.adjust_resource_listener_count(listened.id, -1)
     await caller.end_idle_subscriptions(time.monotonic() + 1)
     assert caller.subscriptions == (pinned,)
 
@@ -130,10 +130,10 @@ async def test_idle_caller_without_subscriptions_is_removed(fake, make):
     callers = make(callers=2, idle_s=0.1)
     busy = callers.get_or_create("busy")
     subscription = await busy.subscribe(subscription_request(fake))
-    busy.adjust_listener_count(subscription.id, 1)
+    busy.adjust_resource_listener_count(subscription.id, 1)
     idle = callers.get_or_create("idle")
     idle.close = AsyncMock(wraps=idle.close)
-    async with run_service(callers.evict_idle_forever()):
+    async with run_service(callers.evict_idle_callers_periodically()):
         await until(lambda: idle.close.await_count)
     assert callers.get_or_create("idle") is not idle
     assert callers.get_or_create("busy") is busy
@@ -146,6 +146,6 @@ async def test_cancelled_subscribe_completes_and_can_be_unsubscribed(fake, make)
     subscribing.cancel()
     with pytest.raises(asyncio.CancelledError):
         await subscribing
-    await until(lambda: fake.subscriptions == 1 and caller.subscriptions[0].live is not None)
-    await caller.unsubscribe(caller.subscriptions[0].uri)
+    await until(lambda: fake.subscriptions == 1 and caller.subscriptions[0].broker_subscription is not None)
+    await caller.unsubscribe(caller.subscriptions[0].resource_uri)
     await until(lambda: fake.subscriptions == 0)

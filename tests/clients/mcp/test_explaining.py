@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from triplewire.broker.model import Query
 from triplewire.clients.cli import cli
-from triplewire.clients.mcp.tools import explain_as_dict
+from triplewire.clients.mcp.tools import explain_query_as_dict
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ from triplewire.clients.mcp.tools import explain_as_dict
     ],
 )
 def test_explain_tool_matches_explain_command(sparql):
-    explanation = explain_as_dict(Query(sparql))
+    explanation = explain_query_as_dict(Query(sparql))
     first, *others = CliRunner().invoke(cli, ["explain", sparql]).output.splitlines()
     assert explanation["followed"].removeprefix("full: ") == first.partition(": ")[2]
     assert explanation["followed"].startswith("full: ") == first.startswith("re-evaluated: ")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from triplewire.clients.mcp.limits import McpLimits
-from triplewire.clients.mcp.server import ResourceListeners
+from triplewire.clients.mcp.server import ResourceUpdateListeners
 
 
 class LegacySession:
@@ -20,28 +20,28 @@ class LegacySession:
 
 
 async def test_session_is_notified_of_its_resource_until_removed():
-    listening, session = ResourceListeners(McpLimits()), LegacySession()
+    listening, session = ResourceUpdateListeners(McpLimits()), LegacySession()
     listening.add_session("triplewire://subscriptions/a", session)
     for name in "ab":
-        await listening.publish(f"triplewire://subscriptions/{name}", False)
+        await listening.notify_resource_changed(f"triplewire://subscriptions/{name}", False)
     listening.remove_session("triplewire://subscriptions/a")
-    await listening.publish("triplewire://subscriptions/a", False)
+    await listening.notify_resource_changed("triplewire://subscriptions/a", False)
     assert session.recorded == ["triplewire://subscriptions/a"]
 
 
 async def test_removed_resource_is_notified_once():
-    listening, session = ResourceListeners(McpLimits()), LegacySession()
+    listening, session = ResourceUpdateListeners(McpLimits()), LegacySession()
     listening.add_session("x", session)
-    await listening.publish("x", True)
-    await listening.publish("x", False)
+    await listening.notify_resource_changed("x", True)
+    await listening.notify_resource_changed("x", False)
     assert session.recorded == ["x"]
 
 
 async def test_failing_session_is_unregistered():
-    listening, session = ResourceListeners(McpLimits()), LegacySession()
+    listening, session = ResourceUpdateListeners(McpLimits()), LegacySession()
     listening.add_session("x", session)
     session.gone = True
-    await listening.publish("x", False)
+    await listening.notify_resource_changed("x", False)
     session.gone = False
-    await listening.publish("x", False)
+    await listening.notify_resource_changed("x", False)
     assert session.recorded == []

@@ -10,7 +10,7 @@ import pytest
 from tests.support.agents import connect_over_stdio
 from tests.support.running import RunningBroker
 from triplewire.clients.mcp.limits import McpLimits
-from triplewire.clients.mcp.schemas import profile_tools
+from triplewire.clients.mcp.schemas import define_jsap_operation_tools
 from triplewire.jsap.profile import Profile
 
 DOCUMENT = {
@@ -49,8 +49,8 @@ DOCUMENT = {
 def build_tools(*, taken=(), read_only=False):
     profile = Profile.of(DOCUMENT)
     return {
-        profile_tool.tool.name: profile_tool
-        for profile_tool in profile_tools(profile, McpLimits(), taken, read_only=read_only)
+        profile_tool.tool_definition.name: profile_tool
+        for profile_tool in define_jsap_operation_tools(profile, McpLimits(), taken, read_only=read_only)
     }
 
 
@@ -69,33 +69,36 @@ def test_each_query_and_update_gets_tools_with_valid_unique_names():
 
 def test_long_tool_names_are_truncated_and_stay_unique():
     document = {"queries": {f"{'q' * 100}{end}": {"sparql": "ASK {}"} for end in "ab"}}
-    names = [each.tool.name for each in profile_tools(Profile.of(document), McpLimits(), (), read_only=False)]
+    names = [
+        each.tool_definition.name
+        for each in define_jsap_operation_tools(Profile.of(document), McpLimits(), (), read_only=False)
+    ]
     assert len(set(names)) == 4
     assert max(map(len, names)) == 64
 
 
 def test_forced_bindings_become_typed_arguments():
-    schema = build_tools()["update_MEASURE"].tool.input_schema
+    schema = build_tools()["update_MEASURE"].tool_definition.input_schema
     types = {name: argument["type"] for name, argument in schema["properties"].items()}
     assert types == {"sensor": "string", "value": "number", "good": "boolean"}
     assert schema["required"] == ["value"]
     assert schema["properties"]["sensor"]["default"] == "ex:one"
     assert "ex:" in schema["properties"]["sensor"]["description"]
     assert "default" not in schema["properties"]["good"]  # the default "true" is a string, not a JSON boolean
-    least = build_tools()["query_VALUES_of"].tool.input_schema["properties"]["least"]
+    least = build_tools()["query_VALUES_of"].tool_definition.input_schema["properties"]["least"]
     assert (least["type"], least["default"]) == ("integer", 0)
 
 
 def test_variable_named_limit_overrides_row_limit_argument():
-    limit = build_tools()["query_limited"].tool.input_schema["properties"]["limit"]
+    limit = build_tools()["query_limited"].tool_definition.input_schema["properties"]["limit"]
     assert limit["description"] == "A text in the language en."
 
 
 def test_only_updates_that_delete_are_marked_destructive():
     tools = build_tools()
-    assert not tools["update_MEASURE"].tool.annotations.destructive_hint
-    assert tools["update_FORGET"].tool.annotations.destructive_hint
-    assert tools["query_limited"].tool.annotations.read_only_hint
+    assert not tools["update_MEASURE"].tool_definition.annotations.destructive_hint
+    assert tools["update_FORGET"].tool_definition.annotations.destructive_hint
+    assert tools["query_limited"].tool_definition.annotations.read_only_hint
 
 
 @pytest.fixture(scope="module")

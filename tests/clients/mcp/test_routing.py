@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.application import ProfileResolver
-from triplewire.clients.mcp.broker_client import BrokerRouting, default_streams_url
+from triplewire.clients.application import JsapRequestBuilder
+from triplewire.clients.mcp.broker_client import BrokerRequestBuilder, default_streams_url
 from triplewire.clients.protocol.flows import Method
 from triplewire.jsap.profile import Profile
 
@@ -26,15 +26,15 @@ PROFILE = Profile.of(
 
 
 def test_requests_go_to_broker_paths_without_profile():
-    routing = BrokerRouting("http://b:1", None, "")
+    routing = BrokerRequestBuilder("http://b:1", None, "")
     assert routing.build_query("ASK {}").url == "http://b:1/query"
     assert routing.build_update("CLEAR ALL").url == "http://b:1/update"
     assert routing.build_subscription("ASK {}").url == "ws://b:1/subscribe"
 
 
 def test_profile_endpoints_are_used_without_url():
-    routing = BrokerRouting(None, ProfileResolver(PROFILE), "")
-    assert (routing.build_query("Q").url, routing.build_query("Q").method) == (
+    routing = BrokerRequestBuilder(None, JsapRequestBuilder(PROFILE), "")
+    assert (routing.build_query("Q").url, routing.build_query("Q").http_method) == (
         "http://profile.example:8000/q",
         Method.GET,
     )
@@ -44,8 +44,8 @@ def test_profile_endpoints_are_used_without_url():
 
 
 def test_url_overrides_profile_endpoints():
-    routing = BrokerRouting("http://b:1", ProfileResolver(PROFILE), "")
-    assert (routing.build_query("Q").url, routing.build_query("Q").method) == (
+    routing = BrokerRequestBuilder("http://b:1", JsapRequestBuilder(PROFILE), "")
+    assert (routing.build_query("Q").url, routing.build_query("Q").http_method) == (
         "http://b:1/query",
         Method.POST,
     )

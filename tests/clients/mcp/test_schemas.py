@@ -6,10 +6,12 @@ import jsonschema
 import pytest
 
 from triplewire.clients.mcp.limits import McpLimits
-from triplewire.clients.mcp.schemas import base_tools
+from triplewire.clients.mcp.schemas import define_built_in_tools
 
 
-@pytest.mark.parametrize("tool", base_tools(McpLimits(), read_only=False), ids=lambda tool: tool.name)
+@pytest.mark.parametrize(
+    "tool", define_built_in_tools(McpLimits(), read_only=False), ids=lambda tool: tool.name
+)
 def test_schemas_are_valid_and_allow_no_additional_arguments(tool):
     jsonschema.Draft202012Validator.check_schema(tool.input_schema)
     assert tool.input_schema["additionalProperties"] is False
@@ -21,7 +23,7 @@ def test_schemas_are_valid_and_allow_no_additional_arguments(tool):
 def test_schemas_state_the_configured_limits():
     tools = {
         tool.name: tool.input_schema["properties"]
-        for tool in base_tools(McpLimits(rows=7, items=3), read_only=True)
+        for tool in define_built_in_tools(McpLimits(rows=7, items=3), read_only=True)
     }
     assert tools["query"]["limit"]["maximum"] == tools["subscribe"]["limit"]["maximum"] == 7
     assert (tools["read_stream"]["limit"]["maximum"], tools["read_stream"]["limit"]["default"]) == (3, 3)

@@ -14,7 +14,7 @@ from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.mcp.errors import ToolRefused
 from triplewire.clients.mcp.limits import McpLimits
 from triplewire.clients.mcp.subscription import McpSubscription
-from triplewire.clients.mcp.truncation import json_size
+from triplewire.clients.mcp.truncation import json_size_bytes
 
 
 class ScriptedSubscription:
@@ -23,16 +23,16 @@ class ScriptedSubscription:
     def __init__(self, **limits):
         self.calls = 0
         self.followed = McpSubscription("n", "SELECT ?v {}", "ws://b/", McpLimits(**limits), self._called)
-        self.live = self.followed.live = LiveQuery(Query("SELECT ?v {}"), None, self.followed)
+        self.live = self.followed.broker_subscription = LiveQuery(Query("SELECT ?v {}"), None, self.followed)
         self.live.results.vars = ("v",)
 
     def change(self, added=(), removed=()):
         rows = (Counter((Literal(text),) for text in texts) for texts in (added, removed))
-        delta = self.live.results.apply(BindingsDelta(("v",), *rows))
+        delta = self.live.results.apply_delta(BindingsDelta(("v",), *rows))
         self.followed.on_notification(Notification("spuid", None, 1, delta))
 
     def read(self, since=None, rows=100):
-        return self.followed.read(since, rows)
+        return self.followed.read_changes_and_results(since, rows)
 
     def _called(self):
         self.calls += 1
@@ -111,8 +111,8 @@ def test_read_stays_within_answer_bytes():
     for number in range(50):
         scripted.change([f"{number}" * 20])
     read = scripted.read()
-    assert 100 < json_size(read["changes"]) <= 301
-    assert 100 < json_size(read["answer"]["rows"]) <= 301
+    assert 100 < json_size_bytes(read["changes"]) <= 301
+    assert 100 < json_size_bytes(read["answer"]["rows"]) <= 301
     assert read["answer"]["count"] == 50
     assert "of the 50 rows" in read["answer"]["note"]
 

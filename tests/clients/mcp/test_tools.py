@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from triplewire.clients.mcp.broker_client import BrokerRouting
+from triplewire.clients.mcp.broker_client import BrokerRequestBuilder
 from triplewire.clients.mcp.errors import ToolRefused
 from triplewire.clients.mcp.limits import McpLimits
 from triplewire.clients.mcp.tools import McpTools, to_json_text
@@ -17,14 +17,14 @@ class SlowCaller:
     """A fake caller whose broker never responds."""
 
     def __init__(self):
-        self.broker = self
+        self.broker_client = self
 
     async def query(self, *_):
         await asyncio.Event().wait()
 
 
 def tools(**limits):
-    return McpTools(BrokerRouting("http://b", None, "http://b"), McpLimits(**limits), read_only=False)
+    return McpTools(BrokerRequestBuilder("http://b", None, "http://b"), McpLimits(**limits), read_only=False)
 
 
 @pytest.mark.parametrize(
@@ -41,12 +41,12 @@ def tools(**limits):
 )
 async def test_invalid_arguments_are_named_before_broker_is_called(name, arguments, expected):
     with pytest.raises(ToolRefused, match=f"^{expected}"):
-        await tools(sparql_bytes=100).call(None, name, arguments)
+        await tools(sparql_bytes=100).call_tool(None, name, arguments)
 
 
 async def test_tool_call_times_out():
     with pytest.raises(TimeoutError):
-        await tools(time_s=0.05).call(SlowCaller(), "query", {"sparql": "ASK {}"})
+        await tools(time_s=0.05).call_tool(SlowCaller(), "query", {"sparql": "ASK {}"})
 
 
 def test_json_text_does_not_escape_non_ascii():

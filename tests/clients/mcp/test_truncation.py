@@ -9,19 +9,23 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.clients.mcp.limits import McpLimits
-from triplewire.clients.mcp.truncation import TruncatedResults, json_size, take_within_limits
+from triplewire.clients.mcp.truncation import (
+    TruncatingResultsParser,
+    json_size_bytes,
+    take_rows_within_limits,
+)
 
 CELLS = st.text(st.characters(exclude_characters="\t\n", codec="utf-8"), min_size=1, max_size=8)
 ROWS = st.lists(st.tuples(CELLS, st.none() | CELLS), max_size=12)
 
 
 def truncate(data, limits, rows=1000, *, cuts=(), triples=False):
-    results = TruncatedResults(limits, rows, is_triples=triples)
+    results = TruncatingResultsParser(limits, rows, is_triples=triples)
     offsets = [0, *sorted(cuts), len(data)]
     is_complete = True
     for begin, end in pairwise(offsets):
         is_complete = results.feed(data[begin:end])
-    return results.build_document(is_complete=is_complete)
+    return results.build_results_json(is_complete=is_complete)
 
 
 @given(ROWS, st.integers(1, 12), st.integers(10, 200), st.lists(st.integers(0, 60), max_size=3))
@@ -33,16 +37,16 @@ def test_results_are_a_prefix_within_limits_with_exact_count_for_any_chunking(ro
     assert got["rows"] == [list(row) for row in rows[: len(got["rows"])]]
     assert got["count"] == len(rows)
     assert len(got["rows"]) <= most
-    assert json_size(got["rows"]) <= space + 2
+    assert json_size_bytes(got["rows"]) <= space + 2
     assert ("note" in got) == (len(got["rows"]) < len(rows))
 
 
 def test_count_is_a_lower_bound_if_body_is_not_fully_read():
     data = b"?a\n" + b"1\n" * 1000
-    results = TruncatedResults(McpLimits(scanned_bytes=100, rows=5), 5, is_triples=False)
+    results = TruncatingResultsParser(McpLimits(scanned_bytes=100, rows=5), 5, is_triples=False)
     assert results.feed(data[:100])
     assert not results.feed(data[100:200])
-    document = results.build_document(is_complete=False)
+    document = results.build_results_json(is_complete=False)
     assert document["count_is_exact"] is False
     assert document["count"] < 1000
     assert f"of at least {document['count']} rows" in document["note"]
@@ -66,6 +70,6 @@ def test_variable_named_true_is_not_a_boolean_result():
 
 def test_row_sizes_are_counted_in_json_bytes():
     rows = [["a"], ["é"], ["c" * 50]]
-    included, used = take_within_limits(rows, 3, 20)
+    included, used = take_rows_within_limits(rows, 3, 20)
     assert included == [["a"], ["é"]]
     assert used == len(json.dumps(included, ensure_ascii=False, separators=(",", ":")).encode()) - 1

@@ -1,4 +1,4 @@
-"""Tests of `MqttLink` against a real MQTT server: no QoS 1 message is lost or delivered twice."""
+"""Tests of `ReconnectingMqttSubscriber` against a real MQTT server: no QoS 1 message is lost or delivered twice."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from support.applications import run_service, until
 
 from triplewire.clients import ClientSettings
-from triplewire.clients.mqtt.link import MqttLink
+from triplewire.clients.mqtt.link import ReconnectingMqttSubscriber
 from triplewire.clients.mqtt.settings import MqttSettings
 
 
@@ -22,21 +22,23 @@ def link_to(mosquitto, quick):
 
     @asynccontextmanager
     async def start(**settings):
-        link = MqttLink(MqttSettings(host="127.0.0.1", port=mosquitto.port, **settings), quick)
+        link = ReconnectingMqttSubscriber(
+            MqttSettings(host="127.0.0.1", port=mosquitto.port, **settings), quick
+        )
         async with run_service(link.run()):
-            await asyncio.wait_for(link.connected.wait(), 30)
+            await asyncio.wait_for(link.connected_event.wait(), 30)
             yield link
 
     return start
 
 
-async def process_messages(link: MqttLink, count: int) -> list[str]:
+async def process_messages(link: ReconnectingMqttSubscriber, count: int) -> list[str]:
     """Receive and acknowledge a number of messages, and return their payloads."""
     payloads = []
     for _ in range(count):
-        message = await asyncio.wait_for(link.inbox.get(), 30)
+        message = await asyncio.wait_for(link.received_message_queue.get(), 30)
         payloads.append(message.payload.decode())
-        link.mark_done(message)
+        link.mark_message_processed(message)
     return payloads
 
 
@@ -44,7 +46,7 @@ async def test_messages_arrive_in_order_with_topic_and_payload(mosquitto, link_t
     async with link_to() as link, mosquitto.publisher() as publish:
         await publish("a/b", "1")
         await publish("a/ü", b"\xff\x00")
-        first, second = await link.inbox.get(), await link.inbox.get()
+        first, second = await link.received_message_queue.get(), await link.received_message_queue.get()
         assert (first.topic, first.payload, second.topic, second.payload) == ("a/b", b"1", "a/ü", b"\xff\x00")
         assert first.received_at <= second.received_at
 
@@ -54,7 +56,7 @@ async def test_only_messages_matching_topic_filters_arrive(mosquitto, link_to):
         for topic in ("a/x/y", "b/x/y", "c", "b/x/c"):
             await publish(topic, topic)
         assert await process_messages(link, 2) == ["a/x/y", "b/x/c"]
-        assert link.inbox.empty()
+        assert link.received_message_queue.empty()
 
 
 async def test_server_sends_at_most_in_flight_unacknowledged_messages(mosquitto, link_to):
@@ -62,7 +64,7 @@ async def test_server_sends_at_most_in_flight_unacknowledged_messages(mosquitto,
         for number in range(50):
             await publish("a", str(number))
         await publish("a", "marker", qos=0)  # QoS 0 is not held back
-        await until(lambda: link.inbox.qsize() >= 6)
+        await until(lambda: link.received_message_queue.qsize() >= 6)
         assert await process_messages(link, 51) == [*map(str, range(5)), "marker", *map(str, range(5, 50))]
 
 
@@ -81,17 +83,17 @@ async def test_broken_connection_loses_and_duplicates_nothing(mosquitto, link_to
     async with link_to() as link, mosquitto.publisher() as publish:
         for _ in range(10):
             await publish("a", "the same")
-        await until(lambda: link.inbox.qsize() == 10)
-        pending = await link.inbox.get()
+        await until(lambda: link.received_message_queue.qsize() == 10)
+        pending = await link.received_message_queue.get()
         link._client._client.socket().shutdown(2)
-        await until(lambda: not link.connected.is_set())
-        link.mark_done(pending)  # its acknowledgement can't go out
-        await until(link.connected.is_set)
-        await until(lambda: link.repeated_count == 10)
+        await until(lambda: not link.connected_event.is_set())
+        link.mark_message_processed(pending)  # its acknowledgement can't go out
+        await until(link.connected_event.is_set)
+        await until(lambda: link.duplicate_message_count == 10)
         assert len(await process_messages(link, 9)) == 9
         await publish("a", "new")
         assert await process_messages(link, 1) == ["new"]
-        assert link.inbox.empty()
+        assert link.received_message_queue.empty()
     async with link_to() as link, mosquitto.publisher() as publish:
         await publish("a", "marker")
         assert await process_messages(link, 1) == ["marker"]  # an unacknowledged message would come first
@@ -104,9 +106,9 @@ async def test_server_restart_loses_and_duplicates_nothing(mosquitto, link_to):
                 await publish("a", str(number))
         assert await process_messages(link, 3) == ["0", "1", "2"]
         mosquitto.stop()
-        await until(lambda: not link.connected.is_set())
+        await until(lambda: not link.connected_event.is_set())
         mosquitto.start()
-        await asyncio.wait_for(link.connected.wait(), 30)
+        await asyncio.wait_for(link.connected_event.wait(), 30)
         async with mosquitto.publisher() as publish:
             await publish("a", "10")
             assert await process_messages(link, 8) == [str(number) for number in range(3, 11)]
@@ -119,17 +121,17 @@ async def test_reused_packet_id_after_lost_session_is_a_new_message(mosquitto, l
         async with mosquitto.publisher() as publish:
             for _ in range(4):
                 await publish("a", "x")
-        await until(lambda: link.inbox.qsize() == 4)
+        await until(lambda: link.received_message_queue.qsize() == 4)
         await process_messages(link, 1)
         mosquitto.stop()
         (tmp_path / "mosquitto.db").unlink()
-        await until(lambda: not link.connected.is_set())
+        await until(lambda: not link.connected_event.is_set())
         mosquitto.start()
-        await asyncio.wait_for(link.connected.wait(), 30)
+        await asyncio.wait_for(link.connected_event.wait(), 30)
         async with mosquitto.publisher() as publish:
             await publish("a", "x")
         assert await process_messages(link, 4) == ["x"] * 4
-        assert link.repeated_count == 0
+        assert link.duplicate_message_count == 0
 
 
 async def test_retained_message_arrives_only_for_new_subscription(mosquitto, link_to):
@@ -147,24 +149,26 @@ async def test_qos_0_messages_beyond_queue_are_lost_and_counted(mosquitto, link_
         for number in range(8):
             await publish("a", str(number), qos=0)
         await publish("a", "certain")
-        await until(lambda: link.inbox.qsize() == 6)
-        assert link.lost_count == 3
+        await until(lambda: link.received_message_queue.qsize() == 6)
+        assert link.dropped_qos0_message_count == 3
         assert await process_messages(link, 6) == ["0", "1", "2", "3", "4", "certain"]
 
 
 async def test_link_retries_until_server_is_available(mosquitto, quick, caplog):
     mosquitto.stop()
-    link = MqttLink(MqttSettings(host="127.0.0.1", port=mosquitto.port), quick)
+    link = ReconnectingMqttSubscriber(MqttSettings(host="127.0.0.1", port=mosquitto.port), quick)
     async with run_service(link.run()):
         await until(lambda: "no connection to MQTT at 127.0.0.1" in caplog.text)
         mosquitto.start()
-        await asyncio.wait_for(link.connected.wait(), 30)
+        await asyncio.wait_for(link.connected_event.wait(), 30)
 
 
 async def test_silent_server_times_out_and_is_retried(caplog):
     with socket.create_server(("127.0.0.1", 0)) as server:
         settings = MqttSettings(host="127.0.0.1", port=server.getsockname()[1])
-        link = MqttLink(settings, ClientSettings(timeout_s=0.2, backoff_first_s=0.01, backoff_longest_s=0.02))
+        link = ReconnectingMqttSubscriber(
+            settings, ClientSettings(timeout_s=0.2, backoff_first_s=0.01, backoff_longest_s=0.02)
+        )
         async with asyncio.timeout(30), run_service(link.run()):
             await until(lambda: caplog.text.count("no connection to MQTT") >= 2)
 
@@ -179,9 +183,11 @@ async def test_link_falls_back_if_the_server_closes_on_mqtt_5(quick):
         writer.close()
 
     async with await asyncio.start_server(close_after_connect, "127.0.0.1", 0) as server:
-        link = MqttLink(MqttSettings(host="127.0.0.1", port=server.sockets[0].getsockname()[1]), quick)
+        link = ReconnectingMqttSubscriber(
+            MqttSettings(host="127.0.0.1", port=server.sockets[0].getsockname()[1]), quick
+        )
         async with run_service(link.run()):
-            await until(lambda: "closed the connection" in link.last_error)
+            await until(lambda: "closed the connection" in link.last_connection_error)
     assert versions[:2] == [5, 4]
 
 

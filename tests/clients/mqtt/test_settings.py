@@ -14,9 +14,9 @@ from triplewire.jsap import Profile
 
 def test_empty_and_shipped_profile_give_default_settings():
     assert (
-        MqttSettings.from_profile({})
+        MqttSettings.from_jsap_profile({})
         == MqttSettings()
-        == MqttSettings.from_profile(Profile.load(MONITORING).extended)
+        == MqttSettings.from_jsap_profile(Profile.load(MONITORING).extended)
     )
 
 
@@ -24,29 +24,29 @@ def test_every_setting_is_read_from_profile():
     same_named = {"host": "mqtt.example", "port": 8884, "client": "me", "username": "anna", "queue": 6}
     mqtt = {"topics": ["a/#", "b/+"], "password-file": "secret", "in-flight": 5, "session-s": 7}
     tls = {"authority": "ca.pem", "certificate": "me.pem", "key": "me.key"}
-    assert MqttSettings.from_profile(
+    assert MqttSettings.from_jsap_profile(
         {"mqtt": {**same_named, **mqtt, "tls": {"enable": True, **tls}}}
     ) == MqttSettings(
         **same_named,
         topics=("a/#", "b/+"),
         password_file="secret",
         in_flight=5,
-        session_s=7,
+        session_expiry_s=7,
         tls=MqttTlsFiles(**tls),
     )
 
 
 def test_tls_changes_default_port_to_8883():
-    assert MqttSettings.from_profile({"mqtt": {"tls": {"enable": True}}}).port == 8883
-    assert MqttSettings.from_profile({"mqtt": {"tls": {"enable": True}, "port": 1883}}).port == 1883
-    assert MqttSettings.from_profile({"mqtt": {"tls": {"enable": False}}}).tls is None
+    assert MqttSettings.from_jsap_profile({"mqtt": {"tls": {"enable": True}}}).port == 8883
+    assert MqttSettings.from_jsap_profile({"mqtt": {"tls": {"enable": True}, "port": 1883}}).port == 1883
+    assert MqttSettings.from_jsap_profile({"mqtt": {"tls": {"enable": False}}}).tls is None
 
 
 def test_tls_context_verifies_server_and_missing_ca_file_raises():
-    context = MqttTlsFiles().create_context()
+    context = MqttTlsFiles().create_ssl_context()
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
     with pytest.raises(OSError, match="No such file"):
-        MqttTlsFiles(authority="/nowhere/ca.pem").create_context()
+        MqttTlsFiles(authority="/nowhere/ca.pem").create_ssl_context()
 
 
 def test_password_is_first_line_of_password_file(tmp_path):
@@ -69,7 +69,7 @@ def test_password_is_first_line_of_password_file(tmp_path):
 )
 def test_invalid_setting_raises_with_its_path(mqtt, path):
     with pytest.raises(ProfileError) as caught:
-        MqttSettings.from_profile({"mqtt": mqtt})
+        MqttSettings.from_jsap_profile({"mqtt": mqtt})
     assert caught.value.path == path
 
 

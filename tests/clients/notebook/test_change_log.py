@@ -4,34 +4,34 @@ from datetime import UTC, datetime
 
 from pyoxigraph import Literal
 
-from triplewire.clients.notebook.live_state import ChangeLog, LoggedChange, changes_to_frame
+from triplewire.clients.notebook.live_state import LoggedResultsChange, ResultsChangeLog, changes_to_frame
 
 NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
 
 
 def change(number, added=(), removed=()):
     rows = ([{"n": Literal(value)} for value in values] for values in (added, removed))
-    return LoggedChange(number, NOON, *rows)
+    return LoggedResultsChange(number, NOON, *rows)
 
 
 def test_oldest_changes_are_dropped_beyond_row_limit():
-    log = ChangeLog(3)
+    log = ResultsChangeLog(3)
     for number in range(4):
         log.add(change(number, [number], [number - 1] if number == 3 else []))
 
-    assert [entry.number for entry in log.snapshot()] == [2, 3]
-    assert log.dropped == 2
+    assert [entry.sequence_number for entry in log.retained_changes()] == [2, 3]
+    assert log.dropped_change_count == 2
 
 
 def test_oversized_change_is_dropped_with_all_earlier_ones():
     """Otherwise the log would have a hole."""
-    log = ChangeLog(3)
+    log = ResultsChangeLog(3)
     log.add(change(0, [1]))
     log.add(change(1, range(4)))
     log.add(change(2, [1]))
 
-    assert [entry.number for entry in log.snapshot()] == [2]
-    assert log.dropped == 2
+    assert [entry.sequence_number for entry in log.retained_changes()] == [2]
+    assert log.dropped_change_count == 2
 
 
 def test_changes_frame_is_indexed_by_number_time_and_sign():

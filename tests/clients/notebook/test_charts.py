@@ -53,7 +53,7 @@ def test_png_file_is_updated_until_live_query_closes(fake, live, tmp_path):
     fake.update(insert("a", 1))
     until(lambda: path.read_bytes() != first)
     live.close()
-    until(lambda: not live_chart._thread.is_alive())
+    until(lambda: not live_chart._redraw_thread.is_alive())
     assert repr(live_chart) == "<Chart of t: stopped>"
 
 
@@ -77,7 +77,7 @@ def test_stopped_chart_is_not_redrawn(fake, live, tmp_path):
     fake.update(insert("a", 1))
     live.wait(timeout_s=30)
 
-    assert not live_chart._thread.is_alive()
+    assert not live_chart._redraw_thread.is_alive()
     assert live_chart.drawn == drawn
 
 
@@ -85,7 +85,7 @@ def test_non_numeric_rows_show_message_until_removed(fake, live):
     live_chart = chart(live, x="room", y="t")
     fake.update(insert("a", '"hot"'))
     live.wait(timeout_s=30)
-    assert live_chart.draw().texts[0].get_text() == "t is not a number everywhere: 'hot'"
+    assert live_chart.draw().texts[0].get_property_text() == "t is not a number everywhere: 'hot'"
 
     fake.update('DELETE DATA { <urn:a> <urn:t> "hot" } ; INSERT DATA { <urn:a> <urn:t> 1 }')
     live.wait(timeout_s=30)
@@ -121,4 +121,4 @@ def test_save_uses_format_of_file_extension(live, tmp_path):
     live_chart.save(tmp_path / "chart.svg")
 
     assert b"<svg" in (tmp_path / "chart.svg").read_bytes()
-    assert live_chart._thread is None
+    assert live_chart._redraw_thread is None

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
-from triplewire.clients.notebook.frames import build_column
+from triplewire.clients.notebook.frames import build_dataframe_column
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
@@ -19,7 +19,7 @@ def typed_literals(type_, *texts):
 
 
 def to_series(terms):
-    return pd.Series(build_column(terms))
+    return pd.Series(build_dataframe_column(terms))
 
 
 def test_integer_types_give_int64_with_na_for_unbound():

@@ -2,12 +2,12 @@
 
 import pytest
 
-from triplewire.clients.notebook.charts import FileScreen, in_notebook
+from triplewire.clients.notebook.charts import PngFileChartOutput, in_notebook
 
 
 def test_png_file_is_replaced_atomically(tmp_path):
     path = tmp_path / "chart.png"
-    screen = FileScreen(path)
+    screen = PngFileChartOutput(path)
     screen.show(b"first", "words")
     with path.open("rb") as reader:
         screen.show(b"second", "words")
@@ -19,11 +19,11 @@ def test_png_file_is_replaced_atomically(tmp_path):
 
 def test_unwritable_file_raises_and_leaves_no_temporary_file(tmp_path):
     with pytest.raises(FileNotFoundError, match="absent"):
-        FileScreen(tmp_path / "absent" / "chart.png").show(b"", "")
+        PngFileChartOutput(tmp_path / "absent" / "chart.png").show(b"", "")
     folder = tmp_path / "folder"
     folder.mkdir()
     with pytest.raises(IsADirectoryError):
-        FileScreen(folder).show(b"", "")
+        PngFileChartOutput(folder).show(b"", "")
 
     assert list(tmp_path.iterdir()) == [folder]
 

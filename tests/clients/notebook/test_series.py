@@ -4,7 +4,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from triplewire.clients.notebook.plotting import ChartSelection
+from triplewire.clients.notebook.plotting import ChartDataSelection
 
 DATA = pd.DataFrame(
     {
@@ -19,7 +19,7 @@ DATA = pd.DataFrame(
 
 
 def test_points_are_sorted_by_x_without_missing_values():
-    (series,) = ChartSelection("at", ("t",)).build_series(DATA)
+    (series,) = ChartDataSelection("at", ("t",)).build_series(DATA)
 
     assert series.name == "t"
     assert series.y.tolist() == [1, 3, 4]
@@ -27,24 +27,27 @@ def test_points_are_sorted_by_x_without_missing_values():
 
 
 def test_by_gives_one_sorted_series_for_each_value():
-    all_series = ChartSelection("at", ("u",), by="room").build_series(DATA)
+    all_series = ChartDataSelection("at", ("u",), group_by_variable="room").build_series(DATA)
 
     assert [(series.name, series.y.tolist()) for series in all_series] == [
         ("attic", [1.5]),
         ("hall", [2.5, 0.5]),
     ]
-    names = [series.name for series in ChartSelection("at", ("t", "u"), by="room").build_series(DATA)]
+    names = [
+        series.name
+        for series in ChartDataSelection("at", ("t", "u"), group_by_variable="room").build_series(DATA)
+    ]
     assert names == ["attic t", "attic u", "hall t", "hall u"]
 
 
 def test_only_last_points_are_kept():
-    (series,) = ChartSelection("at", ("u",), points=2).build_series(DATA)
+    (series,) = ChartDataSelection("at", ("u",), max_points_per_series=2).build_series(DATA)
 
     assert series.y.tolist() == [0.5, 3.5]
 
 
 def test_text_x_values_keep_their_order():
-    (series,) = ChartSelection("room", ("u",)).build_series(DATA)
+    (series,) = ChartDataSelection("room", ("u",)).build_series(DATA)
 
     assert series.x.tolist() == ["hall", "attic", "hall"]
     assert series.x.dtype == object
@@ -54,20 +57,24 @@ def test_huge_integers_are_plotted_as_doubles():
     data = pd.DataFrame(
         {"x": np.array([2**70, 1], dtype=object), "y": np.array([pd.NA, 2**64], dtype=object)}
     )
-    (series,) = ChartSelection("x", ("y",)).build_series(data)
+    (series,) = ChartDataSelection("x", ("y",)).build_series(data)
 
     assert (series.x.tolist(), series.y.tolist()) == ([1.0], [2.0**64])
 
 
 @pytest.mark.parametrize(
     "choice",
-    [ChartSelection("at", ("w",)), ChartSelection("w", ("t",)), ChartSelection("at", ("t",), by="w")],
+    [
+        ChartDataSelection("at", ("w",)),
+        ChartDataSelection("w", ("t",)),
+        ChartDataSelection("at", ("t",), group_by_variable="w"),
+    ],
 )
 def test_unknown_variable_raises_and_lists_available_ones(choice):
     with pytest.raises(ValueError, match="w: not a variable of the query; there are room, at, t, u"):
-        choice.validate(DATA)
+        choice.validate_variables(DATA)
 
 
 def test_text_y_variable_raises_with_offending_value():
     with pytest.raises(ValueError, match="room is not a number everywhere: 'hall'"):
-        ChartSelection("at", ("room",)).validate(DATA)
+        ChartDataSelection("at", ("room",)).validate_variables(DATA)

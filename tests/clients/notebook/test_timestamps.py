@@ -25,12 +25,12 @@ def nanoseconds(*parts):
     ],
 )
 def test_timestamp_with_zone_is_exact_nanoseconds_since_1970(text, expected):
-    assert ParsedTimestamp.parse(text) == ParsedTimestamp(expected, has_zone=True)
+    assert ParsedTimestamp.parse(text) == ParsedTimestamp(expected, has_time_zone=True)
 
 
 @pytest.mark.parametrize("text", ["2026-05-04T00:00:00", "2026-05-04"])
 def test_timestamp_without_zone_is_local_and_date_is_midnight(text):
-    assert ParsedTimestamp.parse(text) == ParsedTimestamp(nanoseconds(2026, 5, 4), has_zone=False)
+    assert ParsedTimestamp.parse(text) == ParsedTimestamp(nanoseconds(2026, 5, 4), has_time_zone=False)
 
 
 @pytest.mark.parametrize(

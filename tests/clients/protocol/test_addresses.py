@@ -12,9 +12,9 @@ def test_base_url_gives_sepa_and_graph_store_paths(url):
         update="http://localhost:8000/update",
         subscribe="ws://localhost:8000/subscribe",
         graph_store="http://localhost:8000/rdf-graph-store",
-        register="http://localhost:8000/oauth/register",
-        token="http://localhost:8000/oauth/token",
-        revoke="http://localhost:8000/oauth/revoke",
+        oauth_register="http://localhost:8000/oauth/register",
+        oauth_token="http://localhost:8000/oauth/token",
+        oauth_revoke="http://localhost:8000/oauth/revoke",
     )
 
 

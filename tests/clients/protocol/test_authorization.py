@@ -4,7 +4,7 @@ import pytest
 
 from triplewire.clients.protocol.authorization import (
     BearerToken,
-    FetchToken,
+    FetchTokenStep,
     FunctionTokenSource,
     as_token_source,
     obtain_token,
@@ -45,7 +45,7 @@ def test_flow_yields_fetch_step_only_if_cached_token_is_unusable():
 
     source = CachedTokenSource()
     flow = obtain_token(source, "known")
-    assert next(flow) == FetchToken(source, "known")
+    assert next(flow) == FetchTokenStep(source, "known")
     with pytest.raises(StopIteration) as end:
         flow.send(BearerToken("new"))
     assert end.value.value == BearerToken("new")

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from triplewire.clients.protocol.addresses import Failover
+from triplewire.clients.protocol.addresses import BrokerFailover
 
 
 def test_url_at_which_iteration_stops_becomes_current():
-    failover = Failover("ws://a/subscribe, ws://b/s?x=1,2,ws://c")
+    failover = BrokerFailover("ws://a/subscribe, ws://b/s?x=1,2,ws://c")
     assert list(failover) == ["ws://a/subscribe", "ws://b/s?x=1,2", "ws://c"]
     for url in failover:
         if url.startswith("ws://b"):
@@ -16,14 +16,16 @@ def test_url_at_which_iteration_stops_becomes_current():
 
 
 def test_url_is_rewritten_to_current_broker_only_if_there_are_several():
-    failover = Failover("http://a:8000,http://b:8010")
-    assert failover.at_current_broker("http://a:8000/query?x=1") == "http://a:8000/query?x=1"
-    failover.rotate()
-    assert failover.at_current_broker("http://a:8000/query?x=1") == "http://b:8010/query?x=1"
-    assert failover.at_all_brokers("ws://a:8000/subscribe") == "ws://b:8010/subscribe,ws://a:8000/subscribe"
+    failover = BrokerFailover("http://a:8000,http://b:8010")
+    assert failover.url_at_current_broker("http://a:8000/query?x=1") == "http://a:8000/query?x=1"
+    failover.switch_to_next_broker()
+    assert failover.url_at_current_broker("http://a:8000/query?x=1") == "http://b:8010/query?x=1"
+    assert (
+        failover.urls_at_all_brokers("ws://a:8000/subscribe") == "ws://b:8010/subscribe,ws://a:8000/subscribe"
+    )
     for single_url in ("", "http://a:8000"):
         assert (
-            Failover(single_url).at_current_broker("http://x/query")
-            == Failover(single_url).at_all_brokers("http://x/query")
+            BrokerFailover(single_url).url_at_current_broker("http://x/query")
+            == BrokerFailover(single_url).urls_at_all_brokers("http://x/query")
             == "http://x/query"
         )

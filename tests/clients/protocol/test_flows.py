@@ -7,17 +7,17 @@ from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.broker.model import Bindings, Query, Update
-from triplewire.clients.protocol.authorization import BearerToken, FetchToken
+from triplewire.clients.protocol.authorization import BearerToken, FetchTokenStep
 from triplewire.clients.protocol.flows import (
     RESULTS_ACCEPT_HEADER,
     ConnectionDropped,
-    HttpCall,
     HttpReply,
+    HttpRequestStep,
     Method,
-    SparqlFlows,
-    Wait,
-    build_query_call,
-    build_update_call,
+    SleepStep,
+    SparqlRequestFlows,
+    build_query_request,
+    build_update_request,
     parse_error_response,
 )
 from triplewire.clients.settings import ClientSettings
@@ -40,29 +40,29 @@ def finish(flow, reply):
 
 
 def query(**settings):
-    return SparqlFlows(ClientSettings(**settings)).query(URL, QUERY)
+    return SparqlRequestFlows(ClientSettings(**settings)).query(URL, QUERY)
 
 
 def test_direct_post_query_has_dataset_in_url():
     """SPARQL 1.1 Protocol, 2.1.3."""
     call = next(query())
 
-    assert call == HttpCall(
+    assert call == HttpRequestStep(
         "POST",
         URL,
         GRAPHS,
         {"content-type": "application/sparql-query", "accept": RESULTS_ACCEPT_HEADER},
         b"SELECT ?x {}",
-        is_repeatable=True,
+        is_safe_to_retry=True,
     )
 
 
 def test_form_query_has_dataset_in_body():
     """SPARQL 1.1 Protocol, 2.1.2."""
-    call = build_query_call(URL, QUERY, Method.URL_ENCODED_POST)
+    call = build_query_request(URL, QUERY, Method.URL_ENCODED_POST)
 
     assert call.headers == {"content-type": "application/x-www-form-urlencoded"}
-    assert call.params == ()
+    assert call.query_params == ()
     assert call.body == (
         b"query=SELECT+%3Fx+%7B%7D&default-graph-uri=http%3A%2F%2Fg%2F1"
         b"&default-graph-uri=http%3A%2F%2Fg%2F2&named-graph-uri=http%3A%2F%2Fg%2F3"
@@ -71,27 +71,27 @@ def test_form_query_has_dataset_in_body():
 
 def test_get_query_has_everything_in_url():
     """SPARQL 1.1 Protocol, 2.1.1."""
-    call = build_query_call(URL, QUERY, Method.GET)
+    call = build_query_request(URL, QUERY, Method.GET)
 
-    assert (call.method, call.params, call.body) == ("GET", (("query", "SELECT ?x {}"), *GRAPHS), b"")
+    assert (call.method, call.query_params, call.body) == ("GET", (("query", "SELECT ?x {}"), *GRAPHS), b"")
 
 
 def test_direct_post_update_has_dataset_in_url():
     """SPARQL 1.1 Protocol, 2.2.2."""
-    flow = SparqlFlows().update(URL, Update("CLEAR ALL", ("http://g/1",), ("http://g/2",)))
+    flow = SparqlRequestFlows().update(URL, Update("CLEAR ALL", ("http://g/1",), ("http://g/2",)))
 
     call = next(flow)
 
-    assert call.params == (("using-graph-uri", "http://g/1"), ("using-named-graph-uri", "http://g/2"))
+    assert call.query_params == (("using-graph-uri", "http://g/1"), ("using-named-graph-uri", "http://g/2"))
     assert call.headers["content-type"] == "application/sparql-update"
     assert call.body == b"CLEAR ALL"
-    assert not call.is_repeatable
+    assert not call.is_safe_to_retry
     assert finish(flow, HttpReply(204)) is None
 
 
 def test_form_update_has_dataset_in_body():
     """SPARQL 1.1 Protocol, 2.2.1."""
-    call = build_update_call(URL, Update("CLEAR ALL", ("http://g/1",)), Method.URL_ENCODED_POST)
+    call = build_update_request(URL, Update("CLEAR ALL", ("http://g/1",)), Method.URL_ENCODED_POST)
 
     assert call.body == b"update=CLEAR+ALL&using-graph-uri=http%3A%2F%2Fg%2F1"
 
@@ -99,22 +99,24 @@ def test_form_update_has_dataset_in_body():
 def test_update_with_get_raises_value_error():
     """GET must be safe (RFC 9110, 9.2.1)."""
     with pytest.raises(ValueError, match="GET"):
-        build_update_call(URL, Update("CLEAR ALL"), Method.GET)
+        build_update_request(URL, Update("CLEAR ALL"), Method.GET)
 
 
 def test_add_to_graph_posts_n_triples():
     """Graph Store Protocol, 5.5."""
-    flow = SparqlFlows().add_to_graph("http://broker/rdf-graph-store", "http://g/1", b"<a:> <b:> <c:> .")
+    flow = SparqlRequestFlows().add_to_graph(
+        "http://broker/rdf-graph-store", "http://g/1", b"<a:> <b:> <c:> ."
+    )
 
     call = next(flow)
 
-    assert (call.method, call.params) == ("POST", (("graph", "http://g/1"),))
+    assert (call.method, call.query_params) == ("POST", (("graph", "http://g/1"),))
     assert call.headers["content-type"] == "application/n-triples"
 
 
 def test_add_to_default_graph_uses_default_parameter():
     """Graph Store Protocol, 4.2."""
-    assert next(SparqlFlows().add_to_graph(URL, None, b"")).params == (("default", ""),)
+    assert next(SparqlRequestFlows().add_to_graph(URL, None, b"")).query_params == (("default", ""),)
 
 
 def test_select_response_is_parsed_to_bindings():
@@ -166,7 +168,7 @@ def test_busy_broker_is_retried_after_retry_after_seconds():
     flow = query()
     call = next(flow)
 
-    assert flow.send(HttpReply(503, {"retry-after": "7"})) == Wait(7)
+    assert flow.send(HttpReply(503, {"retry-after": "7"})) == SleepStep(7)
     assert flow.send(None) == call
     assert finish(flow, EMPTY_RESULTS) == Bindings(("x",), ())
 
@@ -175,9 +177,9 @@ def test_retry_delay_doubles_without_usable_retry_after():
     flow = query()
     next(flow)
 
-    assert flow.send(HttpReply(429)) == Wait(0.5)
+    assert flow.send(HttpReply(429)) == SleepStep(0.5)
     flow.send(None)
-    assert flow.send(HttpReply(429, {"retry-after": "Fri, 31 Dec 2027 23:59:59 GMT"})) == Wait(1.0)
+    assert flow.send(HttpReply(429, {"retry-after": "Fri, 31 Dec 2027 23:59:59 GMT"})) == SleepStep(1.0)
 
 
 def test_retry_delay_and_number_of_retries_are_bounded():
@@ -185,7 +187,7 @@ def test_retry_delay_and_number_of_retries_are_bounded():
     next(flow)
 
     for _ in range(2):
-        assert flow.send(HttpReply(503, {"retry-after": "86400"})) == Wait(10)
+        assert flow.send(HttpReply(503, {"retry-after": "86400"})) == SleepStep(10)
         flow.send(None)
     with pytest.raises(BrokerRefused) as refusal:
         flow.send(HttpReply(503, {"retry-after": "86400"}, b"closed for today"))
@@ -205,7 +207,7 @@ def test_query_is_retried_once_after_dropped_connection():
 
 def test_update_is_not_retried_after_dropped_connection():
     """The broker may have applied it."""
-    flow = SparqlFlows().update(URL, Update("CLEAR ALL"))
+    flow = SparqlRequestFlows().update(URL, Update("CLEAR ALL"))
     next(flow)
 
     with pytest.raises(ConnectionLost):
@@ -222,7 +224,7 @@ def test_query_is_not_retried_if_broker_is_unreachable():
 
 def test_each_attempt_carries_current_token():
     tokens = iter(["one", "two"])
-    flow = SparqlFlows(authorization=lambda: next(tokens)).query(URL, QUERY)
+    flow = SparqlRequestFlows(authorization=lambda: next(tokens)).query(URL, QUERY)
 
     first = next(flow)
     flow.send(HttpReply(503))
@@ -233,7 +235,9 @@ def test_each_attempt_carries_current_token():
 
 
 def test_anonymous_request_has_no_authorization_header():
-    assert "authorization" not in next(SparqlFlows(authorization=lambda: None).query(URL, QUERY)).headers
+    assert (
+        "authorization" not in next(SparqlRequestFlows(authorization=lambda: None).query(URL, QUERY)).headers
+    )
 
 
 def test_sepa_error_object_gives_code_status_and_description():
@@ -266,11 +270,11 @@ def test_redirect_is_reported_and_not_followed():
 
 
 def test_download_is_streamed_with_requested_accept_header():
-    flow = SparqlFlows().download(URL, QUERY, "text/csv")
+    flow = SparqlRequestFlows().download(URL, QUERY, "text/csv")
 
     call = next(flow)
 
-    assert call.streamed
+    assert call.is_response_streamed
     assert call.headers["accept"] == "text/csv"
 
 
@@ -286,9 +290,9 @@ class FakeTokenSource:
 
 def test_token_is_fetched_if_none_is_cached():
     tokens = FakeTokenSource()
-    flow = SparqlFlows(authorization=tokens).query(URL, QUERY)
+    flow = SparqlRequestFlows(authorization=tokens).query(URL, QUERY)
 
-    assert next(flow) == FetchToken(tokens, None)
+    assert next(flow) == FetchTokenStep(tokens, None)
     assert flow.send(BearerToken("one")).headers["authorization"] == "Bearer one"
 
 
@@ -296,11 +300,11 @@ def test_token_is_fetched_if_none_is_cached():
 def test_request_is_retried_once_with_new_token_after_401(operation):
     """This is safe for updates too: a 401 means that nothing was applied."""
     tokens = FakeTokenSource("one")
-    flows = SparqlFlows(authorization=tokens)
+    flows = SparqlRequestFlows(authorization=tokens)
     flow = flows.query(URL, QUERY) if operation == "query" else flows.update(URL, Update("CLEAR ALL"))
     assert next(flow).headers["authorization"] == "Bearer one"
 
-    assert flow.send(HttpReply(401)) == FetchToken(tokens, "one")
+    assert flow.send(HttpReply(401)) == FetchTokenStep(tokens, "one")
     assert flow.send(BearerToken("two")).headers["authorization"] == "Bearer two"
     with pytest.raises(BrokerRefused) as raised:
         flow.send(HttpReply(401, {}, b'{"error":"invalid_grant","status_code":401,"error_description":"no"}'))
@@ -309,7 +313,7 @@ def test_request_is_retried_once_with_new_token_after_401(operation):
 
 def test_token_renewed_by_another_client_is_used_without_fetching():
     tokens = FakeTokenSource("one")
-    flow = SparqlFlows(authorization=tokens).query(URL, QUERY)
+    flow = SparqlRequestFlows(authorization=tokens).query(URL, QUERY)
     next(flow)
     tokens.text = "two"
 
@@ -318,7 +322,7 @@ def test_token_renewed_by_another_client_is_used_without_fetching():
 
 @pytest.mark.parametrize("token", [None, "always"])
 def test_request_is_not_retried_with_same_token(token):
-    flow = SparqlFlows(authorization=lambda: token).query(URL, QUERY)
+    flow = SparqlRequestFlows(authorization=lambda: token).query(URL, QUERY)
     next(flow)
 
     with pytest.raises(BrokerRefused):
@@ -326,7 +330,7 @@ def test_request_is_not_retried_with_same_token(token):
 
 
 def test_403_raises_without_fetching_new_token():
-    flow = SparqlFlows(authorization=FakeTokenSource("one")).query(URL, QUERY)
+    flow = SparqlRequestFlows(authorization=FakeTokenSource("one")).query(URL, QUERY)
     next(flow)
 
     with pytest.raises(BrokerRefused) as raised:
@@ -336,21 +340,21 @@ def test_403_raises_without_fetching_new_token():
 
 def test_busy_response_does_not_allow_a_second_token_retry():
     tokens = FakeTokenSource("one")
-    flow = SparqlFlows(authorization=tokens).query(URL, QUERY)
+    flow = SparqlRequestFlows(authorization=tokens).query(URL, QUERY)
     next(flow)
     flow.send(HttpReply(401))
     flow.send(BearerToken("two"))
     tokens.text = "two"
 
-    assert flow.send(HttpReply(503)) == Wait(0.5)
+    assert flow.send(HttpReply(503)) == SleepStep(0.5)
     assert next(flow).headers["authorization"] == "Bearer two"
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(401))
 
 
 def test_reprs_do_not_contain_token():
-    flow = SparqlFlows(authorization=lambda: "t0ken").query(URL, QUERY)
+    flow = SparqlRequestFlows(authorization=lambda: "t0ken").query(URL, QUERY)
 
     assert "t0ken" not in repr(next(flow)) + repr(BearerToken("t0ken")) + repr(
-        FetchToken(FakeTokenSource(), "t0ken")
+        FetchTokenStep(FakeTokenSource(), "t0ken")
     )

@@ -4,12 +4,12 @@ import httpx
 import pytest
 
 from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost
-from triplewire.clients.protocol.flows import ConnectionDropped, HttpCall, HttpReply, Wait
+from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply, HttpRequestStep, SleepStep
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver, translate_httpx_error
 from triplewire.clients.settings import ClientSettings
 
 SETTINGS = ClientSettings()
-GET = HttpCall("GET", "http://broker/query")
+GET = HttpRequestStep("GET", "http://broker/query")
 
 
 def single_step_flow(step):
@@ -26,7 +26,7 @@ def flow_returning_error(step):
 def test_driver_returns_result_of_flow():
     driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(lambda _: httpx.Response(200, text="yes")))
 
-    reply = driver.run(single_step_flow(GET))
+    reply = driver.run_flow(single_step_flow(GET))
 
     assert (reply.status, reply.body) == (200, b"yes")
     driver.close()
@@ -36,7 +36,7 @@ async def test_async_driver_returns_result_of_flow():
     transport = httpx.MockTransport(lambda _: httpx.Response(200, text="yes"))
     driver = AsyncHttpDriver(SETTINGS, transport=transport)
 
-    reply = await driver.run(single_step_flow(GET))
+    reply = await driver.run_flow(single_step_flow(GET))
 
     assert (reply.status, reply.body) == (200, b"yes")
     await driver.close()
@@ -47,12 +47,12 @@ def test_parameters_are_merged_with_query_string_of_url():
     transport = httpx.MockTransport(lambda request: seen.append(request.url) or httpx.Response(200))
     driver = HttpDriver(SETTINGS, transport=transport)
 
-    driver.run(
+    driver.run_flow(
         single_step_flow(
-            HttpCall("GET", "http://broker/query?apikey=1", (("query", "ASK {}"), ("query", "b")))
+            HttpRequestStep("GET", "http://broker/query?apikey=1", (("query", "ASK {}"), ("query", "b")))
         )
     )
-    driver.run(single_step_flow(HttpCall("POST", "http://broker/query?apikey=1", body=b"ASK {}")))
+    driver.run_flow(single_step_flow(HttpRequestStep("POST", "http://broker/query?apikey=1", body=b"ASK {}")))
 
     assert [*seen[0].params.multi_items()] == [("apikey", "1"), ("query", "ASK {}"), ("query", "b")]
     assert str(seen[1]) == "http://broker/query?apikey=1"
@@ -63,7 +63,7 @@ def test_response_header_names_are_lowercase():
     transport = httpx.MockTransport(lambda _: httpx.Response(200, headers={"Retry-After": "1"}))
     driver = HttpDriver(SETTINGS, transport=transport)
 
-    assert driver.run(single_step_flow(GET)).headers["retry-after"] == "1"
+    assert driver.run_flow(single_step_flow(GET)).headers["retry-after"] == "1"
     driver.close()
 
 
@@ -71,7 +71,7 @@ def test_wait_step_calls_sleep():
     waited = []
     driver = HttpDriver(SETTINGS, sleep=waited.append)
 
-    assert driver.run(single_step_flow(Wait(2.5))) is None
+    assert driver.run_flow(single_step_flow(SleepStep(2.5))) is None
     assert waited == [2.5]
     driver.close()
 
@@ -84,7 +84,7 @@ async def test_async_wait_step_calls_sleep():
 
     driver = AsyncHttpDriver(SETTINGS, sleep=sleep)
 
-    await driver.run(single_step_flow(Wait(2.5)))
+    await driver.run_flow(single_step_flow(SleepStep(2.5)))
 
     assert waited == [2.5]
     await driver.close()
@@ -97,14 +97,14 @@ def reset_connection(_):
 def test_network_error_is_thrown_into_flow():
     driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(reset_connection))
 
-    assert isinstance(driver.run(flow_returning_error(GET)), ConnectionDropped)
+    assert isinstance(driver.run_flow(flow_returning_error(GET)), ConnectionDropped)
     driver.close()
 
 
 async def test_async_network_error_is_thrown_into_flow():
     driver = AsyncHttpDriver(SETTINGS, transport=httpx.MockTransport(reset_connection))
 
-    assert isinstance(await driver.run(flow_returning_error(GET)), ConnectionDropped)
+    assert isinstance(await driver.run_flow(flow_returning_error(GET)), ConnectionDropped)
     await driver.close()
 
 
@@ -150,10 +150,12 @@ class BrokenBody(httpx.SyncByteStream, httpx.AsyncByteStream):
 def test_broken_streamed_body_raises_and_is_closed():
     body, got = BrokenBody(), []
     driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(lambda _: httpx.Response(200, stream=body)))
-    reply = driver.run(single_step_flow(HttpCall("GET", "http://broker/query", streamed=True)))
+    reply = driver.run_flow(
+        single_step_flow(HttpRequestStep("GET", "http://broker/query", is_response_streamed=True))
+    )
 
     with pytest.raises(ConnectionLost):
-        got.extend(driver.iter_body(reply))
+        got.extend(driver.iter_response_body(reply))
 
     assert body.closed
     driver.close()
@@ -163,10 +165,12 @@ async def test_async_broken_streamed_body_raises_and_is_closed():
     body = BrokenBody()
     transport = httpx.MockTransport(lambda _: httpx.Response(200, stream=body))
     driver = AsyncHttpDriver(SETTINGS, transport=transport)
-    reply = await driver.run(single_step_flow(HttpCall("GET", "http://broker/query", streamed=True)))
+    reply = await driver.run_flow(
+        single_step_flow(HttpRequestStep("GET", "http://broker/query", is_response_streamed=True))
+    )
 
     with pytest.raises(ConnectionLost):
-        [chunk async for chunk in driver.iter_body(reply)]
+        [chunk async for chunk in driver.iter_response_body(reply)]
 
     assert body.closed
     await driver.close()
@@ -176,7 +180,9 @@ def test_error_response_is_read_completely_for_streamed_call():
     transport = httpx.MockTransport(lambda _: httpx.Response(400, text="no"))
     driver = HttpDriver(SETTINGS, transport=transport)
 
-    reply = driver.run(single_step_flow(HttpCall("GET", "http://broker/query", streamed=True)))
+    reply = driver.run_flow(
+        single_step_flow(HttpRequestStep("GET", "http://broker/query", is_response_streamed=True))
+    )
 
     assert reply == HttpReply(400, reply.headers, b"no")
     driver.close()

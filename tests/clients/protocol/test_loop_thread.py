@@ -1,4 +1,4 @@
-"""Tests of `LoopThread`."""
+"""Tests of `EventLoopThread`."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ import threading
 
 import pytest
 
-from triplewire.clients.protocol.loop_thread import LoopThread
+from triplewire.clients.protocol.loop_thread import EventLoopThread
 
 
 def test_run_returns_results_and_raises_errors_from_one_background_thread():
-    loop = LoopThread()
+    loop = EventLoopThread()
     threads = set()
 
     async def work(fails):
@@ -30,7 +30,7 @@ def test_run_returns_results_and_raises_errors_from_one_background_thread():
 
 
 def test_waiting_thread_does_not_block_other_threads():
-    loop, gate, results = LoopThread(), threading.Event(), []
+    loop, gate, results = EventLoopThread(), threading.Event(), []
 
     async def first():
         await asyncio.to_thread(gate.wait, 5)
@@ -50,7 +50,7 @@ def test_waiting_thread_does_not_block_other_threads():
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")  # forking is what this tests
 def test_forked_child_starts_its_own_loop():
     """Web servers import an application and then fork their workers."""
-    loop = LoopThread()
+    loop = EventLoopThread()
     loop.run(asyncio.sleep(0))
     child = multiprocessing.get_context("fork").Process(target=lambda: loop.run(asyncio.sleep(0)))
     child.start()

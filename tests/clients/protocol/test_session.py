@@ -12,7 +12,7 @@ from triplewire.broker.model import (
     Failure,
     Notification,
     Query,
-    ResumePoint,
+    SubscriptionResumePoint,
     Unsubscribed,
 )
 from triplewire.broker.wire.subscribe import (
@@ -44,30 +44,30 @@ def session():
 
 
 def outgoing(session):
-    return [decode_client_message(text) for text in session.pop_outgoing()]
+    return [decode_client_message(text) for text in session.pop_outgoing_messages()]
 
 
 def subscribe_message(label, resume=None):
-    return SubscribeMessage(QUERY, label, None, resumable=True, resume=resume)
+    return SubscribeMessage(QUERY, label, None, is_resumable=True, resume_point=resume)
 
 
 def receive_initial_results(session, label, spuid, *rows):
     first = BindingsDelta.first(Bindings(("x",), rows))
-    return session.handle_message(encode_broker_message(Notification(spuid, label, 0, first)))
+    return session.handle_broker_message(encode_broker_message(Notification(spuid, label, 0, first)))
 
 
 def receive_notification(session, spuid, sequence, added=(), removed=()):
     delta = BindingsDelta.between(("x",), Bindings((), removed).bag(), Bindings((), added).bag())
-    return session.handle_message(encode_broker_message(Notification(spuid, None, sequence, delta)))
+    return session.handle_broker_message(encode_broker_message(Notification(spuid, None, sequence, delta)))
 
 
 def receive_failure(session, code="parsing failed", status=400, **where):
-    return session.handle_message(encode_broker_message(Failure(code, status, "no", **where)))
+    return session.handle_broker_message(encode_broker_message(Failure(code, status, "no", **where)))
 
 
 def subscribe(session, alias=None, *rows):
     live = session.subscribe(QUERY, alias, Callbacks())
-    session.pop_outgoing()
+    session.pop_outgoing_messages()
     receive_initial_results(session, live.wire_alias, f"spuid:{live.wire_alias}", *rows)
     return live
 
@@ -113,7 +113,7 @@ def test_subscriptions_with_same_alias_are_distinguished(session):
     (second,) = receive_initial_results(session, labels[1], "spuid:2")
     (first,) = receive_initial_results(session, labels[0], "spuid:1")
 
-    assert (second.live, first.live) == (other, one)
+    assert (second.subscription, first.subscription) == (other, one)
     assert second.notification.alias == first.notification.alias == "mine"
 
 
@@ -123,7 +123,7 @@ def test_subscriptions_without_alias_are_distinguished(session):
     assert len({message.alias for message in outgoing(session)}) == 3
     for live in lives:
         (first,) = receive_initial_results(session, live.wire_alias, f"spuid:{live.wire_alias}")
-        assert first.live is live
+        assert first.subscription is live
         assert first.notification.alias is None
 
 
@@ -156,7 +156,7 @@ def test_unsent_messages_are_discarded_with_their_connection(session):
 def test_message_for_unknown_subscription_is_ignored(session):
     assert receive_notification(session, "spuid:unknown", 3, [ONE]) == []
     assert receive_initial_results(session, "unknown", "spuid:unknown") == []
-    assert session.handle_message(encode_broker_message(Unsubscribed("spuid:unknown"))) == []
+    assert session.handle_broker_message(encode_broker_message(Unsubscribed("spuid:unknown"))) == []
     assert receive_failure(session) == []
 
 
@@ -166,7 +166,7 @@ def test_unsubscribe_suppresses_changes_and_ends_on_confirmation(session):
     assert session.unsubscribe(live) == []
     sent = outgoing(session)
     meanwhile = receive_notification(session, "spuid:mine", 1, [TWO])
-    (ended,) = session.handle_message(encode_broker_message(Unsubscribed("spuid:mine")))
+    (ended,) = session.handle_broker_message(encode_broker_message(Unsubscribed("spuid:mine")))
 
     assert sent == [UnsubscribeMessage("spuid:mine", "mine")]
     assert meanwhile == []
@@ -177,7 +177,7 @@ def test_unsubscribe_suppresses_changes_and_ends_on_confirmation(session):
 
 def test_early_unsubscribe_waits_for_spuid_in_initial_results(session):
     live = session.subscribe(QUERY, "mine", Callbacks())
-    session.pop_outgoing()
+    session.pop_outgoing_messages()
     session.unsubscribe(live)
 
     before = outgoing(session)
@@ -185,7 +185,7 @@ def test_early_unsubscribe_waits_for_spuid_in_initial_results(session):
 
     assert (before, events) == ([], [])
     assert outgoing(session) == [UnsubscribeMessage("spuid:1", "mine")]
-    assert session.handle_message(encode_broker_message(Unsubscribed("spuid:1"))) == [
+    assert session.handle_broker_message(encode_broker_message(Unsubscribed("spuid:1"))) == [
         SubscriptionEnded(live, "spuid:1")
     ]
 
@@ -203,7 +203,7 @@ def test_unsubscribe_while_disconnected_ends_immediately():
 
 def test_alias_is_reusable_after_subscription_ends(session):
     session.unsubscribe(subscribe(session, "mine"))
-    session.handle_message(encode_broker_message(Unsubscribed("spuid:mine")))
+    session.handle_broker_message(encode_broker_message(Unsubscribed("spuid:mine")))
 
     assert session.subscribe(QUERY, "mine", Callbacks()).wire_alias == "mine"
 
@@ -225,7 +225,7 @@ def test_refused_subscribe_does_not_affect_other_subscriptions(session):
 
     (failed,) = receive_failure(session, alias="bad")
 
-    assert failed.live is bad
+    assert failed.subscription is bad
     assert isinstance(failed.error, BrokerRefused)
     assert (bad.state, good.state) == (SubscriptionState.ENDED, SubscriptionState.LIVE)
 
@@ -235,7 +235,7 @@ def test_failure_without_alias_fails_the_only_waiting_subscription(session):
     subscribe(session, "good")
     bad = session.subscribe(QUERY, "bad", Callbacks())
 
-    assert [event.live for event in receive_failure(session)] == [bad]
+    assert [event.subscription for event in receive_failure(session)] == [bad]
 
 
 def test_failure_without_alias_is_ignored_if_two_subscriptions_wait(session):
@@ -249,7 +249,7 @@ def test_failure_without_alias_is_ignored_if_two_subscriptions_wait(session):
 def test_failure_with_spuid_ends_that_subscription(session):
     live = subscribe(session, "mine")
 
-    assert [event.live for event in receive_failure(session, spuid="spuid:mine")] == [live]
+    assert [event.subscription for event in receive_failure(session, spuid="spuid:mine")] == [live]
     assert live.state is SubscriptionState.ENDED
 
 
@@ -267,7 +267,7 @@ def test_new_initial_results_after_reconnect_are_reported_as_difference(session)
 
     assert session.handle_disconnected(LOST) == []
     session.handle_connected()
-    assert outgoing(session) == [subscribe_message("mine", ResumePoint("spuid:mine", 0))]
+    assert outgoing(session) == [subscribe_message("mine", SubscriptionResumePoint("spuid:mine", 0))]
     (changed,) = receive_initial_results(session, "mine", "spuid:new", THREE, ONE)
 
     assert isinstance(changed, ResultsChanged)
@@ -352,13 +352,13 @@ def test_resubscribe_at_busy_broker_is_postponed_and_retried(session, code, stat
     live = subscribe(session, "mine", ONE)
     session.handle_disconnected(LOST)
     session.handle_connected()
-    session.pop_outgoing()
+    session.pop_outgoing_messages()
 
     assert receive_failure(session, code, status, alias="mine") == []
-    assert session.has_postponed_subscribes
-    session.retry_postponed()
-    assert not session.has_postponed_subscribes
-    assert outgoing(session) == [subscribe_message("mine", ResumePoint("spuid:mine", 0))]
+    assert session.has_subscribes_to_retry
+    session.retry_subscribe_requests()
+    assert not session.has_subscribes_to_retry
+    assert outgoing(session) == [subscribe_message("mine", SubscriptionResumePoint("spuid:mine", 0))]
     receive_initial_results(session, "mine", "spuid:new", ONE)
     assert live.state is SubscriptionState.LIVE
 
@@ -376,11 +376,11 @@ def test_postponed_subscription_can_be_unsubscribed_without_message(session):
     live = subscribe(session, "mine", ONE)
     session.handle_disconnected(LOST)
     session.handle_connected()
-    session.pop_outgoing()
+    session.pop_outgoing_messages()
     receive_failure(session, "too_many_requests", 500, alias="mine")
 
     assert session.unsubscribe(live) == [SubscriptionEnded(live, None)]
-    assert not session.has_postponed_subscribes
+    assert not session.has_subscribes_to_retry
     assert outgoing(session) == []
 
 
@@ -404,7 +404,7 @@ def test_unsubscribing_unanswered_subscribe_frees_its_slot():
     session.handle_connected()
     lost = session.subscribe(QUERY, "lost", Callbacks())
     session.subscribe(QUERY, "next", Callbacks())
-    session.pop_outgoing()
+    session.pop_outgoing_messages()
 
     session.unsubscribe(lost)
 
@@ -416,7 +416,7 @@ def test_in_flight_limit_starts_afresh_after_reconnect():
     session.handle_connected()
     for name in "ab":
         session.subscribe(QUERY, name, Callbacks())
-    session.pop_outgoing()
+    session.pop_outgoing_messages()
     session.handle_disconnected(LOST)
     session.handle_connected()
 
@@ -439,8 +439,8 @@ def test_each_message_carries_current_token():
 def test_fail_all_fails_subscriptions_in_any_state(session):
     lives = [subscribe(session, "live"), session.subscribe(QUERY, "waiting", Callbacks())]
 
-    assert session.fail_all(LOST) == [SubscriptionFailed(live, LOST) for live in lives]
-    assert session.fail_all(LOST) == []
+    assert session.fail_all_subscriptions(LOST) == [SubscriptionFailed(live, LOST) for live in lives]
+    assert session.fail_all_subscriptions(LOST) == []
 
 
 @pytest.mark.parametrize(
@@ -458,7 +458,7 @@ def test_fail_all_fails_subscriptions_in_any_state(session):
 )
 def test_invalid_message_raises_broker_misbehaved(session, text):
     with pytest.raises(BrokerMisbehaved):
-        session.handle_message(text)
+        session.handle_broker_message(text)
 
 
 def test_empty_object_is_accepted_as_removed_results(session):
@@ -467,9 +467,9 @@ def test_empty_object_is_accepted_as_removed_results(session):
     rows = {"head": {"vars": ["x"]}, "results": {"bindings": [{"x": {"type": "uri", "value": "a:b"}}]}}
     body = {"spuid": "s", "alias": "mine", "sequence": 0, "addedResults": rows, "removedResults": {}}
 
-    (first,) = session.handle_message(json.dumps({"notification": body}))
+    (first,) = session.handle_broker_message(json.dumps({"notification": body}))
 
-    assert first.live is live
+    assert first.subscription is live
     assert len(first.notification.delta.added) == 1
 
 
@@ -478,7 +478,7 @@ def test_empty_object_is_accepted_as_removed_results(session):
 
 def receive_resume_response(session, spuid, sequence, added=(), removed=()):
     delta = BindingsDelta.between(("x",), Bindings((), removed).bag(), Bindings((), added).bag())
-    return session.handle_message(encode_broker_message(Notification(spuid, "mine", sequence, delta)))
+    return session.handle_broker_message(encode_broker_message(Notification(spuid, "mine", sequence, delta)))
 
 
 def test_resumed_subscription_gets_missed_changes_as_one_event(session):
@@ -487,7 +487,7 @@ def test_resumed_subscription_gets_missed_changes_as_one_event(session):
     session.handle_disconnected(LOST)
     session.handle_connected()
 
-    assert outgoing(session) == [subscribe_message("mine", ResumePoint("spuid:mine", 1))]
+    assert outgoing(session) == [subscribe_message("mine", SubscriptionResumePoint("spuid:mine", 1))]
     (changed,) = receive_resume_response(session, "spuid:mine", 2, [THREE], [ONE])
     (next_,) = receive_notification(session, "spuid:mine", 3, [ONE])
 
@@ -514,7 +514,7 @@ def test_resume_point_is_sent_on_each_connection_until_answered(session):
     for _ in range(3):
         session.handle_disconnected(LOST)
         session.handle_connected()
-        assert outgoing(session) == [subscribe_message("mine", ResumePoint("spuid:mine", 0))]
+        assert outgoing(session) == [subscribe_message("mine", SubscriptionResumePoint("spuid:mine", 0))]
 
 
 @pytest.mark.parametrize(("spuid", "sequence"), [("spuid:mine", 5), ("spuid:other", 1)])
@@ -531,21 +531,21 @@ def test_subscription_is_not_resumed_after_invalid_message(session):
     """The results may be wrong by then."""
     subscribe(session, "mine", ONE)
     with pytest.raises(BrokerMisbehaved):
-        session.handle_message("nonsense")
+        session.handle_broker_message("nonsense")
     session.handle_disconnected(LOST)
     session.handle_connected()
     assert outgoing(session) == [subscribe_message("mine")]
     receive_initial_results(session, "mine", "spuid:new", ONE)
     session.handle_disconnected(LOST)
     session.handle_connected()
-    assert outgoing(session) == [subscribe_message("mine", ResumePoint("spuid:new", 0))]
+    assert outgoing(session) == [subscribe_message("mine", SubscriptionResumePoint("spuid:new", 0))]
 
 
 def test_unsubscribe_during_resume_uses_resumed_spuid(session):
     live = subscribe(session, "mine", ONE)
     session.handle_disconnected(LOST)
     session.handle_connected()
-    session.pop_outgoing()
+    session.pop_outgoing_messages()
     session.unsubscribe(live)
 
     assert receive_resume_response(session, "spuid:mine", 1, [TWO]) == []

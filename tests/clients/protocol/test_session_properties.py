@@ -46,8 +46,8 @@ class ModelBroker:
         elif self.busy:
             self.busy -= 1
             self.send(Failure("too_many_requests", 500, "later", message.alias))
-        elif message.resume is not None and message.resume.spuid in self.lost:
-            self.resume(message.resume, message.alias)
+        elif message.resume_point is not None and message.resume_point.spuid in self.lost:
+            self.resume(message.resume_point, message.alias)
         else:
             self.created_count += 1
             spuid, query = f"spuid:{self.created_count}", message.query.sparql
@@ -57,13 +57,15 @@ class ModelBroker:
 
     def resume(self, resume, alias):
         query, past_results = self.lost.pop(resume.spuid)
-        assert 0 <= resume.sequence < len(past_results)
-        missed = BindingsDelta.between(("x", "y"), past_results[resume.sequence], self.results[query])
+        assert 0 <= resume.last_sequence_number < len(past_results)
+        missed = BindingsDelta.between(
+            ("x", "y"), past_results[resume.last_sequence_number], self.results[query]
+        )
         self.subscriptions[resume.spuid] = [
             query,
-            [*past_results[: resume.sequence + 1], self.results[query]],
+            [*past_results[: resume.last_sequence_number + 1], self.results[query]],
         ]
-        self.send(Notification(resume.spuid, alias, resume.sequence + 1, missed))
+        self.send(Notification(resume.spuid, alias, resume.last_sequence_number + 1, missed))
 
     def change(self, query, after):
         delta = BindingsDelta.between(("x", "y"), self.results[query], after)
@@ -120,8 +122,8 @@ class ReconnectionMachine(RuleBasedStateMachine):
 
     def handle(self, events):
         for event in events:
-            self.observers[event.live].receive(event)
-        self.to_broker.extend(self.session.pop_outgoing())
+            self.observers[event.subscription].receive(event)
+        self.to_broker.extend(self.session.pop_outgoing_messages())
 
     @rule(query=queries, alias=st.sampled_from([None, "a", "b"]))
     def subscribe(self, query, alias):
@@ -166,7 +168,7 @@ class ReconnectionMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.session.is_connected and self.broker.to_client)
     @rule()
     def deliver_one_to_client(self):
-        self.handle(self.session.handle_message(self.broker.to_client.popleft()))
+        self.handle(self.session.handle_broker_message(self.broker.to_client.popleft()))
 
     @precondition(lambda self: self.session.is_connected)
     @rule()
@@ -176,10 +178,10 @@ class ReconnectionMachine(RuleBasedStateMachine):
                 self.deliver_one_to_broker()
             while self.broker.to_client:
                 self.deliver_one_to_client()
-            if self.session.has_postponed_subscribes:
-                self.session.retry_postponed()
+            if self.session.has_subscribes_to_retry:
+                self.session.retry_subscribe_requests()
                 self.handle([])
-            if not self.to_broker and not self.broker.to_client and not self.session.has_postponed_subscribes:
+            if not self.to_broker and not self.broker.to_client and not self.session.has_subscribes_to_retry:
                 break
         self.compare()
 

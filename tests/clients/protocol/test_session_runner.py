@@ -1,4 +1,4 @@
-"""Tests of `SessionRunner`, stepped by hand without a socket, a clock or an event loop."""
+"""Tests of `SubscriberSessionRunner`, stepped by hand without a socket, a clock or an event loop."""
 
 import types
 from collections import Counter
@@ -12,15 +12,15 @@ from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, Connection
 from triplewire.broker.model import Bindings, BindingsDelta, Failure, Notification, Query
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.subscribe import (
-    RenewedMessage,
-    RenewMessage,
+    RenewTokenMessage,
+    TokenRenewedMessage,
     decode_client_message,
     encode_broker_message,
 )
 from triplewire.clients.callbacks import Callbacks
-from triplewire.clients.protocol.authorization import RENEWAL_ALIAS, BearerToken, FetchToken
+from triplewire.clients.protocol.authorization import RENEWAL_REQUEST_ALIAS, BearerToken, FetchTokenStep
 from triplewire.clients.protocol.session import SubscriberSession
-from triplewire.clients.protocol.session_runner import SessionRunner
+from triplewire.clients.protocol.session_runner import SubscriberSessionRunner
 
 ONE, TWO = (Literal(1),), (Literal(2),)
 LOST = ConnectionLost("gone")
@@ -52,7 +52,7 @@ def suspend(step):
 
 
 class RunnerDriver:
-    """A fake socket and event loop for a `SessionRunner`. `send` and `throw` return what the runner awaits next."""
+    """A fake socket and event loop for a `SubscriberSessionRunner`. `send` and `throw` return what the runner awaits next."""
 
     def __init__(self, *, is_connected=True, on_connection_change=None, **options):
         self.session = SubscriberSession(**options)
@@ -65,7 +65,7 @@ class RunnerDriver:
             await suspend(Connect())
             return socket
 
-        runner = SessionRunner(
+        runner = SubscriberSessionRunner(
             self.session,
             Backoff(rng=Random(1)),
             open_socket=open_socket,
@@ -338,7 +338,7 @@ class FakeTokenSource:
         return self.cached if self.cached is not None and self.cached.text != refused else None
 
     async def token_async(self, refused=None):
-        return await suspend(FetchToken(self, refused))
+        return await suspend(FetchTokenStep(self, refused))
 
     def issue(self, text, renew_at=100.0):
         self.cached = BearerToken(text, renew_at, renew_at + 5)
@@ -362,7 +362,7 @@ def driver(tokens):
         on_added=lambda rows: driver.recorded.append(("added", rows)),
         on_error=lambda error: driver.recorded.append(("error", error)),
     )
-    assert driver.start() == FetchToken(tokens, None)
+    assert driver.start() == FetchTokenStep(tokens, None)
     driver.send(tokens.issue("one"))
     driver.step = driver.send(initial_results())
     return driver
@@ -375,13 +375,15 @@ def test_token_is_fetched_before_first_subscribe(driver):
 
 def test_expiring_token_is_renewed_on_same_connection(driver, tokens):
     tokens.cached, driver.now = None, 100.0
-    assert driver.send(None) == FetchToken(tokens, None)
+    assert driver.send(None) == FetchTokenStep(tokens, None)
 
     step = driver.send(tokens.issue("two", 200.0))
 
-    assert driver.sent[1:] == [RenewMessage("two", RENEWAL_ALIAS)]
+    assert driver.sent[1:] == [RenewTokenMessage("two", RENEWAL_REQUEST_ALIAS)]
     assert step == Receive(10.0)
-    assert driver.send(encode_broker_message(RenewedMessage(100, RENEWAL_ALIAS))) == Receive(100.0)
+    assert driver.send(encode_broker_message(TokenRenewedMessage(100, RENEWAL_REQUEST_ALIAS))) == Receive(
+        100.0
+    )
     driver.send(notification(1, [TWO]))
     assert driver.recorded == [("added", [{"x": Literal(2)}])]
 
@@ -389,7 +391,7 @@ def test_expiring_token_is_renewed_on_same_connection(driver, tokens):
 def test_continuous_notifications_do_not_delay_token_renewal(driver, tokens):
     tokens.cached, driver.now = None, 101.0
 
-    assert driver.send(notification(1, [TWO])) == FetchToken(tokens, None)
+    assert driver.send(notification(1, [TWO])) == FetchTokenStep(tokens, None)
     assert driver.recorded == [("added", [{"x": Literal(2)}])]
 
 
@@ -398,28 +400,30 @@ def test_token_renewed_by_another_client_is_sent_without_fetching(driver, tokens
     driver.now = 100.0
 
     assert driver.send(None) == Receive(10.0)
-    assert driver.sent[1:] == [RenewMessage("two", RENEWAL_ALIAS)]
+    assert driver.sent[1:] == [RenewTokenMessage("two", RENEWAL_REQUEST_ALIAS)]
 
 
 def test_suspended_subscription_continues_with_new_token(driver, tokens):
     tokens.cached = None
-    assert driver.send(token_expired()) == FetchToken(tokens, None)
+    assert driver.send(token_expired()) == FetchTokenStep(tokens, None)
     driver.send(tokens.issue("two"))
-    driver.send(encode_broker_message(RenewedMessage(100, RENEWAL_ALIAS)))
+    driver.send(encode_broker_message(TokenRenewedMessage(100, RENEWAL_REQUEST_ALIAS)))
     driver.send(notification(1, [ONE, TWO]))
 
-    assert [type(message).__name__ for message in driver.sent] == ["SubscribeMessage", "RenewMessage"]
+    assert [type(message).__name__ for message in driver.sent] == ["SubscribeMessage", "RenewTokenMessage"]
     assert driver.recorded == [("added", [{"x": Literal(1)}, {"x": Literal(2)}])]
 
 
 def test_repeatedly_suspended_subscription_is_renewed_not_replaced(driver, tokens):
     for text in ("two", "three", "four"):
         tokens.cached = None
-        assert driver.send(token_expired()) == FetchToken(tokens, None)
+        assert driver.send(token_expired()) == FetchTokenStep(tokens, None)
         driver.send(tokens.issue(text))
-        driver.send(encode_broker_message(RenewedMessage(100, RENEWAL_ALIAS)))
+        driver.send(encode_broker_message(TokenRenewedMessage(100, RENEWAL_REQUEST_ALIAS)))
 
-    assert driver.sent[1:] == [RenewMessage(text, RENEWAL_ALIAS) for text in ("two", "three", "four")]
+    assert driver.sent[1:] == [
+        RenewTokenMessage(text, RENEWAL_REQUEST_ALIAS) for text in ("two", "three", "four")
+    ]
     assert driver.recorded == []
 
 
@@ -441,7 +445,7 @@ def test_subscription_dropped_by_broker_is_replaced(driver, tokens):
     driver.send(token_expired())
     assert isinstance(driver.throw(ConnectionLost("no token server")), Receive)
     driver.send(token_expired(code="subscription_failed"))
-    assert driver.send(None) == FetchToken(tokens, None)
+    assert driver.send(None) == FetchTokenStep(tokens, None)
     driver.send(tokens.issue("two"))
 
     assert driver.sent[-1].authorization == "two"
@@ -475,7 +479,7 @@ def test_subscribe_with_refused_token_is_retried_once(tokens):
     driver.subscribe(on_error=driver.recorded.append)
     driver.start()
 
-    assert driver.send(token_expired(spuid=None)) == FetchToken(tokens, "one")
+    assert driver.send(token_expired(spuid=None)) == FetchTokenStep(tokens, "one")
     driver.send(tokens.issue("two"))
     assert [message.authorization for message in driver.sent] == ["one", "two"]
     driver.send(token_expired(spuid=None))
@@ -502,12 +506,12 @@ def test_token_fetch_is_retried_while_notifications_continue(driver, tokens):
     driver.send(notification(1, [TWO]))
     assert driver.recorded == [("added", [{"x": Literal(2)}])]
 
-    assert driver.send(None) == FetchToken(tokens, None)
+    assert driver.send(None) == FetchTokenStep(tokens, None)
     driver.throw(BrokerRefused("overloaded", 503, "later"))
-    assert driver.send(None) == FetchToken(tokens, None)
+    assert driver.send(None) == FetchTokenStep(tokens, None)
     driver.send(tokens.issue("two", 200.0))
 
-    assert driver.sent[1:] == [RenewMessage("two", RENEWAL_ALIAS)]
+    assert driver.sent[1:] == [RenewTokenMessage("two", RENEWAL_REQUEST_ALIAS)]
 
 
 def test_denied_token_fails_subscriptions_but_keeps_connection(driver, tokens):
@@ -525,9 +529,9 @@ def test_subscriptions_fail_after_three_refused_renewals(driver, tokens):
     for number in range(3):
         step = driver.send(tokens.issue(f"token {number}"))
         assert isinstance(step, Receive)
-        step = driver.send(encode_broker_message(Failure("invalid_grant", 401, "no", RENEWAL_ALIAS)))
+        step = driver.send(encode_broker_message(Failure("invalid_grant", 401, "no", RENEWAL_REQUEST_ALIAS)))
         if number < 2:
-            assert step == FetchToken(tokens, f"token {number}")
+            assert step == FetchTokenStep(tokens, f"token {number}")
 
     ((name, error),) = driver.recorded
     assert (name, error.status) == ("error", 401)
@@ -537,11 +541,11 @@ def test_resubscribe_after_reconnect_uses_fresh_token(driver, tokens):
     tokens.cached = None
     driver.throw(LOST)
     driver.send(None)
-    assert driver.send(None) == FetchToken(tokens, None)
+    assert driver.send(None) == FetchTokenStep(tokens, None)
     driver.send(tokens.issue("two"))
 
     assert driver.sent[-1].authorization == "two"
-    assert driver.sent[-1].resume is not None
+    assert driver.sent[-1].resume_point is not None
 
 
 def test_debug_log_contains_no_token(driver, tokens, caplog):

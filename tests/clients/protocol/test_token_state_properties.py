@@ -11,9 +11,9 @@ from support.examples import examples
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Bindings, BindingsDelta, Failure, Notification, Query, Unsubscribed
 from triplewire.broker.wire.subscribe import (
-    RenewedMessage,
-    RenewMessage,
+    RenewTokenMessage,
     SubscribeMessage,
+    TokenRenewedMessage,
     decode_client_message,
     encode_broker_message,
 )
@@ -26,7 +26,7 @@ from triplewire.clients.callbacks import (
 )
 from triplewire.clients.live_query import SubscriptionState
 from triplewire.clients.protocol.authorization import BearerToken
-from triplewire.clients.protocol.session import REPLACED_ALIAS, SubscriberSession
+from triplewire.clients.protocol.session import STALE_UNSUBSCRIBE_REQUEST_ALIAS, SubscriberSession
 
 QUERIES = ("one", "two", "three")
 bags = st.lists(st.tuples(st.integers(0, 3).map(Literal)), max_size=4).map(Counter)
@@ -74,10 +74,10 @@ class SecureBroker:
             message = decode_client_message(text)
         except ValueError:
             message = None
-        if message is None or (isinstance(message, RenewMessage) and not self.renews):
+        if message is None or (isinstance(message, RenewTokenMessage) and not self.renews):
             self.send(Failure("unsupported", 400, "what?"))
         elif int(message.authorization.split()[1]) < self.min_valid_token:
-            self.refused_unsubscribes += message.alias == REPLACED_ALIAS
+            self.refused_unsubscribes += message.alias == STALE_UNSUBSCRIBE_REQUEST_ALIAS
             self.send(Failure("invalid_grant", 401, "no", message.alias))
         else:
             self.handle(message)
@@ -96,8 +96,8 @@ class SecureBroker:
                     spuid, message.alias, 0, BindingsDelta.first(Bindings(("x",), tuple(now.elements())))
                 )
             )
-        elif isinstance(message, RenewMessage):
-            self.send(RenewedMessage(5, message.alias))
+        elif isinstance(message, RenewTokenMessage):
+            self.send(TokenRenewedMessage(5, message.alias))
         elif self.subscriptions.pop(message.spuid, None) is None:
             self.send(Failure("sid_not_found", 500, "no such", message.alias))
         else:
@@ -184,8 +184,8 @@ class RenewalMachine(RuleBasedStateMachine):
 
     def handle(self, events):
         for event in events:
-            self.observers[event.live].receive(event)
-        self.to_broker.extend(self.session.pop_outgoing())
+            self.observers[event.subscription].receive(event)
+        self.to_broker.extend(self.session.pop_outgoing_messages())
 
     @rule(query=queries, alias=st.sampled_from([None, "a", "b"]))
     def subscribe(self, query, alias):
@@ -208,8 +208,8 @@ class RenewalMachine(RuleBasedStateMachine):
         """Return whether no message with an old token is in flight. The client gives up after two refusals in a row."""
         present = f"Bearer token {self.tokens.number}"
         return (
-            not self.session._retried_with_new_token
-            and not self.session._token_state._refused_renewals
+            not self.session._aliases_retried_with_new_token
+            and not self.session._token_state._refused_renewal_count
             and all(present in text for text in self.to_broker)
             and not any('"status_code": 401' in text for text in self.broker.to_client)
         )
@@ -246,12 +246,12 @@ class RenewalMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.session.needs_token)
     @rule()
     def fetch(self):
-        self.handle(self.session.handle_token(self.tokens.fetch(self.session.refused_token)))
+        self.handle(self.session.handle_fetched_token(self.tokens.fetch(self.session.refused_token)))
 
-    @precondition(lambda self: self.session.is_renewing)
+    @precondition(lambda self: self.session.is_renewing_token)
     @rule()
     def time_out_renewal(self):
-        self.session.handle_unsupported_renewal()
+        self.session.handle_token_renewal_unsupported()
         self.handle([])
 
     @precondition(lambda self: not self.session.is_connected)
@@ -279,7 +279,7 @@ class RenewalMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.session.is_connected and self.broker.to_client)
     @rule()
     def deliver_one_to_client(self):
-        self.handle(self.session.handle_message(self.broker.to_client.popleft()))
+        self.handle(self.session.handle_broker_message(self.broker.to_client.popleft()))
 
     @precondition(lambda self: self.session.is_connected)
     @rule()
@@ -294,7 +294,7 @@ class RenewalMachine(RuleBasedStateMachine):
             elif not self.to_broker and not self.broker.to_client:
                 break
         assert not self.session.needs_token
-        assert not self.session.is_renewing
+        assert not self.session.is_renewing_token
         self.compare()
 
     def compare(self):

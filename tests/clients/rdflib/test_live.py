@@ -55,7 +55,7 @@ def test_indexes_keep_no_entries_of_removed_triples(fake, live):
         fake.update(f"DELETE {{ ?s ?p ?o }} INSERT {{ <urn:{number}> ?p {number} }} WHERE {{ ?s ?p ?o }}")
         live.wait()
     assert len(live) == 1
-    assert [len(by) for by in live.store._indexes] == [1, 1, 1]
+    assert [len(by) for by in live.store._term_indexes_by_position] == [1, 1, 1]
 
 
 def test_adding_or_removing_triples_raises_type_error(live):

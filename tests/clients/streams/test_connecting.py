@@ -16,15 +16,15 @@ from support.manual_consumer import (
 )
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
-from triplewire.clients.protocol.authorization import BearerToken, FetchToken
-from triplewire.clients.protocol.flows import HttpCall, HttpReply, Wait
-from triplewire.clients.streams.following import ReadChunk
+from triplewire.clients.protocol.authorization import BearerToken, FetchTokenStep
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, SleepStep
+from triplewire.clients.streams.following import ReadResponseChunkStep
 from triplewire.clients.streams.settings import StreamSettings
 
 
 @pytest.mark.parametrize("status", [400, 403, 404, 406, 410, 429])
 def test_client_error_status_stops_consumer(status):
-    flow = make_direct_flow().flow()
+    flow = make_direct_flow().iter_steps()
     next(flow)
 
     with pytest.raises(BrokerRefused) as caught:
@@ -33,21 +33,21 @@ def test_client_error_status_stops_consumer(status):
 
 
 def test_overloaded_server_is_retried_after_retry_after():
-    flow = make_direct_flow().flow()
+    flow = make_direct_flow().iter_steps()
     next(flow)
 
     assert flow.send(HttpReply(503, {"retry-after": "7"})).seconds > 7
-    assert isinstance(next(flow), HttpCall)
+    assert isinstance(next(flow), HttpRequestStep)
     assert flow.send(HttpReply(500)).seconds < 1
 
 
 def test_first_connection_failure_is_fatal_and_later_ones_back_off():
-    flow = make_direct_flow().flow()
+    flow = make_direct_flow().iter_steps()
     next(flow)
     with pytest.raises(ConnectionLost):
         flow.throw(ConnectionLost("nobody"))
 
-    flow = make_direct_flow().flow()
+    flow = make_direct_flow().iter_steps()
     next(flow), flow.send(OK), flow.send(b"")
     waits = []
     for _ in range(30):
@@ -63,31 +63,31 @@ def test_rejected_token_is_replaced_once():
         def known(self, refused=None):
             return BearerToken("old") if refused is None else None
 
-    flow = make_direct_flow(authorization=Source()).flow()
+    flow = make_direct_flow(authorization=Source()).iter_steps()
     assert next(flow).headers["authorization"] == "Bearer old"
     step = flow.send(HttpReply(401))
-    assert isinstance(step, FetchToken)
-    assert step.refused == "old"
+    assert isinstance(step, FetchTokenStep)
+    assert step.refused_token == "old"
     assert flow.send(BearerToken("new")).headers["authorization"] == "Bearer new"
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(401))
 
 
 def test_rejected_token_without_replacement_is_fatal():
-    flow = make_direct_flow(authorization=lambda: "only").flow()
+    flow = make_direct_flow(authorization=lambda: "only").iter_steps()
     next(flow)
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(401, {}, b"no"))
 
 
 def test_consumer_follows_tracker_redirect_to_relay(item):
-    flow = make_tracked_flow(settings=StreamSettings(region="eu"))[0].flow()
+    flow = make_tracked_flow(settings=StreamSettings(region="eu"))[0].iter_steps()
 
     step = next(flow)
-    assert (step.url, step.params) == (TRACKER, (("region", "eu"),))
+    assert (step.url, step.query_params) == (TRACKER, (("region", "eu"),))
     step = flow.send(tracker_assignment(ONE))
-    assert (step.url, step.params) == (ONE, ())
-    assert flow.send(OK) == ReadChunk(OK)
+    assert (step.url, step.query_params) == (ONE, ())
+    assert flow.send(OK) == ReadResponseChunkStep(OK)
     assert flow.send(serialize_items(item(1))) == (item(1),)
 
 
@@ -98,7 +98,7 @@ def test_consumer_follows_tracker_redirect_to_relay(item):
 )
 def test_failed_tracker_falls_back_to_previous_relay_then_other_urls(item, silence):
     consumer, clock = make_tracked_flow("http://plain/events/stream")
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     consume_for(60, flow, clock, item)
     flow.send(b"")
 
@@ -108,25 +108,25 @@ def test_failed_tracker_falls_back_to_previous_relay_then_other_urls(item, silen
     step = next(flow)
     assert step.url == TRACKER
     step = fails(step)
-    assert (step.url, step.params) == (ONE, AGAIN)
+    assert (step.url, step.query_params) == (ONE, AGAIN)
     step = fails(step)
-    assert (step.url, step.params) == ("http://plain/events/stream", EARLIER)
+    assert (step.url, step.query_params) == ("http://plain/events/stream", EARLIER)
     step = fails(step)
-    assert isinstance(step, Wait)
+    assert isinstance(step, SleepStep)
     assert (step.seconds > 7) is (isinstance(silence, HttpReply) and silence.status == 503)
     assert next(flow).url == TRACKER
 
 
 def test_relay_that_left_the_stream_is_avoided(item):
     consumer, clock = make_tracked_flow()
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     consume_for(60, flow, clock, item, node="r1")
     flow.send(b""), next(flow), flow.send(tracker_assignment(TWO, "r2"))
     assert flow.send(HttpReply(404)).url == ONE
-    assert isinstance(flow.throw(ConnectionLost("gone")), Wait)
-    assert next(flow).params[-1] == ("avoid", "r2")
+    assert isinstance(flow.throw(ConnectionLost("gone")), SleepStep)
+    assert next(flow).query_params[-1] == ("avoid", "r2")
 
-    flow = make_tracked_flow()[0].flow()
+    flow = make_tracked_flow()[0].iter_steps()
     next(flow), flow.send(tracker_assignment(TWO))
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(404))
@@ -135,36 +135,38 @@ def test_relay_that_left_the_stream_is_avoided(item):
 @pytest.mark.parametrize("status", [401, 403, 404])
 def test_refusal_is_fatal_only_after_second_relay_confirms_it(status):
     consumer, _ = make_tracked_flow(authorization=lambda: "secret")
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1"))
-    assert isinstance(flow.send(HttpReply(status)), Wait)
-    assert next(flow).params == (("avoid", "r1"),)
+    assert isinstance(flow.send(HttpReply(status)), SleepStep)
+    assert next(flow).query_params == (("avoid", "r1"),)
     flow.send(tracker_assignment(TWO, "r2"))
     with pytest.raises(BrokerRefused) as caught:
         flow.send(HttpReply(status))
     assert caught.value.status == status
 
-    flow = make_tracked_flow(authorization=lambda: "secret")[0].flow()
+    flow = make_tracked_flow(authorization=lambda: "secret")[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1")), flow.send(HttpReply(status)), next(flow)
     flow.send(tracker_assignment(TWO, "r2"))
-    assert flow.send(OK) == ReadChunk(OK)
+    assert flow.send(OK) == ReadResponseChunkStep(OK)
     flow.send(b""), next(flow), flow.send(tracker_assignment(ONE, "r1"))
-    assert flow.send(HttpReply(403)) != ReadChunk(OK), "a successful connection clears earlier refusals"
+    assert flow.send(HttpReply(403)) != ReadResponseChunkStep(OK), (
+        "a successful connection clears earlier refusals"
+    )
 
 
 def test_refusal_by_tracker_is_fatal():
-    flow = make_tracked_flow(authorization=lambda: "secret")[0].flow()
+    flow = make_tracked_flow(authorization=lambda: "secret")[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1")), flow.send(HttpReply(404)), next(flow)
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(403))
 
 
 def test_repeated_refusal_by_only_relay_is_fatal():
-    flow = make_tracked_flow(authorization=lambda: "secret")[0].flow()
+    flow = make_tracked_flow(authorization=lambda: "secret")[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1")), flow.send(HttpReply(403))
-    assert next(flow).params == (("avoid", "r1"),)
-    assert isinstance(flow.send(HttpReply(503)), Wait)
-    assert next(flow).params == ()
+    assert next(flow).query_params == (("avoid", "r1"),)
+    assert isinstance(flow.send(HttpReply(503)), SleepStep)
+    assert next(flow).query_params == ()
     flow.send(tracker_assignment(ONE, "r1"))
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(403))
@@ -174,13 +176,13 @@ def test_previous_relay_alone_cannot_confirm_its_refusal(item):
 
     def refused_twice():
         consumer, clock = make_tracked_flow(authorization=lambda: "secret")
-        flow = consumer.flow()
+        flow = consumer.iter_steps()
         consume_for(3, flow, clock, item, node="r1")
         flow.send(b"")
         for _ in range(3):
             assert next(flow).url == TRACKER
             assert flow.throw(ConnectionLost("away")).url == ONE
-            assert isinstance(flow.send(HttpReply(403)), Wait)
+            assert isinstance(flow.send(HttpReply(403)), SleepStep)
         assert next(flow).url == TRACKER
         return flow
 
@@ -192,20 +194,20 @@ def test_previous_relay_alone_cannot_confirm_its_refusal(item):
         flow.send(HttpReply(403))
     flow = refused_twice()
     flow.send(tracker_assignment(TWO, "r2"))
-    assert flow.send(OK) == ReadChunk(OK)
+    assert flow.send(OK) == ReadResponseChunkStep(OK)
 
     flow = refused_twice()
     flow.send(tracker_assignment(ONE, "r1"))
     assert flow.send(HttpReply(403)).url == ONE
-    assert isinstance(flow.send(HttpReply(403)), Wait)
-    assert next(flow).params[-1] == ("avoid", "r1")
+    assert isinstance(flow.send(HttpReply(403)), SleepStep)
+    assert next(flow).query_params[-1] == ("avoid", "r1")
     flow.send(tracker_assignment(ONE, "r1"))
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(403))
 
 
 def test_relay_refusal_is_fatal_without_reconnect():
-    flow = make_tracked_flow(settings=StreamSettings(reconnect=False))[0].flow()
+    flow = make_tracked_flow(settings=StreamSettings(reconnect=False))[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1"))
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(403))
@@ -216,52 +218,52 @@ def test_relay_refusal_is_fatal_without_reconnect():
 )
 def test_relay_with_unusable_redirect_is_avoided(location):
     url = "https://tracker/consume/events/compressed"
-    flow = make_tracked_flow(url=url)[0].flow()
+    flow = make_tracked_flow(url=url)[0].iter_steps()
     next(flow)
-    assert isinstance(flow.send(tracker_assignment(location, "r1")), Wait)
-    assert next(flow).params == (("avoid", "r1"),)
+    assert isinstance(flow.send(tracker_assignment(location, "r1")), SleepStep)
+    assert next(flow).query_params == (("avoid", "r1"),)
     flow.send(tracker_assignment("https://two/events/compressed", "r2"))
     with pytest.raises(BrokerRefused, match="circular"):
         flow.send(tracker_assignment(url))
 
 
 def test_relay_that_redirects_to_dead_server_is_avoided():
-    flow = make_tracked_flow()[0].flow()
+    flow = make_tracked_flow()[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1")), flow.send(tracker_assignment(TWO))
-    assert isinstance(flow.throw(ConnectionLost("dead")), Wait)
-    assert next(flow).params == (("avoid", "r1"),)
+    assert isinstance(flow.throw(ConnectionLost("dead")), SleepStep)
+    assert next(flow).query_params == (("avoid", "r1"),)
 
 
 def test_avoid_list_is_cleared_when_no_relay_is_left():
-    flow = make_tracked_flow()[0].flow()
+    flow = make_tracked_flow()[0].iter_steps()
     next(flow)
     for node in ("r1", "r2"):
         flow.send(tracker_assignment(f"http://{node}/events/compressed", node))
-        assert isinstance(flow.throw(ConnectionLost("slow")), Wait)
+        assert isinstance(flow.throw(ConnectionLost("slow")), SleepStep)
         step = next(flow)
-    assert step.params == (("avoid", "r1"), ("avoid", "r2"))
-    assert isinstance(flow.send(HttpReply(503)), Wait)
-    assert next(flow).params == ()
+    assert step.query_params == (("avoid", "r1"), ("avoid", "r2"))
+    assert isinstance(flow.send(HttpReply(503)), SleepStep)
+    assert next(flow).query_params == ()
 
 
 def test_avoid_list_persists_while_another_tracker_offers_relays():
     other = "http://other/consume/events/compressed"
-    flow = make_tracked_flow(other)[0].flow()
+    flow = make_tracked_flow(other)[0].iter_steps()
     next(flow)
     for number in range(3):
         step = flow.send(HttpReply(503))
-        assert (step.url, len(step.params)) == (other, number)
+        assert (step.url, len(step.query_params)) == (other, number)
         flow.send(tracker_assignment(f"http://r{number}/events/compressed", f"r{number}"))
         flow.throw(ConnectionLost("dead")), next(flow)
 
 
 def test_dead_relay_on_first_connection_is_avoided(item):
-    flow = make_tracked_flow()[0].flow()
+    flow = make_tracked_flow()[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE))
-    assert isinstance(flow.throw(ConnectionLost("dead")), Wait)
-    assert next(flow).params == (("avoid", "http://one"),)
+    assert isinstance(flow.throw(ConnectionLost("dead")), SleepStep)
+    assert next(flow).query_params == (("avoid", "http://one"),)
 
-    flow = make_tracked_flow("http://plain/events")[0].flow()
+    flow = make_tracked_flow("http://plain/events")[0].iter_steps()
     next(flow)
     assert flow.throw(ConnectionLost("first")).url == "http://plain/events"
     with pytest.raises(ConnectionLost, match="first"):
@@ -269,7 +271,7 @@ def test_dead_relay_on_first_connection_is_avoided(item):
 
 
 def test_tracker_404_is_fatal_only_if_all_trackers_return_it():
-    flow = make_tracked_flow("http://other/consume/events/compressed")[0].flow()
+    flow = make_tracked_flow("http://other/consume/events/compressed")[0].iter_steps()
     next(flow)
     assert flow.send(HttpReply(404)).url == "http://other/consume/events/compressed"
     with pytest.raises(BrokerRefused):
@@ -277,7 +279,7 @@ def test_tracker_404_is_fatal_only_if_all_trackers_return_it():
 
 
 def test_first_failure_is_raised_without_reconnect():
-    flow = make_tracked_flow("http://plain/events", settings=StreamSettings(reconnect=False))[0].flow()
+    flow = make_tracked_flow("http://plain/events", settings=StreamSettings(reconnect=False))[0].iter_steps()
     next(flow), flow.send(HttpReply(503))
     with pytest.raises(BrokerRefused) as caught:
         flow.throw(ConnectionLost("dead"))
@@ -285,7 +287,7 @@ def test_first_failure_is_raised_without_reconnect():
 
 
 def test_token_is_forwarded_to_trackers_relay_and_no_further():
-    flow = make_tracked_flow(authorization=lambda: "secret")[0].flow()
+    flow = make_tracked_flow(authorization=lambda: "secret")[0].iter_steps()
     assert next(flow).headers["authorization"] == "Bearer secret"
     assert flow.send(tracker_assignment(ONE)).headers["authorization"] == "Bearer secret"
     step = flow.send(tracker_assignment("http://third/events/compressed"))
@@ -296,11 +298,11 @@ def test_token_is_forwarded_to_trackers_relay_and_no_further():
 
 def test_redirect_by_ordinary_server_drops_token_unless_trusted():
     url = "http://host/events/compressed"
-    flow = make_tracked_flow(url=url, authorization=lambda: "secret")[0].flow()
+    flow = make_tracked_flow(url=url, authorization=lambda: "secret")[0].iter_steps()
     next(flow)
     assert "authorization" not in flow.send(tracker_assignment(ONE)).headers
     settings = StreamSettings(trusted_redirects=("http://one",))
-    flow = make_tracked_flow(url=url, settings=settings, authorization=lambda: "secret")[0].flow()
+    flow = make_tracked_flow(url=url, settings=settings, authorization=lambda: "secret")[0].iter_steps()
     next(flow)
     assert flow.send(tracker_assignment(ONE)).headers["authorization"] == "Bearer secret"
 
@@ -311,8 +313,8 @@ def test_token_rejected_by_relay_is_replaced_at_that_relay():
         def known(self, refused=None):
             return BearerToken("old") if refused is None else BearerToken("new")
 
-    flow = make_tracked_flow(authorization=Source())[0].flow()
+    flow = make_tracked_flow(authorization=Source())[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE))
     step = flow.send(HttpReply(401))
     assert (step.url, step.headers["authorization"]) == (ONE, "Bearer new")
-    assert flow.send(OK) == ReadChunk(OK)
+    assert flow.send(OK) == ReadResponseChunkStep(OK)

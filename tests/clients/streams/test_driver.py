@@ -9,14 +9,14 @@ import pytest
 from support.fake_tracker import FakeTracker
 
 from triplewire.broker.errors import ConnectionLost
-from triplewire.clients.protocol.authorization import BearerToken, FetchToken
-from triplewire.clients.protocol.flows import HttpCall, Wait
-from triplewire.clients.streams.driver import AsyncConsumerDriver, ConsumerDriver
-from triplewire.clients.streams.following import ReadChunk
+from triplewire.clients.protocol.authorization import BearerToken, FetchTokenStep
+from triplewire.clients.protocol.flows import HttpRequestStep, SleepStep
+from triplewire.clients.streams.driver import AsyncConsumerHttpDriver, ConsumerHttpDriver
+from triplewire.clients.streams.following import ReadResponseChunkStep
 from triplewire.clients.streams.settings import StreamSettings
 
-CALL = HttpCall(
-    "GET", "http://h/events/stream?source=a", (("last-seen", "é&1"),), {"x-a": "b"}, streamed=True
+CALL = HttpRequestStep(
+    "GET", "http://h/events/stream?source=a", (("last-seen", "é&1"),), {"x-a": "b"}, is_response_streamed=True
 )
 
 
@@ -28,17 +28,17 @@ def steps(*before):
 
 
 def run(flow, transport, settings=None):
-    driver = ConsumerDriver(settings or StreamSettings(), transport)
+    driver = ConsumerHttpDriver(settings or StreamSettings(), transport)
     try:
-        return list(chain.from_iterable(driver.iter_batches(flow)))
+        return list(chain.from_iterable(driver.iter_event_batches(flow)))
     finally:
         driver.close()
 
 
 async def run_async(flow, transport, settings=None):
-    driver = AsyncConsumerDriver(settings or StreamSettings(), transport)
+    driver = AsyncConsumerHttpDriver(settings or StreamSettings(), transport)
     try:
-        return [received async for batch in driver.iter_batches(flow) for received in batch]
+        return [received async for batch in driver.iter_event_batches(flow) for received in batch]
     finally:
         await driver.close()
 
@@ -55,7 +55,7 @@ def reading(read):
     reply = yield CALL
     yield (reply,)
     for _ in range(read):
-        yield ((yield ReadChunk(reply)),)
+        yield ((yield ReadResponseChunkStep(reply)),)
 
 
 async def test_body_chunks_are_returned_raw_without_empty_chunks(runs):
@@ -137,15 +137,18 @@ async def test_driver_performs_wait_and_authorize_steps(runs):
         async def token_async(self, refused):
             return BearerToken(refused)
 
-    assert await runs(steps(Wait(0.001), FetchToken(Source(), "t")), None) == [None, BearerToken("t")]
+    assert await runs(steps(SleepStep(0.001), FetchTokenStep(Source(), "t")), None) == [
+        None,
+        BearerToken("t"),
+    ]
 
 
 def test_idle_timeout_raises_connection_lost(stream, quick):
     settings = dataclasses.replace(quick, silence_s=0.05)
-    call = HttpCall("GET", f"{stream.url}/stream", streamed=True)
+    call = HttpRequestStep("GET", f"{stream.url}/stream", is_response_streamed=True)
 
     def flow():
-        yield ((yield ReadChunk((yield call))),)
+        yield ((yield ReadResponseChunkStep((yield call))),)
 
     with pytest.raises(ConnectionLost, match="no response"):
         run(flow(), None, settings)
@@ -157,7 +160,9 @@ async def test_head_timeout_overrides_timeouts_in_settings(runs):
         server.speaks.clear()
         with pytest.raises(ConnectionLost, match=r"no response|no connection in time"):
             await runs(
-                steps(HttpCall("GET", server.url, streamed=True, response_timeout_s=0.2)), None, settings
+                steps(HttpRequestStep("GET", server.url, is_response_streamed=True, response_timeout_s=0.2)),
+                None,
+                settings,
             )
 
 
@@ -194,18 +199,18 @@ def test_close_interrupts_wait_for_response_head():
     """Some servers delay the head until they have an event."""
     with FakeTracker({"r1": "http://r"}) as server:
         for before in (0, 1):
-            driver = ConsumerDriver(StreamSettings())
+            driver = ConsumerHttpDriver(StreamSettings())
 
             def flow(before=before):
                 for _ in range(before):
                     server.speaks.set()
-                    yield HttpCall("GET", server.url, streamed=True)
+                    yield HttpRequestStep("GET", server.url, is_response_streamed=True)
                 server.speaks.clear()
-                yield HttpCall("GET", server.url, streamed=True)
+                yield HttpRequestStep("GET", server.url, is_response_streamed=True)
                 yield ("more",)
 
             ended, asked = [], len(server.asked)
-            thread = threading.Thread(target=lambda: ended.extend(driver.iter_batches(flow())))  # noqa: B023
+            thread = threading.Thread(target=lambda: ended.extend(driver.iter_event_batches(flow())))  # noqa: B023
             thread.start()
             deadline = time.monotonic() + 30
             while len(server.asked) <= asked + before:
@@ -220,15 +225,15 @@ def test_close_interrupts_wait_for_response_head():
 
 @pytest.mark.parametrize("step", ["read", "wait"])
 def test_close_from_another_thread_interrupts_read_and_wait(stream, step):
-    driver = ConsumerDriver(StreamSettings())
+    driver = ConsumerHttpDriver(StreamSettings())
 
     def flow():
-        reply = yield HttpCall("GET", f"{stream.url}/stream", streamed=True)
-        yield ReadChunk(reply) if step == "read" else Wait(60)
+        reply = yield HttpRequestStep("GET", f"{stream.url}/stream", is_response_streamed=True)
+        yield ReadResponseChunkStep(reply) if step == "read" else SleepStep(60)
         yield ("more",)
 
     ended = []
-    thread = threading.Thread(target=lambda: ended.extend(driver.iter_batches(flow())))
+    thread = threading.Thread(target=lambda: ended.extend(driver.iter_event_batches(flow())))
     thread.start()
     stream.until(lambda: stream.followers)
     time.sleep(0.05)

@@ -15,9 +15,9 @@ from support.examples import examples
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.wire.items import Item, encode_event
-from triplewire.clients.protocol.flows import HttpCall, HttpReply, Wait
-from triplewire.clients.streams.following import ConsumerHooks, ConsumerSession, ReadChunk
-from triplewire.clients.streams.seen_events import RELAY_SKEW_S
+from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, SleepStep
+from triplewire.clients.streams.following import ConsumerHooks, ConsumerSession, ReadResponseChunkStep
+from triplewire.clients.streams.seen_events import MAX_RELAY_ARRIVAL_SKEW_S
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history.history import StreamHistory
@@ -25,7 +25,7 @@ from triplewire.gates.stream.stream import format_timestamp
 
 TRACKER = "http://tracker/consume/events/compressed"
 # Two events can each be delayed this much, which together stays within the consumer's margin.
-MAX_DELAY_S = RELAY_SKEW_S / 2 - 0.01
+MAX_DELAY_S = MAX_RELAY_ARRIVAL_SKEW_S / 2 - 0.01
 
 
 class SimulatedRelay:
@@ -77,7 +77,7 @@ class Simulation:
         A move with a third element happens only at that time, and the relay dies after replaying that many events.
         """
         self.now = begin
-        flow = self.follower.flow()
+        flow = self.follower.iter_steps()
         step = next(flow)
         for name, until, *cut in moves:
             if cut:
@@ -92,20 +92,24 @@ class Simulation:
         flow.close()
 
     def _open(self, flow, step, name, cut=None):
-        while isinstance(step, Wait):
+        while isinstance(step, SleepStep):
             self.now += step.seconds
             step = next(flow)
-        assert isinstance(step, HttpCall)
+        assert isinstance(step, HttpRequestStep)
         relay = self.relays[name]
         step = flow.send(HttpReply(307, {"location": relay.url}))
-        delivered = dict(step.params)
+        delivered = dict(step.query_params)
         relay.take(self.now)
         history = relay.history
         overlap_s = float(delivered.get("overlap", 0))
         away_s = float(delivered["away"]) if "away" in delivered else None
-        first = history.replay(delivered.get("last-seen"), overlap_s=overlap_s, away_s=away_s).entries
+        first = history.select_events_to_replay(
+            delivered.get("last-seen"), overlap_s=overlap_s, away_s=away_s
+        ).entries
         covered = (
-            history.available_overlap_s(delivered["last-seen"], overlap_s) if "overlap" in delivered else None
+            history.seconds_retained_before_event(delivered["last-seen"], overlap_s)
+            if "overlap" in delivered
+            else None
         )
         step = flow.send(
             HttpReply(200, {"triplewire-overlap": f"{covered:.3f}"} if covered is not None else {})
@@ -114,7 +118,7 @@ class Simulation:
         return self._give(flow, step, [entry.event for entry in first[:cut]])
 
     def _give(self, flow, step, items):
-        assert isinstance(step, ReadChunk)
+        assert isinstance(step, ReadResponseChunkStep)
         if not items:
             return step
         step = flow.send(b"".join(map(encode_event, items)))

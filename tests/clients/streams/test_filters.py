@@ -2,7 +2,7 @@ import threading
 
 import pytest
 
-from triplewire.clients.streams.filters import any_of, build_filters, event_quads, with_triple
+from triplewire.clients.streams.filters import any_of, build_filters, event_quads, make_triple_pattern_filter
 from triplewire.clients.streams.new_items import new_item
 
 TURTLE = (
@@ -123,7 +123,7 @@ def test_body_is_parsed_once_for_all_filters():
 
 def test_filters_work_on_several_threads():
     item, results = turtle(), []
-    passes = with_triple("* * 3")
+    passes = make_triple_pattern_filter("* * 3")
     threads = [threading.Thread(target=lambda: results.append(passes(item))) for _ in range(4)]
     for thread in threads:
         thread.start()

@@ -16,39 +16,39 @@ from support.manual_consumer import (
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
 from triplewire.broker.wire.gap_markers import GAP_EVENT_TYPE, MissingEvents, create_gap_marker
-from triplewire.broker.wire.items import Item, create_command, encode_event
-from triplewire.clients.protocol.flows import Wait
-from triplewire.clients.streams.following import ConsumerHooks, Gap, ReadChunk
-from triplewire.clients.streams.last_seen import LastSeen, LastSeenFile
+from triplewire.broker.wire.items import Item, create_command_event, encode_event
+from triplewire.clients.protocol.flows import SleepStep
+from triplewire.clients.streams.following import ConsumerHooks, Gap, ReadResponseChunkStep
+from triplewire.clients.streams.last_seen import LastSeen, LastSeenPositionFile
 from triplewire.clients.streams.settings import StreamSettings
 
 
 def test_flow_requests_stream_reads_chunks_and_yields_batches(item):
-    flow = make_direct_flow().flow()
+    flow = make_direct_flow().iter_steps()
 
     call = next(flow)
-    assert (call.method, call.url, call.params, call.streamed) == ("GET", URL, (), True)
-    assert flow.send(OK) == ReadChunk(OK)
+    assert (call.method, call.url, call.query_params, call.is_response_streamed) == ("GET", URL, (), True)
+    assert flow.send(OK) == ReadResponseChunkStep(OK)
     assert flow.send(serialize_items(item(1), item(2))) == (item(1), item(2))
-    assert flow.send(None) == ReadChunk(OK)
+    assert flow.send(None) == ReadResponseChunkStep(OK)
 
 
 @pytest.mark.parametrize("end", [b"", ConnectionLost("broken")])
 def test_reconnect_resumes_after_second_to_last_event(item, end):
     lost = []
-    flow = make_direct_flow(ConsumerHooks(on_disconnect=lost.append)).flow()
+    flow = make_direct_flow(ConsumerHooks(on_disconnect=lost.append)).iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2), item(3))), flow.send(None)
 
     step = flow.send(end) if end == b"" else flow.throw(end)
-    assert isinstance(step, Wait)
+    assert isinstance(step, SleepStep)
     assert lost == [None if end == b"" else end]
-    assert next(flow).params == (("last-seen", "e2"),)
+    assert next(flow).query_params == (("last-seen", "e2"),)
     flow.send(OK)
     assert flow.send(serialize_items(item(3), item(4))) == (item(4),)
 
 
 def test_truncated_event_is_delivered_after_reconnect(item):
-    flow = make_direct_flow().flow()
+    flow = make_direct_flow().iter_steps()
     (
         next(flow),
         flow.send(OK),
@@ -62,7 +62,7 @@ def test_truncated_event_is_delivered_after_reconnect(item):
 
 def test_gap_is_reported_if_resumed_stream_starts_with_new_event(item):
     gaps = []
-    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).flow()
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2))), flow.send(None)
     flow.send(b""), next(flow), flow.send(OK)
 
@@ -72,7 +72,7 @@ def test_gap_is_reported_if_resumed_stream_starts_with_new_event(item):
 
 def test_no_gap_is_reported_if_history_reaches_back(item):
     gaps = []
-    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).flow()
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(*map(item, range(1, 6)))), flow.send(None)
     flow.send(b""), next(flow), flow.send(OK)
 
@@ -82,33 +82,35 @@ def test_no_gap_is_reported_if_history_reaches_back(item):
 
 def test_no_gap_is_reported_if_only_one_id_is_known(item):
     gaps = []
-    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), last_seen="e1").flow()
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), last_seen="e1").iter_steps()
 
-    assert next(flow).params == (("last-seen", "e1"),)
+    assert next(flow).query_params == (("last-seen", "e1"),)
     flow.send(OK), flow.send(serialize_items(item(7)))
     assert gaps == []
 
 
 def test_heartbeat_is_neither_delivered_nor_used_as_position(item):
     gaps = []
-    alive = encode_event(create_command("Test-Connection", "k"))
-    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append, deliver_commands=True)).flow()
+    alive = encode_event(create_command_event("Test-Connection", "k"))
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append, deliver_command_events=True)).iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2)) + alive), flow.send(None)
     flow.send(b"")
 
-    assert next(flow).params == (("last-seen", "e1"),)
+    assert next(flow).query_params == (("last-seen", "e1"),)
     flow.send(OK)
-    assert flow.send(alive + encode_event(create_command("Stream-Finished", "f"))) == ReadChunk(OK)
+    assert flow.send(
+        alive + encode_event(create_command_event("Stream-Finished", "f"))
+    ) == ReadResponseChunkStep(OK)
     assert flow.send(serialize_items(item(2), item(3))) == (item(3),)
     assert gaps == []
 
 
 @pytest.mark.parametrize("wanted", [True, False])
 def test_source_commands_are_delivered_only_if_requested(item, wanted):
-    started = create_command("Event-Source-Started", "c", "s")
+    started = create_command_event("Event-Source-Started", "c", "s")
     flow = make_direct_flow(
-        ConsumerHooks(filters=(lambda item: item.event_id == "e1",), deliver_commands=wanted)
-    ).flow()
+        ConsumerHooks(filters=(lambda item: item.event_id == "e1",), deliver_command_events=wanted)
+    ).iter_steps()
     next(flow), flow.send(OK)
 
     assert flow.send(serialize_items(started, item(1))) == ((started, item(1)) if wanted else (item(1),))
@@ -117,12 +119,12 @@ def test_source_commands_are_delivered_only_if_requested(item, wanted):
 def test_filtered_out_event_counts_as_processed(item):
     gaps = []
     even = ConsumerHooks(filters=(lambda item: int(item.event_id[1:]) % 2 == 0,), on_gap=gaps.append)
-    flow = make_direct_flow(even).flow()
+    flow = make_direct_flow(even).iter_steps()
     next(flow), flow.send(OK)
 
     assert flow.send(serialize_items(item(1), item(2), item(3))) == (item(2),)
     flow.send(None), flow.send(b"")
-    assert next(flow).params == (("last-seen", "e2"),)
+    assert next(flow).query_params == (("last-seen", "e2"),)
     flow.send(OK)
     assert flow.send(serialize_items(item(3), item(4))) == (item(4),)
     assert gaps == []
@@ -130,77 +132,77 @@ def test_filtered_out_event_counts_as_processed(item):
 
 def test_interrupted_event_is_delivered_again(item):
     consumer = make_direct_flow()
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(OK)
-    consumer.mark_delivered(flow.send(serialize_items(item(1), item(2), item(3)))[0])
+    consumer.mark_event_delivered(flow.send(serialize_items(item(1), item(2), item(3)))[0])
     flow.close()
     assert consumer.last_seen is None
 
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(OK)
     one, _, _ = flow.send(serialize_items(item(1), item(2), item(3)))
-    consumer.mark_delivered(one)
+    consumer.mark_event_delivered(one)
     consumer.done()
     flow.close()
     assert consumer.last_seen == "e1"
 
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(OK)
     assert flow.send(serialize_items(item(1), item(2))) == (item(2),)
 
 
 def test_oldest_ids_are_evicted_beyond_remembered_ids(item):
-    flow = make_direct_flow(settings=StreamSettings(remembered_ids=2)).flow()
+    flow = make_direct_flow(settings=StreamSettings(remembered_ids=2)).iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2), item(3))), flow.send(None)
 
     assert flow.send(serialize_items(item(1), item(3))) == (item(1),)
 
 
 def test_state_file_is_saved_after_each_chunk_and_read_at_start(item, tmp_path):
-    state = LastSeenFile(tmp_path / "seen")
-    flow = make_direct_flow(state=state).flow()
+    state = LastSeenPositionFile(tmp_path / "seen")
+    flow = make_direct_flow(state=state).iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2)))
     assert state.read() is None
     flow.send(None)
     assert state.read() == LastSeen("e2", "e1")
 
     gaps = []
-    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), state=state, last_seen="other").flow()
-    assert next(flow).params == (("last-seen", "e1"),)
+    flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), state=state, last_seen="other").iter_steps()
+    assert next(flow).query_params == (("last-seen", "e1"),)
     flow.send(OK)
     assert flow.send(serialize_items(item(3))) == (item(3),)
     assert gaps[0].last_seen == "e2"
 
 
 def test_closing_flow_saves_only_processed_events(item, tmp_path):
-    state = LastSeenFile(tmp_path / "seen")
+    state = LastSeenPositionFile(tmp_path / "seen")
     consumer = make_direct_flow(state=state)
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(OK)
     batch = flow.send(serialize_items(item(1), item(2), item(3)))
     for each in batch[:2]:
-        consumer.mark_delivered(each)
-        consumer.mark_processed()
-    consumer.mark_delivered(batch[2])
+        consumer.mark_event_delivered(each)
+        consumer.mark_delivered_events_processed()
+    consumer.mark_event_delivered(batch[2])
     flow.close()
     assert state.read() == LastSeen("e2", "e1")
 
 
 def test_without_reconnect_stream_end_returns_and_loss_raises():
     settings = StreamSettings(reconnect=False)
-    flow = make_direct_flow(settings=settings).flow()
+    flow = make_direct_flow(settings=settings).iter_steps()
     next(flow), flow.send(OK)
     with pytest.raises(StopIteration):
         flow.send(b"")
 
-    flow = make_direct_flow(settings=settings).flow()
+    flow = make_direct_flow(settings=settings).iter_steps()
     next(flow), flow.send(OK)
     with pytest.raises(ConnectionLost):
         flow.throw(ConnectionLost("broken"))
 
 
 def test_invalid_data_raises_after_earlier_events(item):
-    flow = make_direct_flow().flow()
+    flow = make_direct_flow().iter_steps()
     next(flow), flow.send(OK)
 
     assert flow.send(serialize_items(item(1)) + b"\r\n") == (item(1),)
@@ -210,7 +212,7 @@ def test_invalid_data_raises_after_earlier_events(item):
 
 def test_on_reconnect_is_not_called_for_first_connection():
     reported = []
-    flow = make_direct_flow(ConsumerHooks(on_reconnect=lambda: reported.append(1))).flow()
+    flow = make_direct_flow(ConsumerHooks(on_reconnect=lambda: reported.append(1))).iter_steps()
     next(flow), flow.send(OK)
     assert reported == []
     flow.send(b""), next(flow), flow.send(OK)
@@ -220,15 +222,15 @@ def test_on_reconnect_is_not_called_for_first_connection():
 def test_invalid_data_from_one_relay_is_retried_at_another(item):
     lost = []
     consumer, clock = make_tracked_flow(told=ConsumerHooks(on_disconnect=lost.append))
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     consume_for(5, flow, clock, item, node="r1")
-    assert isinstance(flow.send(b"\r\n"), Wait)
+    assert isinstance(flow.send(b"\r\n"), SleepStep)
     assert isinstance(lost[0], BrokerMisbehaved)
-    assert dict(next(flow).params)["avoid"] == "r1"
+    assert dict(next(flow).query_params)["avoid"] == "r1"
     flow.send(tracker_assignment(TWO, "r2")), flow.send(KNOWN)
     assert flow.send(serialize_items(item(5), item(6))) == (item(6),)
     flow.send(None)
-    assert isinstance(flow.send(b"\r\n"), Wait)
+    assert isinstance(flow.send(b"\r\n"), SleepStep)
     next(flow), flow.send(tracker_assignment(ONE, "r1")), flow.send(KNOWN)
     with pytest.raises(BrokerMisbehaved):
         flow.send(serialize_items(item(6)) + b"\r\n")
@@ -242,9 +244,9 @@ def test_gap_marker_is_reported_after_preceding_events(item, commands):
     marker = create_gap_marker(MISSING, "stream-1")
     reported = []
     consumer = make_direct_flow(
-        ConsumerHooks(filters=(lambda _: True,), on_gap=reported.append, deliver_commands=commands)
+        ConsumerHooks(filters=(lambda _: True,), on_gap=reported.append, deliver_command_events=commands)
     )
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(OK)
 
     assert flow.send(serialize_items(item(1), marker, item(2))) == (item(1),)
@@ -252,7 +254,7 @@ def test_gap_marker_is_reported_after_preceding_events(item, commands):
     assert flow.send(None) == ((marker, item(2)) if commands else (item(2),))
     assert reported == [Gap("e1", marker, MISSING)]
     flow.send(None), flow.send(b"")
-    assert next(flow).params == (("last-seen", "e1"),), "a marker is not a resume position"
+    assert next(flow).query_params == (("last-seen", "e1"),), "a marker is not a resume position"
     flow.send(OK)
     assert flow.send(serialize_items(marker, item(2), item(3))) == (item(3),)
     assert len(reported) == 1, "a repeated marker is not reported again"
@@ -260,7 +262,7 @@ def test_gap_marker_is_reported_after_preceding_events(item, commands):
 
 def test_gap_marker_as_first_event_has_empty_last_seen():
     reported = []
-    flow = make_direct_flow(ConsumerHooks(on_gap=reported.append)).flow()
+    flow = make_direct_flow(ConsumerHooks(on_gap=reported.append)).iter_steps()
     next(flow), flow.send(OK)
     flow.send(serialize_items(create_gap_marker(MISSING, "s")))
     assert [(gap.last_seen, gap.missing) for gap in reported] == [("", MISSING)]
@@ -268,6 +270,6 @@ def test_gap_marker_as_first_event_has_empty_last_seen():
 
 def test_invalid_gap_marker_is_delivered_as_ordinary_event():
     other = Item("e", "s", "application/json", b'{"gap": "of the teeth"}', event_type=GAP_EVENT_TYPE)
-    flow = make_direct_flow().flow()
+    flow = make_direct_flow().iter_steps()
     next(flow), flow.send(OK)
     assert flow.send(serialize_items(other)) == (other,)

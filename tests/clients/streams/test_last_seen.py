@@ -3,12 +3,12 @@ import stat
 import pytest
 
 from triplewire.broker.errors import ClientError
-from triplewire.broker.wire.items import CONSUMER_LIMITS
-from triplewire.clients.streams.last_seen import LastSeen, LastSeenFile
+from triplewire.broker.wire.items import CONSUMED_EVENT_SIZE_LIMITS
+from triplewire.clients.streams.last_seen import LastSeen, LastSeenPositionFile
 
 
 def test_saved_position_round_trips(tmp_path):
-    file = LastSeenFile(tmp_path / "seen")
+    file = LastSeenPositionFile(tmp_path / "seen")
 
     assert file.read() is None
     relay = "http://r/s/stream"
@@ -25,15 +25,16 @@ def test_saved_position_round_trips(tmp_path):
 def test_position_with_longest_ids_round_trips(tmp_path):
     """Otherwise one event with such an ID would stop a consumer for good."""
     seen = LastSeen(
-        "é" * (CONSUMER_LIMITS.header_bytes // 2), "\U0001f600" * (CONSUMER_LIMITS.header_bytes // 4)
+        "é" * (CONSUMED_EVENT_SIZE_LIMITS.max_header_bytes // 2),
+        "\U0001f600" * (CONSUMED_EVENT_SIZE_LIMITS.max_header_bytes // 4),
     )
-    file = LastSeenFile(tmp_path / "seen")
+    file = LastSeenPositionFile(tmp_path / "seen")
     file.save(seen)
     assert file.read() == seen
 
 
 def test_state_file_is_private_and_leaves_no_temporary_file(tmp_path):
-    file = LastSeenFile(tmp_path / "seen")
+    file = LastSeenPositionFile(tmp_path / "seen")
     file.save(LastSeen("a"))
 
     assert stat.S_IMODE(file.path.stat().st_mode) == 0o600
@@ -41,7 +42,7 @@ def test_state_file_is_private_and_leaves_no_temporary_file(tmp_path):
 
 
 def test_failed_save_keeps_old_state_file(tmp_path, monkeypatch):
-    file = LastSeenFile(tmp_path / "seen")
+    file = LastSeenPositionFile(tmp_path / "seen")
     file.save(LastSeen("a"))
 
     def failing(*_):
@@ -73,12 +74,12 @@ def test_invalid_state_file_is_rejected(tmp_path, text):
     path.write_text(text)
 
     with pytest.raises(ClientError, match="state file"):
-        LastSeenFile(path).read()
+        LastSeenPositionFile(path).read()
 
 
 def test_state_file_without_relay_keeps_original_format(tmp_path):
     path = tmp_path / "seen"
     path.write_text('{"last_seen": "b", "before": "a"}\n')
-    assert LastSeenFile(path).read() == LastSeen("b", "a")
-    LastSeenFile(path).save(LastSeen("b", "a"))
+    assert LastSeenPositionFile(path).read() == LastSeen("b", "a")
+    LastSeenPositionFile(path).save(LastSeen("b", "a"))
     assert path.read_text() == '{"last_seen": "b", "before": "a"}\n'

@@ -21,9 +21,9 @@ from support.manual_consumer import (
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import ConnectionLost
-from triplewire.clients.protocol.flows import HttpReply, Wait
+from triplewire.clients.protocol.flows import HttpReply, SleepStep
 from triplewire.clients.streams.following import ConsumerHooks, Gap
-from triplewire.clients.streams.last_seen import LastSeen, LastSeenFile
+from triplewire.clients.streams.last_seen import LastSeen, LastSeenPositionFile
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history.history import StreamHistory
@@ -31,16 +31,16 @@ from triplewire.gates.stream.history.history import StreamHistory
 
 def test_resume_at_another_relay_requests_overlap(item):
     consumer, clock = make_tracked_flow(settings=StreamSettings(overlap_s=7.5))
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     consume_for(60, flow, clock, item, node="r1")
-    assert isinstance(flow.throw(ConnectionLost("broken")), Wait)
+    assert isinstance(flow.throw(ConnectionLost("broken")), SleepStep)
 
     asked = (("last-seen", "e58"), ("overlap", "7.5"), ("away", "2"))
     step = next(flow)
-    assert (step.url, step.params) == (TRACKER, (*asked, ("avoid", "r1")))
+    assert (step.url, step.query_params) == (TRACKER, (*asked, ("avoid", "r1")))
     query = "last-seen=e58&overlap=7.5&away=2&avoid=r1&source=a"
     step = flow.send(tracker_assignment(f"{TWO}?{query}"))
-    assert (step.url, step.params) == (f"{TWO}?source=a", asked)
+    assert (step.url, step.query_params) == (f"{TWO}?source=a", asked)
     flow.send(KNOWN)
     assert flow.send(serialize_items(item(57), item(70), item(58), item(60), item(61))) == (
         item(70),
@@ -51,24 +51,24 @@ def test_resume_at_another_relay_requests_overlap(item):
 def test_resume_at_same_relay_requests_overlap_without_away(item):
     """A restarted relay may have a different order of events."""
     consumer, clock = make_tracked_flow()
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     consume_for(60, flow, clock, item)
     flow.send(b"")
-    assert next(flow).params[:3] == EARLIER
-    assert flow.send(tracker_assignment(f"{ONE}?last-seen=e58&overlap=10&away=2")).params == AGAIN
+    assert next(flow).query_params[:3] == EARLIER
+    assert flow.send(tracker_assignment(f"{ONE}?last-seen=e58&overlap=10&away=2")).query_params == AGAIN
 
 
 def test_resume_at_single_server_requests_no_overlap(item):
-    flow = make_direct_flow().flow()
+    flow = make_direct_flow().iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2))), flow.send(None)
     flow.send(b"")
-    assert next(flow).params == (("last-seen", "e1"),)
+    assert next(flow).query_params == (("last-seen", "e1"),)
 
 
 def test_no_gap_is_reported_if_server_knows_resume_event(item):
     gaps = []
     consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     consume_for(60, flow, clock, item)
     flow.send(b""), next(flow), flow.send(tracker_assignment(TWO)), flow.send(KNOWN)
     assert flow.send(serialize_items(item(70), item(60), item(61))) == (item(70), item(61))
@@ -78,7 +78,7 @@ def test_no_gap_is_reported_if_server_knows_resume_event(item):
 def test_gap_is_reported_if_server_lacks_resume_event(item):
     gaps = []
     consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     consume_for(60, flow, clock, item)
     flow.send(b""), next(flow), flow.send(tracker_assignment(TWO)), flow.send(OK)
     assert flow.send(serialize_items(item(70), item(71))) == (item(70), item(71))
@@ -90,18 +90,18 @@ def test_gap_is_reported_if_server_lacks_resume_event(item):
 
 
 def test_state_file_relay_decides_whether_restart_uses_overlap(item, tmp_path):
-    state = LastSeenFile(tmp_path / "seen")
+    state = LastSeenPositionFile(tmp_path / "seen")
     consumer, clock = make_tracked_flow(state=state)
-    consume_for(3, consumer.flow(), clock, item)
+    consume_for(3, consumer.iter_steps(), clock, item)
     assert state.read() == LastSeen("e3", "e2", ONE, 1_000_001_003.0)
 
     clock.now += 500.5
-    flow = make_tracked_flow(state=state, clock=clock)[0].flow()
+    flow = make_tracked_flow(state=state, clock=clock)[0].iter_steps()
     next(flow)
-    assert flow.send(tracker_assignment(ONE)).params == (("last-seen", "e2"),)
-    flow = make_tracked_flow(state=state, clock=clock)[0].flow()
+    assert flow.send(tracker_assignment(ONE)).query_params == (("last-seen", "e2"),)
+    flow = make_tracked_flow(state=state, clock=clock)[0].iter_steps()
     next(flow)
-    assert flow.send(tracker_assignment(TWO)).params == (
+    assert flow.send(tracker_assignment(TWO)).query_params == (
         ("last-seen", "e2"),
         ("overlap", "10"),
         ("away", "501"),
@@ -110,22 +110,22 @@ def test_state_file_relay_decides_whether_restart_uses_overlap(item, tmp_path):
 
 @pytest.mark.parametrize("at", [None, 1e12, float("nan"), float("inf"), float("-inf")])
 def test_away_is_omitted_if_age_of_position_is_unknown(item, tmp_path, at):
-    state = LastSeenFile(tmp_path / "seen")
+    state = LastSeenPositionFile(tmp_path / "seen")
     state.save(LastSeen("e2", "e1", ONE, at))
-    flow = make_tracked_flow(state=state)[0].flow()
+    flow = make_tracked_flow(state=state)[0].iter_steps()
     next(flow)
-    assert flow.send(tracker_assignment(TWO)).params == (("last-seen", "e1"), ("overlap", "10"))
+    assert flow.send(tracker_assignment(TWO)).query_params == (("last-seen", "e1"), ("overlap", "10"))
     flow.send(KNOWN), flow.send(serialize_items(item(3))), flow.send(None)
     assert state.read() == LastSeen("e3", "e2", TWO)
     flow.send(b"")
-    assert "away" not in dict(next(flow).params)
+    assert "away" not in dict(next(flow).query_params)
 
 
 def test_age_of_replayed_events_counts_from_resume_event(item, tmp_path):
     """Otherwise a third relay would skip events not yet replayed."""
-    state = LastSeenFile(tmp_path / "seen")
+    state = LastSeenPositionFile(tmp_path / "seen")
     consumer, clock = make_tracked_flow(state=state)
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     consume_for(60, flow, clock, item)
     clock.now += 300.0
     flow.send(b""), next(flow), flow.send(tracker_assignment(TWO)), flow.send(KNOWN)
@@ -134,14 +134,14 @@ def test_age_of_replayed_events_counts_from_resume_event(item, tmp_path):
         flow.send(serialize_items(item(number))), flow.send(None)
     assert state.read().published_at == 1_000_000_000.0 + 1058.0
     flow.send(b"")
-    assert next(flow).params[:3] == (("last-seen", "e68"), ("overlap", "10"), ("away", "312"))
+    assert next(flow).query_params[:3] == (("last-seen", "e68"), ("overlap", "10"), ("away", "312"))
 
 
 @pytest.mark.parametrize("is_stamped", [True, False])
 def test_slow_consumer_resumes_with_whole_history(item, is_stamped):
     consumer, clock = make_tracked_flow()
     history = StreamHistory("events", StreamConfig(history_items=1000), clock)
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     sent = deque()
     for number in range(2500):
@@ -152,25 +152,27 @@ def test_slow_consumer_resumes_with_whole_history(item, is_stamped):
         if number % 2:
             flow.send(serialize_items(sent.popleft())), flow.send(None)
     flow.send(b""), next(flow)
-    parameters = dict(flow.send(tracker_assignment(TWO)).params)
-    assert history.last_evicted_number == 1500, "the consumer has read only up to 1250"
+    parameters = dict(flow.send(tracker_assignment(TWO)).query_params)
+    assert history.last_evicted_event_number == 1500, "the consumer has read only up to 1250"
     away_s, overlap_s = float(parameters["away"]), float(parameters["overlap"])
     assert (
-        history.replay(parameters["last-seen"], overlap_s=overlap_s, away_s=away_s).first_number
-        == history.first_number
+        history.select_events_to_replay(
+            parameters["last-seen"], overlap_s=overlap_s, away_s=away_s
+        ).first_event_number
+        == history.first_event_number
     )
 
 
 @pytest.mark.parametrize("ahead_s", [0.0, 300.0])
 def test_current_consumer_resumes_without_whole_history(item, ahead_s):
     consumer, clock = make_tracked_flow()
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     for number in range(100):
         clock.now += 60.0
         flow.send(serialize_items(item(number, timestamp=format_timestamp(clock, ahead_s)))), flow.send(None)
     flow.send(b""), next(flow)
-    assert flow.send(tracker_assignment(TWO)).params == (
+    assert flow.send(tracker_assignment(TWO)).query_params == (
         ("last-seen", "e98"),
         ("overlap", "10"),
         ("away", "60"),
@@ -179,7 +181,7 @@ def test_current_consumer_resumes_without_whole_history(item, ahead_s):
 
 def test_publisher_clock_skew_does_not_reduce_event_age(item):
     consumer, clock = make_tracked_flow()
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     for number in range(100):
         clock.now += 10.0
@@ -189,13 +191,13 @@ def test_publisher_clock_skew_does_not_reduce_event_age(item):
             flow.send(None),
         )
     flow.send(b""), next(flow)
-    assert dict(flow.send(tracker_assignment(TWO)).params)["away"] == "610"
+    assert dict(flow.send(tracker_assignment(TWO)).query_params)["away"] == "610"
 
 
 def test_short_overlap_reports_gap_only_for_idle_publisher(item):
     gaps = []
     consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     for number in range(60):
         clock.now += 1.0
@@ -203,7 +205,7 @@ def test_short_overlap_reports_gap_only_for_idle_publisher(item):
         flow.send(serialize_items(item(number, aggregator_ids=(source, "r1")))), flow.send(None)
     flow.send(b"")
     step = next(flow)
-    assert step.params[:2] == (("last-seen", "e57"), ("overlap", "40"))
+    assert step.query_params[:2] == (("last-seen", "e57"), ("overlap", "40"))
     flow.send(tracker_assignment(TWO)), flow.send(HttpReply(200, {"triplewire-overlap": "20.000"}))
     quick, *slow = (
         item(70, aggregator_ids=("quick",)),
@@ -220,7 +222,7 @@ def test_short_overlap_reports_gap_only_for_idle_publisher(item):
 def test_sufficient_overlap_for_idle_publisher_reports_no_gap(item, covered, first):
     gaps = []
     consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
-    flow = consumer.flow()
+    flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     for number in range(60):
         clock.now += 1.0

@@ -7,15 +7,15 @@ from hypothesis import strategies as st
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.wire.items import encode_event
-from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply, Wait
+from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply, SleepStep
 from triplewire.clients.streams import Item, StreamSettings
-from triplewire.clients.streams.publisher import PublishFlows, split_into_batches
+from triplewire.clients.streams.publisher import PublishRequestFlows, split_into_batches
 
 URL = "http://h/events/publish"
 
 
 def flow(*items, settings=None, as_json=False, compressed=False):
-    flows = PublishFlows(settings or StreamSettings(), None, as_json=as_json, compressed=compressed)
+    flows = PublishRequestFlows(settings or StreamSettings(), None, as_json=as_json, compressed=compressed)
     return flows.publish(URL, items)
 
 
@@ -65,7 +65,7 @@ def test_request_is_repeated_after_lost_response(item):
 def test_publisher_waits_for_retry_after(item):
     sending = flow(item(1))
     next(sending)
-    assert sending.send(HttpReply(503, {"retry-after": "2"})) == Wait(2)
+    assert sending.send(HttpReply(503, {"retry-after": "2"})) == SleepStep(2)
 
 
 @given(st.lists(st.binary(max_size=60), max_size=20), st.integers(1, 5), st.integers(1, 400))

@@ -5,9 +5,14 @@ from urllib.parse import urlencode
 import pytest
 
 from triplewire.broker.errors import BrokerRefused
-from triplewire.broker.wire.items import PUBLISHER_LIMITS
+from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS
 from triplewire.clients.protocol.flows import HttpReply
-from triplewire.clients.streams.servers import MAX_REDIRECTS, Origin, RedirectRoute, TokenPolicy
+from triplewire.clients.streams.servers import (
+    MAX_REDIRECTS,
+    Origin,
+    RequestRedirectChain,
+    TokenForwardingPolicy,
+)
 
 TRACKER = "https://tracker.example/consume/events/compressed"
 STREAM = "https://host.example/events/compressed"
@@ -19,7 +24,7 @@ def redirect_to(location, status=307, **headers):
 
 
 def new_route(url=TRACKER, *others, trusted=()):
-    return RedirectRoute(url, TokenPolicy([url, *others], trusted))
+    return RequestRedirectChain(url, TokenForwardingPolicy([url, *others], trusted))
 
 
 @pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
@@ -75,7 +80,7 @@ def test_unsafe_redirect_is_rejected_without_leaking_secrets(location, why):
 
 
 def test_location_with_longest_event_id_is_accepted():
-    longest = urlencode({"last-seen": "é" * (PUBLISHER_LIMITS.header_bytes // 2)})
+    longest = urlencode({"last-seen": "é" * (PUBLISHED_EVENT_SIZE_LIMITS.max_header_bytes // 2)})
     route = new_route()
     route.follow_redirect(redirect_to(f"{RELAY}?{longest}&overlap=10"), ("last-seen", "overlap"))
     assert route.url == RELAY
@@ -156,7 +161,7 @@ def test_token_goes_only_to_configured_trusted_or_tracker_chosen_servers(url, ho
 
 
 def test_token_is_forwarded_to_any_configured_url():
-    route = RedirectRoute(STREAM, TokenPolicy([STREAM, RELAY]))
+    route = RequestRedirectChain(STREAM, TokenForwardingPolicy([STREAM, RELAY]))
     route.follow_redirect(redirect_to(RELAY), ())
     assert route.may_send_token
 
@@ -172,7 +177,7 @@ def test_token_is_forwarded_to_any_configured_url():
 )
 def test_trusted_server_must_be_an_http_url(url, why):
     with pytest.raises(ValueError, match=why):
-        TokenPolicy([STREAM], [url])
+        TokenForwardingPolicy([STREAM], [url])
 
 
 def test_origin_string_includes_port_and_ipv6_brackets():

@@ -51,7 +51,7 @@ def credentials(secured, settings, secrets):
     at = EndpointUrls.from_url(secured.running.https)
 
     def of(identity):
-        return ClientCredentials(identity, at.register, at.token, settings=settings, file=secrets)
+        return ClientCredentials(identity, at.oauth_register, at.oauth_token, settings=settings, file=secrets)
 
     return of
 

@@ -6,8 +6,8 @@ import pytest
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.clients.streams.seen_events import (
-    PROPAGATION_TIME_S,
-    RELAY_SKEW_S,
+    MAX_RELAY_ARRIVAL_SKEW_S,
+    RELAY_PROPAGATION_TIME_S,
     RelayResumePoint,
     SeenEvents,
     monotonic_time_s,
@@ -75,7 +75,7 @@ def test_no_resume_point_before_first_event():
 def test_resume_point_precedes_last_event_by_propagation_time():
     seen = seen_events_at([each / 10 for each in range(1000)])
     assert seen.choose_resume_point(10.0) == RelayResumePoint(
-        f"e{999 - int(PROPAGATION_TIME_S * 10)}", 10.0, 1099.9 - PROPAGATION_TIME_S
+        f"e{999 - int(RELAY_PROPAGATION_TIME_S * 10)}", 10.0, 1099.9 - RELAY_PROPAGATION_TIME_S
     )
 
 
@@ -87,7 +87,7 @@ def test_overlap_does_not_reach_before_first_connection():
     seen = seen_events_at([each / 10 for each in range(1, 81)])
     event_id, overlap_s = resume_id_and_overlap(seen)
     assert event_id == "e59"
-    assert overlap_s == pytest.approx(8.0 - RELAY_SKEW_S - PROPAGATION_TIME_S)
+    assert overlap_s == pytest.approx(8.0 - MAX_RELAY_ARRIVAL_SKEW_S - RELAY_PROPAGATION_TIME_S)
     # Soon after connecting, the margin is half of the remembered time.
     event_id, overlap_s = resume_id_and_overlap(seen_events_at([0.1, 0.2, 0.3, 0.4]))
     assert (event_id, overlap_s) == ("e2", pytest.approx(0.1))
@@ -99,7 +99,7 @@ def test_overlap_does_not_reach_before_remembered_ids():
     event_id, overlap_s = resume_id_and_overlap(seen)
     known_s = 4.99 + 0.01  # since the last eviction
     assert event_id == "e9874"
-    assert overlap_s == pytest.approx(known_s - RELAY_SKEW_S - known_s / 4)
+    assert overlap_s == pytest.approx(known_s - MAX_RELAY_ARRIVAL_SKEW_S - known_s / 4)
 
 
 def test_ids_from_previous_process_count_as_older():
@@ -110,11 +110,11 @@ def test_ids_from_previous_process_count_as_older():
 
 def test_gap_marker_is_never_a_resume_point():
     seen = seen_events_at([10.0, 20.0])
-    seen.add_marker("gap")
+    seen.add_gap_marker_id("gap")
     assert "gap" in seen
     assert seen.choose_resume_point(10.0).event_id == "e0"
     for number in range(2048):
-        seen.add_marker(f"gap{number}")
+        seen.add_gap_marker_id(f"gap{number}")
     assert "gap" not in seen
 
 
@@ -122,9 +122,9 @@ def test_default_id_memory_covers_653_events_per_second():
     """This is the fastest stream that was measured."""
     settings = StreamSettings()
     longest_s = max(settings.overlap_s, RelayConfig().backfill_s)
-    assert settings.remembered_ids / 653 > longest_s + PROPAGATION_TIME_S + RELAY_SKEW_S
+    assert settings.remembered_ids / 653 > longest_s + RELAY_PROPAGATION_TIME_S + MAX_RELAY_ARRIVAL_SKEW_S
     seen = seen_events_at([each / 653 for each in range(80_000)], most=settings.remembered_ids)
-    assert seen.choose_resume_point(settings.overlap_s).overlap_s == settings.overlap_s
+    assert seen.choose_resume_point(settings.overlap_s).replay_before_event_s == settings.overlap_s
 
 
 def receive(seen, clock, at, event_id, origin, *, late_s=math.inf):  # noqa: PLR0913
@@ -142,10 +142,10 @@ def test_idle_origin_extends_overlap_in_steps():
     for number in range(300):
         receive(seen, clock, 60.0 + number / 10, f"q{number}", "q")
     assert resume_id_and_overlap(seen) == ("q279", 40.0)
-    assert seen.idle_origins(1060.1) == {"p"}, "an origin that is idle for a minute is evicted"
+    assert seen.origin_streams_idle_since(1060.1) == {"p"}, "an origin that is idle for a minute is evicted"
     receive(seen, clock, 90.0, "back", "p")
     assert resume_id_and_overlap(seen) == ("q280", 10.0)
-    assert seen.idle_origins(1080.0) == set()
+    assert seen.origin_streams_idle_since(1080.0) == set()
 
 
 def test_overlap_extension_is_capped_at_one_minute():
@@ -166,8 +166,8 @@ def test_number_of_tracked_origins_is_bounded():
     receive(seen, clock, 1.0, "slow", "p")
     for number in range(5000):
         receive(seen, clock, 1.0, f"e{number}", f"o{number}")
-    assert len(seen.idle_origins(2000.0)) == 1024
-    assert "p" not in seen.idle_origins(2000.0)
+    assert len(seen.origin_streams_idle_since(2000.0)) == 1024
+    assert "p" not in seen.origin_streams_idle_since(2000.0)
 
 
 def test_age_counts_from_publication_not_from_processing():
@@ -178,10 +178,10 @@ def test_age_counts_from_publication_not_from_processing():
     seen.on_data_received()
     clock.now += 100.0
     seen.add("e", "p", 3.0)
-    assert seen.age_s() == 103.0
-    assert seen.choose_resume_point(10.0).received_at == 1005.0
+    assert seen.max_resume_event_age_s() == 103.0
+    assert seen.choose_resume_point(10.0).event_received_at == 1005.0
     clock.now += 7.0
-    assert seen.age_s() == 110.0
+    assert seen.max_resume_event_age_s() == 110.0
 
 
 def test_age_without_timestamp_counts_from_resume_event():
@@ -189,20 +189,20 @@ def test_age_without_timestamp_counts_from_resume_event():
     seen = SeenEvents(1000, clock)
     seen.on_connected()
     receive(seen, clock, 10.0, "a", "p")
-    assert seen.age_s() == 10.0
-    assert seen.age_s(seen.choose_resume_point(5.0)) == 10.0 - 5.0, "and the overlap"
+    assert seen.max_resume_event_age_s() == 10.0
+    assert seen.max_resume_event_age_s(seen.choose_resume_point(5.0)) == 10.0 - 5.0, "and the overlap"
     clock.now = 1310.0
-    seen.on_connected(seen.age_s())
+    seen.on_connected(seen.max_resume_event_age_s())
     receive(seen, clock, 900.0, "b", "p", late_s=2.0)
-    assert seen.age_s() == 2.0
+    assert seen.max_resume_event_age_s() == 2.0
     clock.now = 1910.0
-    seen.on_connected(seen.age_s())
+    seen.on_connected(seen.max_resume_event_age_s())
     receive(seen, clock, 990.0, "c", "p")
-    assert seen.age_s() == 92.0
+    assert seen.max_resume_event_age_s() == 92.0
     receive(seen, clock, 991.0, "d", "p", late_s=500.0)
-    assert seen.age_s() == 93.0
+    assert seen.max_resume_event_age_s() == 93.0
     receive(seen, clock, 992.0, "e", "p", late_s=1.0)
-    assert seen.age_s() == 1.0
+    assert seen.max_resume_event_age_s() == 1.0
 
 
 def test_age_does_not_reach_before_evicted_ids():
@@ -211,12 +211,12 @@ def test_age_does_not_reach_before_evicted_ids():
     seen.on_connected()
     receive(seen, clock, 10.0, "a", "p")
     clock.now = 1300.0
-    seen.on_connected(seen.age_s())
+    seen.on_connected(seen.max_resume_event_age_s())
     for number in range(10):
         receive(seen, clock, 300.0 + number, f"e{number}", "p")
-    assert seen.age_s() == 2.0
+    assert seen.max_resume_event_age_s() == 2.0
     beginning = seen.choose_resume_point(10.0)
-    assert seen.age_s(beginning) == 2.0 - beginning.overlap_s
+    assert seen.max_resume_event_age_s(beginning) == 2.0 - beginning.replay_before_event_s
 
 
 @pytest.mark.parametrize(("age_s", "expected"), [(30.0, 35.0), (math.inf, math.inf)])
@@ -224,10 +224,10 @@ def test_age_includes_time_since_previous_process(age_s, expected):
     clock = Clock()
     seen = SeenEvents(1000, clock, ["a", "b"], age_s)
     clock.now += 5.0
-    assert seen.age_s() == expected
-    seen.on_connected(seen.age_s())
+    assert seen.max_resume_event_age_s() == expected
+    seen.on_connected(seen.max_resume_event_age_s())
     receive(seen, clock, 6.0, "c", "p")
-    assert seen.age_s() == expected + 1.0
+    assert seen.max_resume_event_age_s() == expected + 1.0
 
 
 def test_replayed_events_do_not_extend_overlap_beyond_memory():
@@ -237,12 +237,12 @@ def test_replayed_events_do_not_extend_overlap_beyond_memory():
     for number in range(1, 9):
         receive(seen, clock, number, f"e{number}", "p")
     clock.now = 1030.0
-    seen.on_connected(seen.age_s())
+    seen.on_connected(seen.max_resume_event_age_s())
     receive(seen, clock, 30.0, "e9", "p")
     clock.now = 1035.0
-    seen.on_connected(seen.age_s())
+    seen.on_connected(seen.max_resume_event_age_s())
     receive(seen, clock, 36.0, "e10", "p")
-    assert resume_id_and_overlap(seen) == ("e9", 8.0 - RELAY_SKEW_S)
+    assert resume_id_and_overlap(seen) == ("e9", 8.0 - MAX_RELAY_ARRIVAL_SKEW_S)
     receive(seen, clock, 36.0 + 60.0, "e11", "p")
     receive(seen, clock, 36.0 + 70.0, "e12", "p")
     assert resume_id_and_overlap(seen) == ("e11", 10.0)
@@ -251,9 +251,9 @@ def test_replayed_events_do_not_extend_overlap_beyond_memory():
 def test_restarted_consumer_limits_overlap_to_events_since_saved_position():
     clock = Clock()
     seen = SeenEvents(1000, clock, ["a", "b"], 50.0)
-    seen.on_connected(seen.age_s())
+    seen.on_connected(seen.max_resume_event_age_s())
     receive(seen, clock, 1.0, "c", "p")
     receive(seen, clock, 8.0, "d", "p")
     assert resume_id_and_overlap(seen) == ("c", 0.0)
     receive(seen, clock, 20.0, "e", "p")
-    assert resume_id_and_overlap(seen) == ("d", 8.0 - RELAY_SKEW_S)
+    assert resume_id_and_overlap(seen) == ("d", 8.0 - MAX_RELAY_ARRIVAL_SKEW_S)

@@ -1,12 +1,12 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.clients.streams.continuous import SendBuffer
+from triplewire.clients.streams.continuous import UnacknowledgedEventBuffer
 from triplewire.clients.streams.settings import StreamSettings
 
 
 def send_buffer(**settings):
-    return SendBuffer(StreamSettings(**settings))
+    return UnacknowledgedEventBuffer(StreamSettings(**settings))
 
 
 def test_queued_events_enter_post_once_and_in_order():
@@ -14,42 +14,47 @@ def test_queued_events_enter_post_once_and_in_order():
     buffer.enqueue(b"a")
     buffer.enqueue(b"b")
 
-    assert buffer.fill_post() == b"ab"
+    assert buffer.move_queued_events_to_post() == b"ab"
     buffer.enqueue(b"c")
-    assert buffer.fill_post() == b"c"
-    assert buffer.fill_post() == b""
-    assert buffer.unacknowledged_data() == b"abc"
+    assert buffer.move_queued_events_to_post() == b"c"
+    assert buffer.move_queued_events_to_post() == b""
+    assert buffer.current_post_body() == b"abc"
 
 
 def test_acknowledgment_drops_posted_events_but_not_queued_ones():
     buffer = send_buffer(post_items=1)
     buffer.enqueue(b"a")
     buffer.enqueue(b"b")
-    assert buffer.fill_post() == b"a"
-    assert buffer.is_post_full
-    assert buffer.fill_post() == b""
+    assert buffer.move_queued_events_to_post() == b"a"
+    assert buffer.is_current_post_full
+    assert buffer.move_queued_events_to_post() == b""
 
     buffer.acknowledge_post()
-    assert (buffer.published_count, buffer.acknowledged_count, buffer.is_idle, buffer.is_post_full) == (
+    assert (
+        buffer.published_event_count,
+        buffer.acknowledged_event_count,
+        buffer.is_fully_acknowledged,
+        buffer.is_current_post_full,
+    ) == (
         2,
         1,
         False,
         False,
     )
-    assert buffer.fill_post() == b"b"
+    assert buffer.move_queued_events_to_post() == b"b"
     buffer.acknowledge_post()
-    assert buffer.is_idle
+    assert buffer.is_fully_acknowledged
 
 
 def test_flush_is_ready_when_all_its_events_are_in_the_post():
     buffer = send_buffer()
     buffer.enqueue(b"a")
-    buffer.flush_target = buffer.published_count
-    assert not buffer.is_flush_ready
-    buffer.fill_post()
-    assert buffer.is_flush_ready
+    buffer.flush_until_event_count = buffer.published_event_count
+    assert not buffer.has_posted_all_events_to_flush
+    buffer.move_queued_events_to_post()
+    assert buffer.has_posted_all_events_to_flush
     buffer.acknowledge_post()
-    assert not buffer.is_flush_ready
+    assert not buffer.has_posted_all_events_to_flush
 
 
 def test_queue_limit_does_not_count_posted_events():
@@ -59,7 +64,7 @@ def test_queue_limit_does_not_count_posted_events():
     buffer.enqueue(b"b")
     assert buffer.is_queue_full
     assert not buffer.is_queue_empty
-    buffer.fill_post()
+    buffer.move_queued_events_to_post()
     assert buffer.is_queue_empty
     assert not buffer.is_queue_full
 
@@ -69,8 +74,8 @@ def test_oversized_event_is_posted_alone():
     for wire in (b"aaaaa", b"b"):
         buffer.enqueue(wire)
 
-    assert buffer.fill_post() == b"aaaaa"
-    assert buffer.is_post_full
+    assert buffer.move_queued_events_to_post() == b"aaaaa"
+    assert buffer.is_current_post_full
 
 
 @given(st.lists(st.sampled_from(["put", "take", "answered"]), max_size=60), st.integers(1, 4))
@@ -80,11 +85,11 @@ def test_any_operation_sequence_sends_each_event_once(steps, most):
         if step == "put":
             buffer.enqueue(bytes([number]))
         elif step == "take":
-            sent += buffer.fill_post()
+            sent += buffer.move_queued_events_to_post()
         else:
             buffer.acknowledge_post()
-    while not buffer.is_idle:
-        sent += buffer.fill_post()
+    while not buffer.is_fully_acknowledged:
+        sent += buffer.move_queued_events_to_post()
         buffer.acknowledge_post()
 
     assert sent == bytes(number for number, step in enumerate(steps) if step == "put")

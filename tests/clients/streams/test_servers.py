@@ -1,7 +1,7 @@
 """Tests for the order in which servers are tried, and for the parameters sent to trackers."""
 
 from triplewire.clients.protocol.flows import HttpReply
-from triplewire.clients.streams.servers import StreamServers
+from triplewire.clients.streams.servers import StreamServerSelector
 from triplewire.clients.streams.settings import StreamSettings
 
 TRACKER = "http://tracker/consume/events/compressed"
@@ -11,83 +11,86 @@ RELAY = "http://relay:8002/events/compressed"
 
 
 def places(*urls, relay=None, **settings):
-    return StreamServers(urls, StreamSettings(**settings), relay)
+    return StreamServerSelector(urls, StreamSettings(**settings), relay)
 
 
 def redirected_route(servers, location=RELAY, **headers):
-    route = next(servers.iter_routes())
+    route = next(servers.iter_servers_to_try())
     route.follow_redirect(HttpReply(307, {"location": location, **headers}), ())
     return route
 
 
 def urls(servers):
-    return [route.url for route in servers.iter_routes()]
+    return [route.url for route in servers.iter_servers_to_try()]
 
 
 def test_previous_relay_is_tried_after_first_url_and_before_others():
     servers = places(TRACKER, OTHER, TRACKER, PLAIN)
     assert urls(servers) == [TRACKER, OTHER, PLAIN]
-    servers.record_success(redirected_route(servers))
-    assert servers.relay_url == RELAY
+    servers.record_connection_success(redirected_route(servers))
+    assert servers.current_relay_url == RELAY
     assert urls(servers) == [TRACKER, RELAY, OTHER, PLAIN]
-    servers.record_success(redirected_route(servers, PLAIN))
+    servers.record_connection_success(redirected_route(servers, PLAIN))
     assert urls(servers) == [TRACKER, OTHER, PLAIN]
 
 
 def test_previous_relay_keeps_its_token_permission():
     servers = places(TRACKER)
-    servers.record_success(redirected_route(servers))
-    assert [route.may_send_token for route in servers.iter_routes()] == [True, True]
+    servers.record_connection_success(redirected_route(servers))
+    assert [route.may_send_token for route in servers.iter_servers_to_try()] == [True, True]
     servers = places(PLAIN)
-    servers.record_success(redirected_route(servers))
-    assert [route.may_send_token for route in servers.iter_routes()] == [True, False]
+    servers.record_connection_success(redirected_route(servers))
+    assert [route.may_send_token for route in servers.iter_servers_to_try()] == [True, False]
 
 
 def test_tracker_receives_region_and_failed_relays():
     servers = places(TRACKER, PLAIN, region="eu")
-    first, plain = servers.iter_routes()
-    assert (servers.tracker_parameters(first), servers.tracker_parameters(plain)) == ((("region", "eu"),), ())
-    servers.record_success(redirected_route(servers, **{"triplewire-node": "r1"}))
+    first, plain = servers.iter_servers_to_try()
+    assert (servers.tracker_query_parameters(first), servers.tracker_query_parameters(plain)) == (
+        (("region", "eu"),),
+        (),
+    )
+    servers.record_connection_success(redirected_route(servers, **{"triplewire-node": "r1"}))
     servers.record_disconnect()
-    assert servers.tracker_parameters(first) == (("region", "eu"), ("avoid", "r1"))
-    servers.record_failure(redirected_route(servers, "https://two/streams/events/compressed?a=b"))
-    assert servers.tracker_parameters(first)[1:] == (("avoid", "r1"), ("avoid", "https://two/streams"))
+    assert servers.tracker_query_parameters(first) == (("region", "eu"), ("avoid", "r1"))
+    servers.record_connection_failure(redirected_route(servers, "https://two/streams/events/compressed?a=b"))
+    assert servers.tracker_query_parameters(first)[1:] == (("avoid", "r1"), ("avoid", "https://two/streams"))
     for number in range(100):
-        servers.record_failure(redirected_route(servers, **{"triplewire-node": f"n{number}"}))
-    assert [value for _, value in servers.tracker_parameters(first)[1:]] == [
+        servers.record_connection_failure(redirected_route(servers, **{"triplewire-node": f"n{number}"}))
+    assert [value for _, value in servers.tracker_query_parameters(first)[1:]] == [
         f"n{number}" for number in range(92, 100)
     ]
-    servers.record_success(redirected_route(servers, "http://three/events/compressed"))
-    assert servers.tracker_parameters(first) == (("region", "eu"),)
+    servers.record_connection_success(redirected_route(servers, "http://three/events/compressed"))
+    assert servers.tracker_query_parameters(first) == (("region", "eu"),)
 
 
 def test_avoided_relays_can_be_cleared():
     servers = places(TRACKER)
-    servers.record_failure(redirected_route(servers))
+    servers.record_connection_failure(redirected_route(servers))
     servers.clear_avoided_relays()
-    assert servers.tracker_parameters(next(servers.iter_routes())) == ()
+    assert servers.tracker_query_parameters(next(servers.iter_servers_to_try())) == ()
 
 
 def test_relay_counts_as_chosen_by_tracker_only_with_node_header():
     servers = places(TRACKER, PLAIN)
-    assert not servers.is_chosen_by_tracker
-    servers.record_success(redirected_route(servers))
-    assert not servers.is_chosen_by_tracker
-    servers.record_success(redirected_route(servers, **{"triplewire-node": "r1"}))
-    assert servers.is_chosen_by_tracker
-    servers.record_success([*servers.iter_routes()][1])
-    assert servers.is_chosen_by_tracker, "this route is the previous relay"
-    servers.record_success([*servers.iter_routes()][2])
-    assert not servers.is_chosen_by_tracker
+    assert not servers.was_relay_chosen_by_tracker
+    servers.record_connection_success(redirected_route(servers))
+    assert not servers.was_relay_chosen_by_tracker
+    servers.record_connection_success(redirected_route(servers, **{"triplewire-node": "r1"}))
+    assert servers.was_relay_chosen_by_tracker
+    servers.record_connection_success([*servers.iter_servers_to_try()][1])
+    assert servers.was_relay_chosen_by_tracker, "this route is the previous relay"
+    servers.record_connection_success([*servers.iter_servers_to_try()][2])
+    assert not servers.was_relay_chosen_by_tracker
 
 
 def test_configured_server_is_never_avoided():
     servers = places(PLAIN, TRACKER)
-    plain, tracker = servers.iter_routes()
-    servers.record_success(plain)
+    plain, tracker = servers.iter_servers_to_try()
+    servers.record_connection_success(plain)
     servers.record_disconnect()
-    servers.record_failure(plain)
-    assert servers.tracker_parameters(tracker) == ()
+    servers.record_connection_failure(plain)
+    assert servers.tracker_query_parameters(tracker) == ()
 
 
 def test_several_servers_are_detected_from_urls_redirects_and_state():
@@ -97,11 +100,11 @@ def test_several_servers_are_detected_from_urls_redirects_and_state():
     assert places(PLAIN, relay=RELAY).has_several_servers
     servers = places(TRACKER)
     assert not servers.has_several_servers
-    servers.record_success(redirected_route(servers))
+    servers.record_connection_success(redirected_route(servers))
     assert servers.has_several_servers
 
 
 def test_response_timeout_applies_only_to_trackers_and_relays():
     servers = places(TRACKER, PLAIN, tracker_s=3.0)
-    servers.record_success(redirected_route(servers))
-    assert [servers.response_timeout_s(route) for route in servers.iter_routes()] == [3.0, 3.0, None]
+    servers.record_connection_success(redirected_route(servers))
+    assert [servers.response_timeout_s(route) for route in servers.iter_servers_to_try()] == [3.0, 3.0, None]

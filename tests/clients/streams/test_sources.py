@@ -1,8 +1,8 @@
 import pytest
 
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.items import PUBLISHER_LIMITS, ItemError, encode_event
-from triplewire.clients.commands.streams.publish import LineBodyReader, SingleBodyReader
+from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS, ItemError, encode_event
+from triplewire.clients.commands.streams.publish import EventPerLineReader, WholeInputEventReader
 
 
 def bodies(source, *pieces):
@@ -26,7 +26,7 @@ def test_truncated_event_fails_at_end_of_input(item):
 
 
 def test_whole_input_becomes_one_event_with_given_headers():
-    source = SingleBodyReader("s", "text/turtle", event_type="T", application_id="a")
+    source = WholeInputEventReader("s", "text/turtle", event_type="T", application_id="a")
     assert source.feed(b"<a> ") == []
     source.feed(b"<b> <c> .\n")
     (created,) = source.finish()
@@ -45,23 +45,23 @@ def test_whole_input_becomes_one_event_with_given_headers():
     [(b"one\ntwo\r\n\nthree",), (b"o", b"ne\nt", b"wo\r", b"\n\n", b"thr", b"ee"), (b"one\ntwo\nthree\n",)],
 )
 def test_each_non_empty_line_becomes_an_event(pieces):
-    assert bodies(LineBodyReader("s", "text/plain"), *pieces) == [b"one", b"two", b"three"]
+    assert bodies(EventPerLineReader("s", "text/plain"), *pieces) == [b"one", b"two", b"three"]
 
 
 def test_line_is_emitted_as_soon_as_it_ends():
-    assert [item.body for item in LineBodyReader("s", "text/plain").feed(b"one\ntw")] == [b"one"]
+    assert [item.body for item in EventPerLineReader("s", "text/plain").feed(b"one\ntw")] == [b"one"]
 
 
-@pytest.mark.parametrize("kind", [LineBodyReader, SingleBodyReader])
+@pytest.mark.parametrize("kind", [EventPerLineReader, WholeInputEventReader])
 def test_input_beyond_body_limit_is_rejected(kind):
     source = kind("s", "text/plain")
-    for _ in range(PUBLISHER_LIMITS.body_bytes // 1_000_000):
+    for _ in range(PUBLISHED_EVENT_SIZE_LIMITS.max_body_bytes // 1_000_000):
         source.feed(bytes(1_000_000))
     with pytest.raises(ItemError, match="longer than"):
         source.feed(bytes(1_000_000))
 
 
-@pytest.mark.parametrize("kind", [LineBodyReader, SingleBodyReader])
+@pytest.mark.parametrize("kind", [EventPerLineReader, WholeInputEventReader])
 def test_invalid_headers_are_rejected_before_reading_input(kind):
     with pytest.raises(ItemError, match="Syntax"):
         kind("s", "turtle")

@@ -7,7 +7,7 @@ from support.fake_stream import FakeStream
 from support.strict_consumer import LineConsumer, LineJsonConsumer, StrictConsumer
 from support.strict_reader import StrictParseError, StrictReader
 
-from triplewire.broker.wire.items import Item, create_command, encode_event
+from triplewire.broker.wire.items import Item, create_command_event, encode_event
 
 WHOLE = b"Event-Id: e1\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 2\r\n\r\nab"
 SECOND = WHOLE.replace(b"e1", b"e2")
@@ -128,8 +128,8 @@ def test_stream_finished_stops_strict_consumer_only_on_abort(stream, clean):
     with StrictConsumer(f"{stream.url}/stream") as consumer:
         stream.until(lambda: stream.followers)
         stream.send(
-            encode_event(create_command("Stream-Finished", "f"))
-            + encode_event(create_command("Test-Connection", "t"))
+            encode_event(create_command_event("Stream-Finished", "f"))
+            + encode_event(create_command_event("Test-Connection", "t"))
         )
         stream.publish(item(1))
         consumer.until(1)

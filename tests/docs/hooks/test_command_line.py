@@ -6,13 +6,13 @@ import click
 import pytest
 from command_line import command_line_page
 
-from triplewire.clients.cli import LEGACY_NAMES, cli
-from triplewire.clients.commands.help import load_commands
+from triplewire.clients.cli import LEGACY_COMMANDS_AND_OPTIONS, cli
+from triplewire.clients.commands.help import import_group_commands
 
 
 def commands(group, path):
-    for name, command in load_commands(group):
-        if name in LEGACY_NAMES:
+    for name, command in import_group_commands(group):
+        if name in LEGACY_COMMANDS_AND_OPTIONS:
             continue
         yield f"{path} {name}", command
         if isinstance(command, click.Group):

@@ -15,7 +15,7 @@ from support.applications import until
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Update
-from triplewire.gates.connectors.body import BodyTemplate
+from triplewire.gates.connectors.body import WebhookBodyTemplate
 
 JSON = "application/json"
 QUERY = "SELECT ?room ?t { ?room <urn:t> ?t }"
@@ -23,7 +23,7 @@ QUERY = "SELECT ?room ?t { ?room <urn:t> ?t }"
 
 def render(template, content_type, value, datatype=None):
     term = {"type": "literal", "value": value, "datatype": f"http://www.w3.org/2001/XMLSchema#{datatype}"}
-    return BodyTemplate("outputs.a.body", template, content_type).render({"v": term}).decode()
+    return WebhookBodyTemplate("outputs.a.body", template, content_type).render({"v": term}).decode()
 
 
 @given(st.text())

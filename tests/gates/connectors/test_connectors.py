@@ -38,7 +38,7 @@ async def test_health_is_empty_without_configured_connectors(broker):
             "outputs": {"sent": 0, "waiting": 0, "set_aside": 0, "of": {}},
             "inputs": {"taken": 0, "refused": 0, "unchanged": 0, "skipped": 0, "lost": 0, "of": {}},
         }
-        assert not any(configured.problems().values())
+        assert not any(configured.describe_failing_connectors().values())
 
 
 async def test_connector_directory_prevents_resending_after_a_restart(broker, tmp_path):

@@ -12,7 +12,7 @@ from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest
 from triplewire.gates.connectors.input import combine_updates
 from triplewire.gates.connectors.message import InputMessage
-from triplewire.gates.connectors.template import UpdateMapper
+from triplewire.gates.connectors.template import MessageToUpdateConverter
 
 ARRIVAL = datetime(2026, 10, 25, 1, 31, tzinfo=UTC)  # in the second of the two hours from 02:00 in Berlin
 DECIMAL, TIME = {"datatype": "xsd:decimal"}, {"datatype": "xsd:dateTime"}
@@ -104,7 +104,7 @@ def template(profile):
 
     def build(path="v", declared=None, sparql="INSERT DATA { _:row <urn:v> ?v }", **settings):
         update = profile(sparql, v=declared or {})
-        return UpdateMapper("inputs.a", InputConfig(bindings={"v": path}, **update, **settings))
+        return MessageToUpdateConverter("inputs.a", InputConfig(bindings={"v": path}, **update, **settings))
 
     return build
 

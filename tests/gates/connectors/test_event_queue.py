@@ -14,8 +14,8 @@ from support.webhooks import accumulate_notifications
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
 from triplewire.broker.wire.subscribe import decode_broker_message
-from triplewire.gates.connectors.event_queue import EventQueue
-from triplewire.gates.connectors.events import ResultsChange
+from triplewire.gates.connectors.event_queue import UndeliveredEventQueue
+from triplewire.gates.connectors.events import QueryResultsChange
 
 PLAIN = OutputConfig()
 
@@ -25,11 +25,11 @@ def bag(rows):
 
 
 def initial_results(rows, *variables):
-    return ResultsChange(variables or ("v",), bag(rows), Counter(), is_initial=True)
+    return QueryResultsChange(variables or ("v",), bag(rows), Counter(), is_initial_results=True)
 
 
 def change(added, removed):
-    return ResultsChange(("v",), bag(added), bag(removed))
+    return QueryResultsChange(("v",), bag(added), bag(removed))
 
 
 def parse_events(events):
@@ -51,12 +51,12 @@ def drain(queue):
 
 
 def test_missed_changes_become_one_event_after_a_restart(tmp_path):
-    queue = EventQueue(tmp_path / "a.db", PLAIN)
-    queue.append_changes([initial_results("ab"), change("cc", "a")])
+    queue = UndeliveredEventQueue(tmp_path / "a.db", PLAIN)
+    queue.enqueue_result_changes([initial_results("ab"), change("cc", "a")])
     queue.close()
-    again = EventQueue(tmp_path / "a.db", PLAIN)
-    assert (again.spuid, again.count) == (queue.spuid, 2)
-    again.append_changes([initial_results("bcd"), initial_results("bcd")])
+    again = UndeliveredEventQueue(tmp_path / "a.db", PLAIN)
+    assert (again.subscription_id, again.event_count) == (queue.subscription_id, 2)
+    again.enqueue_result_changes([initial_results("bcd"), initial_results("bcd")])
     events = drain(again)
     again.close()
     assert [each.sequence for each in parse_events(events)] == [0, 1, 2]
@@ -68,8 +68,8 @@ def test_missed_changes_become_one_event_after_a_restart(tmp_path):
 def test_event_ids_are_unique_after_restoring_an_older_file(tmp_path):
     ids = []
     for _ in range(2):
-        queue = EventQueue(tmp_path / "a.db", PLAIN)
-        queue.append_changes([initial_results(str(len(ids)))])
+        queue = UndeliveredEventQueue(tmp_path / "a.db", PLAIN)
+        queue.enqueue_result_changes([initial_results(str(len(ids)))])
         ids.append([event.id for event in queue.peek(10)])
         queue.close()
     assert ids[1][0] == ids[0][0]
@@ -77,12 +77,12 @@ def test_event_ids_are_unique_after_restoring_an_older_file(tmp_path):
 
 
 def test_changed_query_removes_the_rows_of_the_previous_query():
-    queue = EventQueue(None, PLAIN)
-    queue.append_changes(
+    queue = UndeliveredEventQueue(None, PLAIN)
+    queue.enqueue_result_changes(
         [
             initial_results("a"),
-            ResultsChange(
-                ("w",), Counter(['{"w":{"type":"literal","value":"x"}}']), Counter(), is_initial=True
+            QueryResultsChange(
+                ("w",), Counter(['{"w":{"type":"literal","value":"x"}}']), Counter(), is_initial_results=True
             ),
         ]
     )
@@ -92,20 +92,20 @@ def test_changed_query_removes_the_rows_of_the_previous_query():
 
 
 def test_failed_append_leaves_the_queue_unchanged(tmp_path):
-    queue = EventQueue(tmp_path / "a.db", OutputConfig(key="v"))
+    queue = UndeliveredEventQueue(tmp_path / "a.db", OutputConfig(key="v"))
     with pytest.raises(RequestError, match=r"there is no \?v in the results, but \?w"):
-        queue.append_changes([initial_results("ab"), initial_results("c", "w")])
-    assert (queue.count, queue.bytes, queue.peek(1)) == (0, 0, [])
-    queue.append_changes([initial_results("a")])
+        queue.enqueue_result_changes([initial_results("ab"), initial_results("c", "w")])
+    assert (queue.event_count, queue.queued_bytes, queue.peek(1)) == (0, 0, [])
+    queue.enqueue_result_changes([initial_results("a")])
     assert receiver_values(queue.peek(10)) == ["a"]
     queue.close()
 
 
 def test_second_process_cannot_open_the_queue_file(tmp_path):
-    queue = EventQueue(tmp_path / "a.db", PLAIN)
+    queue = UndeliveredEventQueue(tmp_path / "a.db", PLAIN)
     program = (
         "import sys; from pathlib import Path; from triplewire.broker.config.connectors import OutputConfig; "
-        "from triplewire.gates.connectors.event_queue import EventQueue; EventQueue(Path(sys.argv[1]), OutputConfig())"
+        "from triplewire.gates.connectors.event_queue import UndeliveredEventQueue; UndeliveredEventQueue(Path(sys.argv[1]), OutputConfig())"
     )
     process = subprocess.run(
         [sys.executable, "-P", "-c", program, str(tmp_path / "a.db")],
@@ -122,19 +122,19 @@ def test_invalid_queue_file_is_reported_and_left_unchanged(tmp_path):
     path.write_bytes(b"no database" * 400)
     before = path.read_bytes()
     with pytest.raises(StoreError, match=r"a\.db can't be used: file is not a database"):
-        EventQueue(path, PLAIN)
+        UndeliveredEventQueue(path, PLAIN)
     assert path.read_bytes() == before
 
 
 def test_queue_is_full_at_its_limit_and_has_capacity_at_half():
-    queue = EventQueue(None, OutputConfig(waiting_bytes=1000))
-    queue.append_changes([initial_results("a")])
+    queue = UndeliveredEventQueue(None, OutputConfig(waiting_bytes=1000))
+    queue.enqueue_result_changes([initial_results("a")])
     assert not queue.is_full
-    queue.append_changes([change(str(number), "") for number in range(8)])
+    queue.enqueue_result_changes([change(str(number), "") for number in range(8)])
     assert queue.is_full
-    assert not queue.has_capacity
+    assert not queue.is_at_most_half_full
     drain(queue)
-    assert (queue.count, queue.bytes, queue.has_capacity) == (0, 0, True)
+    assert (queue.event_count, queue.queued_bytes, queue.is_at_most_half_full) == (0, 0, True)
 
 
 ROWS = st.lists(st.sampled_from("abcd"), max_size=5)
@@ -146,12 +146,12 @@ ROWS = st.lists(st.sampled_from("abcd"), max_size=5)
     st.sampled_from([1, 10**6]),
 )
 def test_applying_all_events_gives_the_current_results(answers, key, size):
-    queue = EventQueue(None, OutputConfig(key=key, message_bytes=size))
+    queue = UndeliveredEventQueue(None, OutputConfig(key=key, message_bytes=size))
     before = []
-    queue.append_changes([initial_results(before)])
+    queue.enqueue_result_changes([initial_results(before)])
     for answer, is_anew in answers:
         one, other = Counter(answer), Counter(before)
-        queue.append_changes(
+        queue.enqueue_result_changes(
             [
                 initial_results(answer)
                 if is_anew

@@ -8,14 +8,14 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import BindingsDelta, Notification
 from triplewire.broker.wire.subscribe import decode_broker_message
-from triplewire.gates.connectors.events import OutputEvent, ResultsChange, split_change
+from triplewire.gates.connectors.events import OutputEvent, QueryResultsChange, split_change_by_key_and_size
 
 ROOM, HALL = NamedNode("urn:room"), NamedNode("urn:hall")
 
 
 def change(added, removed=(), *, sequence=1):
     delta = BindingsDelta(("room", "t"), Counter(added), Counter(removed))
-    return ResultsChange.from_notification(Notification("s", None, sequence, delta))
+    return QueryResultsChange.from_notification(Notification("s", None, sequence, delta))
 
 
 def read(part, sequence=7):
@@ -24,11 +24,11 @@ def read(part, sequence=7):
 
 def test_event_body_equals_the_websocket_notification():
     row, open_ = (ROOM, Literal('თბილი "21"\n')), (HALL, None)
-    (part,) = split_change(change({row: 2}, {open_: 1}), "", 1000)
+    (part,) = split_change_by_key_and_size(change({row: 2}, {open_: 1}), "", 1000)
     notification = read(part)
     assert (notification.spuid, notification.sequence) == ("sepa://subscription/1", 7)
     assert notification.delta == BindingsDelta(("room", "t"), Counter({row: 2}), Counter({open_: 1}))
-    assert part.type == "triplewire.changed"
+    assert part.cloud_event_type == "triplewire.changed"
 
 
 def test_change_is_split_into_one_message_per_key_value():
@@ -38,8 +38,11 @@ def test_change_is_split_into_one_message_per_key_value():
         (HALL, Literal("1")),
         (None, Literal("1")),
     )
-    part_by_key = {part.key: part for part in split_change(change([new, other, none], [old]), "room", 1000)}
-    assert {key: part.type for key, part in part_by_key.items()} == {
+    part_by_key = {
+        part.partition_key: part
+        for part in split_change_by_key_and_size(change([new, other, none], [old]), "room", 1000)
+    }
+    assert {key: part.cloud_event_type for key, part in part_by_key.items()} == {
         "urn:room": "triplewire.changed",
         "urn:hall": "triplewire.added",
         None: "triplewire.added",
@@ -50,22 +53,22 @@ def test_change_is_split_into_one_message_per_key_value():
 def test_large_change_is_split_into_messages_within_the_size_limit():
     rows = [(ROOM, Literal("ü" * length)) for length in (1, 500, 20, 20, 20)]
     gone = [(HALL, Literal(str(number))) for number in range(30)]
-    messages = [*split_change(change(rows, gone), "", 400)]
+    messages = [*split_change_by_key_and_size(change(rows, gone), "", 400)]
     sizes = [sum(len(row.encode()) for row in (*part.added, *part.removed)) for part in messages]
     assert [size for size in sizes if size > 400] == [max(sizes)]
     assert sum((read(part).delta.added for part in messages), Counter()) == Counter(rows)
     assert sum((read(part).delta.removed for part in messages), Counter()) == Counter(gone)
-    assert messages[0].type == "triplewire.removed"
+    assert messages[0].cloud_event_type == "triplewire.removed"
 
 
 def test_empty_initial_results_produce_one_message():
-    (part,) = split_change(change([], sequence=0), "room", 1000)
+    (part,) = split_change_by_key_and_size(change([], sequence=0), "room", 1000)
     assert not read(part).delta
 
 
 def test_event_has_cloudevents_attributes_with_optional_partition_key():
     event = OutputEvent(3, "run-3", "triplewire.added", "2026-05-04T12:00:00.000Z", None, b"{}")
-    attributes = event.attributes("/outputs/a")
+    attributes = event.build_cloud_event_attributes("/outputs/a")
     assert attributes == {
         "specversion": "1.0",
         "id": "run-3",
@@ -73,4 +76,7 @@ def test_event_has_cloudevents_attributes_with_optional_partition_key():
         "type": "triplewire.added",
         "time": "2026-05-04T12:00:00.000Z",
     }
-    assert event._replace(key="k").attributes("/outputs/a") == {**attributes, "partitionkey": "k"}
+    assert event._replace(partition_key="k").build_cloud_event_attributes("/outputs/a") == {
+        **attributes,
+        "partitionkey": "k",
+    }

@@ -13,9 +13,9 @@ from support.applications import run_service, until, write_counter_profile
 from support.certificates import LocalAuthority
 
 from triplewire.broker.errors import EngineError, RequestError, StoreError
-from triplewire.clients.mqtt.link import MqttLink
+from triplewire.clients.mqtt.link import ReconnectingMqttSubscriber
 from triplewire.clients.mqtt.settings import MqttSettings
-from triplewire.gates.connectors.input_state import InputState
+from triplewire.gates.connectors.input_state import InputConnectorStateFile
 
 
 @pytest.fixture(params=["mosquitto", pytest.param("aedes", marks=pytest.mark.slow)])
@@ -78,14 +78,14 @@ async def test_session_keeps_messages_and_does_not_repeat_retained_ones(server, 
 
 
 async def test_lost_connection_does_not_repeat_waiting_messages(server, quick):
-    link = MqttLink(MqttSettings(host="127.0.0.1", port=server.port), quick)
+    link = ReconnectingMqttSubscriber(MqttSettings(host="127.0.0.1", port=server.port), quick)
     async with run_service(link.run()):
-        await until(link.connected.is_set)
+        await until(link.connected_event.is_set)
         await publish(server, "a", *["the same"] * 10)
-        await until(lambda: link.inbox.qsize() == 10)
+        await until(lambda: link.received_message_queue.qsize() == 10)
         link._client._client.socket().shutdown(socket.SHUT_RDWR)
-        await until(lambda: link.repeated_count == 10)
-        assert link.inbox.qsize() == 10
+        await until(lambda: link.duplicate_message_count == 10)
+        assert link.received_message_queue.qsize() == 10
 
 
 async def test_changed_topic_takes_effect(server, counter, engine):
@@ -137,8 +137,12 @@ async def test_failing_disk_loses_nothing(mosquitto, counter, engine, monkeypatc
             raise StoreError("the disk is full")
 
     await subscribed(counter, mosquitto)
-    keys = InputState.assign_keys
-    monkeypatch.setattr(InputState, "assign_keys", lambda *arguments: fail("state") or keys(*arguments))
+    keys = InputConnectorStateFile.assign_idempotency_keys
+    monkeypatch.setattr(
+        InputConnectorStateFile,
+        "assign_idempotency_keys",
+        lambda *arguments: fail("state") or keys(*arguments),
+    )
     await publish(mosquitto, "site/a", *[add(1)] * 5)
     async with counter(mosquitto, writes=FaultyWrites(engine.scheduler, lambda _: fail("store"))) as health:
         await until(lambda: health()["taken"] == 5)

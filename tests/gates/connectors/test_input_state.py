@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import closing
 
-from triplewire.gates.connectors.input_state import IdempotencyKey, InputState
+from triplewire.gates.connectors.input_state import IdempotencyKey, InputConnectorStateFile
 from triplewire.gates.connectors.message import InputMessage
 
 
@@ -13,41 +13,41 @@ def message(mark, *, is_new=False):
 
 
 def test_redelivered_message_gets_its_key_after_a_restart(tmp_path):
-    with closing(InputState(tmp_path / "a.db")) as state:
-        first = [key.text for key in state.assign_keys([message("1"), message("2"), message("")])]
-    with closing(InputState(tmp_path / "a.db")) as again:
-        assert again.client_name == state.client_name
-        assert again.assign_keys([message("2"), message("1")]) == [
+    with closing(InputConnectorStateFile(tmp_path / "a.db")) as state:
+        first = [key.text for key in state.assign_idempotency_keys([message("1"), message("2"), message("")])]
+    with closing(InputConnectorStateFile(tmp_path / "a.db")) as again:
+        assert again.mqtt_or_kafka_client_name == state.mqtt_or_kafka_client_name
+        assert again.assign_idempotency_keys([message("2"), message("1")]) == [
             IdempotencyKey(first[1], True),
             IdempotencyKey(first[0], True),
         ]
-        new = again.assign_keys([message("2", is_new=True), message("3")])
+        new = again.assign_idempotency_keys([message("2", is_new=True), message("3")])
         assert len({*first, *(key.text for key in new)}) == 5
-        assert not any(key.is_reused for key in new)
+        assert not any(key.is_from_earlier_delivery for key in new)
         assert first[2] == ""
-        assert again.assign_keys([message("2")]) == [IdempotencyKey(new[0].text, True)]
+        assert again.assign_idempotency_keys([message("2")]) == [IdempotencyKey(new[0].text, True)]
 
 
 def test_idempotency_keys_share_a_prefix_and_have_rising_numbers():
-    with closing(InputState(None)) as state:
-        keys = state.assign_keys([message(str(number % 7), is_new=True) for number in range(50)])
+    with closing(InputConnectorStateFile(None)) as state:
+        keys = state.assign_idempotency_keys([message(str(number % 7), is_new=True) for number in range(50)])
     names, numbers = zip(*(key.text.split(":") for key in keys), strict=True)
     assert len(set(names)) == 1
     assert [*map(int, numbers)] == sorted({*map(int, numbers)})
 
 
 def test_every_message_in_flight_is_remembered():
-    with closing(InputState(None, in_flight=12_000)) as state:
-        state.assign_keys([message(str(number)) for number in range(12_000)])
-        assert state.assign_keys([message("0")])[0].is_reused
+    with closing(InputConnectorStateFile(None, in_flight=12_000)) as state:
+        state.assign_idempotency_keys([message(str(number)) for number in range(12_000)])
+        assert state.assign_idempotency_keys([message("0")])[0].is_from_earlier_delivery
 
 
 def test_earlier_topics_are_stale_until_the_new_one_is_confirmed():
-    with closing(InputState(None)) as state:
-        assert state.begin_subscription("a") == ([], False)
-        state.confirm_subscription("a")
-        assert state.begin_subscription("a") == ([], True)
-        assert state.begin_subscription("b") == (["a"], False)
-        assert state.begin_subscription("a") == (["b"], False)
-        state.confirm_subscription("a")
-        assert state.begin_subscription("a") == ([], True)
+    with closing(InputConnectorStateFile(None)) as state:
+        assert state.record_pending_mqtt_subscription("a") == ([], False)
+        state.confirm_mqtt_subscription("a")
+        assert state.record_pending_mqtt_subscription("a") == ([], True)
+        assert state.record_pending_mqtt_subscription("b") == (["a"], False)
+        assert state.record_pending_mqtt_subscription("a") == (["b"], False)
+        state.confirm_mqtt_subscription("a")
+        assert state.record_pending_mqtt_subscription("a") == ([], True)

@@ -20,7 +20,7 @@ from triplewire.broker.wire.subscribe import decode_broker_message
 from triplewire.gates.connectors.events import OutputEvent
 from triplewire.gates.connectors.kafka import KafkaSink, KafkaSource
 from triplewire.gates.connectors.message import SourceUnavailable
-from triplewire.gates.connectors.sink import Undelivered
+from triplewire.gates.connectors.sink import EventDeliveryError
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -49,7 +49,7 @@ async def send_with_retries(sink, sent):
     for _ in range(60):
         try:
             return await sink.send(sent)
-        except Undelivered:
+        except EventDeliveryError:
             await asyncio.sleep(0.5)
     raise AssertionError("they can't be sent")
 
@@ -166,7 +166,7 @@ async def test_bad_records_do_not_affect_their_neighbors(kafka, connector, profi
 async def test_events_without_a_key_stay_in_order(kafka):
     await create_topic(kafka, "ordered", partitions=3)
     sink = sink_to(kafka, "ordered")
-    await send_with_retries(sink, [event._replace(key=None) for event in events(*range(41))])
+    await send_with_retries(sink, [event._replace(partition_key=None) for event in events(*range(41))])
     await sink.close()
     records = await committed(kafka, "ordered", lambda records: len(records) == 41)
     assert len({record.partition for record in records}) == 1
@@ -192,7 +192,7 @@ async def test_sink_and_source_report_a_kafka_outage_and_recover(kafka):
     sink, source = sink_to(kafka, "away", 6.0), source_of(kafka, "away", 6.0)
     await send_with_retries(sink, events(0))
     kafka.stop()
-    with pytest.raises(Undelivered, match="kafka://127"):
+    with pytest.raises(EventDeliveryError, match="kafka://127"):
         await sink.send(events(1))
     with pytest.raises(SourceUnavailable, match="kafka://127"):
         await source.receive()

@@ -9,7 +9,7 @@ from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.gates.connectors.events import OutputEvent
 from triplewire.gates.connectors.mqtt import MqttSink
-from triplewire.gates.connectors.sink import Undelivered
+from triplewire.gates.connectors.sink import EventDeliveryError
 
 
 def events(count, key=None):
@@ -61,7 +61,7 @@ async def test_negative_acknowledgment_raises_undelivered(mosquitto_with, tmp_pa
     (tmp_path / "acl").write_text("topic read #\ntopic write open\n")
     mosquitto = mosquitto_with("max_queued_messages 1000", f"acl_file {tmp_path / 'acl'}")
     sink = sink_to(mosquitto)
-    with pytest.raises(Undelivered, match="Not authorized"):
+    with pytest.raises(EventDeliveryError, match="Not authorized"):
         await sink.send(events(2))
     await sink.close()
     open_ = sink_to(mosquitto, "open")
@@ -74,7 +74,7 @@ async def test_sink_reconnects_after_a_server_outage(mosquitto):
     await sink.send(events(1))
     mosquitto.stop()
     for _ in range(2):
-        with pytest.raises(Undelivered, match=rf"mqtt://127\.0\.0\.1:{mosquitto.port}/changes/all"):
+        with pytest.raises(EventDeliveryError, match=rf"mqtt://127\.0\.0\.1:{mosquitto.port}/changes/all"):
             await sink.send(events(1))
     mosquitto.start()
     assert len(await collect_messages(mosquitto, 1, sink.send(events(1)))) == 1

@@ -12,9 +12,9 @@ from support.webhooks import WebhookServer, accumulate_notifications, deduplicat
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.model import Query, Update
-from triplewire.gates.connectors.event_queue import EventQueue
+from triplewire.gates.connectors.event_queue import UndeliveredEventQueue
 from triplewire.gates.connectors.output import OutputConnector
-from triplewire.gates.connectors.webhook import Webhook
+from triplewire.gates.connectors.webhook import WebhookSink
 
 VALUES = Query("SELECT ?v { ?s <urn:v> ?v }")
 
@@ -45,8 +45,8 @@ def output(broker, server, tmp_path):
     @asynccontextmanager
     async def make(**settings):
         config = OutputConfig(url=server.url, timeout_s=30.0, **settings)
-        queue = EventQueue(tmp_path / "a.db", config)
-        hook = Webhook("outputs.a", "/outputs/a", config)
+        queue = UndeliveredEventQueue(tmp_path / "a.db", config)
+        hook = WebhookSink("outputs.a", "/outputs/a", config)
         connector = OutputConnector("a", VALUES, (queue, hook), broker.scheduler, LimitsConfig())
         try:
             async with run_service(connector.run()):
@@ -79,7 +79,7 @@ async def test_initial_results_and_each_change_are_delivered_in_order(broker, se
 
 async def test_changes_between_runs_are_delivered_as_one_message(broker, server, output):
     async with output() as connector:
-        await until(lambda: connector.sent == 1)
+        await until(lambda: connector.sent_event_count == 1)
     for value in range(5):
         await broker.scheduler.submit(put(value, 9))
     async with output():
@@ -94,7 +94,7 @@ async def test_refused_messages_are_retried_in_order_and_shown_in_health(broker,
         server.answer = lambda number: 200 if number % 2 else 500
         for value in range(5):
             await broker.scheduler.submit(put(value))
-        await until(lambda: receiver_values(server) == [4] and connector.sent == len(server.came))
+        await until(lambda: receiver_values(server) == [4] and connector.sent_event_count == len(server.came))
         assert (connector.health()["waiting"], connector.health()["trouble"]) == (0, "")
     assert [each.told.sequence for each in server.came] == [*range(len(server.came))]
 

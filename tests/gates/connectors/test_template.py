@@ -10,7 +10,7 @@ import pytest
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest
 from triplewire.gates.connectors.message import InputMessage
-from triplewire.gates.connectors.template import UpdateMapper
+from triplewire.gates.connectors.template import MessageToUpdateConverter
 
 NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
 
@@ -28,7 +28,9 @@ def template(tmp_path):
     path.write_text(json.dumps({"host": "h", "updates": {"PUT": update}, "queries": {}}))
 
     def make(update_id="PUT", **bindings):
-        return UpdateMapper("inputs.a", InputConfig(jsap=str(path), id=update_id, bindings=bindings))
+        return MessageToUpdateConverter(
+            "inputs.a", InputConfig(jsap=str(path), id=update_id, bindings=bindings)
+        )
 
     return make
 
@@ -45,7 +47,7 @@ def test_json_members_fill_the_forced_bindings(template):
     assert '"21.50"' in text
     assert '"nobody"' in text
     text = template(t="now.t.value", by="$key").convert(
-        message('{"room": "urn:a", "now": {"t": {"value": 3}}}', key="me")
+        message('{"room": "urn:a", "now": {"t": {"value": 3}}}', kafka_record_key="me")
     )
     assert '"3"' in text.updates[0].sparql
     assert '"me"' in text.updates[0].sparql
@@ -57,7 +59,7 @@ def test_body_topic_and_time_of_a_non_json_message_can_be_bound(template):
         mapper.convert(message("21.5"))
     text = (
         template(room="$key", t="$body", by="$topic.2")
-        .convert(message("21.5", key="urn:a"))
+        .convert(message("21.5", kafka_record_key="urn:a"))
         .updates[0]
         .sparql
     )
@@ -65,7 +67,7 @@ def test_body_topic_and_time_of_a_non_json_message_can_be_bound(template):
     assert '"kitchen"' in text
     assert (
         "2026-05-04T12:00:00"
-        in template(room="$key", t="$body", by="$time").convert(message("1", key="urn:a")).updates[0].sparql
+        in template(room="$key", t="$body", by="$time").convert(message("1", kafka_record_key="urn:a")).updates[0].sparql
     )
 
 

@@ -14,8 +14,8 @@ from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.gates.connectors import webhook
 from triplewire.gates.connectors.events import OutputEvent
-from triplewire.gates.connectors.sink import Undelivered
-from triplewire.gates.connectors.webhook import Webhook, build_signature_headers, read_signing_key
+from triplewire.gates.connectors.sink import EventDeliveryError
+from triplewire.gates.connectors.webhook import WebhookSink, build_signature_headers, read_signing_key
 
 NOW = 1_800_000_000
 EVENT = OutputEvent(1, "run-1", "triplewire.added", "2026-05-04T12:00:00.000Z", 'räum "1" %', b'{"a":1}')
@@ -30,7 +30,7 @@ def server():
 
 @pytest.fixture
 async def hook(server):
-    webhook = Webhook("outputs.a", "/outputs/a", OutputConfig(url=server.url, timeout_s=30.0))
+    webhook = WebhookSink("outputs.a", "/outputs/a", OutputConfig(url=server.url, timeout_s=30.0))
     yield webhook
     await webhook.close()
 
@@ -78,7 +78,7 @@ async def test_error_response_is_raised_with_its_retry_after(
 ):
     monkeypatch.setattr(webhook, "time", SimpleNamespace(time=lambda: NOW))
     server.answer = lambda _: (503, headers)
-    with pytest.raises(Undelivered, match=r"127\.0\.0\.1 answered 503 not now") as raised:
+    with pytest.raises(EventDeliveryError, match=r"127\.0\.0\.1 answered 503 not now") as raised:
         await hook.send([EVENT])
     assert raised.value.retry_after_s == retry_after_s
 
@@ -86,7 +86,7 @@ async def test_error_response_is_raised_with_its_retry_after(
 async def test_redirects_are_not_followed(server, hook):
     """A signed message must go only to the configured URL."""
     server.answer = lambda _: (307, {"location": server.url})
-    with pytest.raises(Undelivered, match="answered 307"):
+    with pytest.raises(EventDeliveryError, match="answered 307"):
         await hook.send([EVENT])
     assert server.tries == 1
 
@@ -94,9 +94,9 @@ async def test_redirects_are_not_followed(server, hook):
 async def test_send_times_out_while_the_receiver_is_blocked(server):
     release = threading.Event()
     server.answer = lambda _: release.wait() and 200
-    hook = Webhook("outputs.a", "/outputs/a", OutputConfig(url=server.url, timeout_s=0.1))
+    hook = WebhookSink("outputs.a", "/outputs/a", OutputConfig(url=server.url, timeout_s=0.1))
     try:
-        with pytest.raises(Undelivered, match="can't be reached"):
+        with pytest.raises(EventDeliveryError, match="can't be reached"):
             await hook.send([EVENT])
     finally:
         release.set()
@@ -105,7 +105,7 @@ async def test_send_times_out_while_the_receiver_is_blocked(server):
 
 async def test_send_fails_if_the_receiver_is_down(server, hook):
     server.stop()
-    with pytest.raises(Undelivered, match="can't be reached"):
+    with pytest.raises(EventDeliveryError, match="can't be reached"):
         await hook.send([EVENT])
     server.start()
 

@@ -16,7 +16,7 @@ from support.sparql import Sparql
 from support.subscriber import Subscriber
 
 from triplewire.broker.errors import TooManyRequests
-from triplewire.gates.http.body_budget import SharedBodyBudget
+from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
 
 ASK = "GET /query?query=ASK%20%7B%7D HTTP/1.1\r\nHost: x\r\n"
 HEALTH = "GET /health HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -222,7 +222,7 @@ def test_client_that_sends_all_of_an_oversized_body_receives_413(low_limit_broke
     """Most clients read only after they have sent everything. The connection stays usable."""
     with Sparql(low_limit_broker.http) as sparql:
         for _ in range(2):
-            response = sparql.try_update("#" * 5_000_000)
+            response = sparql.try_update_on_event_loop("#" * 5_000_000)
             assert (response.status_code, response.json()["error"]) == (413, "too_large")
             assert sparql.ask("ASK {}")
 
@@ -344,7 +344,7 @@ def test_http_and_websocket_connections_count_against_the_address_limit(low_limi
 
 def test_body_budget_admits_an_oversized_body_if_it_is_alone():
     """A total limit below the limit for one body must not make that body impossible."""
-    bodies = SharedBodyBudget(10)
+    bodies = RequestBodyMemoryBudget(10)
     bodies.reserve(15)
     with pytest.raises(TooManyRequests, match=r"limits\.bodies_bytes"):
         bodies.reserve(1)

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import MalformedRequest, UnsupportedMediaType
-from triplewire.gates.http.decompression import MAX_CHUNK_BYTES, BodyDecompressor
+from triplewire.gates.http.decompression import MAX_DECOMPRESSED_CHUNK_BYTES, BodyDecompressor
 
 
 def compress_raw_deflate(data: bytes) -> bytes:
@@ -34,8 +34,8 @@ def decompress_all(coding, data, size=None):
     decompressor = BodyDecompressor(coding)
     parts = [data[start : start + size] for start in range(0, len(data), size)] if size else [data]
     chunks = [chunk for part in parts for chunk in decompressor.decompress(part)]
-    decompressor.finish()
-    assert all(len(chunk) <= MAX_CHUNK_BYTES for chunk in chunks)
+    decompressor.check_not_truncated()
+    assert all(len(chunk) <= MAX_DECOMPRESSED_CHUNK_BYTES for chunk in chunks)
     return b"".join(chunks)
 
 
@@ -53,7 +53,14 @@ def test_compressed_data_round_trips_however_it_is_split(data, coding, size):
 
 @pytest.mark.parametrize("coding", CODINGS)
 @pytest.mark.parametrize(
-    "size", [MAX_CHUNK_BYTES - 1, MAX_CHUNK_BYTES, MAX_CHUNK_BYTES + 1, 3 * MAX_CHUNK_BYTES, 1_000_000]
+    "size",
+    [
+        MAX_DECOMPRESSED_CHUNK_BYTES - 1,
+        MAX_DECOMPRESSED_CHUNK_BYTES,
+        MAX_DECOMPRESSED_CHUNK_BYTES + 1,
+        3 * MAX_DECOMPRESSED_CHUNK_BYTES,
+        1_000_000,
+    ],
 )
 def test_long_body_is_decompressed_across_chunk_boundaries(coding, size):
     assert decompress_all(coding, CODINGS[coding](b"x" * size)) == b"x" * size
@@ -104,7 +111,7 @@ def test_decompression_bomb_uses_memory_only_for_the_requested_chunk():
     decompressor = BodyDecompressor("gzip")
     chunks = decompressor.decompress(bomb)
     for _ in range(100):
-        assert decompressor.is_full_chunk(next(chunks))
+        assert decompressor.is_max_size_chunk(next(chunks))
     peak_bytes = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
 

@@ -18,9 +18,9 @@ from triplewire.broker.config import Config, SchedulerConfig
 from triplewire.broker.server.access_control import AccessControl
 from triplewire.broker.server.app import open_store
 from triplewire.broker.server.wiring import Broker
-from triplewire.gates.http.body_budget import SharedBodyBudget
+from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection
-from triplewire.gates.http.fast_path import FastPath, FastPathConnection
+from triplewire.gates.http.fast_path import FastPathConnection, HttpFastPathState
 
 # `#` stands for a random digit, so that requests with equal heads have different bodies.
 QUERIES = [
@@ -87,10 +87,12 @@ async def serve_empty_broker(*, has_fast_path: bool):
         asgi_paths.append(scope["path"])
         await router(scope, receive, send)
 
-    connection_class = partial(FastPathConnection, FastPath(router)) if has_fast_path else HttpConnection
+    connection_class = (
+        partial(FastPathConnection, HttpFastPathState(router)) if has_fast_path else HttpConnection
+    )
     create_connection = partial(
         connection_class,
-        ConnectionLimits(600, 10, SharedBodyBudget(2**20)),
+        ConnectionLimits(600, 10, RequestBodyMemoryBudget(2**20)),
         config=uvicorn.Config(application, log_config=None, access_log=False, timeout_keep_alive=600),
         server_state=ServerState(),
         app_state={},

@@ -12,9 +12,9 @@ from support.loop_control import advance_loop_clock, run_ready_tasks
 from uvicorn.server import ServerState
 
 from triplewire.gates.http import fast_path
-from triplewire.gates.http.body_budget import SharedBodyBudget
+from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
 from triplewire.gates.http.connection import ConnectionLimits
-from triplewire.gates.http.fast_path import FastPath, FastPathConnection
+from triplewire.gates.http.fast_path import FastPathConnection, HttpFastPathState
 from triplewire.gates.http.response import EncodedResponse
 
 HEAD = b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\n\r\n"
@@ -23,7 +23,7 @@ HEAD = b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\n\r\n"
 class EchoApplication:
     """An application that echoes the body with 200 on the fast path and 201 over ASGI. /early gets 404 without a read."""
 
-    def prepare(self, _):
+    def create_fast_path_handler(self, _):
         return lambda body, *_: EncodedResponse(200, b"content-length: 4\r\n", body)
 
     async def __call__(self, scope, receive, send):
@@ -63,9 +63,14 @@ def connect_client(monkeypatch):
         config = uvicorn.Config(
             application, log_config=None, access_log=False, timeout_keep_alive=keep_alive_s
         )
-        limits = ConnectionLimits(600, 10, SharedBodyBudget(2**20))
+        limits = ConnectionLimits(600, 10, RequestBodyMemoryBudget(2**20))
         protocol = partial(
-            FastPathConnection, FastPath(application), limits, config=config, server_state=state, app_state={}
+            FastPathConnection,
+            HttpFastPathState(application),
+            limits,
+            config=config,
+            server_state=state,
+            app_state={},
         )
         loop = asyncio.get_running_loop()
         async with await loop.create_server(protocol, "127.0.0.1", 0) as server:

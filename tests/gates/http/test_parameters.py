@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.gates.http import parameters
-from triplewire.gates.http.parameters import DECODE_CHUNK_BYTES, unquote_in_chunks
+from triplewire.gates.http.parameters import BODY_DECODE_CHUNK_BYTES, unquote_in_chunks
 
 PARTS = st.lists(
     st.one_of(st.sampled_from([b"%41", b"%", b"%4", b"+", b"%%", b"%zz"]), st.binary(max_size=4))
@@ -20,8 +20,8 @@ PARTS = st.lists(
 def small_chunks():
     """Use tiny chunks, so that little data has many chunk boundaries."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(parameters, "DECODE_CHUNK_BYTES", 3)
-        patch.setattr(parameters, "CHUNK_PAUSE_S", 0)
+        patch.setattr(parameters, "BODY_DECODE_CHUNK_BYTES", 3)
+        patch.setattr(parameters, "PAUSE_BETWEEN_DECODED_CHUNKS_S", 0)
         yield
 
 
@@ -37,7 +37,7 @@ async def test_quoted_text_round_trips(text):
 
 @pytest.mark.parametrize("shift", range(4))
 async def test_escape_at_a_real_chunk_boundary_is_not_split(shift, monkeypatch):
-    monkeypatch.setattr(parameters, "DECODE_CHUNK_BYTES", DECODE_CHUNK_BYTES)
-    data = b"x" * (DECODE_CHUNK_BYTES - shift) + b"%41%42"
+    monkeypatch.setattr(parameters, "BODY_DECODE_CHUNK_BYTES", BODY_DECODE_CHUNK_BYTES)
+    data = b"x" * (BODY_DECODE_CHUNK_BYTES - shift) + b"%41%42"
 
-    assert await unquote_in_chunks(data) == b"x" * (DECODE_CHUNK_BYTES - shift) + b"AB"
+    assert await unquote_in_chunks(data) == b"x" * (BODY_DECODE_CHUNK_BYTES - shift) + b"AB"

@@ -19,7 +19,7 @@ from triplewire.broker.errors import (
     TooManyRequests,
     UnsupportedMediaType,
 )
-from triplewire.gates.http.asgi import RESERVE_BODY_BYTES
+from triplewire.gates.http.asgi import RESERVE_BODY_BYTES_EXTENSION
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.request import ClientDisconnected, HttpRequest
 
@@ -97,7 +97,7 @@ async def test_long_form_is_limited_to_1000_parameters():
 async def test_decoding_a_long_form_yields_to_the_event_loop():
     body = b"update=" + b"%C3%A9" * 200_000
     request = make_request(body)
-    request.limits, request.http = LimitsConfig(), HttpConfig()
+    request.limits, request.http_config = LimitsConfig(), HttpConfig()
     reading = asyncio.create_task(request.read_form())
     turns = 0
     while not reading.done():
@@ -145,7 +145,7 @@ async def test_compressed_body_is_decompressed_and_counted_as_sent():
     sent = gzip.compress(b"x" * 50)
     request = make_request(*([bytes([byte]) for byte in sent]), content_encoding="X-GZIP")
     request.limits = LimitsConfig(body_bytes=50)
-    request.http = HttpConfig()
+    request.http_config = HttpConfig()
 
     assert await request.read_body() == b"x" * 50
     assert request.received_body_bytes == len(sent)
@@ -172,7 +172,7 @@ async def test_decompressing_a_body_yields_to_the_event_loop():
             await asyncio.sleep(0)
 
     request = make_request(gzip.compress(bytes(10_000_000)), content_encoding="gzip")
-    request.limits, request.http = LimitsConfig(), HttpConfig()
+    request.limits, request.http_config = LimitsConfig(), HttpConfig()
     task = asyncio.create_task(other())
 
     assert await request.read_body() == bytes(10_000_000)
@@ -189,7 +189,7 @@ async def test_each_body_chunk_is_reserved_and_the_budget_may_reject_it():
             raise TooManyRequests("too much")
 
     request = make_request(b"xx", b"yyy", b"zzzz")
-    request.scope["extensions"] = {RESERVE_BODY_BYTES: reserve}
+    request.scope["extensions"] = {RESERVE_BODY_BYTES_EXTENSION: reserve}
 
     with pytest.raises(TooManyRequests):
         await request.read_body()
@@ -198,9 +198,9 @@ async def test_each_body_chunk_is_reserved_and_the_budget_may_reject_it():
 
 def test_address_comes_from_the_connection_and_may_be_unknown():
     request = make_request()
-    assert request.address is None
+    assert request.client_address is None
     request.scope["client"] = ("192.0.2.1", 1)
-    assert request.address == "192.0.2.1"
+    assert request.client_address == "192.0.2.1"
 
 
 @pytest.mark.parametrize("coding", ["identity", " Identity "])
@@ -218,7 +218,7 @@ async def test_large_text_is_decoded_like_a_small_one():
 
     def read_text(body):
         parts = [body[offset : offset + 100_000] for offset in range(0, len(body), 100_000)]
-        return replace(make_request(*parts), http=HttpConfig(), limits=LimitsConfig()).read_text()
+        return replace(make_request(*parts), http_config=HttpConfig(), limits=LimitsConfig()).read_text()
 
     text = "x" * 3_000_000 + "é😀x" * 300_000
     body = text.encode()

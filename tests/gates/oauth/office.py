@@ -12,7 +12,7 @@ from fastapi import FastAPI
 
 from triplewire.broker.config import PathsConfig, SecurityConfig
 from triplewire.broker.errors import Unauthorized
-from triplewire.broker.security.clients import ClientDatabase
+from triplewire.broker.security.clients import OAuthClientDatabase
 from triplewire.broker.security.keys import SigningKeyStore
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.registration import RegistrationPolicy
@@ -80,7 +80,7 @@ class Office:
         self.permissions = Permissions(path)
         self.keys = SigningKeyStore(self.folder / "security", self.security)
         self.tokens = TokenIssuer(self.keys, self.issuer, "triplewire")
-        self.clients = ClientDatabase(
+        self.clients = OAuthClientDatabase(
             self.folder / "security",
             max_clients=self.security.clients,
             max_token_lifetime_s=self.security.token_s,
@@ -88,14 +88,14 @@ class Office:
         self.guarded = TokenAuthority(self.tokens, self.permissions, self.clients)
         registration = RegistrationPolicy(self.security, self.permissions)
         self.parts = AuthorizationComponents(
-            clients=self.clients,
-            secrets=SecretHasher(self.security.secret_kib, self.security.secret_rounds),
-            registration=registration,
-            attempts=FailedAttemptLimiter(self.security.attempts_per_minute),
-            grants=TokenGranter(self.security, registration, self.tokens, self.clients),
-            tokens=self.tokens,
-            keys=self.keys,
-            on_revocation=self.guarded.notify_changed,
+            client_database=self.clients,
+            secret_hasher=SecretHasher(self.security.secret_kib, self.security.secret_rounds),
+            registration_policy=registration,
+            failed_attempt_limiter=FailedAttemptLimiter(self.security.attempts_per_minute),
+            token_granter=TokenGranter(self.security, registration, self.tokens, self.clients),
+            token_issuer=self.tokens,
+            signing_key_store=self.keys,
+            on_revocation=self.guarded.notify_permissions_changed,
             issuer=self.issuer,
             max_token_lifetime_s=self.security.token_s,
             body_timeout_s=0.5,
@@ -108,7 +108,7 @@ class Office:
         bearer = dict(scope["headers"]).get(b"authorization", b"").decode("latin-1")
         if bearer.startswith("Bearer "):
             with suppress(Unauthorized):
-                scope["triplewire.access"] = await self.guarded.access(bearer.removeprefix("Bearer "))
+                scope["triplewire.access"] = await self.guarded.verify_token(bearer.removeprefix("Bearer "))
         await self.application(scope, receive, send)
 
     def http(self, address: str | None = None) -> httpx.AsyncClient:

@@ -27,7 +27,7 @@ async def test_admin_route_without_a_token_gets_401_and_changes_nothing(office, 
         response = await http.request(method, path)
     assert is_error(response, 401, "invalid_request")
     assert response.headers["www-authenticate"] == 'Bearer realm="triplewire"'
-    assert office.clients.find("sensor") is not None
+    assert office.clients.find_active_client("sensor") is not None
     assert len(office.keys.jwks()["keys"]) == 1
 
 
@@ -36,7 +36,7 @@ async def test_admin_route_without_the_admin_scope_gets_403_and_changes_nothing(
     headers = await office.bearer("sensor")
     async with office.http() as http:
         assert is_error(await http.request(method, path, headers=headers), 403, "insufficient_scope")
-    assert office.clients.find("sensor") is not None
+    assert office.clients.find_active_client("sensor") is not None
 
 
 @pytest.mark.parametrize("access", [None, "", True, object(), Access("sensor", frozenset())])
@@ -87,12 +87,12 @@ async def test_revoked_client_loses_its_tokens_and_cannot_log_in_or_register(off
     headers = await office.bearer("boss")
     secret = await office.register("sensor")
     token = (await office.token("sensor", secret)).json()["access_token"]
-    assert (await office.guarded.access(token)).client == "sensor"
+    assert (await office.guarded.verify_token(token)).client_id == "sensor"
     response = await office.delete("/oauth/clients/sensor", headers=headers)
     assert (response.status_code, response.content) == (204, b"")
-    assert office.guarded.cached_access(token) is None
+    assert office.guarded.get_cached_token_access(token) is None
     with pytest.raises(Unauthorized, match="revoked"):
-        await office.guarded.access(token)
+        await office.guarded.verify_token(token)
     assert is_error(await office.token("sensor", secret), 400, "unauthorized_client")
     assert is_error(await office.form_token("sensor", secret), 401, "invalid_client")
     response = await office.post(
@@ -109,7 +109,7 @@ async def test_readmitted_client_can_register_again_but_old_tokens_stay_invalid(
     response = await office.delete("/oauth/clients/sensor", headers=headers, params={"readmit": "true"})
     assert response.status_code == 204
     with pytest.raises(Unauthorized):
-        await office.guarded.access(sensor["Authorization"].removeprefix("Bearer "))
+        await office.guarded.verify_token(sensor["Authorization"].removeprefix("Bearer "))
     assert (await office.token("sensor", await office.register("sensor"))).status_code == 201
 
 
@@ -124,8 +124,8 @@ async def test_client_with_special_characters_in_its_id_can_be_revoked(offices, 
         path = "".join(f"%{byte:02X}" for byte in identity.encode())
         response = await http.delete(f"/oauth/clients/{path}", headers=headers)
     assert response.status_code == 204
-    assert office.clients.find(identity) is None
-    assert office.clients.find("boss") is not None
+    assert office.clients.find_active_client(identity) is None
+    assert office.clients.find_active_client("boss") is not None
 
 
 async def test_revoking_an_unknown_client_gets_404(office):
@@ -141,8 +141,8 @@ async def test_revoking_by_jti_keeps_the_clients_other_tokens(office):
     response = await office.delete("/oauth/clients/sensor", headers=headers, params={"jti": jti})
     assert response.status_code == 204
     with pytest.raises(Unauthorized, match="revoked"):
-        await office.guarded.access(revoked)
-    assert (await office.guarded.access(other)).client == "sensor"
+        await office.guarded.verify_token(revoked)
+    assert (await office.guarded.verify_token(other)).client_id == "sensor"
 
 
 @pytest.mark.parametrize("jti", ["", "a\nb", "x" * 257])
@@ -151,7 +151,7 @@ async def test_invalid_jti_gets_400_and_keeps_the_client(office, jti):
     await office.register("sensor")
     response = await office.delete("/oauth/clients/sensor", headers=headers, params={"jti": jti})
     assert is_error(response, 400, "bad_request")
-    assert office.clients.find("sensor") is not None
+    assert office.clients.find_active_client("sensor") is not None
 
 
 async def test_rotated_key_signs_and_the_old_key_still_verifies(office):
@@ -159,7 +159,7 @@ async def test_rotated_key_signs_and_the_old_key_still_verifies(office):
     response = await office.post("/oauth/jwks/rotate", headers=headers)
     assert response.status_code == 201
     published = (await office.get("/oauth/jwks")).json()["keys"]
-    assert published[0]["kid"] == response.json()["kid"] == office.keys.current.kid
+    assert published[0]["kid"] == response.json()["kid"] == office.keys.current_signing_key.kid
     assert len(published) == 2
     assert (await office.get("/oauth/clients", headers=headers)).status_code == 200
 
@@ -176,5 +176,5 @@ async def test_former_administrator_cannot_use_an_old_token(office):
     path = office.folder / "permissions.toml"
     path.write_text(path.read_text().replace('["admin", "query"]', '["query"]'))
     assert office.guarded.reload_permissions()
-    assert Scope.ADMIN not in office.permissions.for_client("boss")[0]
+    assert Scope.ADMIN not in office.permissions.get_client_scopes_and_rights("boss")[0]
     assert is_error(await office.get("/oauth/clients", headers=headers), 403, "insufficient_scope")

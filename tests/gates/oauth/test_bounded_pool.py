@@ -12,12 +12,12 @@ from support.loop_control import run_ready_tasks
 from support.streams import until
 
 from triplewire.broker.errors import TooManyRequests
-from triplewire.gates.oauth.server import BoundedPool
+from triplewire.gates.oauth.server import BoundedThreadPool
 
 
 @pytest.fixture
 def pool():
-    bounded_pool = BoundedPool("test", 2, 3)
+    bounded_pool = BoundedThreadPool("test", 2, 3)
     yield bounded_pool
     bounded_pool.close()
 
@@ -112,7 +112,7 @@ async def test_failure_of_a_cancelled_call_is_not_reported_to_the_event_loop(poo
 
 async def test_one_slot_runs_several_calls_in_order(pool):
     done = []
-    async with pool.acquire_slot() as slot:
+    async with pool.reserve_thread() as slot:
         await slot.run(done.append, 1)
         await slot.run(done.append, 2)
     assert done == [1, 2]

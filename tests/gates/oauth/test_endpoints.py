@@ -44,7 +44,7 @@ async def test_listed_identity_registers_and_gets_credentials_and_the_public_key
     assert set(credentials) == {"client_id", "client_secret", "signature"}
     assert credentials["client_id"] == "sensor"
     assert len(credentials["client_secret"]) == 43
-    assert credentials["signature"] == office.keys.sepa_jwk()
+    assert credentials["signature"] == office.keys.public_jwk_for_registration()
     assert (await office.token("sensor", credentials["client_secret"])).status_code == 201
 
 
@@ -155,7 +155,7 @@ async def test_sepa_test_identity_gets_short_lived_tokens_without_the_admin_scop
     assert response.json()["expires_in"] == 5
     claims = office.tokens.verify(response.json()["access_token"])
     assert Scope.ADMIN not in claims.scopes
-    assert claims.expires - claims.issued_at == pytest.approx(5)
+    assert claims.expires_at - claims.issued_at == pytest.approx(5)
     assert is_error(await office.token("SEPATest", "sepatest"), 400, "unauthorized_client")
     assert office.clients.list_clients() == []
 
@@ -189,7 +189,7 @@ async def test_sepa_token_request_gets_201_regardless_of_its_body(office, path, 
     assert document["expires_in"] == 3600
     assert document["scope"] == "query subscribe update"
     claims = office.tokens.verify(document["access_token"])
-    assert (claims.client, claims.issuer) == ("sensor", ISSUER)
+    assert (claims.client_id, claims.issuer) == ("sensor", ISSUER)
     assert claims.scopes == {Scope.QUERY, Scope.UPDATE, Scope.SUBSCRIBE}
 
 
@@ -411,15 +411,15 @@ async def test_client_revokes_one_token_and_listeners_are_notified(office):
     secret = await office.register("sensor")
     revoked, other = [(await office.token("sensor", secret)).json()["access_token"] for _ in range(2)]
     listener_calls = []
-    office.guarded.listen(lambda: listener_calls.append(1))
-    assert (await office.guarded.access(revoked)).client == "sensor"
+    office.guarded.add_permission_change_listener(lambda: listener_calls.append(1))
+    assert (await office.guarded.verify_token(revoked)).client_id == "sensor"
     response = await revoke(office, "sensor", secret, token=revoked, token_type_hint="access_token")
     assert response.status_code == 200
     assert listener_calls == [1]
-    assert office.guarded.cached_access(revoked) is None
+    assert office.guarded.get_cached_token_access(revoked) is None
     with pytest.raises(Unauthorized, match="revoked"):
-        await office.guarded.access(revoked)
-    assert (await office.guarded.access(other)).client == "sensor"
+        await office.guarded.verify_token(revoked)
+    assert (await office.guarded.verify_token(other)).client_id == "sensor"
     assert (await revoke(office, "sensor", secret, token=revoked)).status_code == 200
 
 
@@ -433,7 +433,7 @@ async def test_client_cannot_revoke_the_token_of_another_client(office):
     sensor, reader = await office.register("sensor"), await office.register("reader")
     token = (await office.token("sensor", sensor)).json()["access_token"]
     assert is_error(await revoke(office, "reader", reader, token=token), 400, "invalid_grant")
-    assert (await office.guarded.access(token)).client == "sensor"
+    assert (await office.guarded.verify_token(token)).client_id == "sensor"
 
 
 async def test_revocation_without_a_token_field_gets_invalid_request(office):
@@ -449,7 +449,7 @@ async def test_revocation_survives_a_restart(offices):
     token = (await office.token("sensor", secret)).json()["access_token"]
     await revoke(office, "sensor", secret, token=token)
     with pytest.raises(Unauthorized, match="revoked"):
-        await offices().guarded.access(token)
+        await offices().guarded.verify_token(token)
 
 
 @pytest.mark.parametrize(

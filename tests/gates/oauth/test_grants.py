@@ -24,10 +24,10 @@ class FakeBackend:
         self.revoked = set()
         self.issued = 0
 
-    def for_client(self, *_):
+    def get_client_scopes_and_rights(self, *_):
         return self.scopes, ALL_RIGHTS
 
-    def is_listed(self, _):
+    def is_listed_for_registration(self, _):
         return True
 
     def issue(self, _, scopes, life_s):
@@ -53,8 +53,8 @@ def make_grants(backend, **settings):
 
 def test_token_has_only_scopes_that_are_both_requested_and_permitted(backend):
     grants = make_grants(backend)
-    assert grants.grant("a").issued.scopes == {Scope.QUERY, Scope.UPDATE}
-    assert grants.grant("a", frozenset({Scope.QUERY, Scope.ADMIN})).issued.scopes == {Scope.QUERY}
+    assert grants.grant("a").issued_token.scopes == {Scope.QUERY, Scope.UPDATE}
+    assert grants.grant("a", frozenset({Scope.QUERY, Scope.ADMIN})).issued_token.scopes == {Scope.QUERY}
     for requested in (frozenset({Scope.ADMIN}), frozenset()):
         with pytest.raises(RequestError, match="none of these scopes") as refused:
             grants.grant("a", requested)
@@ -69,13 +69,13 @@ def test_token_lifetime_is_rounded_down_to_whole_seconds(backend):
 
 def test_policy_same_issues_a_new_token_one_second_before_expiry(backend):
     grants = make_grants(backend, token_while_valid="same")
-    assert grants.grant("a").issued.token == "token 1"
+    assert grants.grant("a").issued_token.token == "token 1"
     backend.now += 98.5
     grant = grants.grant("a")
-    assert (grant.issued.token, grant.expires_in) == ("token 1", 1)
+    assert (grant.issued_token.token, grant.expires_in) == ("token 1", 1)
     backend.now += 0.6
-    assert grants.grant("a").issued.token == "token 2"
-    assert grants.grant("b").issued.token == "token 3"
+    assert grants.grant("a").issued_token.token == "token 2"
+    assert grants.grant("b").issued_token.token == "token 3"
 
 
 @pytest.mark.parametrize("revoked", ["jti 1", ("a", NOW)])
@@ -84,14 +84,14 @@ def test_revoked_token_is_replaced_by_a_new_one(backend, policy, revoked):
     grants = make_grants(backend, token_while_valid=policy)
     grants.grant("a")
     backend.revoked.add(revoked)
-    assert grants.grant("a").issued.token == "token 2"
+    assert grants.grant("a").issued_token.token == "token 2"
 
 
 def test_policy_same_issues_a_new_token_after_permissions_change(backend):
     grants = make_grants(backend, token_while_valid="same")
     grants.grant("a")
     backend.scopes = frozenset({Scope.QUERY})
-    assert grants.grant("a").issued.scopes == {Scope.QUERY}
+    assert grants.grant("a").issued_token.scopes == {Scope.QUERY}
 
 
 def test_policy_refuse_issues_a_token_only_when_the_last_one_expires(backend):
@@ -102,7 +102,7 @@ def test_policy_refuse_issues_a_token_only_when_the_last_one_expires(backend):
         grants.grant("a")
     assert refused.value.code == "invalid_grant"
     backend.now += 1.5
-    assert grants.grant("a").issued.token == "token 2"
+    assert grants.grant("a").issued_token.token == "token 2"
 
 
 @pytest.mark.parametrize(("policy", "kept"), [("new", 0), ("same", 3), ("refuse", 3)])

@@ -15,7 +15,7 @@ from triplewire.gates.oauth.endpoints import (
     MAX_BODY_BYTES,
     get_form_field,
     has_basic_auth,
-    is_form,
+    has_form_body,
     parse_basic_credentials,
     parse_form_body,
     parse_json_body,
@@ -92,7 +92,7 @@ def test_deeply_nested_json_is_rejected(opening):
     ],
 )
 def test_media_type_distinguishes_form_from_json(headers, form):
-    assert is_form(request(**headers)) == form
+    assert has_form_body(request(**headers)) == form
 
 
 def test_empty_form_field_is_absent_and_a_repeated_field_is_rejected():

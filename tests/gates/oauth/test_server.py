@@ -77,9 +77,9 @@ async def _wait_until_full(pool):
 
 async def test_login_beyond_the_hashing_queue_gets_429_and_queued_logins_finish(office, monkeypatch):
     unblock = threading.Event()
-    monkeypatch.setattr(office.parts.secrets, "matches", lambda *_: unblock.wait(30))
+    monkeypatch.setattr(office.parts.secret_hasher, "matches", lambda *_: unblock.wait(30))
     waiting = [asyncio.create_task(office.token("nobody", "x", address=f"10.0.0.{n}")) for n in range(102)]
-    await asyncio.wait_for(_wait_until_full(office.server._hashing_pool), 30)
+    await asyncio.wait_for(_wait_until_full(office.server._secret_hashing_pool), 30)
     response = await office.token("nobody", "x")
     assert is_error(response, 429, "too_many_requests")
     assert response.headers["retry-after"] == "1"
@@ -153,7 +153,7 @@ async def test_storage_failure_gets_500_with_details_only_in_the_log(office, mon
         cause = OSError("disk full at /secret/path")
         raise EngineError("the clients can't be stored", code="storing_credentials") from cause
 
-    monkeypatch.setattr(office.clients, "add", fail)
+    monkeypatch.setattr(office.clients, "register_client", fail)
     response = await office.post("/oauth/register", json=registration_of("sensor"), headers=JSON)
     assert is_error(response, 500, "storing_credentials")
     assert "/secret/path" not in response.text
@@ -209,7 +209,7 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
         monkeypatch.setattr(owner, name, watched)
 
     for name in ("hash", "matches"):
-        watch(office.parts.secrets, name)
+        watch(office.parts.secret_hasher, name)
     for name in ("add", "check_can_register", "find", "list_clients", "revoke", "revoke_token"):
         watch(office.clients, name)
     watch(office.tokens, "issue")
@@ -239,7 +239,7 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
 
 async def test_rejection_by_a_full_queue_is_not_a_failed_attempt(offices):
     office = offices(attempts_per_minute=1)
-    office.server._hashing_pool._remaining_capacity = 0
+    office.server._secret_hashing_pool._remaining_capacity = 0
     with pytest.raises(TooManyRequests, match="log in or register at once"):
         await office.server.authenticate([("nobody", "x")], "192.0.2.1")
-    office.parts.attempts.check("192.0.2.1")
+    office.parts.failed_attempt_limiter.check_address_not_blocked("192.0.2.1")

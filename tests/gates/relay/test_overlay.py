@@ -13,9 +13,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
 async def publish(overlay, name, events, together=3, apart_s=0.0):
     """Publish events at one node, `together` at a time."""
-    await overlay.nodes[name].prepare_publishing(STREAM)
+    await overlay.nodes[name].wait_until_allowed_to_publish(STREAM)
     for start in range(0, len(events), together):
-        await overlay.nodes[name].publish(STREAM, events[start : start + together])
+        await overlay.nodes[name].publish_events(STREAM, events[start : start + together])
         await asyncio.sleep(apart_s)
 
 
@@ -140,9 +140,9 @@ async def test_all_nodes_agree_after_the_publishing_node_is_killed():
     async with tracker(improve_s=0) as url, LocalOverlay(url, delayed=True) as overlay:
         await overlay.grow(8)
         some = items(300, "n00")
-        await overlay.nodes["n00"].prepare_publishing(STREAM)
+        await overlay.nodes["n00"].wait_until_allowed_to_publish(STREAM)
         for item in some:
-            await overlay.nodes["n00"].publish(STREAM, [item])
+            await overlay.nodes["n00"].publish_events(STREAM, [item])
             if overlay.received(["n01"])["n01"] > 50:
                 break
         await overlay.lose("n00")

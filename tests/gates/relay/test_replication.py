@@ -15,8 +15,8 @@ from support.streams import history_ids, open_memory_stream, run_background_task
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import Forbidden, Overloaded, StoreError
 from triplewire.broker.wire.gap_markers import MissingEvents, parse_gap_marker
-from triplewire.broker.wire.items import STREAM_FINISHED, Item, create_command
-from triplewire.gates.relay.replication import OverlayFeed
+from triplewire.broker.wire.items import STREAM_FINISHED_COMMAND, Item, create_command_event
+from triplewire.gates.relay.replication import ReplicatedStreamFeed
 from triplewire.gates.stream.history import file
 from triplewire.gates.stream.sources import publishing as joined
 from triplewire.gates.stream.sources.reader import HistoryReader
@@ -36,7 +36,7 @@ async def carrier():
 
 @pytest.fixture
 async def feed(carrier):
-    made = OverlayFeed(open_memory_stream(), carrier, RETRY_DELAY_S)
+    made = ReplicatedStreamFeed(open_memory_stream(), carrier, RETRY_DELAY_S)
     yield made
     await made.close()
 
@@ -49,11 +49,11 @@ async def test_stored_events_are_sent_but_duplicates_and_loops_are_not(feed, car
     looped = item("c", aggregator_ids=(feed.source_id,))
     assert await feed.publish([item("b"), looped, item("d")], "us") == (1, 1, 1, 3)
     assert ids(carrier.carried) == ["a", "b", "d"]
-    assert feed.counts.carried == 3
+    assert feed.event_counts.carried == 3
 
 
 async def test_events_beyond_the_history_size_are_all_sent(carrier):
-    feed = OverlayFeed(open_memory_stream(history_items=2), carrier)
+    feed = ReplicatedStreamFeed(open_memory_stream(history_items=2), carrier)
     names = [f"e{number}" for number in range(50)]
     await feed.publish([item(name) for name in names], "us")
     assert ids(carrier.carried) == names
@@ -73,7 +73,7 @@ async def test_publisher_waits_for_sending_but_local_consumers_do_not(feed, carr
     await asyncio.sleep(0.01)
     assert not again.done()
     carrier.hold.set()
-    assert (await publishing).accepted_count == (await again).duplicate_count == 1
+    assert (await publishing).accepted_event_count == (await again).duplicate_event_count == 1
     assert ids(carrier.carried) == ["a"]
 
 
@@ -83,12 +83,12 @@ async def test_nothing_is_stored_if_the_replicator_refuses(feed, carrier):
         await feed.publish([item("a")], "us")
     assert history_ids(feed) == []
     carrier.refuses = None
-    assert (await feed.publish([item("a")], "us")).accepted_count == 1
+    assert (await feed.publish([item("a")], "us")).accepted_event_count == 1
 
 
 async def test_events_that_the_stream_refuses_are_not_sent(feed, carrier):
     with pytest.raises(Forbidden):
-        await feed.publish([item("a"), create_command(STREAM_FINISHED, "end")], "us")
+        await feed.publish([item("a"), create_command_event(STREAM_FINISHED_COMMAND, "end")], "us")
     assert carrier.carried == history_ids(feed) == []
 
 
@@ -96,18 +96,18 @@ async def test_unsent_events_are_retried_and_block_new_ones_meanwhile(feed, carr
     carrier.fails = [Overloaded("the disk is full")] + [Overloaded("still")] * 4
     with pytest.raises(Overloaded, match="disk is full"):
         await feed.publish([item("a"), item("b")], "us")
-    assert (history_ids(feed), feed.unsent_count) == (["a", "b"], 2)
+    assert (history_ids(feed), feed.unsent_event_count) == (["a", "b"], 2)
     with pytest.raises(Overloaded, match="2 events"):
         await feed.publish([item("a"), item("c")], "us")
     assert history_ids(feed) == ["a", "b"]
-    await until(lambda: not feed.unsent_count)
+    await until(lambda: not feed.unsent_event_count)
     assert (await feed.publish([item("a"), item("c")], "us")) == (1, 1, 0, 3)
     assert ids(carrier.carried) == ["a", "b", "c"]
 
 
 async def test_retry_prepares_publishing_again(feed, carrier):
     """The node may have dropped its chain while the store was slow."""
-    forgets, publish, ready = True, carrier.publish, carrier.prepare_publishing
+    forgets, publish, ready = True, carrier.publish_events, carrier.wait_until_allowed_to_publish
 
     async def forgetful(stream, items):
         if forgets:
@@ -117,12 +117,12 @@ async def test_retry_prepares_publishing_again(feed, carrier):
     async def reminded(stream):
         nonlocal forgets
         await ready(stream)
-        forgets = bool(not feed.unsent_count)
+        forgets = bool(not feed.unsent_event_count)
 
-    carrier.publish, carrier.prepare_publishing = forgetful, reminded
+    carrier.publish_events, carrier.wait_until_allowed_to_publish = forgetful, reminded
     with pytest.raises(Overloaded, match="who publishes"):
         await feed.publish([item("a")], "us")
-    await until(lambda: not feed.unsent_count)
+    await until(lambda: not feed.unsent_event_count)
     assert ids(carrier.carried) == ["a"]
 
 
@@ -130,7 +130,7 @@ async def test_unexpected_replicator_error_loses_no_event(feed, carrier, caplog)
     carrier.fails = [ValueError("a bug")]
     with pytest.raises(Exception, match="could not be sent"):
         await feed.publish([item("a")], "us")
-    await until(lambda: not feed.unsent_count)
+    await until(lambda: not feed.unsent_event_count)
     assert ids(carrier.carried) == ["a"]
     assert "a bug" in caplog.text
 
@@ -143,7 +143,7 @@ async def test_events_of_a_cancelled_publish_are_still_sent(feed, carrier):
     with pytest.raises(asyncio.CancelledError):
         await publishing
     carrier.hold.set()
-    await until(lambda: feed.counts.carried)
+    await until(lambda: feed.event_counts.carried)
     assert ids(carrier.carried) == ["a"]
 
 
@@ -151,12 +151,12 @@ async def test_event_stored_by_an_earlier_process_is_sent_once_when_republished(
     loop = asyncio.get_running_loop()
     config = StreamConfig(keep=True)
     before = open_stream("events", config, loop, folder=tmp_path)
-    before.accept([item("a"), item("b")], "us")
+    before.accept_events([item("a"), item("b")], "us")
     before.close()
-    feed = OverlayFeed(open_stream("events", config, loop, folder=tmp_path), carrier)
+    feed = ReplicatedStreamFeed(open_stream("events", config, loop, folder=tmp_path), carrier)
     assert await feed.publish([item("a"), item("c")], "us") == (1, 1, 0, 3)
     assert sorted(ids(carrier.carried)) == ["a", "c"]
-    assert (await feed.publish([item("a"), item("c")], "us")).duplicate_count == 2
+    assert (await feed.publish([item("a"), item("c")], "us")).duplicate_event_count == 2
     assert len(carrier.carried) == 2
     feed.history.close()
     await feed.close()
@@ -170,14 +170,16 @@ async def test_received_events_are_stored_and_not_sent_back(feed, carrier):
     assert history_ids(feed) == ["a", "b", "c", "d"]
     assert next(iter(feed.history)).event.aggregator_ids == ("far", feed.source_id)
     assert ids(carrier.carried) == ["c"]
-    assert feed.counts.came == 4
+    assert feed.event_counts.came == 4
 
 
 async def test_received_events_that_would_break_consumers_are_dropped(feed):
     bad = Item("bad", "s", "application/json", b"{")
-    await feed.accept_events([item("a"), bad, create_command(STREAM_FINISHED, "end"), item("b")], "sensor-1")
+    await feed.accept_events(
+        [item("a"), bad, create_command_event(STREAM_FINISHED_COMMAND, "end"), item("b")], "sensor-1"
+    )
     assert history_ids(feed) == ["a", "b"]
-    assert feed.counts.unfit == 1
+    assert feed.event_counts.unfit == 1
 
 
 async def test_received_events_wait_for_an_overloaded_store(carrier):
@@ -191,7 +193,7 @@ async def test_received_events_wait_for_an_overloaded_store(carrier):
         return await publish(items, publisher)
 
     inner.publish = slow
-    feed = OverlayFeed(inner, carrier)
+    feed = ReplicatedStreamFeed(inner, carrier)
     await asyncio.wait_for(feed.accept_events([item("a")], "them"), 30)
     assert history_ids(feed) == ["a"]
     await feed.close()
@@ -199,7 +201,7 @@ async def test_received_events_wait_for_an_overloaded_store(carrier):
 
 async def test_received_events_wait_while_the_disk_is_full(tmp_path, carrier, monkeypatch):
     inner = open_stream("events", StreamConfig(keep=True), asyncio.get_running_loop(), folder=tmp_path)
-    feed = OverlayFeed(inner, carrier)
+    feed = ReplicatedStreamFeed(inner, carrier)
     append = file.HistoryFile.append
 
     def full(*_):
@@ -208,13 +210,13 @@ async def test_received_events_wait_while_the_disk_is_full(tmp_path, carrier, mo
     monkeypatch.setattr(joined, "_STORE_ERROR_RETRY_S", 0.001)
     monkeypatch.setattr(file.HistoryFile, "append", full)
     taking = asyncio.create_task(feed.accept_events([item("a"), item("b")], "them"))
-    await until(lambda: inner.history.last_error)
+    await until(lambda: inner.history.last_persistence_error)
     with pytest.raises(StoreError):
         await feed.publish([item("mine")], "us")
     assert not taking.done()
     monkeypatch.setattr(file.HistoryFile, "append", append)
     await asyncio.wait_for(taking, 30)
-    assert (history_ids(feed), inner.history.last_error) == (["a", "b"], "")
+    assert (history_ids(feed), inner.history.last_persistence_error) == (["a", "b"], "")
     inner.close()
     await feed.close()
 
@@ -222,7 +224,7 @@ async def test_received_events_wait_while_the_disk_is_full(tmp_path, carrier, mo
 async def test_stream_is_unavailable_while_received_events_cannot_be_stored(tmp_path, carrier, monkeypatch):
     loop = asyncio.get_running_loop()
     inner = open_stream("events", StreamConfig(keep=True), loop, folder=tmp_path)
-    feed = OverlayFeed(inner, carrier, store_timeout_s=5.0)
+    feed = ReplicatedStreamFeed(inner, carrier, store_timeout_s=5.0)
     clock, now = loop.time, 0.0
     monkeypatch.setattr(loop, "time", lambda: clock() + now)
     append = file.HistoryFile.append
@@ -233,7 +235,7 @@ async def test_stream_is_unavailable_while_received_events_cannot_be_stored(tmp_
     monkeypatch.setattr(joined, "_STORE_ERROR_RETRY_S", 0.001)
     monkeypatch.setattr(file.HistoryFile, "append", full)
     taking = asyncio.create_task(feed.accept_events([item("a")], "them"))
-    await until(lambda: inner.history.last_error)
+    await until(lambda: inner.history.last_persistence_error)
     assert feed.is_available()
     now += 6.0
     assert not feed.is_available()
@@ -245,7 +247,7 @@ async def test_stream_is_unavailable_while_received_events_cannot_be_stored(tmp_
         with pytest.raises(StoreError):
             await feed.publish([item("mine")], "us")
     now += 6.0
-    assert inner.history.last_error
+    assert inner.history.last_persistence_error
     assert feed.is_available(), "no received event is waiting"
     inner.close()
     await feed.close()
@@ -253,8 +255,8 @@ async def test_stream_is_unavailable_while_received_events_cannot_be_stored(tmp_
 
 async def test_gap_marker_is_stored_once_in_order_and_not_sent(feed, carrier):
     await feed.accept_events([item("a")], "sensor-1")
-    await feed.report_gap("00112233445566ff", "sensor-1", 4, 9)
-    await feed.report_gap("00112233445566ff", "sensor-1", 4, 9)
+    await feed.report_lost_events("00112233445566ff", "sensor-1", 4, 9)
+    await feed.report_lost_events("00112233445566ff", "sensor-1", 4, 9)
     await feed.accept_events([item("b")], "sensor-1")
     marker = [entry.event for entry in feed.history][1]
     assert history_ids(feed) == ["a", marker.event_id, "b"]
@@ -269,7 +271,7 @@ async def test_consumer_count_is_reported_until_the_feed_closes(feed, carrier):
     feed.adjust_consumer_count(-2)
 
     async def read():
-        async for _ in HistoryReader(feed, 0).batches(10):
+        async for _ in HistoryReader(feed, 0).iter_entry_batches(10):
             pass
 
     async with run_background_task(read()):
@@ -283,13 +285,13 @@ async def test_consumer_count_is_reported_until_the_feed_closes(feed, carrier):
 
 async def test_close_waits_until_accepted_events_are_sent(carrier):
     inner = open_memory_stream()
-    feed = OverlayFeed(inner, carrier)
+    feed = ReplicatedStreamFeed(inner, carrier)
     publishing = asyncio.create_task(feed.publish([item("a")], "us"))
     await until(lambda: history_ids(feed))
     inner.close()
     await feed.close()
     assert ids(carrier.carried) == ["a"]
-    assert (await publishing).accepted_count == 1
+    assert (await publishing).accepted_event_count == 1
 
 
 FAULTS = st.sampled_from([None, None, None, "refused", "lost", "abandoned"])
@@ -308,7 +310,8 @@ async def _check_exactly_once(rounds, history):
     overlay = InProcessOverlay()
     carriers = [overlay.node() for _ in range(3)]
     feeds = [
-        OverlayFeed(open_memory_stream(history_items=history), round_, RETRY_DELAY_S) for round_ in carriers
+        ReplicatedStreamFeed(open_memory_stream(history_items=history), round_, RETRY_DELAY_S)
+        for round_ in carriers
     ]
     received_by_node = [[] for _ in feeds]
     for feed, received_ids in zip(feeds, received_by_node, strict=True):
@@ -329,7 +332,7 @@ async def _check_exactly_once(rounds, history):
                 faulty.add(node)
             tasks.append(_publish_with_fault(fault, carriers[node], feeds[node], names))
         await asyncio.gather(*tasks)
-    await until(lambda: not any(feed.unsent_count for feed in feeds))
+    await until(lambda: not any(feed.unsent_event_count for feed in feeds))
     everything = {name for names in sent.values() for name in names}
     await until(lambda: all(everything <= set(received_ids) for received_ids in received_by_node))
     await asyncio.sleep(RETRY_DELAY_S)

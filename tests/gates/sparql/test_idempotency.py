@@ -152,10 +152,17 @@ def test_each_client_has_its_own_keys(tmp_path):
 
         # A forwarding broker is an administrator, and the keys of its clients stay separate.
         for sender in ("", "ann", "bob b:1"):
-            forwarded = build_forwarding_headers(Update("", key="k", sender=sender, fingerprint="0" * 32))
+            forwarded = build_forwarding_headers(
+                Update("", idempotency_key="k", sender_client_id=sender, request_digest="0" * 32)
+            )
             assert [send("admin", "c", forwarded) for _ in range(2)] == [(200, False), (200, True)]
             assert send("some", "c", forwarded) == (403, False)
         forwarded = build_forwarding_headers(
-            Update("", key="shared", sender="all", fingerprint=fingerprint_update(Update(build_insert("a"))))
+            Update(
+                "",
+                idempotency_key="shared",
+                sender_client_id="all",
+                request_digest=fingerprint_update(Update(build_insert("a"))),
+            )
         )
         assert send("admin", "a", forwarded) == (200, True)

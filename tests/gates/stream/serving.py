@@ -11,9 +11,9 @@ from contextlib import asynccontextmanager, suppress
 import uvloop
 
 from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.items import CONSUMER_LIMITS, Item, encode_event
+from triplewire.broker.wire.items import CONSUMED_EVENT_SIZE_LIMITS, Item, encode_event
 from triplewire.gates.stream.port.server import StreamServer
 from triplewire.gates.stream.stream import open_stream
 
@@ -32,7 +32,7 @@ class Client:
         self.status = 0
         self.headers = {}
         self._zlib = None
-        self._items = EventReader(CONSUMER_LIMITS)
+        self._items = EventReader(CONSUMED_EVENT_SIZE_LIMITS)
         self._ready = []
 
     async def ask(self, method, path, *headers, body=b"", version="1.1"):
@@ -149,7 +149,7 @@ async def serving(stream=None, *, gate=None, limits=None, authority=None, **more
     events = open_stream("events", StreamConfig(**(stream or {})), loop)
     server = StreamServer(
         {"events": events},
-        authority or OpenAuthority(),
+        authority or AllowAllAuthority(),
         LimitsConfig(**(limits or {})),
         StreamGateConfig(**({"port": 0} | (gate or {}))),
         **more,

@@ -20,12 +20,12 @@ from triplewire.broker.wire.items import encode_event
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import (
     LocalQuotaAccounts,
-    QuotaSlot,
     RemoteQuotaAccounts,
+    StreamQuotaReservation,
     WorkerQuotaLedger,
 )
 from triplewire.gates.stream.channel import AcquireQuotaCall, BytesReceived, ChargeRequestCall, ReleaseQuota
-from triplewire.gates.stream.port.publishing import RequestByteMeter
+from triplewire.gates.stream.port.publishing import RequestBodyQuotaMeter
 
 from .fanout.test_token_expiry import FakeAuthority
 from .serving import item, serving
@@ -71,15 +71,15 @@ async def test_connections_and_consumers_count_against_address_socket_quota():
         await port.follow()
         refused = await port.connect()
         assert await refused.head() == 503
-        assert port.server.rejected_count == 1
+        assert port.server.rejected_client_count == 1
         silent.writer.transport.abort()
         await until(lambda: len(port.server._connections) <= 1)
         last = await port.follow()
         with pytest.raises(TooManyRequests):
-            quotas.acquire("sockets", "", LOOPBACK)  # All ports share one account.
+            quotas.acquire_resource("sockets", "", LOOPBACK)  # All ports share one account.
         await last.close()
         await until(lambda: port.server.consumer_count == 2)
-        quotas.acquire("sockets", "", LOOPBACK)
+        quotas.acquire_resource("sockets", "", LOOPBACK)
 
 
 ITEM = encode_event(item("x"))
@@ -115,8 +115,8 @@ def test_quota_slots_are_released_however_connection_ends(ends):
                     client.writer.transport.abort()
 
     asyncio.run(meet())
-    assert not quotas._clients._active_accounts
-    assert not quotas._addresses._active_accounts
+    assert not quotas._client_accounts._accounts_with_open_resources
+    assert not quotas._ip_address_accounts._accounts_with_open_resources
 
 
 async def test_request_rate_limit_gives_consumers_503_and_publishers_429():
@@ -158,9 +158,9 @@ async def test_byte_rate_limit_rejects_next_publish_request():
 
 @pytest.mark.slow
 async def test_continuous_publisher_is_throttled_without_loss(monkeypatch):
-    charged, charge = [], RequestByteMeter.charge_and_throttle
+    charged, charge = [], RequestBodyQuotaMeter.charge_and_throttle
     monkeypatch.setattr(
-        RequestByteMeter,
+        RequestBodyQuotaMeter,
         "charge_and_throttle",
         lambda account, size: charged.append(size) or charge(account, size),
     )
@@ -188,17 +188,17 @@ async def test_workers_share_quotas_and_release_them_when_killed():
         for _ in range(4):  # so that both workers are likely to be asked
             assert await status_of(port, "/events/stream", TOKEN) == (503, "1")
         await consumers.pop().close()
-        await until(lambda: quotas._clients.get_or_create_account("c").subscriptions == 2)
+        await until(lambda: quotas._client_accounts.get_or_create_account("c").subscriptions == 2)
         consumers.append(await port.follow("/events/stream", TOKEN))
-        assert quotas._clients.get_or_create_account("c").subscriptions == 3
-        assert quotas._addresses.get_or_create_account(LOOPBACK).sockets >= 3
+        assert quotas._client_accounts.get_or_create_account("c").subscriptions == 3
+        assert quotas._ip_address_accounts.get_or_create_account(LOOPBACK).sockets >= 3
         for pid in port.server.pids:
             os.kill(pid, signal.SIGKILL)
-        await until(lambda: port.server.replaced_count == 2)
-        assert quotas._clients.get_or_create_account("c").subscriptions == 0
-        assert quotas._addresses.get_or_create_account(LOOPBACK).sockets == 0
+        await until(lambda: port.server.replaced_worker_count == 2)
+        assert quotas._client_accounts.get_or_create_account("c").subscriptions == 0
+        assert quotas._ip_address_accounts.get_or_create_account(LOOPBACK).sockets == 0
         await until(lambda: len(port.server._workers) == 2)
-        await asyncio.gather(*(worker.ready for worker in port.server._workers.values()))
+        await asyncio.gather(*(worker.ready_future for worker in port.server._workers.values()))
         await port.follow("/events/stream", TOKEN)
 
 
@@ -208,17 +208,20 @@ async def test_workers_enforce_byte_and_socket_quotas():
         assert await port.post([item(1, b"x" * 40_000)]) == 200
         quotas = port.server._quotas
         await until(
-            lambda: quotas._addresses.get_or_create_account(LOOPBACK).bytes_spent_until > time.monotonic() + 1
+            lambda: (
+                quotas._ip_address_accounts.get_or_create_account(LOOPBACK).byte_allowance_used_until
+                > time.monotonic() + 1
+            )
         )
         assert await port.post([item(2)]) == 429
-        await until(lambda: quotas._addresses.get_or_create_account(LOOPBACK).sockets == 0)
+        await until(lambda: quotas._ip_address_accounts.get_or_create_account(LOOPBACK).sockets == 0)
         silent = [await port.connect() for _ in range(4)]
-        await until(lambda: quotas._addresses.get_or_create_account(LOOPBACK).sockets == 4)
+        await until(lambda: quotas._ip_address_accounts.get_or_create_account(LOOPBACK).sockets == 4)
         over = await port.connect()
         assert await asyncio.wait_for(over.reader.read(), 30) == b"", "aborted without having sent a request"
         for client in silent:
             await client.close()
-        await until(lambda: quotas._addresses.get_or_create_account(LOOPBACK).sockets == 0)
+        await until(lambda: quotas._ip_address_accounts.get_or_create_account(LOOPBACK).sockets == 0)
 
 
 class FakeCalls:
@@ -249,11 +252,11 @@ async def test_worker_sends_nothing_for_clients_without_limits():
     channel, asking = RecordingChannel(), FakeCalls()
     accounts = RemoteQuotaAccounts(channel, asking, LimitsConfig())
     assert accounts.charge_request("", LOOPBACK) is None
-    assert accounts.acquire(("subscriptions", "", LOOPBACK)) is None
-    accounts.release(("subscriptions", "", LOOPBACK))
-    accounts.charge_bytes("", LOOPBACK, 10)
+    assert accounts.acquire_resource(("subscriptions", "", LOOPBACK)) is None
+    accounts.release_resource(("subscriptions", "", LOOPBACK))
+    accounts.charge_received_bytes("", LOOPBACK, 10)
     assert channel.messages == []
-    accounts.charge_bytes("c", None, 10)
+    accounts.charge_received_bytes("c", None, 10)
     assert channel.messages == [BytesReceived("c", None, 10)]
     asked = asyncio.ensure_future(accounts.charge_request("c", None))
     await asyncio.sleep(0)
@@ -266,9 +269,13 @@ async def test_slot_is_released_only_after_its_acquisition_is_confirmed():
     channel, asking = RecordingChannel(), FakeCalls()
     accounts = RemoteQuotaAccounts(channel, asking, LimitsConfig())
     key = ("subscriptions", "c", LOOPBACK)
-    taken, refused, reported = QuotaSlot(accounts, key), QuotaSlot(accounts, key), []
-    refused.on_refused(lambda: reported.append("refused"))
-    taken.on_refused(lambda: reported.append("taken"))
+    taken, refused, reported = (
+        StreamQuotaReservation(accounts, key),
+        StreamQuotaReservation(accounts, key),
+        [],
+    )
+    refused.add_refusal_callback(lambda: reported.append("refused"))
+    taken.add_refusal_callback(lambda: reported.append("taken"))
     await asyncio.sleep(0)
     assert asking.questions == [AcquireQuotaCall(*key)] * 2
     taken.release()
@@ -300,6 +307,6 @@ def test_closed_ledger_releases_all_slots_once_and_refuses_new_ones():
     with pytest.raises(ShuttingDown):
         ledger.acquire(key)
     for _ in range(2):
-        accounts.acquire(key)
+        accounts.acquire_resource(key)
     with pytest.raises(TooManyRequests):
-        accounts.acquire(key)
+        accounts.acquire_resource(key)

@@ -10,7 +10,7 @@ from fastapi import FastAPI
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import NotFound, RequestError
-from triplewire.broker.rights import OPEN_ACCESS, Access, Scope
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Scope
 from triplewire.gates.stream.administration import StreamAdministration
 
 
@@ -34,7 +34,7 @@ class EchoDirectory:
     """A directory that returns its arguments as JSON."""
 
     def render(self, base, accept, access):
-        return json.dumps([base, accept, access.client]).encode(), "application/ld+json"
+        return json.dumps([base, accept, access.client_id]).encode(), "application/ld+json"
 
 
 @pytest.fixture
@@ -46,7 +46,7 @@ def client_of(hub, access):
     """Return an HTTP client whose requests have the given access."""
     app = FastAPI()
     app.include_router(
-        StreamAdministration(hub, EchoDirectory(), lambda host, scheme: f"{scheme}://{host}:1").router()
+        StreamAdministration(hub, EchoDirectory(), lambda host, scheme: f"{scheme}://{host}:1").build_router()
     )
 
     async def routed(scope, receive, send):
@@ -92,7 +92,7 @@ async def test_only_administrators_create_and_remove_streams(hub):
 
 async def test_stream_is_created_with_settings_and_removed(hub):
     settings = {"kind": "filter", "of": ["events"], "only": ["source=a"], "window_s": 1}
-    async with client_of(hub, OPEN_ACCESS) as client:
+    async with client_of(hub, UNRESTRICTED_ACCESS) as client:
         response = await client.post("/streams", json={"name": "a"} | settings)
         assert (response.status_code, response.json()["kept"]) == (
             201,
@@ -122,7 +122,7 @@ async def test_stream_is_created_with_settings_and_removed(hub):
     ],
 )
 async def test_invalid_stream_definition_is_rejected(hub, body, status):
-    async with client_of(hub, OPEN_ACCESS) as client:
+    async with client_of(hub, UNRESTRICTED_ACCESS) as client:
         response = await client.post("/streams", content=body)
     assert response.status_code == status
     assert response.json()["error_description"]

@@ -20,10 +20,10 @@ from triplewire.broker.errors import (
 from triplewire.gates.stream.channel import (
     AuthorizeCall,
     BatchSent,
-    CallResponse,
     EventsAdded,
     MainProcessCalls,
     SerializedError,
+    WorkerCallResponse,
     WorkerChannel,
     WorkerStats,
     pack_message,
@@ -62,7 +62,7 @@ def test_messages_are_decoded_for_any_chunk_size(size):
 def test_errors_keep_class_and_attributes_across_channel(error):
     received = []
     WorkerChannel(received.append, lambda: None).data_received(
-        pack_message(CallResponse(1, None, SerializedError.from_error(error)))
+        pack_message(WorkerCallResponse(1, None, SerializedError.from_error(error)))
     )
     results = received[0].error.to_error()
     assert type(results) is type(error)
@@ -81,19 +81,19 @@ async def test_calls_resolve_in_any_order_and_fail_on_disconnect():
     lost = []
     asked = []
     answers = []
-    channel = WorkerChannel(answers.append, lambda: (asking.fail_all(), lost.append(1)))
+    channel = WorkerChannel(answers.append, lambda: (asking.fail_pending_calls(), lost.append(1)))
     asking = MainProcessCalls(channel)
     other = WorkerChannel(asked.append, lambda: None)
     await loop.create_unix_connection(lambda: channel, sock=here)
     await loop.create_unix_connection(lambda: other, sock=there)
     tasks = [asyncio.create_task(asking.call(AuthorizeCall(token))) for token in "abc"]
     await until(lambda: len(asked) == 3)
-    other.send(CallResponse(asked[1].call_id, "B"))
-    other.send(CallResponse(asked[0].call_id, None, SerializedError.from_error(NotFound("A"))))
-    other.send(CallResponse(99, "nobody's"))
+    other.send(WorkerCallResponse(asked[1].call_id, "B"))
+    other.send(WorkerCallResponse(asked[0].call_id, None, SerializedError.from_error(NotFound("A"))))
+    other.send(WorkerCallResponse(99, "nobody's"))
     await until(lambda: len(answers) == 3)
     for answer in answers:
-        asking.resolve(answer)
+        asking.complete_call(answer)
     assert await tasks[1] == "B"
     with pytest.raises(NotFound, match="A"):
         await tasks[0]
@@ -109,9 +109,9 @@ async def test_channel_records_when_peer_stops_reading():
     channel = WorkerChannel(lambda _: None, lambda: None)
     await asyncio.get_running_loop().create_unix_connection(lambda: channel, sock=here)
     for _ in range(20):
-        channel.write(bytes(100_000))
+        channel.write_packed_message(bytes(100_000))
     assert channel.write_paused_at is not None
-    assert channel.unread_bytes > 0
+    assert channel.write_buffer_bytes > 0
     there.setblocking(False)
     async with asyncio.timeout(30):
         while channel.write_paused_at is not None:

@@ -8,8 +8,8 @@ import pytest
 from pyoxigraph import Literal, NamedNode, RdfFormat, Store
 from support.stepped import SteppedLoop, item, stream_of
 
-from triplewire.broker.rights import OPEN_ACCESS, Access, Rights
-from triplewire.gates.stream.directory import StreamDirectory
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Rights
+from triplewire.gates.stream.directory import StreamListRenderer
 from triplewire.gates.stream.history.history import StreamHistory
 
 BASE = "http://localhost:8001"
@@ -31,17 +31,19 @@ def feeds_of(loop, *names, **settings):
     }
 
 
-def catalogue(feeds, loop, access=OPEN_ACCESS, accept="application/ld+json"):
-    body, media_type = StreamDirectory(feeds, loop.wall).render(BASE, accept, access)
+def catalogue(feeds, loop, access=UNRESTRICTED_ACCESS, accept="application/ld+json"):
+    body, media_type = StreamListRenderer(feeds, loop.wall).render(BASE, accept, access)
     assert media_type == "application/ld+json"
     return json.loads(body)
 
 
 def test_directory_is_a_dcat_catalog_in_json_ld(loop):
     feeds = feeds_of(loop, "events", title="What happens")
-    feeds["events"].accept([item(f"e{number}", source_id=f"s{number % 2}") for number in range(6)], "us")
+    feeds["events"].accept_events(
+        [item(f"e{number}", source_id=f"s{number % 2}") for number in range(6)], "us"
+    )
     store = Store()
-    body, _ = StreamDirectory(feeds, loop.wall).render(BASE, "*/*", OPEN_ACCESS)
+    body, _ = StreamListRenderer(feeds, loop.wall).render(BASE, "*/*", UNRESTRICTED_ACCESS)
     store.load(body, format=RdfFormat.JSON_LD)
     dataset = NamedNode(f"{BASE}/events")
 
@@ -66,13 +68,13 @@ def test_directory_is_a_dcat_catalog_in_json_ld(loop):
 
 def test_rate_and_sources_come_from_history(loop):
     feeds = feeds_of(loop, "events")
-    stream, directory = feeds["events"], StreamDirectory(feeds, loop.wall)
+    stream, directory = feeds["events"], StreamListRenderer(feeds, loop.wall)
 
     def told():
-        return json.loads(directory.render(BASE, "", OPEN_ACCESS)[0])["dcat:dataset"][0]
+        return json.loads(directory.render(BASE, "", UNRESTRICTED_ACCESS)[0])["dcat:dataset"][0]
 
     assert told()["tw:itemsPerSecond"] == 0
-    stream.accept([item(f"e{number}", source_id=f"s{number}") for number in range(120)], "us")
+    stream.accept_events([item(f"e{number}", source_id=f"s{number}") for number in range(120)], "us")
     assert told()["tw:itemsPerSecond"] == 0, "the summary is cached briefly"
     loop.advance(2)
     assert told()["tw:itemsPerSecond"] == 2
@@ -86,7 +88,7 @@ def test_rate_and_sources_come_from_history(loop):
 def test_sources_are_sampled_from_newest_events(loop):
     feeds = feeds_of(loop, "events", history_items=10_000)
     items = [item(f"e{number}", source_id="old" if number < 1000 else "new") for number in range(6000)]
-    feeds["events"].accept(items, "us")
+    feeds["events"].accept_events(items, "us")
     (described,) = catalogue(feeds, loop)["dcat:dataset"]
     assert (described["tw:itemsKept"], described["tw:itemsPerSecond"]) == (6000, 100)
     assert [each["dct:identifier"] for each in described["sosa:madeBySensor"]] == ["new"]
@@ -95,7 +97,7 @@ def test_sources_are_sampled_from_newest_events(loop):
 def test_overlay_stream_links_to_each_tracker(loop):
     feeds = feeds_of(loop, "a.b", overlay=True) | feeds_of(loop, "c")
     trackers = ("http://t.example:8003", "https://u.example/")
-    body, _ = StreamDirectory(feeds, loop.wall, trackers).render(BASE, "", OPEN_ACCESS)
+    body, _ = StreamListRenderer(feeds, loop.wall, trackers).render(BASE, "", UNRESTRICTED_ACCESS)
     shown, other = json.loads(body)["dcat:dataset"]
     assert shown["tw:tracker"] == [
         {"@id": "http://t.example:8003/#a.b"},
@@ -107,20 +109,23 @@ def test_overlay_stream_links_to_each_tracker(loop):
 
 def test_directory_lists_only_readable_streams(loop):
     feeds = feeds_of(loop, "a", "b")
-    some = Access("x", rights=Rights(follow=frozenset({"b"})))
+    some = Access("x", rights=Rights(consumable_streams=frozenset({"b"})))
     assert [each["@id"] for each in catalogue(feeds, loop, some)["dcat:dataset"]] == [f"{BASE}/b"]
-    assert catalogue(feeds, loop, Access("x", rights=Rights(follow=frozenset())))["dcat:dataset"] == []
+    assert (
+        catalogue(feeds, loop, Access("x", rights=Rights(consumable_streams=frozenset())))["dcat:dataset"]
+        == []
+    )
 
 
 def test_directory_reflects_added_and_removed_streams(loop):
     feeds = feeds_of(loop, "a")
-    directory = StreamDirectory(feeds, loop.wall)
-    directory.render(BASE, "", OPEN_ACCESS)
+    directory = StreamListRenderer(feeds, loop.wall)
+    directory.render(BASE, "", UNRESTRICTED_ACCESS)
     feeds |= feeds_of(loop, "b")
     del feeds["a"]
-    (only,) = json.loads(directory.render(BASE, "", OPEN_ACCESS)[0])["dcat:dataset"]
+    (only,) = json.loads(directory.render(BASE, "", UNRESTRICTED_ACCESS)[0])["dcat:dataset"]
     assert only["@id"] == f"{BASE}/b"
-    assert set(directory._summary_cache) == {"b"}
+    assert set(directory._stream_summary_cache) == {"b"}
 
 
 @pytest.mark.parametrize(
@@ -134,14 +139,16 @@ def test_directory_reflects_added_and_removed_streams(loop):
     ],
 )
 def test_accept_header_selects_html_for_browsers(loop, accept, html):
-    _, media_type = StreamDirectory(feeds_of(loop, "a"), loop.wall).render(BASE, accept, OPEN_ACCESS)
+    _, media_type = StreamListRenderer(feeds_of(loop, "a"), loop.wall).render(
+        BASE, accept, UNRESTRICTED_ACCESS
+    )
     assert media_type.startswith("text/html") is html
 
 
 def test_html_page_escapes_titles_and_source_ids(loop):
     feeds = feeds_of(loop, "a", title="<script>alert(1)</script>")
-    feeds["a"].accept([item("e1", source_id="<img src=x onerror=alert(2)>")], "us")
-    page = StreamDirectory(feeds, loop.wall).render(BASE, "text/html", OPEN_ACCESS)[0].decode()
+    feeds["a"].accept_events([item("e1", source_id="<img src=x onerror=alert(2)>")], "us")
+    page = StreamListRenderer(feeds, loop.wall).render(BASE, "text/html", UNRESTRICTED_ACCESS)[0].decode()
     assert "<script" not in page
     assert "<img" not in page
     assert "&lt;script&gt;alert(1)&lt;/script&gt;" in page

@@ -5,18 +5,24 @@ from __future__ import annotations
 from support.stepped import ids, item
 
 from triplewire.broker.wire.items import encode_event
-from triplewire.gates.stream.entry import EntryBatch, StreamEntry
+from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 
 
 def batch_of(*numbers):
-    return EntryBatch("events", tuple(StreamEntry(number, item(f"e{number}"), 1.0) for number in numbers))
+    return StreamEntryBatch(
+        "events", tuple(StreamEntry(number, item(f"e{number}"), 1.0) for number in numbers)
+    )
 
 
 def test_native_encoding_has_no_separator_between_events():
     batch = batch_of(1, 2)
-    assert batch.native_bytes == encode_event(batch.entries[0].event) + encode_event(batch.entries[1].event)
-    assert batch.native_bytes.startswith(b"Event-Id: e1\r\nSource-Id: src-1\r\nSyntax: text/turtle\r\n")
-    assert batch.native_bytes.endswith(b"Body-Length: 13\r\n\r\n<a> <b> <c> .")
+    assert batch.ztreamy_format_bytes == encode_event(batch.entries[0].event) + encode_event(
+        batch.entries[1].event
+    )
+    assert batch.ztreamy_format_bytes.startswith(
+        b"Event-Id: e1\r\nSource-Id: src-1\r\nSyntax: text/turtle\r\n"
+    )
+    assert batch.ztreamy_format_bytes.endswith(b"Body-Length: 13\r\n\r\n<a> <b> <c> .")
 
 
 def test_ldjson_encoding_ends_every_line_with_crlf():
@@ -28,14 +34,14 @@ def test_ldjson_encoding_ends_every_line_with_crlf():
 
 def test_batch_encodings_are_cached():
     batch = batch_of(1, 2)
-    assert batch.native_bytes is batch.native_bytes
+    assert batch.ztreamy_format_bytes is batch.ztreamy_format_bytes
     assert batch.ldjson_bytes is batch.ldjson_bytes
 
 
 def test_after_returns_entries_beyond_a_number():
     batch = batch_of(4, 5, 6)
-    assert batch.after(3) is batch
-    assert ids(batch.after(4)) == ["e5", "e6"]
-    assert len(batch.after(6)) == 0
-    assert not batch.after(6).after(2)
-    assert (batch.first_number, batch.last_number) == (4, 6)
+    assert batch.slice_after_event_number(3) is batch
+    assert ids(batch.slice_after_event_number(4)) == ["e5", "e6"]
+    assert len(batch.slice_after_event_number(6)) == 0
+    assert not batch.slice_after_event_number(6).slice_after_event_number(2)
+    assert (batch.first_event_number, batch.last_event_number) == (4, 6)

@@ -14,11 +14,11 @@ def busy_stream(**settings):
     """Return a loop and a stream with three sent events and two pending ones."""
     loop = SteppedLoop()
     stream = stream_of(loop, window_s=3.0, window_most_s=3.0, **settings)
-    stream.accept([item("e1"), item("e2"), item("e3")], "us")
+    stream.accept_events([item("e1"), item("e2"), item("e3")], "us")
     loop.settle()
-    stream.accept([item("e4"), item("e5")], "us")
+    stream.accept_events([item("e4"), item("e5")], "us")
     loop.settle()
-    assert (stream.last_sent_number, stream.history.last_number) == (3, 5)
+    assert (stream.last_sent_event_number, stream.history.last_event_number) == (3, 5)
     return loop, stream
 
 
@@ -27,9 +27,9 @@ def received_after_joining(last_seen, limit=None):
     loop, stream = busy_stream()
     reader = BatchRecorder(stream, loop)
     first, position = join(stream, last_seen, limit)
-    stream.accept([item("e6")], "us")
+    stream.accept_events([item("e6")], "us")
     loop.advance(10)
-    return ids(first), [ids(batch.after(position)) for batch in reader.batches]
+    return ids(first), [ids(batch.slice_after_event_number(position)) for batch in reader.batches]
 
 
 def test_stream_implements_feed_protocol():
@@ -57,18 +57,18 @@ def test_priority_replay_includes_pending_events():
     loop, stream = busy_stream()
     first, position = join_now(stream, "e2", None)
     reader = BatchRecorder(stream, loop)
-    stream.accept([item("e6")], "us")
+    stream.accept_events([item("e6")], "us")
     loop.settle()
     assert ids(first) == ["e3", "e4", "e5"]
-    assert [ids(batch.after(position)) for batch in reader.now] == [["e6"]]
+    assert [ids(batch.slice_after_event_number(position)) for batch in reader.now] == [["e6"]]
 
 
 def test_priority_join_during_publish_gets_no_duplicates():
     loop, stream = busy_stream()
     reader = BatchRecorder(stream, loop)
-    stream.accept([item("e6")], "us")
+    stream.accept_events([item("e6")], "us")
     first, position = join_now(stream, "e5", None)
-    stream.accept([item("e7")], "us")
+    stream.accept_events([item("e7")], "us")
     loop.settle()
     assert ids(first) == ["e6"]
-    assert [ids(batch.after(position)) for batch in reader.now] == [["e7"]]
+    assert [ids(batch.slice_after_event_number(position)) for batch in reader.now] == [["e7"]]

@@ -8,7 +8,7 @@ import pytest
 from support.stepped import BatchRecorder, SteppedLoop, item, stream_of
 
 from triplewire.broker.errors import Forbidden
-from triplewire.gates.stream.feed import DerivedFeed, FeedWrapper
+from triplewire.gates.stream.feed import FeedWrapper, ReadOnlyDerivedFeed
 
 
 def test_wrapper_delegates_to_wrapped_feed():
@@ -20,10 +20,10 @@ def test_wrapper_delegates_to_wrapped_feed():
     assert feed.history is stream.history
     receipt = asyncio.run(feed.publish([item("e1")], "us"))
     loop.settle()
-    assert (receipt.accepted_count, feed.last_sent_number) == (1, 1)
+    assert (receipt.accepted_event_count, feed.last_sent_event_number) == (1, 1)
     assert reader.heard == reader.heard_now == ["e1"]
-    feed.record_send_time(1.0)
-    assert stream.window.period_s > 0
+    feed.record_batch_send_duration(1.0)
+    assert stream.batching_window.batch_period_s > 0
     stream.close()
     assert (feed.closed, reader.closed) == (True, 1)
 
@@ -31,5 +31,5 @@ def test_wrapper_delegates_to_wrapped_feed():
 def test_derived_feed_rejects_publishing():
     stream = stream_of(SteppedLoop(), kind="join", of=("a",))
     with pytest.raises(Forbidden, match="events: it is a join"):
-        asyncio.run(DerivedFeed(stream).publish([item("e1")], "us"))
-    assert stream.counts.taken == 0
+        asyncio.run(ReadOnlyDerivedFeed(stream).publish([item("e1")], "us"))
+    assert stream.event_counters.taken == 0

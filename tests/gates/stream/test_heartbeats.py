@@ -13,9 +13,9 @@ from websockets.asyncio.client import connect
 from tests.gates.stream.workers.test_workers import working
 from triplewire.broker.config import Config, StreamConfig, StreamGateConfig
 from triplewire.broker.config.overlay import RelayConfig
-from triplewire.broker.wire.items import TEST_CONNECTION
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND
 from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
-from triplewire.gates.stream.stream import configured_heartbeat_s
+from triplewire.gates.stream.stream import configured_heartbeat_interval_s
 
 from .serving import serving
 
@@ -56,7 +56,7 @@ async def test_workers_announce_same_heartbeat_interval():
 
 async def test_filtered_stream_announces_double_heartbeat_interval():
     async with serving() as port:
-        port.server._select_feed = FilteredFeedCache(port.server.config, Config().limits).get_feed
+        port.server._get_filtered_feed = FilteredFeedCache(port.server.config, Config().limits).get_feed
         for access in ("stream", "compressed", "priority"):
             assert (await port.follow(f"/events/{access}?source=a")).headers[HEARTBEAT_HEADER] == "602"
         assert (await port.request("GET", "/events/stream")).headers[HEARTBEAT_HEADER] == "301"
@@ -64,15 +64,15 @@ async def test_filtered_stream_announces_double_heartbeat_interval():
 
 async def test_filtered_consumer_gets_heartbeats_while_other_events_flow():
     async with serving({"window_most_s": 0.0}) as port:
-        port.stream._heartbeat_after_s = 0.05
-        port.server._select_feed = FilteredFeedCache(port.server.config, Config().limits).get_feed
+        port.stream._idle_before_heartbeat_s = 0.05
+        port.server._get_filtered_feed = FilteredFeedCache(port.server.config, Config().limits).get_feed
         consumers = [await port.follow(f"/events/{access}?source=a") for access in ("stream", "priority")]
         reading = asyncio.gather(*(consumer.items(1) for consumer in consumers))
         while not reading.done():
-            await port.publish(port.stream.history.last_number)
+            await port.publish(port.stream.history.last_event_number)
             await asyncio.sleep(0.005)
         signs = [sign for (sign,) in await reading]
-        assert [sign.command for sign in signs] == [TEST_CONNECTION] * 2
+        assert [sign.command for sign in signs] == [HEARTBEAT_COMMAND] * 2
         assert signs[0].event_id == signs[1].event_id
 
 
@@ -107,11 +107,11 @@ def test_idle_time_never_exceeds_announced_heartbeat_interval(silence_s, least_s
     selections = FilteredFeedCache(StreamGateConfig(), Config().limits, loop.time)
     feed = selections.get_feed(stream, [("event-type", "a")]) if is_filtered else stream
     received, heard_now = [(loop.time(), 0)], [(loop.time(), 0)]
-    feed.add_batch_listener(lambda batch: received.append((loop.time(), batch.last_number)))
-    feed.add_event_listener(lambda batch: heard_now.append((loop.time(), batch.last_number)))
+    feed.add_batch_listener(lambda batch: received.append((loop.time(), batch.last_event_number)))
+    feed.add_event_listener(lambda batch: heard_now.append((loop.time(), batch.last_event_number)))
     for number, (wait_s, passes) in enumerate(waits):
         loop.advance(wait_s)
-        stream.accept([item(f"e{number}", event_type="a" if passes else "b")], "us")
+        stream.accept_events([item(f"e{number}", event_type="a" if passes else "b")], "us")
         loop.settle()
     loop.advance(4 * feed.heartbeat_interval_s)
     for those in (received, heard_now):
@@ -139,7 +139,7 @@ def test_overlay_stream_uses_shorter_nonzero_heartbeat_setting(overlay, everywhe
     config = Config(
         stream=StreamGateConfig(heartbeat_s=everywhere_s), relay=RelayConfig(sign_of_life_s=overlay_s)
     )
-    assert configured_heartbeat_s(config, StreamConfig(overlay=overlay)) == silence_s
+    assert configured_heartbeat_interval_s(config, StreamConfig(overlay=overlay)) == silence_s
 
 
 @pytest.mark.parametrize("workers", [0, 1])
@@ -148,14 +148,14 @@ async def test_isolated_stream_ends_responses_and_returns_503(workers):
     select = FilteredFeedCache(StreamGateConfig(), Config().limits).get_feed
     async with working(workers) if workers else serving(select=select) as port:
         stream, there = port.stream, True
-        stream.is_overlay_reachable = lambda: there
+        stream.are_other_relays_reachable = lambda: there
         paths = ("stream", "compressed", "priority", "stream?event-type=alarm")
         consumers = [await port.follow(f"/events/{path}") for path in paths]
         poll = await port.connect()
         await poll.ask("GET", "/events/long-polling")
         there = False
         stream._heartbeat_timer.cancel()
-        stream._heartbeat_after_s = 0.05
+        stream._idle_before_heartbeat_s = 0.05
         stream._send_heartbeat_if_due()
         for consumer in consumers:
             assert await consumer.chunk() == b""

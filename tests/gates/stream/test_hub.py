@@ -52,7 +52,7 @@ async def hub_of(broker):
             security=SecurityConfig(enabled=security),
         )
         hubs.append(StreamHub(config, broker.scheduler, broker.scheduler))
-        hubs[-1].open()
+        hubs[-1].open_configured_streams()
         return hubs[-1]
 
     yield make
@@ -70,17 +70,22 @@ async def test_hub_creates_every_kind_of_stream_in_dependency_order(hub_of, brok
         elsewhere=StreamConfig(kind="relay", url="http://127.0.0.1:9/events"),
         off=StreamConfig(kind="none"),
     )
-    assert set(hub.feeds) == {"alarms", "both", "events", "more", "answers", "elsewhere"}
+    assert set(hub.feeds_by_stream_name) == {"alarms", "both", "events", "more", "answers", "elsewhere"}
     await asyncio.sleep(0)
-    await hub.feeds["events"].publish([item("e1"), item("e2", event_type="alarm")], "us")
-    await hub.feeds["more"].publish([item("m1", event_type="alarm")], "us")
-    await until(lambda: len(hub.feeds["alarms"].history) == 2 and len(hub.feeds["answers"].history) == 1)
-    assert sorted(history_ids(hub.feeds["both"])) == ["e1", "e2", "m1"]
+    await hub.feeds_by_stream_name["events"].publish([item("e1"), item("e2", event_type="alarm")], "us")
+    await hub.feeds_by_stream_name["more"].publish([item("m1", event_type="alarm")], "us")
+    await until(
+        lambda: (
+            len(hub.feeds_by_stream_name["alarms"].history) == 2
+            and len(hub.feeds_by_stream_name["answers"].history) == 1
+        )
+    )
+    assert sorted(history_ids(hub.feeds_by_stream_name["both"])) == ["e1", "e2", "m1"]
     for name in ("alarms", "both", "answers", "elsewhere"):
         with pytest.raises(Forbidden, match="cannot publish"):
-            await hub.feeds[name].publish([item("x")], "us")
+            await hub.feeds_by_stream_name[name].publish([item("x")], "us")
     await broker.scheduler.submit(Update("INSERT DATA { <urn:a> <urn:v> 1 }"))
-    await until(lambda: len(hub.feeds["answers"].history) == 2)
+    await until(lambda: len(hub.feeds_by_stream_name["answers"].history) == 2)
 
 
 async def test_published_and_derived_streams_can_be_stored(hub_of, broker):
@@ -89,7 +94,7 @@ async def test_published_and_derived_streams_can_be_stored(hub_of, broker):
         alarms=StreamConfig(kind="filter", of=("events",), only=("event-type=alarm",), store_graph="urn:h"),
     )
     await asyncio.sleep(0)
-    await hub.feeds["events"].publish(
+    await hub.feeds_by_stream_name["events"].publish(
         [item("e1", b"<urn:a> <urn:v> 1 ."), item("e2", b"<urn:a> <urn:v> 2 .", event_type="alarm")], "us"
     )
     await until(lambda: hub.health()["stored"] == 3)
@@ -110,50 +115,50 @@ async def test_published_and_derived_streams_can_be_stored(hub_of, broker):
 async def test_persistent_stream_is_restored_after_restart(hub_of, tmp_path):
     settings = StreamConfig(keep=True)
     hub = hub_of(data=tmp_path, events=settings)
-    await hub.feeds["events"].publish([item("e1"), item("e2")], "us")
-    source_id = hub.feeds["events"].source_id
+    await hub.feeds_by_stream_name["events"].publish([item("e1"), item("e2")], "us")
+    source_id = hub.feeds_by_stream_name["events"].source_id
     await hub.close()
     assert (tmp_path / STREAMS_FOLDER).is_dir()
     again = hub_of(data=tmp_path, events=settings)
-    assert history_ids(again.feeds["events"]) == ["e1", "e2"]
-    assert again.feeds["events"].source_id == source_id
-    assert (await again.feeds["events"].publish([item("e3")], "us")).last_number == 3
+    assert history_ids(again.feeds_by_stream_name["events"]) == ["e1", "e2"]
+    assert again.feeds_by_stream_name["events"].source_id == source_id
+    assert (await again.feeds_by_stream_name["events"].publish([item("e3")], "us")).last_event_number == 3
 
 
 async def test_close_drains_derived_streams_and_store(hub_of, broker):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",), store_graph="urn:g"))
-    copy = hub.feeds["copy"]
+    copy = hub.feeds_by_stream_name["copy"]
     ended = []
     copy.add_close_listener(lambda: ended.append(history_ids(copy)))
     await asyncio.sleep(0)
-    await hub.feeds["events"].publish(
+    await hub.feeds_by_stream_name["events"].publish(
         [item(f"e{number}", b"<urn:a> <urn:v> %d ." % number) for number in range(300)], "us"
     )
     await hub.close()
     assert [len(each) for each in ended] == [300]
-    assert hub.feeds == {}
+    assert hub.feeds_by_stream_name == {}
     rows = await broker.whole("SELECT (COUNT(*) AS ?n) { GRAPH <urn:g> { ?s ?p ?o } }")
     assert rows[0][0].value == "300"
     with pytest.raises(ShuttingDown):
-        hub.add("late", StreamConfig())
+        hub.add_stream("late", StreamConfig())
 
 
 async def test_streams_are_added_and_removed_at_run_time(hub_of):
     hub = hub_of(events=StreamConfig())
     changes = []
-    hub.add_change_listener(lambda: changes.append(set(hub.feeds)))
-    hub.add("alarms", StreamConfig(kind="filter", of=("events",), only=("event-type=alarm",)))
-    alarms = hub.feeds["alarms"]
+    hub.add_change_listener(lambda: changes.append(set(hub.feeds_by_stream_name)))
+    hub.add_stream("alarms", StreamConfig(kind="filter", of=("events",), only=("event-type=alarm",)))
+    alarms = hub.feeds_by_stream_name["alarms"]
     await asyncio.sleep(0)
-    await hub.feeds["events"].publish([item("e1", event_type="alarm")], "us")
+    await hub.feeds_by_stream_name["events"].publish([item("e1", event_type="alarm")], "us")
     await until(lambda: history_ids(alarms) == ["e1"])
     with pytest.raises(RequestError, match="alarms is made of events"):
-        await hub.remove("events")
-    await hub.remove("alarms")
+        await hub.remove_stream("events")
+    await hub.remove_stream("alarms")
     assert alarms.closed
-    await hub.remove("events")
+    await hub.remove_stream("events")
     with pytest.raises(NotFound):
-        await hub.remove("events")
+        await hub.remove_stream("events")
     assert changes == [{"events", "alarms"}, {"events"}, set()]
 
 
@@ -176,21 +181,21 @@ async def test_streams_are_added_and_removed_at_run_time(hub_of):
 async def test_invalid_runtime_stream_is_rejected(hub_of, name, settings, told):
     hub = hub_of(events=StreamConfig())
     with pytest.raises(RequestError, match=told):
-        hub.add(name, StreamConfig(**settings))
-    assert set(hub.feeds) == {"events"}
+        hub.add_stream(name, StreamConfig(**settings))
+    assert set(hub.feeds_by_stream_name) == {"events"}
 
 
 async def test_runtime_relay_stream_is_allowed_with_authentication(hub_of):
     hub = hub_of(security=True, events=StreamConfig())
-    hub.add("a", StreamConfig(kind="relay", url="http://127.0.0.1:9/y"))
+    hub.add_stream("a", StreamConfig(kind="relay", url="http://127.0.0.1:9/y"))
     await until(lambda: hub.health()["of"]["a"]["trouble"])
 
 
 async def test_stream_beyond_limit_is_rejected(hub_of):
     hub = hub_of(most=2, events=StreamConfig())
-    hub.add("a", StreamConfig())
+    hub.add_stream("a", StreamConfig())
     with pytest.raises(MalformedRequest, match=r"stream\.streams"):
-        hub.add("b", StreamConfig())
+        hub.add_stream("b", StreamConfig())
 
 
 async def test_invalid_stream_setting_fails_startup(hub_of):
@@ -200,21 +205,21 @@ async def test_invalid_stream_setting_fails_startup(hub_of):
 
 async def test_failed_source_is_restarted(hub_of, monkeypatch):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",)))
-    monkeypatch.setattr("triplewire.gates.stream.hub._RESTART_DELAY_S", 0.01)
-    source = hub._streams["copy"].source
-    passes, failing = source._event_filter.passes, [True]
+    monkeypatch.setattr("triplewire.gates.stream.hub._FAILED_TASK_RESTART_DELAY_S", 0.01)
+    source = hub._streams_by_name["copy"].event_source
+    passes, failing = source._event_filter.accepts_event, [True]
 
     def fail_once(one):
         if failing:
             raise ZeroDivisionError(failing.pop())
         return passes(one)
 
-    source._event_filter.passes = fail_once
+    source._event_filter.accepts_event = fail_once
     await asyncio.sleep(0)
-    await hub.feeds["events"].publish([item("e1")], "us")
+    await hub.feeds_by_stream_name["events"].publish([item("e1")], "us")
     await until(lambda: not failing)
-    await hub.feeds["events"].publish([item("e2")], "us")
-    await until(lambda: history_ids(hub.feeds["copy"]) == ["e1", "e2"])
+    await hub.feeds_by_stream_name["events"].publish([item("e2")], "us")
+    await until(lambda: history_ids(hub.feeds_by_stream_name["copy"]) == ["e1", "e2"])
 
 
 @pytest.fixture
@@ -229,7 +234,7 @@ async def carried(broker):
         },
     )
     hub, carrier = StreamHub(config, broker.scheduler, broker.scheduler), FakeCarrier()
-    hub.open(carrier)
+    hub.open_configured_streams(carrier)
     yield hub, carrier
     await hub.close()
 
@@ -238,13 +243,17 @@ async def test_overlay_stream_replicates_local_events_and_stores_remote_ones(car
     hub, carrier = carried
     assert set(carrier.sinks) == {"news", "more"}
     assert carrier.told == [("more", 1)]
-    assert [hub.feeds[name].heartbeat_interval_s for name in ("news", "more", "alone")] == [11, 11, 301]
-    await hub.feeds["more"].publish([item("mine")], "us")
-    await hub.feeds["alone"].publish([item("alone")], "us")
+    assert [hub.feeds_by_stream_name[name].heartbeat_interval_s for name in ("news", "more", "alone")] == [
+        11,
+        11,
+        301,
+    ]
+    await hub.feeds_by_stream_name["more"].publish([item("mine")], "us")
+    await hub.feeds_by_stream_name["alone"].publish([item("alone")], "us")
     assert [each.event_id for each in carrier.carried] == ["mine"]
     await carrier.sinks["more"].accept_events([item("theirs", b"<urn:a> <urn:b> <urn:c> .")], "them")
     await until(lambda: hub.health()["stored"] == 2)
-    assert len(hub.feeds["more"].history) == 2
+    assert len(hub.feeds_by_stream_name["more"].history) == 2
     health = hub.health()["of"]["more"]
     assert (health["followers"], health["carried"], health["came"], health["not_carried"]) == (1, 1, 1, 0)
     assert "carried" not in hub.health()["of"]["alone"]
@@ -259,7 +268,7 @@ async def test_overlay_stream_with_remote_store_logs_warning(broker, endpoint, c
         streams={"news": StreamConfig(overlay=True, store_graph="urn:g"), "more": StreamConfig(overlay=True)},
     )
     hub = StreamHub(config, broker.scheduler, broker.scheduler)
-    hub.open(FakeCarrier())
+    hub.open_configured_streams(FakeCarrier())
     warned = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
     assert [text.partition(":")[0] for text in warned] == (["news"] if endpoint else [])
     await hub.close()
@@ -268,39 +277,39 @@ async def test_overlay_stream_with_remote_store_logs_warning(broker, endpoint, c
 async def test_only_overlay_streams_report_unreachable_relays(carried):
     hub, carrier = carried
     carrier.there = False
-    streams = {name: held.stream for name, held in hub._streams.items()}
-    assert {name: stream.is_overlay_reachable() for name, stream in streams.items()} == {
+    streams = {name: held.stream for name, held in hub._streams_by_name.items()}
+    assert {name: stream.are_other_relays_reachable() for name, stream in streams.items()} == {
         "news": False,
         "more": False,
         "alone": True,
     }
     carrier.there = True
-    assert streams["news"].is_overlay_reachable()
-    assert streams["more"].is_overlay_reachable()
+    assert streams["news"].are_other_relays_reachable()
+    assert streams["more"].are_other_relays_reachable()
 
 
 async def test_health_reports_conflicts_missed_events_and_history_errors(hub_of, tmp_path):
     hub = hub_of(data=tmp_path, events=StreamConfig(keep=True, store_graph="urn:g"), more=StreamConfig())
-    await hub.feeds["events"].publish([item("e1"), item("e1", b"")], "us")
+    await hub.feeds_by_stream_name["events"].publish([item("e1"), item("e1", b"")], "us")
     health = hub.health()
     assert (health["conflicts"], health["store_missed"], health["not_kept"]) == (1, 0, 0)
     assert (health["of"]["events"]["store_missed"], "not_kept" in health["of"]["events"]) == (0, False)
-    hub._streams["events"].stream.history._append_error = "the disk is full"
+    hub._streams_by_name["events"].stream.history._append_error = "the disk is full"
     health = hub.health()
     assert (health["not_kept"], health["of"]["events"]["not_kept"]) == (1, "the disk is full")
 
 
 async def test_derived_stream_counts_as_consumer_of_its_inputs(carried):
     hub, carrier = carried
-    hub.add("both", StreamConfig(kind="join", of=("news", "alone")))
+    hub.add_stream("both", StreamConfig(kind="join", of=("news", "alone")))
     await until(lambda: ("news", 1) in carrier.told)
     await carrier.sinks["news"].accept_events([item("theirs")], "them")
-    await until(lambda: history_ids(hub.feeds["both"]) == ["theirs"])
-    await hub.remove("both")
+    await until(lambda: history_ids(hub.feeds_by_stream_name["both"]) == ["theirs"])
+    await hub.remove_stream("both")
     assert carrier.told[-1] == ("news", 0)
-    hub.add("late", StreamConfig(overlay=True))
+    hub.add_stream("late", StreamConfig(overlay=True))
     assert "late" in carrier.sinks
-    await hub.remove("late")
+    await hub.remove_stream("late")
     assert carrier.dropped == ["late"]
 
 
@@ -313,27 +322,27 @@ async def test_stream_name_is_reserved_until_removal_completes(carried):
         await drop(stream)
 
     carrier.remove_stream = slow
-    removing = asyncio.create_task(hub.remove("news"))
-    await until(lambda: "news" not in hub.feeds)
+    removing = asyncio.create_task(hub.remove_stream("news"))
+    await until(lambda: "news" not in hub.feeds_by_stream_name)
     with pytest.raises(RequestError, match="already"):
-        hub.add("news", StreamConfig(overlay=True))
+        hub.add_stream("news", StreamConfig(overlay=True))
     with pytest.raises(NotFound):
-        await hub.remove("news")
+        await hub.remove_stream("news")
     with pytest.raises(MalformedRequest, match="there is no stream"):
-        hub.add("both", StreamConfig(kind="join", of=("news", "alone")))
+        hub.add_stream("both", StreamConfig(kind="join", of=("news", "alone")))
     may_drop.set()
     await removing
     assert carrier.dropped == ["news"]
-    hub.add("news", StreamConfig(overlay=True))
-    assert "news" in hub.feeds
+    hub.add_stream("news", StreamConfig(overlay=True))
+    assert "news" in hub.feeds_by_stream_name
 
 
 async def test_leaving_overlays_rejects_publishers_but_keeps_streams_open(carried):
     hub, carrier = carried
-    await hub.leave_overlays()
+    await hub.disconnect_from_relays()
     assert sorted(carrier.dropped) == ["more", "news"]
     with pytest.raises(ShuttingDown):
-        await hub.feeds["news"].publish([item("x")], "us")
-    assert not hub.feeds["news"].closed
+        await hub.feeds_by_stream_name["news"].publish([item("x")], "us")
+    assert not hub.feeds_by_stream_name["news"].closed
     await hub.close()
     assert len(carrier.dropped) == 2

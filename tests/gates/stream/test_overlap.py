@@ -9,7 +9,7 @@ import pytest
 from websockets.asyncio.client import connect
 
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.items import CONSUMER_LIMITS
+from triplewire.broker.wire.items import CONSUMED_EVENT_SIZE_LIMITS
 
 from .serving import serving
 from .workers.test_workers import working
@@ -65,7 +65,9 @@ async def test_overlap_works_for_ldjson_sse_websocket_and_long_poll():
             url = f"ws://127.0.0.1:{port.number}/events/{access}?{SEEN}"
             async with connect(url, subprotocols=["ztreamy-stream"], proxy=None) as socket:
                 assert socket.response.headers[OVERLAP] == "10.000"
-                results = EventReader(CONSUMER_LIMITS).feed(await asyncio.wait_for(socket.recv(), 30))
+                results = EventReader(CONSUMED_EVENT_SIZE_LIMITS).feed(
+                    await asyncio.wait_for(socket.recv(), 30)
+                )
                 assert [each.event_id for each in results] == ["1", "2", "3", "4", "5"]
         poll = await port.request("GET", f"/events/long-polling?{SEEN}", "Accept: application/json")
         assert [each["Event-Id"] for each in json.loads(await poll.body())] == ["1", "2", "3", "4", "5"]
@@ -122,7 +124,7 @@ async def test_unknown_last_seen_with_away_replays_only_recent_events(access):
         assert OVERLAP not in consumer.headers, "the consumer must assume a gap"
         assert await consumer.ids(3) == ["3", "4", "5"]
         poll = await port.request("GET", "/events/long-polling?last-seen=none&away=8.6")
-        results = EventReader(CONSUMER_LIMITS).feed(await poll.body())
+        results = EventReader(CONSUMED_EVENT_SIZE_LIMITS).feed(await poll.body())
         assert [each.event_id for each in results] == ["5"]
 
 

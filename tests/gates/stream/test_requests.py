@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
-from triplewire.gates.stream.formats import LDJSON_FORMAT, NATIVE_FORMAT, SSE_FORMAT
+from triplewire.gates.stream.formats import LDJSON_FORMAT, SSE_FORMAT, ZTREAMY_WIRE_FORMAT
 from triplewire.gates.stream.requests import StreamRequest, parse_accept_encoding
 
 
@@ -23,13 +23,13 @@ def request(path="/events/stream", query="", version="1.1", **headers):
     ],
 )
 def test_path_is_split_into_stream_and_endpoint(path, stream, access):
-    assert request(path).target() == (stream, access)
+    assert request(path).parse_stream_and_endpoint() == (stream, access)
 
 
 @pytest.mark.parametrize("path", ["/", "//stream", "/stream", "/a/b/stream", "/a/stream/", "/a/next", "*"])
 def test_path_without_valid_endpoint_raises_not_found(path):
     with pytest.raises(NotFound):
-        request(path).target()
+        request(path).parse_stream_and_endpoint()
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_invalid_number_of_seconds_is_rejected(name, seconds):
 
 def test_last_event_id_header_overrides_last_seen():
     """An EventSource reconnects to its original URL."""
-    assert request(query="last-seen=1", last_event_id="2").replay_parameters().last_seen == "2"
+    assert request(query="last-seen=1", last_event_id="2").replay_parameters().last_seen_event_id == "2"
 
 
 @pytest.mark.parametrize("limit", ["-1", "x", "1.5", "٣", "9" * 20])
@@ -85,8 +85,8 @@ def test_non_numeric_limit_raises_not_found(limit):
 def test_filter_parameters_exclude_protocol_parameters():
     asked = request(query="source=a&last-seen=1&overlap=5&away=9&source=b&non-blocking=1&event-type=T")
     assert asked.filter_parameters() == (("source", "a"), ("source", "b"), ("event-type", "T"))
-    assert asked.is_non_blocking
-    assert not request(query="non-blocking=0").is_non_blocking
+    assert asked.is_non_blocking_poll
+    assert not request(query="non-blocking=0").is_non_blocking_poll
     with pytest.raises(MalformedRequest):
         request(query="&".join(["a=b"] * 101)).filter_parameters()
 
@@ -94,15 +94,15 @@ def test_filter_parameters_exclude_protocol_parameters():
 @pytest.mark.parametrize(
     ("accept", "form"),
     [
-        ("", NATIVE_FORMAT),
-        ("*/*", NATIVE_FORMAT),
+        ("", ZTREAMY_WIRE_FORMAT),
+        ("*/*", ZTREAMY_WIRE_FORMAT),
         ("application/x-ldjson", LDJSON_FORMAT),
         ("text/html, application/x-ldjson;q=0.5", LDJSON_FORMAT),
         ("text/event-stream", SSE_FORMAT),
     ],
 )
 def test_accept_header_selects_wire_format(accept, form):
-    assert request(accept=accept).wire_format() is form
+    assert request(accept=accept).requested_wire_format() is form
 
 
 def test_long_poll_negotiates_json_and_gzip():
@@ -127,11 +127,11 @@ def test_accept_encoding_weights_are_parsed_and_invalid_ones_ignored(header, fou
 
 
 def test_only_bearer_authorization_yields_a_token():
-    assert request(authorization="bearer abc").token() == "abc"
-    assert request(authorization="Basic abc").token() is None
-    assert request().token() is None
+    assert request(authorization="bearer abc").bearer_token() == "abc"
+    assert request(authorization="Basic abc").bearer_token() is None
+    assert request().bearer_token() is None
     with pytest.raises(Unauthorized):
-        request(authorization="Bearer a b").token()
+        request(authorization="Bearer a b").bearer_token()
 
 
 def socket(query="", **headers):
@@ -140,25 +140,25 @@ def socket(query="", **headers):
 
 
 def test_only_websocket_may_pass_token_in_url():
-    assert socket("access_token=a.b~c").token() == "a.b~c"
+    assert socket("access_token=a.b~c").bearer_token() == "a.b~c"
     assert (
         socket(
             "last-seen=1&access_token=abc",
         ).filter_parameters()
         == ()
     )
-    assert socket(authorization="Bearer abc").token() == "abc"
-    assert socket().token() is None
-    assert request(query="access_token=abc").token() is None
+    assert socket(authorization="Bearer abc").bearer_token() == "abc"
+    assert socket().bearer_token() is None
+    assert request(query="access_token=abc").bearer_token() is None
 
 
 @pytest.mark.parametrize("query", ["access_token=", "access_token=a%20b", "access_token=a%0d%0ab"])
 def test_malformed_url_token_is_rejected(query):
     with pytest.raises(Unauthorized):
-        socket(query).token()
+        socket(query).bearer_token()
 
 
 def test_token_in_both_header_and_url_is_rejected():
     """RFC 6750, 2 forbids using two methods at once."""
     with pytest.raises(Unauthorized, match="one in the URL"):
-        socket("access_token=abc", authorization="Bearer abc").token()
+        socket("access_token=abc", authorization="Bearer abc").bearer_token()

@@ -16,14 +16,14 @@ from triplewire.broker.errors import (
     TooManyRequests,
     Unauthorized,
 )
-from triplewire.gates.stream.formats import NATIVE_FORMAT
+from triplewire.gates.stream.formats import ZTREAMY_WIRE_FORMAT
 from triplewire.gates.stream.responses import (
     add_header,
     build_error_response,
     build_preflight_response,
     build_response,
-    build_stream_head,
-    encode_chunk,
+    build_streaming_response_head,
+    encode_http_chunk,
     gzip_body,
 )
 
@@ -37,12 +37,14 @@ def parsed(response):
 
 
 def test_chunk_has_hex_length_and_empty_data_gives_no_chunk():
-    assert encode_chunk(b"0123456789abcdef!") == b"11\r\n0123456789abcdef!\r\n"
-    assert encode_chunk(b"") == b""
+    assert encode_http_chunk(b"0123456789abcdef!") == b"11\r\n0123456789abcdef!\r\n"
+    assert encode_http_chunk(b"") == b""
 
 
 def test_stream_head_has_expected_headers():
-    status, headers, body = parsed(build_stream_head(NATIVE_FORMAT, deflate=True, chunked=True))
+    status, headers, body = parsed(
+        build_streaming_response_head(ZTREAMY_WIRE_FORMAT, deflate=True, chunked=True)
+    )
     assert (status, body) == (200, b"")
     assert headers.pop("Date").endswith("GMT")
     assert headers == {
@@ -56,12 +58,13 @@ def test_stream_head_has_expected_headers():
         "X-Content-Type-Options": "nosniff",
     }
     assert (
-        "Transfer-Encoding" not in parsed(build_stream_head(NATIVE_FORMAT, deflate=False, chunked=False))[1]
+        "Transfer-Encoding"
+        not in parsed(build_streaming_response_head(ZTREAMY_WIRE_FORMAT, deflate=False, chunked=False))[1]
     )
 
 
 def test_header_is_appended_to_encoded_head():
-    head = build_stream_head(NATIVE_FORMAT, deflate=False, chunked=True)
+    head = build_streaming_response_head(ZTREAMY_WIRE_FORMAT, deflate=False, chunked=True)
     status, headers, body = parsed(add_header(head, "X-One", "2"))
     assert (status, headers.pop("X-One"), body) == (200, "2", b"")
     assert headers == parsed(head)[1]

@@ -11,11 +11,11 @@ from support.stepped import BatchRecorder, SteppedLoop, ids, item, stream_of
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import Forbidden, ShuttingDown, StoreError
 from triplewire.broker.wire.items import (
-    SOURCE_FINISHED,
-    SOURCE_STARTED,
-    STREAM_FINISHED,
-    TEST_CONNECTION,
-    create_command,
+    HEARTBEAT_COMMAND,
+    SOURCE_FINISHED_COMMAND,
+    SOURCE_STARTED_COMMAND,
+    STREAM_FINISHED_COMMAND,
+    create_command_event,
     encode_event,
 )
 from triplewire.gates.stream.history.history import StreamHistory
@@ -31,28 +31,28 @@ def loop():
 def test_stream_adds_its_id_and_a_missing_timestamp(loop):
     stream = stream_of(loop)
     reader = BatchRecorder(stream, loop)
-    stream.accept([item("e1", aggregator_ids=("relay-1",))], "us")
+    stream.accept_events([item("e1", aggregator_ids=("relay-1",))], "us")
     loop.settle()
     (entry,) = reader.batches[0].entries
     assert entry.event.aggregator_ids == ("relay-1", "stream-1")
     assert entry.event.timestamp == "2026-01-01T00:00:00.000+00:00"
-    assert (entry.number, entry.accepted_at) == (1, loop.wall())
+    assert (entry.event_number, entry.accepted_at) == (1, loop.wall())
     assert encode_event(entry.event).endswith(b"\r\n\r\n<a> <b> <c> .")
 
 
 def test_publishers_timestamp_is_preserved(loop):
     stream = stream_of(loop)
-    stream.accept([item("e1", timestamp="yesterday")], "us")
-    assert stream.history.replay("?").entries[0].event.timestamp == "yesterday"
+    stream.accept_events([item("e1", timestamp="yesterday")], "us")
+    assert stream.history.select_events_to_replay("?").entries[0].event.timestamp == "yesterday"
 
 
 def test_without_window_events_are_sent_in_next_iteration(loop):
     stream = stream_of(loop, window_s=0.0)
     reader = BatchRecorder(stream, loop)
-    stream.accept([item("e1")], "us")
-    stream.accept([item("e2")], "us")
+    stream.accept_events([item("e1")], "us")
+    stream.accept_events([item("e2")], "us")
     loop.settle()
-    stream.accept([item("e3")], "us")
+    stream.accept_events([item("e3")], "us")
     loop.settle()
     assert [ids(batch) for batch in reader.batches] == [["e1", "e2"], ["e3"]]
     assert [ids(batch) for batch in reader.now] == [["e1", "e2"], ["e3"]]
@@ -62,17 +62,17 @@ def test_window_combines_events_that_arrive_close_together(loop):
     stream = stream_of(loop, window_s=0.5, window_most_s=0.5)
     reader = BatchRecorder(stream, loop)
     for event_id in ("e1", "e2", "e3"):
-        stream.accept([item(event_id)], "us")
+        stream.accept_events([item(event_id)], "us")
         loop.advance(0.2)
     loop.advance(1)
-    stream.accept([item("e4")], "us")
+    stream.accept_events([item("e4")], "us")
     loop.settle()
     assert [ids(batch) for batch in reader.batches] == [["e1"], ["e2", "e3"]]
     assert reader.times[2] == reader.times[1] + 0.5
     loop.advance(0.5)
     assert ids(reader.batches[-1]) == ["e4"]
     loop.advance(1)
-    stream.accept([item("e5")], "us")
+    stream.accept_events([item("e5")], "us")
     loop.settle()
     assert ids(reader.batches[-1]) == ["e5"]
     assert [ids(batch) for batch in reader.now] == [["e1"], ["e2"], ["e3"], ["e4"], ["e5"]]
@@ -81,18 +81,18 @@ def test_window_combines_events_that_arrive_close_together(loop):
 def test_window_adapts_to_reported_send_time(loop):
     stream = stream_of(loop, window_s=0.0, window_most_s=1.0)
     reader = BatchRecorder(stream, loop)
-    stream.accept([item("e1")], "us")
+    stream.accept_events([item("e1")], "us")
     loop.settle()
-    stream.record_send_time(0.2)
+    stream.record_batch_send_duration(0.2)
     began = loop.time()
-    stream.accept([item("e2")], "us")
+    stream.accept_events([item("e2")], "us")
     loop.advance(1)
     assert reader.times[2] - began == pytest.approx(0.4)
-    assert stream.window.period_s == pytest.approx(0.4)
+    assert stream.batching_window.batch_period_s == pytest.approx(0.4)
     for number in range(3, 30):
-        stream.accept([item(f"e{number}")], "us")
+        stream.accept_events([item(f"e{number}")], "us")
         loop.advance(1)
-    assert stream.window.period_s < 1e-6
+    assert stream.batching_window.batch_period_s < 1e-6
 
 
 def test_window_counts_time_of_all_listeners(loop):
@@ -103,19 +103,19 @@ def test_window_counts_time_of_all_listeners(loop):
             loop.now += seconds
 
         stream.add_batch_listener(write)
-    stream.accept([item("e1")], "us")
+    stream.accept_events([item("e1")], "us")
     loop.settle()
-    assert stream.window.period_s == pytest.approx(0.3)
+    assert stream.batching_window.batch_period_s == pytest.approx(0.3)
 
 
 @pytest.mark.parametrize(("count", "body"), [(MAX_BATCH_EVENTS, b""), (5, bytes(MAX_BATCH_BYTES // 5))])
 def test_full_batch_is_sent_before_window_ends(loop, count, body):
     stream = stream_of(loop, window_s=60.0, window_most_s=60.0)
     reader = BatchRecorder(stream, loop)
-    stream.accept([item("first")], "us")
+    stream.accept_events([item("first")], "us")
     loop.settle()
     for number in range(count):
-        stream.accept([item(f"e{number}", body)], "us")
+        stream.accept_events([item(f"e{number}", body)], "us")
         loop.settle()
     assert len(reader.batches) == 2
     assert len(reader.batches[1]) == count
@@ -124,15 +124,15 @@ def test_full_batch_is_sent_before_window_ends(loop, count, body):
 def test_window_applies_again_after_full_batch(loop):
     stream = stream_of(loop, window_s=60.0, window_most_s=60.0)
     reader = BatchRecorder(stream, loop)
-    stream.accept([item("first")], "us")
+    stream.accept_events([item("first")], "us")
     loop.advance(20)
-    stream.accept([item("e0")], "us")
+    stream.accept_events([item("e0")], "us")
     for number in range(2):
-        stream.accept([item(f"large{number}", bytes(MAX_BATCH_BYTES))], "us")
+        stream.accept_events([item(f"large{number}", bytes(MAX_BATCH_BYTES))], "us")
     loop.advance(1)
     assert reader.times[4] == 120.0
     for number in range(2):
-        stream.accept([item(f"e{number + 1}")], "us")
+        stream.accept_events([item(f"e{number + 1}")], "us")
         loop.advance(30)
     loop.advance(60)
     assert [ids(batch) for batch in reader.batches[2:]] == [["e1", "e2"]]
@@ -144,7 +144,7 @@ def test_publish_returns_before_listeners_are_notified(loop):
     reader = BatchRecorder(stream, loop)
     receipt = asyncio.run(stream.publish([item("e1")], "us"))
     assert receipt == (1, 0, 0, 1)
-    assert stream.history.find_entry("e1")
+    assert stream.history.find_entry_by_event_id("e1")
     assert reader.batches == reader.now == []
     loop.settle()
     assert reader.heard == reader.heard_now == ["e1"]
@@ -153,22 +153,22 @@ def test_publish_returns_before_listeners_are_notified(loop):
 def test_duplicate_ids_are_dropped_and_counted_in_receipt(loop):
     stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
     reader = BatchRecorder(stream, loop)
-    assert stream.accept([item("e1"), item("e2"), item("e1")], "us") == (2, 1, 0, 2)
-    assert stream.accept([item("e2"), item("e3")], "others") == (1, 1, 0, 3)
-    assert stream.accept([item("e3")], "others") == (0, 1, 0, 0)
+    assert stream.accept_events([item("e1"), item("e2"), item("e1")], "us") == (2, 1, 0, 2)
+    assert stream.accept_events([item("e2"), item("e3")], "others") == (1, 1, 0, 3)
+    assert stream.accept_events([item("e3")], "others") == (0, 1, 0, 0)
     loop.advance(3)
     assert reader.heard == ["e1", "e2", "e3"]
-    assert (stream.counts.taken, stream.counts.duplicates) == (3, 3)
+    assert (stream.event_counters.taken, stream.event_counters.duplicates) == (3, 3)
 
 
 def test_all_listeners_receive_events_in_same_order(loop):
     stream = stream_of(loop, window_s=0.1, window_most_s=0.1)
     readers = [BatchRecorder(stream, loop) for _ in range(3)]
     for number in range(50):
-        stream.accept([item(f"{number % 7}-{number}")], f"publisher {number % 7}")
+        stream.accept_events([item(f"{number % 7}-{number}")], f"publisher {number % 7}")
         loop.advance(0.03)
     loop.advance(1)
-    numbers = [entry.number for batch in readers[0].batches for entry in batch.entries]
+    numbers = [entry.event_number for batch in readers[0].batches for entry in batch.entries]
     assert numbers == list(range(1, 51))
     assert readers[0].heard == readers[1].heard == readers[2].heard == readers[0].heard_now
     assert readers[0].batches[-1] is readers[2].batches[-1]
@@ -177,29 +177,29 @@ def test_all_listeners_receive_events_in_same_order(loop):
 def test_event_with_streams_own_id_is_dropped_as_loop(loop):
     stream = stream_of(loop)
     reader = BatchRecorder(stream, loop)
-    receipt = stream.accept([item("e1", aggregator_ids=("a", "stream-1", "b")), item("e2")], "relay")
+    receipt = stream.accept_events([item("e1", aggregator_ids=("a", "stream-1", "b")), item("e2")], "relay")
     loop.settle()
     assert receipt == (1, 0, 1, 1)
     assert reader.heard == ["e2"]
-    assert stream.counts.loops == 1
+    assert stream.event_counters.loops == 1
 
 
-@pytest.mark.parametrize("name", [TEST_CONNECTION, SOURCE_STARTED, SOURCE_FINISHED])
+@pytest.mark.parametrize("name", [HEARTBEAT_COMMAND, SOURCE_STARTED_COMMAND, SOURCE_FINISHED_COMMAND])
 def test_allowed_commands_are_delivered_like_events(loop, name):
     stream = stream_of(loop)
     reader = BatchRecorder(stream, loop)
-    stream.accept([create_command(name, "c1", "src-1")], "us")
+    stream.accept_events([create_command_event(name, "c1", "src-1")], "us")
     loop.settle()
     assert reader.heard == ["c1"]
-    assert (stream.history.find_entry("c1") is None) == (name == TEST_CONNECTION)
+    assert (stream.history.find_entry_by_event_id("c1") is None) == (name == HEARTBEAT_COMMAND)
 
 
 def test_stream_finished_command_rejects_whole_request(loop):
     stream = stream_of(loop)
     with pytest.raises(Forbidden, match="Stream-Finished"):
-        stream.accept([item("e1"), create_command(STREAM_FINISHED, "c1", "src-1")], "us")
+        stream.accept_events([item("e1"), create_command_event(STREAM_FINISHED_COMMAND, "c1", "src-1")], "us")
     assert len(stream.history) == 0
-    assert stream.counts.taken == 0
+    assert stream.event_counters.taken == 0
 
 
 def test_event_is_not_delivered_if_history_write_fails(loop):
@@ -211,22 +211,22 @@ def test_event_is_not_delivered_if_history_write_fails(loop):
     stream = stream_of(loop, history=Full("events", StreamConfig(), loop.wall))
     reader = BatchRecorder(stream, loop)
     with pytest.raises(StoreError):
-        stream.accept([item("e1")], "us")
+        stream.accept_events([item("e1")], "us")
     loop.settle()
     assert reader.heard == []
-    assert (stream.counts.taken, stream.history.last_number) == (0, 0)
+    assert (stream.event_counters.taken, stream.history.last_event_number) == (0, 0)
 
 
 def test_idle_stream_sends_repeated_heartbeats(loop):
     stream = stream_of(loop, silence_s=60.0)
     reader = BatchRecorder(stream, loop)
     loop.advance(30)
-    stream.accept([item("e1")], "us")
+    stream.accept_events([item("e1")], "us")
     loop.advance(59)
     assert reader.heard == ["e1"]
     loop.advance(62)
     heartbeats = [batch.entries[0] for batch in reader.batches[1:]]
-    assert [heartbeat.event.command for heartbeat in heartbeats] == [TEST_CONNECTION] * 2
+    assert [heartbeat.event.command for heartbeat in heartbeats] == [HEARTBEAT_COMMAND] * 2
     assert heartbeats[0].event.event_id != heartbeats[1].event.event_id
     assert encode_event(heartbeats[0].event).startswith(b"Event-Id: ")
     assert b"\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nTimestamp: 2026-" in encode_event(
@@ -235,28 +235,28 @@ def test_idle_stream_sends_repeated_heartbeats(loop):
     assert encode_event(heartbeats[0].event).endswith(b"\r\nBody-Length: 15\r\n\r\nTest-Connection")
     assert len(reader.now) == 3
     assert ids(stream.history) == ["e1"]
-    stream.accept([item("e2")], "us")
+    stream.accept_events([item("e2")], "us")
     loop.settle()
-    assert reader.batches[-1].first_number == 4
+    assert reader.batches[-1].first_event_number == 4
 
 
 def test_heartbeat_id_lets_another_relay_resume(loop):
     stream, other = stream_of(loop, silence_s=60.0), stream_of(loop)
     reader = BatchRecorder(stream, loop)
     for each in (stream, other):
-        each.accept([item("e1"), item("e2")], "us")
+        each.accept_events([item("e1"), item("e2")], "us")
     loop.advance(61)
-    other.accept([item("e3")], "us")
+    other.accept_events([item("e3")], "us")
     (heartbeat,) = reader.batches[-1].entries
     assert heartbeat.event.event_id.startswith("alive:")
-    assert ids(other.history.replay(heartbeat.event.event_id).entries) == ["e3"]
-    assert ids(stream.history.replay(heartbeat.event.event_id).entries) == []
+    assert ids(other.history.select_events_to_replay(heartbeat.event.event_id).entries) == ["e3"]
+    assert ids(stream.history.select_events_to_replay(heartbeat.event.event_id).entries) == []
 
 
 def test_heartbeats_are_suspended_while_overlay_is_unreachable(loop):
     stream = stream_of(loop, silence_s=60.0)
     is_reachable = True
-    stream.is_overlay_reachable = lambda: is_reachable
+    stream.are_other_relays_reachable = lambda: is_reachable
     reader = BatchRecorder(stream, loop)
     loop.advance(61)
     assert len(reader.batches) == len(reader.now) == 1
@@ -276,33 +276,33 @@ def test_stream_becomes_isolated_after_three_missed_heartbeats(loop, caplog):
     stream, silent = streams
     is_reachable = False
     for each in streams:
-        each.is_overlay_reachable = lambda: is_reachable
-    stream.accept([item("e1")], "us")
+        each.are_other_relays_reachable = lambda: is_reachable
+    stream.accept_events([item("e1")], "us")
     loop.advance(39)
-    assert not stream.is_isolated
+    assert not stream.is_cut_off_from_relays
     loop.advance(2)
-    assert (stream.is_isolated, silent.is_isolated) == (True, False)
+    assert (stream.is_cut_off_from_relays, silent.is_cut_off_from_relays) == (True, False)
     assert [record.levelname for record in caplog.records] == ["WARNING"]
     is_reachable = True
-    assert not stream.is_isolated, "recovery is immediate"
+    assert not stream.is_cut_off_from_relays, "recovery is immediate"
     loop.advance(1)
     is_reachable = False
     loop.advance(39)
-    assert not stream.is_isolated, "the time counts from the next due heartbeat"
+    assert not stream.is_cut_off_from_relays, "the time counts from the next due heartbeat"
     loop.advance(2)
-    assert stream.is_isolated
+    assert stream.is_cut_off_from_relays
 
 
 def test_reused_id_with_different_body_is_counted_and_logged_once_a_minute(loop, caplog):
     stream = stream_of(loop)
-    assert stream.accept([item("e1"), item("e1"), item("e1", b"<x> <y> <z> .")], "us") == (1, 2, 0, 1)
+    assert stream.accept_events([item("e1"), item("e1"), item("e1", b"<x> <y> <z> .")], "us") == (1, 2, 0, 1)
     for _ in range(3):
-        assert stream.accept([item("e1"), item("e1", b"<x> <y> <z> .")], "them") == (0, 2, 0, 0)
-    assert (stream.counts.duplicates, stream.counts.conflicts) == (8, 4)
+        assert stream.accept_events([item("e1"), item("e1", b"<x> <y> <z> .")], "them") == (0, 2, 0, 0)
+    assert (stream.event_counters.duplicates, stream.event_counters.conflicts) == (8, 4)
     (record,) = caplog.records
     assert record.args == ("events", "e1", "us")
     loop.advance(60)
-    stream.accept([item("e1", b"")], "them")
+    stream.accept_events([item("e1", b"")], "them")
     assert len(caplog.records) == 2
 
 
@@ -311,16 +311,16 @@ def test_no_heartbeat_without_listeners_or_if_disabled(loop):
     never = stream_of(loop, silence_s=0.0)
     reader = BatchRecorder(never, loop)
     loop.advance(1000)
-    assert alone.history.last_number == never.history.last_number == 0
+    assert alone.history.last_event_number == never.history.last_event_number == 0
     assert reader.heard == []
 
 
 def test_pending_event_suppresses_heartbeat(loop):
     stream = stream_of(loop, window_s=100.0, window_most_s=100.0, silence_s=60.0)
     reader = BatchRecorder(stream, loop)
-    stream.accept([item("e1")], "us")
+    stream.accept_events([item("e1")], "us")
     loop.advance(50)
-    stream.accept([item("e2")], "us")
+    stream.accept_events([item("e2")], "us")
     loop.advance(51)
     assert reader.heard == ["e1", "e2"]
 
@@ -328,7 +328,7 @@ def test_pending_event_suppresses_heartbeat(loop):
 def test_removed_listener_receives_nothing(loop):
     stream = stream_of(loop)
     reader = BatchRecorder(stream, loop)
-    stream.accept([item("e1")], "us")
+    stream.accept_events([item("e1")], "us")
     for end in reader.ends:
         end()
     loop.settle()
@@ -340,15 +340,15 @@ def test_removed_listener_receives_nothing(loop):
 def test_close_flushes_pending_events_and_rejects_new_ones(loop):
     stream = stream_of(loop, window_s=5.0, window_most_s=5.0, silence_s=60.0)
     reader = BatchRecorder(stream, loop)
-    stream.accept([item("e1")], "us")
+    stream.accept_events([item("e1")], "us")
     loop.settle()
-    stream.accept([item("e2")], "us")
+    stream.accept_events([item("e2")], "us")
     stream.close()
     stream.close()
     assert reader.heard == reader.heard_now == ["e1", "e2"]
     assert reader.closed == 1
     with pytest.raises(ShuttingDown, match="events has ended"):
-        stream.accept([item("e3")], "us")
+        stream.accept_events([item("e3")], "us")
     loop.advance(1000)
     assert reader.heard == ["e1", "e2"]
 
@@ -356,21 +356,21 @@ def test_close_flushes_pending_events_and_rejects_new_ones(loop):
 def test_stream_counts_accepted_events_and_batches(loop):
     stream = stream_of(loop)
     for number in range(3):
-        stream.accept([item(f"e{number}"), item(f"f{number}")], "us")
+        stream.accept_events([item(f"e{number}"), item(f"f{number}")], "us")
         loop.settle()
-    assert (stream.counts.taken, stream.counts.batches) == (6, 3)
+    assert (stream.event_counters.taken, stream.event_counters.batches) == (6, 3)
 
 
 def test_persistent_stream_keeps_id_numbering_and_duplicates_after_restart(loop, tmp_path):
     config = StreamConfig(keep=True)
     stream = open_stream("events", config, loop, folder=tmp_path)
-    stream.accept([item("e1"), item("e2")], "us")
+    stream.accept_events([item("e1"), item("e2")], "us")
     stream.close()
     again = open_stream("events", config, loop, folder=tmp_path)
     assert again.source_id == stream.source_id
-    assert again.last_sent_number == 2
-    assert again.accept([item("e2"), item("e3")], "us") == (1, 1, 0, 3)
-    assert again.history.replay("e1").entries[0].event.aggregator_ids == (stream.source_id,)
+    assert again.last_sent_event_number == 2
+    assert again.accept_events([item("e2"), item("e3")], "us") == (1, 1, 0, 3)
+    assert again.history.select_events_to_replay("e1").entries[0].event.aggregator_ids == (stream.source_id,)
     again.close()
     assert [each.name for each in tmp_path.iterdir()] == ["events.items"]
 

@@ -26,15 +26,15 @@ def test_each_event_is_sent_once_in_order_within_window(least, wider, steps):
     taken = {}
     for count, pause, took in steps:
         for _ in range(count):
-            stream.accept([item(f"e{len(taken) + 1}")], "us")
+            stream.accept_events([item(f"e{len(taken) + 1}")], "us")
             taken[len(taken) + 1] = loop.time()
-        stream.record_send_time(took)
+        stream.record_batch_send_duration(took)
         loop.advance(pause)
     loop.advance(most + TICK_S)
-    numbers = [entry.number for batch in reader.batches for entry in batch.entries]
+    numbers = [entry.event_number for batch in reader.batches for entry in batch.entries]
     assert numbers == list(range(1, len(taken) + 1))
     assert all(reader.times[number] - taken[number] <= most + TICK_S for number in taken)
-    moments = [reader.times[batch.first_number] for batch in reader.batches]
+    moments = [reader.times[batch.first_event_number] for batch in reader.batches]
     assert all(later - earlier >= least - TICK_S for earlier, later in pairwise(moments))
 
 
@@ -60,7 +60,7 @@ class ReconnectingConsumer:
             self.seen += ids(first)
 
     def hear(self, batch):
-        self.seen += ids(batch.after(self.position))
+        self.seen += ids(batch.slice_after_event_number(self.position))
 
     def go(self):
         if self.end is not None:
@@ -82,12 +82,12 @@ class ConsumerStateMachine(RuleBasedStateMachine):
     def publish(self, count, again):
         fresh = [f"item {len(self.taken) + 1 + number}" for number in range(count)]
         old = self.taken[-1:] if again else []
-        self.stream.accept([item(event_id) for event_id in (*old, *fresh)], "us")
+        self.stream.accept_events([item(event_id) for event_id in (*old, *fresh)], "us")
         self.taken += fresh
 
     @rule(seconds=st.sampled_from([0.0, 0.1, 0.5, 6.0]), took=st.sampled_from([0.0, 0.1, 3.0]))
     def wait(self, seconds, took):
-        self.stream.record_send_time(took)
+        self.stream.record_batch_send_duration(took)
         self.loop.advance(seconds)
 
     @rule()

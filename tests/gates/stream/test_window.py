@@ -7,26 +7,30 @@ import random
 
 import pytest
 
-from triplewire.gates.stream.window import HALF_LIFE_S, PERIOD_TO_SEND_TIME_RATIO, BatchingWindow
+from triplewire.gates.stream.window import (
+    BATCH_PERIOD_TO_SEND_TIME_RATIO,
+    SEND_TIME_DECAY_HALF_LIFE_S,
+    BatchingWindow,
+)
 
 
 def test_first_event_after_quiet_period_is_due_immediately():
     window = BatchingWindow(0.5, 1.0)
-    assert window.due_time(5.0) == -math.inf
-    window.record_batch(10.0, 1)
-    assert window.due_time(10.2) == 10.5
-    assert window.due_time(99.0) == 10.5
+    assert window.next_batch_due_at(5.0) == -math.inf
+    window.record_batch_sent(10.0, 1)
+    assert window.next_batch_due_at(10.2) == 10.5
+    assert window.next_batch_due_at(99.0) == 10.5
 
 
 def test_event_after_multi_event_batch_waits_minimum_period():
     window = BatchingWindow(0.5, 1.0)
-    window.record_batch(10.0, 3)
-    assert window.due_time(10.1) == 10.6
-    assert window.due_time(12.0) == 12.5
-    window.record_send_time(0.4)
-    assert window.due_time(10.1) == 10.8
-    window.record_batch(12.5, 1)
-    assert window.due_time(14.0) < 14.0
+    window.record_batch_sent(10.0, 3)
+    assert window.next_batch_due_at(10.1) == 10.6
+    assert window.next_batch_due_at(12.0) == 12.5
+    window.record_batch_send_duration(0.4)
+    assert window.next_batch_due_at(10.1) == 10.8
+    window.record_batch_sent(12.5, 1)
+    assert window.next_batch_due_at(14.0) < 14.0
 
 
 @pytest.mark.parametrize(("rate", "most"), [(4, 1.5), (40, 2.0)])
@@ -37,10 +41,10 @@ def test_window_sends_fewer_batches_than_fixed_tick(rate, most):
     for _ in range(20_000):
         now += rng.expovariate(rate)
         if now >= due:
-            window.record_batch(due, waiting)
+            window.record_batch_sent(due, waiting)
             batches, waiting = batches + 1, 0
         if not waiting:
-            due = max(now, window.due_time(now))
+            due = max(now, window.next_batch_due_at(now))
             assert due <= now + 0.5
         waiting += 1
     assert batches / now < most
@@ -48,49 +52,49 @@ def test_window_sends_fewer_batches_than_fixed_tick(rate, most):
 
 def test_zero_minimum_adds_no_delay_without_load():
     window = BatchingWindow(0.0, 1.0)
-    window.record_batch(10.0, 1)
-    assert window.due_time(10.1) == 10.0
-    assert window.period_s == 0.0
+    window.record_batch_sent(10.0, 1)
+    assert window.next_batch_due_at(10.1) == 10.0
+    assert window.batch_period_s == 0.0
 
 
 def test_slow_write_lengthens_period_immediately():
     window = BatchingWindow(0.0, 1.0)
-    window.record_batch(10.0, 1)
-    window.record_send_time(0.1)
-    assert window.due_time(10.1) == 10.0 + PERIOD_TO_SEND_TIME_RATIO * 0.1
+    window.record_batch_sent(10.0, 1)
+    window.record_batch_send_duration(0.1)
+    assert window.next_batch_due_at(10.1) == 10.0 + BATCH_PERIOD_TO_SEND_TIME_RATIO * 0.1
 
 
 def test_period_never_exceeds_maximum():
     window = BatchingWindow(0.1, 1.0)
-    window.record_batch(10.0, 1)
-    window.record_send_time(60.0)
-    assert window.period_s == 1.0
+    window.record_batch_sent(10.0, 1)
+    window.record_batch_send_duration(60.0)
+    assert window.batch_period_s == 1.0
 
 
 @pytest.mark.parametrize(("least", "most"), [(0.0, 0.0), (0.5, 0.0), (0.5, 0.5)])
 def test_period_is_fixed_if_maximum_is_not_above_minimum(least, most):
     window = BatchingWindow(least, most)
-    window.record_batch(1.0, 1)
-    window.record_send_time(60.0)
-    window.record_batch(2.0, 1)
-    assert window.period_s == least
+    window.record_batch_sent(1.0, 1)
+    window.record_batch_send_duration(60.0)
+    window.record_batch_sent(2.0, 1)
+    assert window.batch_period_s == least
 
 
 def test_period_decays_to_minimum_when_load_ends():
     window = BatchingWindow(0.01, 1.0)
-    window.record_batch(0.0, 1)
-    window.record_send_time(0.2)
-    window.record_batch(1.0, 1)
-    assert window.period_s == PERIOD_TO_SEND_TIME_RATIO * 0.2
-    window.record_batch(1.0 + HALF_LIFE_S, 1)
-    assert window.period_s == pytest.approx(PERIOD_TO_SEND_TIME_RATIO * 0.1)
-    window.record_batch(1.0 + 10 * HALF_LIFE_S, 1)
-    assert window.period_s == 0.01
+    window.record_batch_sent(0.0, 1)
+    window.record_batch_send_duration(0.2)
+    window.record_batch_sent(1.0, 1)
+    assert window.batch_period_s == BATCH_PERIOD_TO_SEND_TIME_RATIO * 0.2
+    window.record_batch_sent(1.0 + SEND_TIME_DECAY_HALF_LIFE_S, 1)
+    assert window.batch_period_s == pytest.approx(BATCH_PERIOD_TO_SEND_TIME_RATIO * 0.1)
+    window.record_batch_sent(1.0 + 10 * SEND_TIME_DECAY_HALF_LIFE_S, 1)
+    assert window.batch_period_s == 0.01
 
 
 def test_slowest_reported_send_time_determines_period():
     window = BatchingWindow(0.0, 1.0)
-    window.record_batch(0.0, 1)
+    window.record_batch_sent(0.0, 1)
     for seconds in (0.01, 0.2, 0.03):
-        window.record_send_time(seconds)
-    assert window.period_s == PERIOD_TO_SEND_TIME_RATIO * 0.2
+        window.record_batch_send_duration(seconds)
+    assert window.batch_period_s == BATCH_PERIOD_TO_SEND_TIME_RATIO * 0.2

@@ -96,11 +96,11 @@ async def test_stalled_consumers_buffer_a_bounded_number_of_bytes():
         reading = asyncio.create_task(good.ids(200))
         for number in range(200):
             await port.publish(number, body=bytes(100_000))
-            await until(lambda: port.stream.last_sent_number == port.stream.history.last_number)
+            await until(lambda: port.stream.last_sent_event_number == port.stream.history.last_event_number)
         assert await reading == [str(number) for number in range(200)]
         (fanout,) = port.server._consumers.values()
-        (output,) = fanout._outputs.values()
-        consumers = [*output._catching_up, *output._audience.list_consumers()]
+        (output,) = fanout._broadcasters_by_encoding.values()
+        consumers = [*output._catching_up_consumers, *output._audience.list_consumers()]
         unread = [each.transport.get_write_buffer_size() for each in consumers]
         assert len(unread) == 21
         assert 0 < max(unread) < 250_000
@@ -177,7 +177,7 @@ async def test_disconnected_consumers_are_freed():
         await stays.ids(20)
         await until(lambda: len(port.server._consumers) == 1)
         gc.collect()
-        served = [each.output._fanout for each in gc.get_objects() if isinstance(each, HttpConsumer)]
+        served = [each.event_writer._fanout for each in gc.get_objects() if isinstance(each, HttpConsumer)]
         assert len([each for each in served if each.feed is port.stream]) == 1
 
 

@@ -7,67 +7,69 @@ from support.lines import delta, make_line_notification
 
 from triplewire.gates.subscribers.delivery_state import (
     ESTIMATED_ROW_BYTES,
-    CoalescedChange,
-    DeliveryState,
-    count_rows,
+    CoalescedNotification,
+    SubscriptionDeliveryState,
+    count_changed_rows,
 )
 
 
 def test_duplicate_rows_are_counted_once():
-    assert count_rows(delta([1, 1, 2], [3])) == 3
+    assert count_changed_rows(delta([1, 1, 2], [3])) == 3
 
 
 def test_single_pending_delta_stays_shared_and_is_not_modified_by_coalescing():
     first = delta([1])
-    pending = CoalescedChange(make_line_notification(1, first))
-    assert pending.delta() is first
-    assert pending.size == 2 * ESTIMATED_ROW_BYTES
-    pending.add(delta([2], [1]))
-    assert pending.delta() == delta([2])
-    assert pending.size == 2 * ESTIMATED_ROW_BYTES
+    pending = CoalescedNotification(make_line_notification(1, first))
+    assert pending.combined_delta() is first
+    assert pending.estimated_bytes == 2 * ESTIMATED_ROW_BYTES
+    pending.merge_delta(delta([2], [1]))
+    assert pending.combined_delta() == delta([2])
+    assert pending.estimated_bytes == 2 * ESTIMATED_ROW_BYTES
     assert first == delta([1])
-    pending.add(delta([], [2]))
-    assert not pending.delta()
-    assert pending.size == ESTIMATED_ROW_BYTES
+    pending.merge_delta(delta([], [2]))
+    assert not pending.combined_delta()
+    assert pending.estimated_bytes == ESTIMATED_ROW_BYTES
 
 
 def test_sequence_numbers_on_the_wire_rise_by_one():
-    state = DeliveryState(make_line_notification(5), resumable=True)
+    state = SubscriptionDeliveryState(make_line_notification(5), resumable=True)
     first = make_line_notification(5)
-    assert state.assign_sequence(first) is first
-    assert [state.assign_sequence(make_line_notification(number)).sequence for number in (9, 12)] == [6, 7]
+    assert state.assign_next_sequence_number(first) is first
+    assert [
+        state.assign_next_sequence_number(make_line_notification(number)).sequence for number in (9, 12)
+    ] == [6, 7]
 
 
 @pytest.mark.parametrize(("sequence", "change"), [(4, delta([5, 6, 7])), (5, delta([6, 7])), (6, delta([7]))])
 def test_replay_combines_sent_and_missed_changes_after_a_sequence_number(sequence, change):
-    state = DeliveryState(make_line_notification(3), resumable=True)
+    state = SubscriptionDeliveryState(make_line_notification(3), resumable=True)
     for number in (3, 4, 5, 6):
-        state.assign_sequence(make_line_notification(number))
+        state.assign_next_sequence_number(make_line_notification(number))
         if number > 4:
             state.sent_deltas.append(delta([number]))
-    assert state.record_missed(delta([7, 8])) == 2
-    assert state.record_missed(delta([], [8])) == -1
+    assert state.record_delta_while_disconnected(delta([7, 8])) == 2
+    assert state.record_delta_while_disconnected(delta([], [8])) == -1
 
-    assert [number for number in range(10) if state.can_replay_from(number)] == [4, 5, 6]
-    assert state.combine_changes_after(sequence) == change
+    assert [number for number in range(10) if state.can_replay_after_sequence(number)] == [4, 5, 6]
+    assert state.combine_deltas_after_sequence(sequence) == change
 
 
 def test_earlier_unsent_notification_rewinds_the_sequence_number():
-    state = DeliveryState(make_line_notification(3), resumable=False)
-    state.rewind_to(make_line_notification(1))
-    state.rewind_to(make_line_notification(2))
-    assert (state.sequence, state.has_sent_first) == (0, True)
-    state.rewind_to(make_line_notification(0))
+    state = SubscriptionDeliveryState(make_line_notification(3), resumable=False)
+    state.rewind_sequence_number(make_line_notification(1))
+    state.rewind_sequence_number(make_line_notification(2))
+    assert (state.last_sent_sequence_number, state.has_sent_first_notification) == (0, True)
+    state.rewind_sequence_number(make_line_notification(0))
 
-    assert (state.sequence, state.has_sent_first) == (-1, False)
+    assert (state.last_sent_sequence_number, state.has_sent_first_notification) == (-1, False)
 
 
 def test_sealed_delta_stays_the_same_object_until_more_is_added():
-    pending = CoalescedChange(make_line_notification(1))
-    pending.add(delta([7]))
-    sealed = pending.seal()
-    assert pending.delta() is sealed
-    pending.add(delta([8]))
+    pending = CoalescedNotification(make_line_notification(1))
+    pending.merge_delta(delta([7]))
+    sealed = pending.compute_and_cache_delta()
+    assert pending.combined_delta() is sealed
+    pending.merge_delta(delta([8]))
 
-    assert pending.delta() == delta([1, 7, 8])
+    assert pending.combined_delta() == delta([1, 7, 8])
     assert sealed == delta([1, 7])

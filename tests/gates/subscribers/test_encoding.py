@@ -17,20 +17,24 @@ def make_delta(count):
 
 async def test_large_delta_is_encoded_once_for_all_waiting_subscribers(monkeypatch):
     calls = []
-    encode = send_queue.encode_delta
-    monkeypatch.setattr(send_queue, "encode_delta", lambda delta: (calls.append(1), encode(delta))[1])
+    encode = send_queue.encode_added_and_removed_rows
+    monkeypatch.setattr(
+        send_queue, "encode_added_and_removed_rows", lambda delta: (calls.append(1), encode(delta))[1]
+    )
     delta = make_delta(2000)
-    await asyncio.gather(*(send_queue.encode_in_background(delta) for _ in range(20)))
+    await asyncio.gather(*(send_queue.encode_delta_in_thread(delta) for _ in range(20)))
 
     assert calls == [1]
     assert len(delta.encoded) == 1
-    assert send_queue._encoding_tasks == {}
+    assert send_queue._encoding_tasks_by_delta_id == {}
 
 
 async def test_only_large_unencoded_deltas_need_background_encoding():
-    delta = make_delta(send_queue.MAX_INLINE_ENCODED_ROWS + 1)
-    assert send_queue.needs_background_encoding(delta)
-    assert not send_queue.needs_background_encoding(make_delta(send_queue.MAX_INLINE_ENCODED_ROWS))
-    await send_queue.encode_in_background(delta)
+    delta = make_delta(send_queue.MAX_ROWS_ENCODED_ON_EVENT_LOOP + 1)
+    assert send_queue.is_too_large_to_encode_on_loop(delta)
+    assert not send_queue.is_too_large_to_encode_on_loop(
+        make_delta(send_queue.MAX_ROWS_ENCODED_ON_EVENT_LOOP)
+    )
+    await send_queue.encode_delta_in_thread(delta)
 
-    assert not send_queue.needs_background_encoding(delta)
+    assert not send_queue.is_too_large_to_encode_on_loop(delta)

@@ -17,14 +17,14 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import UnknownSubscription
 from triplewire.broker.model import Failure, Notification, Query, Unsubscribed
 from triplewire.broker.rights import Rights, Scope
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.telemetry import metrics
-from triplewire.gates.subscribers.leases import SubscriptionLeases, create_send_queue
+from triplewire.gates.subscribers.leases import SubscriptionTokenGuard, create_send_queue
 from triplewire.gates.subscribers.send_queue import BoundedSendQueue
 from triplewire.gates.subscribers.withholding import WithholdingSendQueue
 
 QUERY, OTHER = Query("SELECT * { ?s ?p ?o }"), Query("ASK {}")
-RESTRICTED_RIGHTS = Rights(read=frozenset({"urn:g"}))
+RESTRICTED_RIGHTS = Rights(readable_graphs=frozenset({"urn:g"}))
 
 
 class LeasedQueue:
@@ -35,25 +35,25 @@ class LeasedQueue:
         self.judge = ScriptedAuthority()
         self.outbox = WithholdingSendQueue(LimitsConfig())
         self.ended = []
-        self.leases = SubscriptionLeases(self.judge, self.outbox, renew_s, self.ended.extend, self.clock)
+        self.leases = SubscriptionTokenGuard(self.judge, self.outbox, renew_s, self.ended.extend, self.clock)
 
     def clock(self):
         return self.now
 
     def subscribe(self, access, spuid, query=QUERY, alias=None):
-        self.leases.end_replaced_subscription(access, alias, query)
-        self.leases.renew(access)
-        self.leases.expect_subscription(access, alias, query)
+        self.leases.end_expired_duplicate_subscription(access, alias, query)
+        self.leases.renew_client_token(access)
+        self.leases.record_subscribe_request(access, alias, query)
         self.leases.put(Notification(spuid, alias, 0, delta_of(1)))
 
     def at(self, now):
         self.now = now
-        self.outbox.on_expiry()
+        self.outbox.on_token_expiry()
 
     async def heard(self):
         """Send the queued messages, and return the spuid and the sequence number or error status of each."""
         sent = []
-        send_task = asyncio.create_task(self.outbox.run(sent.extend))
+        send_task = asyncio.create_task(self.outbox.run_send_loop(sent.extend))
         await run_ready_tasks()
         send_task.cancel()
         return [
@@ -82,7 +82,7 @@ async def test_expiry_is_reported_for_each_subscription_after_a_delay(leased):
     leased.at(1011)
     sent = []
     leased.outbox.finish()
-    await leased.outbox.run(sent.extend)
+    await leased.outbox.run_send_loop(sent.extend)
 
     assert {(message.spuid, message.alias) for message, _ in sent} == {("a", "mine"), ("b", None)}
     assert {(message.code, message.status) for message, _ in sent} == {("invalid_grant", 401)}
@@ -97,10 +97,10 @@ async def test_valid_token_renews_all_subscriptions_of_the_same_client_only(leas
     assert await leased.heard() == [("a", 401)]
     leased.at(1011)
     assert await leased.heard() == [("b", 401)]
-    leased.leases.renew(access(1020, client="other"))
-    leased.leases.renew(replace(access(1020), issuer="elsewhere"))
+    leased.leases.renew_client_token(access(1020, client="other"))
+    leased.leases.renew_client_token(replace(access(1020), issuer="elsewhere"))
     assert await leased.heard() == []
-    leased.leases.renew(access(1020, jti="2"))
+    leased.leases.renew_client_token(access(1020, jti="2"))
     leased.leases.put(step(1, "b"))
 
     assert await leased.heard() == [("a", 1), ("b", 1)]
@@ -109,8 +109,8 @@ async def test_valid_token_renews_all_subscriptions_of_the_same_client_only(leas
 async def test_timely_renewal_extends_to_the_latest_expiry_without_an_error(leased):
     leased.subscribe(access(1010), "a")
     await leased.heard()
-    leased.leases.renew(access(1030, jti="2"))
-    leased.leases.renew(access(1020, jti="3"))
+    leased.leases.renew_client_token(access(1030, jti="2"))
+    leased.leases.renew_client_token(access(1020, jti="3"))
     leased.at(1029)
     assert await leased.heard() == []
     leased.at(1030)
@@ -126,7 +126,7 @@ async def test_subscription_ends_if_no_token_arrives_within_renew_s(leased):
     leased.at(1069)
     assert leased.ended == []
     leased.at(1070)
-    leased.leases.renew(access(2000, jti="2"))
+    leased.leases.renew_client_token(access(2000, jti="2"))
     leased.leases.put(step(1, "a"))
     leased.leases.put(Unsubscribed("a"))
 
@@ -155,7 +155,7 @@ async def test_renewal_shortly_after_expiry_causes_no_error(leased):
     await leased.heard()
     leased.at(1010)
     leased.now = 1010.5
-    leased.leases.renew(access(1020, jti="2"))
+    leased.leases.renew_client_token(access(1020, jti="2"))
     leased.at(1012)
     leased.leases.put(step(1, "a"))
 
@@ -166,7 +166,7 @@ async def test_renewal_shortly_after_expiry_causes_no_error(leased):
 async def test_subscribe_after_an_explicit_renewal_replaces_nothing(leased):
     leased.subscribe(access(1010), "a", alias="x")
     leased.at(1010)
-    leased.leases.renew(access(1020, jti="2"), is_explicit=True)
+    leased.leases.renew_client_token(access(1020, jti="2"), is_explicit=True)
     leased.subscribe(access(1020, jti="2"), "b", alias="x")
 
     assert leased.ended == []
@@ -193,11 +193,11 @@ async def test_subscribe_by_another_client_replaces_nothing(leased):
 
 async def test_foreign_and_unknown_subscriptions_give_the_same_error(leased):
     leased.subscribe(access(1010), "a")
-    leased.leases.check_owner("a", access(1020, jti="2"))
+    leased.leases.check_subscription_owner("a", access(1020, jti="2"))
     texts = set()
     for spuid, caller in (("a", access(1020, client="other")), ("b", access(1020))):
         with pytest.raises(UnknownSubscription) as refused:
-            leased.leases.check_owner(spuid, caller)
+            leased.leases.check_subscription_owner(spuid, caller)
         texts.add(refused.value.description.replace(f" {spuid} ", " ? "))
 
     assert len(texts) == 1
@@ -210,7 +210,7 @@ async def test_revoked_token_is_treated_as_expired(leased):
     leased.judge.change(**{"1": None})
     leased.leases.put(step(1, "a"))
     assert await leased.heard() == [("a", 401)]
-    leased.leases.renew(access(1020, jti="2"))
+    leased.leases.renew_client_token(access(1020, jti="2"))
 
     assert await leased.heard() == [("a", 1)]
 
@@ -234,7 +234,7 @@ async def test_changed_read_rights_or_lost_scope_end_the_subscription_with_403(l
 
 async def test_changed_write_rights_do_not_end_the_subscription(leased):
     leased.subscribe(access(1050), "a")
-    leased.judge.change(**{"1": access(1050, rights=Rights(write=frozenset()))})
+    leased.judge.change(**{"1": access(1050, rights=Rights(writable_graphs=frozenset()))})
     leased.leases.put(step(1, "a"))
 
     assert await leased.heard() == [("a", 0), ("a", 1)]
@@ -245,7 +245,7 @@ async def test_token_with_other_read_rights_ends_only_expired_subscriptions(leas
     leased.subscribe(access(1050, jti="2", rights=RESTRICTED_RIGHTS), "b")
     await leased.heard()
     leased.at(1010)
-    leased.leases.renew(access(1020, jti="3", rights=Rights(read=frozenset())))
+    leased.leases.renew_client_token(access(1020, jti="3", rights=Rights(readable_graphs=frozenset())))
 
     assert leased.ended == ["a"]
     assert await leased.heard() == [("a", 403)]
@@ -254,7 +254,7 @@ async def test_token_with_other_read_rights_ends_only_expired_subscriptions(leas
 async def test_initial_results_are_withheld_if_the_token_expired_meanwhile(leased):
     leased.now = 1010.0
     leased.subscribe(access(1010), "a")
-    leased.outbox.on_expiry()
+    leased.outbox.on_token_expiry()
 
     assert await leased.heard() == [("a", 401)]
 
@@ -268,11 +268,11 @@ async def test_ended_subscription_gets_no_expiry_notice(leased):
     leased.at(1030)
 
     assert await leased.heard() == []
-    assert leased.leases.seconds_until_expiry is None
+    assert leased.leases.seconds_until_token_expiry is None
 
 
 async def test_subscription_with_an_expired_token_can_be_resumed(leased):
-    leased.leases.expect_subscription(access(1010), None, QUERY)
+    leased.leases.record_subscribe_request(access(1010), None, QUERY)
     leased.leases.start_resumable(notification(0, spuid="a"))
     await leased.heard()
     leased.at(1010)
@@ -286,8 +286,8 @@ async def test_subscription_with_an_expired_token_can_be_resumed(leased):
 
 async def test_timer_ends_an_expired_subscription_without_further_activity():
     outbox, ended = WithholdingSendQueue(LimitsConfig()), []
-    leases = SubscriptionLeases(ScriptedAuthority(), outbox, 0.05, ended.extend)
-    leases.expect_subscription(access(time.time() + 0.05), None, QUERY)
+    leases = SubscriptionTokenGuard(ScriptedAuthority(), outbox, 0.05, ended.extend)
+    leases.record_subscribe_request(access(time.time() + 0.05), None, QUERY)
     leases.put(notification(0, spuid="a"))
     await until(lambda: ended)
     leases.close()
@@ -296,11 +296,11 @@ async def test_timer_ends_an_expired_subscription_without_further_activity():
 
 
 async def test_leases_exist_only_if_security_is_enabled():
-    outbox, leases = create_send_queue(OpenAuthority(), LimitsConfig(), 1.0)
+    outbox, leases = create_send_queue(AllowAllAuthority(), LimitsConfig(), 1.0)
     assert (type(outbox), leases) == (BoundedSendQueue, None)
     outbox, leases = create_send_queue(ScriptedAuthority(), LimitsConfig(), 1.0)
     assert isinstance(outbox, WithholdingSendQueue)
-    assert isinstance(leases, SubscriptionLeases)
+    assert isinstance(leases, SubscriptionTokenGuard)
 
 
 async def test_expiries_and_late_renewals_are_counted_once_for_each_client(leased):
@@ -308,8 +308,8 @@ async def test_expiries_and_late_renewals_are_counted_once_for_each_client(lease
         leased.subscribe(access(1010), "a")
         leased.subscribe(access(1010), "b", OTHER)
         await leased.heard()
-        leased.leases.renew(access(1020))
+        leased.leases.renew_client_token(access(1020))
         leased.at(1020)
         await leased.heard()
-        leased.leases.renew(access(1030))
+        leased.leases.renew_client_token(access(1030))
     assert counted == {"out": 1, "renewed": 1}

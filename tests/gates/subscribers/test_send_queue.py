@@ -20,9 +20,9 @@ from triplewire.gates.subscribers import send_queue as module
 from triplewire.gates.subscribers.delivery_state import ESTIMATED_ROW_BYTES
 from triplewire.gates.subscribers.send_queue import (
     MAX_BATCH_BYTES,
-    MAX_INLINE_ENCODED_ROWS,
+    MAX_ROWS_ENCODED_ON_EVENT_LOOP,
     BoundedSendQueue,
-    ResumedElsewhere,
+    ResumedOnAnotherConnection,
     SlowSubscriber,
 )
 
@@ -30,11 +30,11 @@ from triplewire.gates.subscribers.send_queue import (
 async def test_messages_are_sent_in_order_even_if_some_are_encoded_in_a_thread():
     queue = BoundedSendQueue(LimitsConfig())
     messages = [
-        notification(0, delta_of(MAX_INLINE_ENCODED_ROWS + 1)),
+        notification(0, delta_of(MAX_ROWS_ENCODED_ON_EVENT_LOOP + 1)),
         Unsubscribed("sepa://subscription/2"),
         notification(1),
         Failure("unsupported", 400, "no"),
-        notification(2, delta_of(MAX_INLINE_ENCODED_ROWS + 1)),
+        notification(2, delta_of(MAX_ROWS_ENCODED_ON_EVENT_LOOP + 1)),
     ]
     for message in messages:
         queue.put(message)
@@ -88,7 +88,7 @@ async def test_queue_yields_to_the_event_loop_even_if_send_never_waits():
             await asyncio.sleep(0)
 
     task = asyncio.create_task(others())
-    await queue.run(sent.extend)
+    await queue.run_send_loop(sent.extend)
     task.cancel()
     assert len(sent) == 900
     assert len(set(turns)) > 2
@@ -129,7 +129,7 @@ async def test_coalescing_stops_when_the_queue_is_drained():
         await gate.acquire()
         sent.extend(batch)
 
-    running = asyncio.create_task(queue.run(send))
+    running = asyncio.create_task(queue.run_send_loop(send))
     for sequence in range(1, 11):
         queue.put(step(sequence))
     await asyncio.sleep(0)
@@ -262,7 +262,7 @@ async def test_sent_bytes_no_longer_count_against_the_limits():
         for message, _ in batch:
             await sent.put(message)
 
-    running = asyncio.create_task(queue.run(send))
+    running = asyncio.create_task(queue.run_send_loop(send))
     for sequence in range(20):
         queue.put(notification(sequence, delta_of(2)))
         assert (await sent.get()).sequence == sequence
@@ -291,7 +291,7 @@ async def test_send_that_exceeds_the_timeout_raises_slow_subscriber():
         await asyncio.Event().wait()
 
     with pytest.raises(SlowSubscriber, match=r"0\.01 s"):
-        await queue.run(never)
+        await queue.run_send_loop(never)
 
 
 @pytest.fixture
@@ -305,7 +305,7 @@ def encodings(monkeypatch):
     return calls
 
 
-@pytest.mark.parametrize("rows", [3, 5 * MAX_INLINE_ENCODED_ROWS])
+@pytest.mark.parametrize("rows", [3, 5 * MAX_ROWS_ENCODED_ON_EVENT_LOOP])
 async def test_delta_is_encoded_once_for_all_subscribers(encodings, rows):
     delta = delta_of(rows)
     queues = [BoundedSendQueue(LimitsConfig()) for _ in range(50)]
@@ -318,7 +318,7 @@ async def test_delta_is_encoded_once_for_all_subscribers(encodings, rows):
     assert len(delta.encoded) == 1
     assert all(delta.encoded[0] in text for [(_, text)] in sent)
     assert len({text for [(_, text)] in sent}) == 50
-    assert module._encoding_tasks == {}
+    assert module._encoding_tasks_by_delta_id == {}
 
 
 async def test_single_coalesced_delta_is_still_encoded_once(encodings):
@@ -337,7 +337,7 @@ async def test_single_coalesced_delta_is_still_encoded_once(encodings):
 async def send_until_idle(queue: BoundedSendQueue) -> list[Notification]:
     """Run the queue until it is idle, and return the messages that it sent."""
     sent = []
-    running = asyncio.create_task(queue.run(sent.extend))
+    running = asyncio.create_task(queue.run_send_loop(sent.extend))
     await run_ready_tasks()
     running.cancel()
     return [message for message, _ in sent]
@@ -414,10 +414,10 @@ async def test_ended_subscription_is_removed_from_the_replay_history():
     queue.start_resumable(notification(0))
     queue.put(step(1))
     await send_until_idle(queue)
-    assert queue._replay_rows == 2
+    assert queue._row_count_retained_for_resume == 2
     queue.put(Unsubscribed(SPUID))
 
-    assert queue._replay_rows == 0
+    assert queue._row_count_retained_for_resume == 0
     assert queue.mark_lost() == frozenset()
 
 
@@ -453,13 +453,13 @@ async def test_takeover_interrupts_a_blocked_send():
     async def never(batch):
         await asyncio.Event().wait()
 
-    running = asyncio.create_task(queue.run(never))
+    running = asyncio.create_task(queue.run_send_loop(never))
     await run_ready_tasks()
     queue.mark_lost()
-    with pytest.raises(ResumedElsewhere):
+    with pytest.raises(ResumedOnAnotherConnection):
         await asyncio.wait_for(running, 30)
-    with pytest.raises(ResumedElsewhere):
-        await queue.run(never)
+    with pytest.raises(ResumedOnAnotherConnection):
+        await queue.run_send_loop(never)
 
 
 async def test_resumed_subscription_continues_its_own_sequence_numbers():
@@ -477,13 +477,13 @@ async def test_resumed_subscription_continues_its_own_sequence_numbers():
 async def test_coalescing_and_closing_are_each_counted_once_in_the_metrics():
     queue = BoundedSendQueue(LimitsConfig(outbox_messages=2, outbox_composed_bytes=10 * ESTIMATED_ROW_BYTES))
     with measure_metric_increases(
-        composed=metrics.SLOW_SUBSCRIBERS_COALESCED, closed=metrics.SLOW_SUBSCRIBERS_CLOSED
+        composed=metrics.SLOW_SUBSCRIBERS_COALESCED, closed=metrics.SLOW_SUBSCRIBERS_DISCONNECTED
     ) as counted:
         for sequence in range(1, 6):
             queue.put(step(sequence))
     assert counted == {"composed": 1, "closed": 0}
     with measure_metric_increases(
-        composed=metrics.SLOW_SUBSCRIBERS_COALESCED, closed=metrics.SLOW_SUBSCRIBERS_CLOSED
+        composed=metrics.SLOW_SUBSCRIBERS_COALESCED, closed=metrics.SLOW_SUBSCRIBERS_DISCONNECTED
     ) as counted:
         queue.put(notification(6, delta_of(100)))
         with pytest.raises(SlowSubscriber):

@@ -9,7 +9,11 @@ from support.loop_control import run_ready_tasks
 from support.outboxes import delta_of, notification, step
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.gates.subscribers.send_queue import MAX_INLINE_ENCODED_ROWS, BoundedSendQueue, SlowSubscriber
+from triplewire.gates.subscribers.send_queue import (
+    MAX_ROWS_ENCODED_ON_EVENT_LOOP,
+    BoundedSendQueue,
+    SlowSubscriber,
+)
 
 
 class RecordingWriter:
@@ -19,7 +23,7 @@ class RecordingWriter:
         self.outbox = BoundedSendQueue(LimitsConfig())
         self.written = []
         self.is_writable = True
-        self.running = asyncio.create_task(self.outbox.run(self.send, self))
+        self.running = asyncio.create_task(self.outbox.run_send_loop(self.send, self))
 
     def write(self, batch):
         self.written.append([message.sequence for message, _ in batch])
@@ -62,7 +66,7 @@ async def test_flush_does_not_write_to_a_full_buffer(connection):
 
 
 async def test_flush_leaves_a_large_delta_to_the_task_and_does_not_overtake_it(connection):
-    assert connection.flushed(notification(1, delta_of(20 * MAX_INLINE_ENCODED_ROWS)), step(2)) == []
+    assert connection.flushed(notification(1, delta_of(20 * MAX_ROWS_ENCODED_ON_EVENT_LOOP)), step(2)) == []
     await asyncio.sleep(0)
     assert connection.flushed(step(3)) == []
     assert [sequence for batch in await connection.all_written() for sequence in batch] == [1, 2, 3]
@@ -76,7 +80,7 @@ async def test_flush_does_not_overtake_a_send_in_progress():
         connection.write(batch)
 
     connection.running.cancel()
-    connection.running = asyncio.create_task(connection.outbox.run(send_slowly, connection))
+    connection.running = asyncio.create_task(connection.outbox.run_send_loop(send_slowly, connection))
     connection.outbox.put(step(1))
     await run_ready_tasks()
     assert connection.flushed(step(2)) == []
@@ -89,9 +93,9 @@ async def test_flush_checks_token_expiry_before_writing(connection):
 
     def expire():
         noticed.append(list(connection.written))
-        connection.outbox.expires_at = float("inf")
+        connection.outbox.token_expires_at = float("inf")
 
-    connection.outbox.expires_at, connection.outbox.on_expiry = 0, expire
+    connection.outbox.token_expires_at, connection.outbox.on_token_expiry = 0, expire
     connection.flushed(step(1))
     assert noticed == [[]]
 

@@ -12,7 +12,7 @@ from support.streams import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import BindingsDelta, Failure, Notification, Unsubscribed
-from triplewire.broker.wire.subscribe import RenewedMessage
+from triplewire.broker.wire.subscribe import TokenRenewedMessage
 from triplewire.gates.subscribers.delivery_state import ESTIMATED_ROW_BYTES
 from triplewire.gates.subscribers.send_queue import SlowSubscriber
 from triplewire.gates.subscribers.withholding import WithholdingSendQueue
@@ -35,7 +35,7 @@ def get_numbers(bag):
 async def send_until_idle(queue):
     """Run the queue until it is idle, and return the messages that it sent."""
     batches = []
-    running = asyncio.create_task(queue.run(batches.extend))
+    running = asyncio.create_task(queue.run_send_loop(batches.extend))
     await run_ready_tasks()
     running.cancel()
     return [message for message, _ in batches]
@@ -46,13 +46,13 @@ async def test_withheld_changes_are_released_as_one_notification_without_delayin
     queue.put(notification(0, spuid=A))
     queue.put(notification(0, spuid=B))
     await send_until_idle(queue)
-    queue.withhold({A: make_expiry_notice(A)})
+    queue.withhold_notifications({A: make_expiry_notice(A)})
     for sequence in (1, 2, 3):
         queue.put(step(sequence, A))
     queue.put(step(1, B))
     assert await send_until_idle(queue) == [make_expiry_notice(A), step(1, B)]
 
-    queue.release([A])
+    queue.release_withheld_notifications([A])
     (released,) = await send_until_idle(queue)
     assert (released.spuid, released.sequence) == (A, 1)
     assert (get_numbers(released.delta.added), get_numbers(released.delta.removed)) == ([3], [0])
@@ -65,11 +65,11 @@ async def test_queued_initial_results_are_withheld_and_merged_with_later_changes
     queue = make_queue()
     queue.put(notification(0, delta_of(1), A))
     queue.put(step(1, A))
-    queue.withhold({A: make_expiry_notice(A)})
+    queue.withhold_notifications({A: make_expiry_notice(A)})
     queue.put(step(2, A))
     assert await send_until_idle(queue) == [make_expiry_notice(A)]
 
-    queue.release([A])
+    queue.release_withheld_notifications([A])
     (released,) = await send_until_idle(queue)
     assert released.sequence == 0
     assert (get_numbers(released.delta.added), get_numbers(released.delta.removed)) == ([2], [])
@@ -79,16 +79,16 @@ async def test_empty_initial_results_are_released_but_an_empty_change_is_not():
     queue = make_queue()
     queue.put(notification(0, delta_of(1), A))
     queue.put(Notification(A, None, 1, BindingsDelta(("x",), Counter(), delta_of(1).added)))
-    queue.withhold({A: make_expiry_notice(A)})
-    queue.release([A])
+    queue.withhold_notifications({A: make_expiry_notice(A)})
+    queue.release_withheld_notifications([A])
     assert [(message.sequence, bool(message.delta)) for message in (await send_until_idle(queue))[1:]] == [
         (0, False)
     ]
 
-    queue.withhold({A: make_expiry_notice(A)})
+    queue.withhold_notifications({A: make_expiry_notice(A)})
     queue.put(notification(2, delta_of(1), A))
     queue.put(Notification(A, None, 3, BindingsDelta(("x",), Counter(), delta_of(1).added)))
-    queue.release([A])
+    queue.release_withheld_notifications([A])
     assert await send_until_idle(queue) == [make_expiry_notice(A)]
 
 
@@ -98,8 +98,8 @@ async def test_sequence_numbers_stay_consecutive_after_coalescing_and_withholdin
     await send_until_idle(queue)
     for sequence in range(1, 6):
         queue.put(step(sequence, A))
-    queue.withhold({A: make_expiry_notice(A)})
-    queue.release([A])
+    queue.withhold_notifications({A: make_expiry_notice(A)})
+    queue.release_withheld_notifications([A])
     queue.put(step(6, A))
 
     notifications = [message for message in await send_until_idle(queue) if isinstance(message, Notification)]
@@ -111,9 +111,9 @@ async def test_later_changes_do_not_overtake_released_changes():
     queue = make_queue(outbox_messages=3)
     queue.put(notification(0, spuid=A))
     await send_until_idle(queue)
-    queue.withhold({A: make_expiry_notice(A)})
+    queue.withhold_notifications({A: make_expiry_notice(A)})
     queue.put(step(1, A))
-    queue.release([A])
+    queue.release_withheld_notifications([A])
     for sequence in range(2, 9):
         queue.put(step(sequence, A))
 
@@ -129,7 +129,7 @@ async def test_withheld_changes_over_the_limit_raise_slow_subscriber():
     queue = make_queue(outbox_composed_bytes=ESTIMATED_ROW_BYTES * 50)
     queue.put(notification(0, spuid=A))
     await send_until_idle(queue)
-    queue.withhold({A: make_expiry_notice(A)})
+    queue.withhold_notifications({A: make_expiry_notice(A)})
     queue.put(notification(1, delta_of(60), A))
 
     with pytest.raises(SlowSubscriber):
@@ -140,10 +140,10 @@ async def test_end_of_a_withheld_subscription_is_sent_without_its_changes():
     queue = make_queue()
     queue.put(notification(0, spuid=A))
     await send_until_idle(queue)
-    queue.withhold({A: make_expiry_notice(A)})
+    queue.withhold_notifications({A: make_expiry_notice(A)})
     queue.put(step(1, A))
     queue.put(Unsubscribed(A))
-    queue.release([A])
+    queue.release_withheld_notifications([A])
 
     assert await send_until_idle(queue) == [make_expiry_notice(A), Unsubscribed(A)]
     assert queue._queued_bytes == 0
@@ -153,7 +153,7 @@ async def test_dropped_subscription_is_ignored_until_the_core_ends_it():
     queue = make_queue()
     queue.put(notification(0, spuid=A))
     queue.put(step(1, A))
-    queue.drop({A: make_expiry_notice(A)})
+    queue.drop_subscriptions({A: make_expiry_notice(A)})
     queue.put(step(2, A))
     queue.put(Unsubscribed(A))
     queue.put(notification(0, spuid=B))
@@ -167,7 +167,7 @@ async def test_withheld_changes_are_handed_over_on_resume():
     queue = make_queue()
     queue.start_resumable(notification(0, spuid=A))
     await send_until_idle(queue)
-    queue.withhold({A: make_expiry_notice(A)})
+    queue.withhold_notifications({A: make_expiry_notice(A)})
     queue.put(step(1, A))
     queue.finish()  # as an event stream ends
     queue.put(step(2, A))
@@ -184,18 +184,18 @@ async def test_token_that_expires_during_encoding_withholds_the_notification():
 
     def on_expiry():
         queue_lengths.append(len(queue))
-        queue.expires_at = float("inf")
-        queue.withhold({A: make_expiry_notice(A)})
+        queue.token_expires_at = float("inf")
+        queue.withhold_notifications({A: make_expiry_notice(A)})
 
-    queue.on_expiry = on_expiry
+    queue.on_token_expiry = on_expiry
     queue.put(notification(0, delta_of(5000), A))
     queue.put(notification(0, spuid=B))
-    queue.expires_at, queue.now = 1.0, lambda: 0.0
+    queue.token_expires_at, queue.wall_clock = 1.0, lambda: 0.0
 
     sent_messages = []
-    running = asyncio.create_task(queue.run(sent_messages.extend))
+    running = asyncio.create_task(queue.run_send_loop(sent_messages.extend))
     await asyncio.sleep(0)  # the large notification is being encoded
-    queue.now = lambda: 2.0
+    queue.wall_clock = lambda: 2.0
     await until(lambda: len(sent_messages) >= 2)
     running.cancel()
     assert [message for message, _ in sent_messages] == [notification(0, spuid=B), make_expiry_notice(A)]
@@ -205,7 +205,7 @@ async def test_token_that_expires_during_encoding_withholds_the_notification():
 async def test_notice_is_sent_in_order_without_ending_a_subscription():
     queue = make_queue()
     queue.put(notification(0, spuid=A))
-    queue.put_notice(RenewedMessage(5))
+    queue.put_status_message(TokenRenewedMessage(5))
     queue.put(step(1, A))
 
-    assert await send_until_idle(queue) == [notification(0, spuid=A), RenewedMessage(5), step(1, A)]
+    assert await send_until_idle(queue) == [notification(0, spuid=A), TokenRenewedMessage(5), step(1, A)]

@@ -55,15 +55,15 @@ def test_rules_fire_for_the_same_instances_as_in_prometheus(example):
                 now % interval == 0
                 and index < len(samples)
                 and samples[index] is not None
-                and name in alerts._retention_s
+                and name in alerts._sample_retention_s_by_metric
             ):
                 alerts.add_sample(name, labels, now, samples[index])
         alerts.evaluate_rules(now)
         firing_by_time[now] = [
             (rule.name, dict(labels).get("instance"), dict(labels).get("part"))
             for rule in alerts.rules
-            for labels, since in rule.active_since.items()
-            if now - since >= rule.for_s
+            for labels, since in rule.active_since_by_labels.items()
+            if now - since >= rule.duration_before_firing_s
         ]
     for case in example["alert_rule_test"]:
         expected = [

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from triplewire.gates.web.app import _build_page_policy
+from triplewire.gates.web.app import _build_page_security_policy
 
 
 def test_html_has_the_endpoint_paths_and_no_external_urls(sparql):
@@ -49,8 +49,8 @@ def test_policy_allows_only_own_files_and_the_stream_port(sparql):
 
 @pytest.mark.parametrize("host", ["[::1]", "a b", "x;script-src *", "-", "x" * 300, "a:1 http://b"])
 def test_unsafe_host_header_is_left_out_of_the_policy(host):
-    assert "connect-src 'self'; base-uri" in _build_page_policy(f"http://{host}:8001")
-    assert "connect-src 'self' https://localhost:8444; base-uri" in _build_page_policy(
+    assert "connect-src 'self'; base-uri" in _build_page_security_policy(f"http://{host}:8001")
+    assert "connect-src 'self' https://localhost:8444; base-uri" in _build_page_security_policy(
         "https://localhost:8444"
     )
 
@@ -99,7 +99,7 @@ def test_health_counts_updates_queries_and_failures(sparql):
     before = sparql.health()
     sparql.update("INSERT DATA {}")
     sparql.query("ASK {}")
-    sparql.try_update("nonsense")
+    sparql.try_update_on_event_loop("nonsense")
     after = sparql.health()
 
     assert after["updates"] == before["updates"] + 1

@@ -10,7 +10,7 @@ import pytest
 
 from triplewire.gates.web.assets import etag_matches, load_page_assets
 
-BASE = load_page_assets().base
+BASE = load_page_assets().base_url_path
 
 
 def test_static_file_is_immutable_and_revalidates_with_304(sparql):
@@ -37,7 +37,7 @@ def test_gzip_response_has_the_same_content_and_another_etag(sparql):
 
 
 def test_page_files_are_served_but_not_build_sources_or_other_versions(sparql):
-    for path in load_page_assets().by_path:
+    for path in load_page_assets().assets_by_url_path:
         assert sparql.http.head(path).status_code == 200, path
     for path in (
         f"{BASE}/vendor/build.mjs",
@@ -50,13 +50,13 @@ def test_page_files_are_served_but_not_build_sources_or_other_versions(sparql):
 
 def test_modules_import_only_existing_files_by_relative_path():
     folder = files("triplewire.gates.web") / "page"
-    for path in load_page_assets().by_path:
+    for path in load_page_assets().assets_by_url_path:
         name = path.removeprefix(f"{BASE}/")
         if name.endswith(".js") and not name.startswith("vendor/"):
             text = folder.joinpath(name).read_text(encoding="utf-8")
             for specifier in re.findall(r'from "([^"]+)"', text):
                 assert specifier.startswith("./"), (name, specifier)
-                assert f"{BASE}/{specifier.removeprefix('./')}" in load_page_assets().by_path, (
+                assert f"{BASE}/{specifier.removeprefix('./')}" in load_page_assets().assets_by_url_path, (
                     name,
                     specifier,
                 )

@@ -17,7 +17,7 @@ from support.secured import SecuredBroker
 from support.subscriber import Subscriber
 
 from triplewire.broker.journal.feed import load_snapshot
-from triplewire.gates.web.metrics import _STATE_METRICS
+from triplewire.gates.web.metrics import _BROKER_METRIC_DEFINITIONS
 
 
 def scrape(broker):
@@ -118,12 +118,14 @@ def test_every_declared_metric_is_exported_by_a_leader_or_follower(persistent_br
         follower.stop()
     for page in pages:
         assert_naming_conventions(page)
-    declared = {f"triplewire_{name}" for path, name, _ in _STATE_METRICS if not path.startswith("relay.")}
+    declared = {
+        f"triplewire_{name}" for path, name, _ in _BROKER_METRIC_DEFINITIONS if not path.startswith("relay.")
+    }
     assert declared <= exported  # tests/broker/server/test_relay.py checks the relay metrics
 
 
 def test_metrics_use_base_units_and_have_descriptions():
-    for _, name, description in _STATE_METRICS:
+    for _, name, description in _BROKER_METRIC_DEFINITIONS:
         assert not name.removesuffix("_total").endswith(("_s", "_ms"))
         assert description
 

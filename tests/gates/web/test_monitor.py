@@ -47,7 +47,7 @@ def test_number_and_length_of_recent_errors_are_bounded(logger_and_handler):
 
 
 async def test_alert_evaluation_is_retried_after_an_os_error(monkeypatch, caplog):
-    monkeypatch.setattr(monitor, "_EVALUATION_INTERVAL_S", 0.01)
+    monkeypatch.setattr(monitor, "_ALERT_EVALUATION_INTERVAL_S", 0.01)
     attempts = asyncio.Semaphore(0)
     loop = asyncio.get_running_loop()
 

@@ -7,7 +7,7 @@ import pytest
 from fastapi import FastAPI
 
 from triplewire.gates.web.assets import build_bundle
-from triplewire.gates.web.static_routes import build_security_policy, serve_page
+from triplewire.gates.web.static_routes import add_html_page_routes, build_security_policy
 
 FILES = build_bundle([("b.js", b"export {};"), ("a.css", b"p { color: red }")])
 
@@ -16,7 +16,7 @@ FILES = build_bundle([("b.js", b"export {};"), ("a.css", b"p { color: red }")])
 async def http():
     """Return a client for an application with one page, whose policy names the requested host."""
     app = FastAPI()
-    serve_page(
+    add_html_page_routes(
         app.router, "<p>x", FILES, lambda request: build_security_policy(f"http://{request.url.hostname}:1")
     )
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://here") as client:
@@ -39,9 +39,12 @@ async def test_html_is_revalidated_on_each_request(http):
 
 
 async def test_static_files_are_cached_forever_under_a_content_hash(http):
-    assert build_bundle([("b.js", b"export {};"), ("a.css", b"p { color: blue }")]).base != FILES.base
-    response = await http.get(f"{FILES.base}/b.js")
+    assert (
+        build_bundle([("b.js", b"export {};"), ("a.css", b"p { color: blue }")]).base_url_path
+        != FILES.base_url_path
+    )
+    response = await http.get(f"{FILES.base_url_path}/b.js")
     assert response.text == "export {};"
     assert response.headers["cache-control"] == "public, max-age=31536000, immutable"
     assert response.headers["content-type"].startswith("text/javascript")
-    assert (await http.get(f"{FILES.base}/c.js")).status_code == 404
+    assert (await http.get(f"{FILES.base_url_path}/c.js")).status_code == 404

@@ -37,11 +37,11 @@ async def test_unsubscribe_is_retried_while_the_scheduler_is_overloaded():
         TooManyRequests("full"), TooManyRequests("full"), UnknownSubscription("gone")
     )
     unsubscriber = BackgroundUnsubscriber(scheduler)
-    unsubscriber.subscriber = 7
-    unsubscriber.add(["a", "b"])
-    unsubscriber.add(["c"])
+    unsubscriber.subscriber_id = 7
+    unsubscriber.queue_unsubscribes(["a", "b"])
+    unsubscriber.queue_unsubscribes(["c"])
     await run_ready_tasks()
-    unsubscriber.add(["d"])
+    unsubscriber.queue_unsubscribes(["d"])
     await run_ready_tasks()
 
     assert scheduler.requests == [UnsubscribeRequest(spuid, 7) for spuid in "aaabcd"]
@@ -50,13 +50,13 @@ async def test_unsubscribe_is_retried_while_the_scheduler_is_overloaded():
 async def test_unsubscribing_stops_when_the_broker_or_the_connection_closes():
     scheduler = ScriptedScheduler(ShuttingDown("bye"))
     unsubscriber = BackgroundUnsubscriber(scheduler)
-    unsubscriber.add(["a", "b"])
+    unsubscriber.queue_unsubscribes(["a", "b"])
     await run_ready_tasks()
     assert len(scheduler.requests) == 1
 
     scheduler = ScriptedScheduler(*[TooManyRequests("full")] * 1000)
     unsubscriber = BackgroundUnsubscriber(scheduler)
-    unsubscriber.add(["a"])
+    unsubscriber.queue_unsubscribes(["a"])
     await run_ready_tasks()
     unsubscriber.close()
     await run_ready_tasks()

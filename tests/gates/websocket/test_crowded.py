@@ -12,7 +12,7 @@ from support.streams import until
 from websockets.asyncio.client import connect
 
 from triplewire.broker.config import LimitsConfig, PathsConfig, WebSocketConfig
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.websocket import server
 
@@ -20,17 +20,19 @@ from triplewire.gates.websocket import server
 @pytest.fixture
 async def crowded_scheduler(monkeypatch):
     """A scheduler whose core is blocked, and a client that has sent more subscribe requests than fit into its queue."""
-    monkeypatch.setattr(server, "_MAX_IN_ORDER_WAIT_S", 0.01)
+    monkeypatch.setattr(server, "_MAX_PREVIOUS_MESSAGE_WAIT_S", 0.01)
     running, limits = SchedulerHarness(queue_size=6), LimitsConfig()
-    gate = server.WebSocketGate(running.scheduler, PathsConfig(), limits, OpenAuthority(), Quotas(limits), 0)
-    port = await server.listen(gate.handle, WebSocketConfig(host="127.0.0.1", port=0), 2**20)
+    gate = server.WebSocketGate(
+        running.scheduler, PathsConfig(), limits, AllowAllAuthority(), Quotas(limits), 0
+    )
+    port = await server.listen(gate.serve_connection, WebSocketConfig(host="127.0.0.1", port=0), 2**20)
     url = f"ws://127.0.0.1:{port.sockets[0].getsockname()[1]}/subscribe"
     async with port, connect(url, proxy=None) as client:
         running.gate.clear()
         blocked_update = running.submit(insert(1))
         for number in range(12):
             await client.send(json.dumps({"subscribe": {"sparql": ALL.sparql, "alias": str(number)}}))
-        await until(lambda: running.scheduler.is_half_full)
+        await until(lambda: running.scheduler.is_write_queue_half_full)
         await asyncio.sleep(0.2)  # long enough for the gate to read on, if it ignored the crowded queue
         yield running, client
         running.gate.set()

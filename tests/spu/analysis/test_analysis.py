@@ -12,7 +12,7 @@ from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS
 from triplewire.jsap import Profile
 from triplewire.spu.analysis import GraphSet, analyze_query
 from triplewire.spu.analysis.reasons import FullEvaluationReason
-from triplewire.spu.analysis.shape_analysis import analyze_shape
+from triplewire.spu.analysis.shape_analysis import analyze_query_shape
 
 EX = "http://e/"
 PREFIXES = {"": EX}
@@ -34,14 +34,17 @@ def analyze_text(text, default=(), named=(), **more):
 
 def key_names(text):
     """Return the names of each pattern's keys."""
-    return [" ".join(key.value for key in analysis.keys) for analysis in analyze_text(text).occurrences]
+    return [
+        " ".join(key.value for key in analysis.key_variables)
+        for analysis in analyze_text(text).triple_patterns
+    ]
 
 
 # --- occurrences --------------------------------------------------------------------------------------------------
 
 
 def test_pattern_matches_quads_by_constants_repeated_variables_and_graph():
-    (analysis,) = analyze_text("SELECT * { ?s :p ?s }").occurrences
+    (analysis,) = analyze_text("SELECT * { ?s :p ?s }").triple_patterns
 
     assert analysis.match_quad(quad("a", "p", "a")) is not None
     assert analysis.match_quad(quad("a", "p", "b")) is None
@@ -53,7 +56,7 @@ def test_pattern_matches_quads_by_constants_repeated_variables_and_graph():
 def test_constants_are_in_the_canonical_form_of_the_store():
     (analysis,) = analyze_text(
         'SELECT * { ?s :p 01.50 , "1"^^<http://www.w3.org/2001/XMLSchema#byte> }'
-    ).occurrences[:1]
+    ).triple_patterns[:1]
 
     decimal = Literal("1.5", datatype=NamedNode("http://www.w3.org/2001/XMLSchema#decimal"))
     assert analysis.object == decimal
@@ -62,20 +65,20 @@ def test_constants_are_in_the_canonical_form_of_the_store():
 @pytest.mark.parametrize(
     ("text", "default", "named", "union", "expected"),
     [
-        ("SELECT * {?s ?p ?o}", (), (), False, GraphSet(frozenset(), includes_default=True)),
-        ("SELECT * {?s ?p ?o}", (), (), True, GraphSet(None, includes_default=True)),
+        ("SELECT * {?s ?p ?o}", (), (), False, GraphSet(frozenset(), includes_default_graph=True)),
+        ("SELECT * {?s ?p ?o}", (), (), True, GraphSet(None, includes_default_graph=True)),
         ("SELECT * FROM :g {?s ?p ?o}", (), (), False, GraphSet(frozenset({node("g")}))),
-        ("SELECT * FROM :g {?s ?p ?o}", (), (), True, GraphSet(None, includes_default=True)),
+        ("SELECT * FROM :g {?s ?p ?o}", (), (), True, GraphSet(None, includes_default_graph=True)),
         ("SELECT * FROM NAMED :g {?s ?p ?o}", (), (), False, GraphSet(frozenset())),
         ("SELECT * FROM :g {?s ?p ?o}", (EX + "h",), (), True, GraphSet(frozenset({node("h")}))),
         ("SELECT * FROM :g {GRAPH :g {?s ?p ?o}}", (), (), False, GraphSet(frozenset())),
         ("SELECT * {GRAPH :g {?s ?p ?o}}", (), (EX + "g",), False, GraphSet(frozenset({node("g")}))),
-        ("SELECT * {GRAPH ?g {?s ?p ?o}}", (), (), False, GraphSet(None, variable=Variable("g"))),
+        ("SELECT * {GRAPH ?g {?s ?p ?o}}", (), (), False, GraphSet(None, graph_variable=Variable("g"))),
         ("SELECT * {GRAPH ?g {?g ?p ?o}}", (), (), False, GraphSet(None)),
     ],
 )
 def test_pattern_graphs_follow_from_clauses_protocol_and_union_setting(text, default, named, union, expected):
-    (analysis,) = analyze_text(text, default, named, union_default_graph=union).occurrences
+    (analysis,) = analyze_text(text, default, named, union_default_graph=union).triple_patterns
 
     assert analysis.graphs == expected
 
@@ -95,17 +98,17 @@ def test_zero_length_path_matches_quads_that_mention_its_end_nodes():
     variable, constant = analyze_text("SELECT * { ?x :p* ?y }"), analyze_text("SELECT * { :a :p* ?y }")
     other, mine = quad("b", "q", "c"), quad("b", "q", "a")
 
-    assert any(analysis.match_quad(other) is not None for analysis in variable.occurrences)
-    assert not any(analysis.match_quad(other) is not None for analysis in constant.occurrences)
-    assert any(analysis.match_quad(mine) is not None for analysis in constant.occurrences)
+    assert any(analysis.match_quad(other) is not None for analysis in variable.triple_patterns)
+    assert not any(analysis.match_quad(other) is not None for analysis in constant.triple_patterns)
+    assert any(analysis.match_quad(mine) is not None for analysis in constant.triple_patterns)
 
 
 def test_describe_matches_quads_of_its_resource_and_of_blank_nodes():
     analysis = analyze_text("DESCRIBE :a")
 
-    assert any(o.match_quad(quad("a", "p", "b")) is not None for o in analysis.occurrences)
-    assert any(o.match_quad(quad(BlankNode("x"), "p", "b")) is not None for o in analysis.occurrences)
-    assert not any(o.match_quad(quad("b", "p", "a")) is not None for o in analysis.occurrences)
+    assert any(o.match_quad(quad("a", "p", "b")) is not None for o in analysis.triple_patterns)
+    assert any(o.match_quad(quad(BlankNode("x"), "p", "b")) is not None for o in analysis.triple_patterns)
+    assert not any(o.match_quad(quad("b", "p", "a")) is not None for o in analysis.triple_patterns)
 
 
 # --- keys ---------------------------------------------------------------------------------------------------------
@@ -171,8 +174,8 @@ def test_query_without_keys_reports_its_full_evaluation_reason(text, reason):
     analysis = analyze_text(text)
 
     assert reason in analysis.full_evaluation_reasons
-    assert analysis.describe_keys().startswith(f"full: {reason.value}")
-    assert not any(o.keys for o in analysis.occurrences)
+    assert analysis.describe_incremental_evaluation().startswith(f"full: {reason.value}")
+    assert not any(o.key_variables for o in analysis.triple_patterns)
 
 
 def test_comparisons_without_spaces_are_not_parsed_as_an_iri():
@@ -182,7 +185,7 @@ def test_comparisons_without_spaces_are_not_parsed_as_an_iri():
 def test_unparsable_query_is_affected_by_every_write():
     analysis = analyze_query(Query("SELECT nonsense \\ {"))
 
-    assert analysis.depends_on_everything
+    assert analysis.is_affected_by_every_write
     assert analysis.is_affected_by(QuadDelta(frozenset({quad("a", "p", "b")}), frozenset()))
     assert analysis.form is None
 
@@ -191,30 +194,36 @@ def test_unparsable_query_is_affected_by_every_write():
 
 
 def test_queries_that_differ_in_pattern_constants_share_a_template():
-    one = analyze_text('SELECT ?m { ?m :to <urn:a> ; :text "x"@en FILTER(?m != <urn:z>) }').parameterized
-    two = analyze_text('SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:z>) }').parameterized
-    other = analyze_text('SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:a>) }').parameterized
+    one = analyze_text(
+        'SELECT ?m { ?m :to <urn:a> ; :text "x"@en FILTER(?m != <urn:z>) }'
+    ).parameterized_query
+    two = analyze_text(
+        'SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:z>) }'
+    ).parameterized_query
+    other = analyze_text(
+        'SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:a>) }'
+    ).parameterized_query
 
-    assert one.query == two.query != other.query
+    assert one.template_query == two.template_query != other.template_query
     assert one.parameter_values == (NamedNode("urn:a"), Literal("x", language="en"))
     assert two.parameter_values == (NamedNode("urn:b"), Literal("y", language="en"))
 
 
 def test_repeated_constant_becomes_a_single_parameter():
     """Two parameters for one constant would form a Cartesian product."""
-    one = analyze_text("SELECT ?m { ?m :to <urn:a> . <urn:a> :name ?n }").parameterized
-    two = analyze_text("SELECT ?m { ?m :to <urn:b> . <urn:b> :name ?n }").parameterized
+    one = analyze_text("SELECT ?m { ?m :to <urn:a> . <urn:a> :name ?n }").parameterized_query
+    two = analyze_text("SELECT ?m { ?m :to <urn:b> . <urn:b> :name ?n }").parameterized_query
 
-    assert one.query == two.query
-    assert one.query.sparql.count("?param0") == 3
+    assert one.template_query == two.template_query
+    assert one.template_query.sparql.count("?param0") == 3
     assert (one.parameter_values, two.parameter_values) == ((NamedNode("urn:a"),), (NamedNode("urn:b"),))
 
 
 def test_constant_column_is_removed_from_the_template_and_restored_per_instance():
-    analysis = analyze_text("SELECT (<urn:a> AS ?to) ?m { ?m :to <urn:a> }").parameterized
+    analysis = analyze_text("SELECT (<urn:a> AS ?to) ?m { ?m :to <urn:a> }").parameterized_query
 
     assert "urn:a" not in analysis.query.sparql
-    assert analysis.columns == (NamedNode("urn:a"), Variable("m"))
+    assert analysis.column_sources == (NamedNode("urn:a"), Variable("m"))
 
 
 @pytest.mark.parametrize(
@@ -234,26 +243,26 @@ def test_constant_column_is_removed_from_the_template_and_restored_per_instance(
     ],
 )
 def test_query_without_parameterizable_constants_has_no_template(text):
-    assert analyze_text(text).parameterized is None
+    assert analyze_text(text).parameterized_query is None
 
 
 def test_select_with_keys_adds_unprojected_keys_and_drops_order_by():
     analysis = analyze_text("SELECT ?v { ?s :p ?v } ORDER BY ?v")
 
-    assert analysis.projected == (Variable("v"),)
-    assert analysis.certain_variables == {Variable("v")}
+    assert analysis.projected_variables == (Variable("v"),)
+    assert analysis.always_bound_variables == {Variable("v")}
     assert (
-        analysis.select_with_keys((Variable("s"), Variable("v"))).sparql
+        analysis.select_with_key_columns((Variable("s"), Variable("v"))).sparql
         == "SELECT ?v ?s  { ?s <http://e/p> ?v }  "
     )
 
 
 def test_analysis_reports_form_columns_and_certain_variables():
     assert analyze_text("ASK { ?s ?p ?o }").form is QueryForm.ASK
-    assert analyze_text("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").projected == tuple(
+    assert analyze_text("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").projected_variables == tuple(
         map(Variable, "soab")
     )
-    assert analyze_text("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").certain_variables == set(
+    assert analyze_text("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").always_bound_variables == set(
         map(Variable, "so")
     )
 
@@ -263,11 +272,11 @@ def test_analysis_reports_form_columns_and_certain_variables():
 
 def test_queries_of_one_shape_are_parsed_once():
     text = 'SELECT ?m ?t {{ ?m :to <urn:user:{}> ; :from ?f ; :text ?t . ?f :name "{}" OPTIONAL {{ ?m :at ?d }} }}'
-    analyze_shape.cache_clear()
+    analyze_query_shape.cache_clear()
     for number in range(50):
         analyze_text(text.format(number, number))
-    assert analyze_shape.cache_info().misses == 1
-    assert analyze_shape.cache_info().hits >= 49
+    assert analyze_query_shape.cache_info().misses == 1
+    assert analyze_query_shape.cache_info().hits >= 49
 
 
 # --- the applications -------------------------------------------------------------------------------------------------
@@ -280,8 +289,8 @@ def test_chat_query_has_keys_and_a_template_shared_by_all_users():
     one, two = analyze_query(mine), analyze_query(yours)
 
     assert not one.full_evaluation_reasons
-    assert one.parameterized.query == two.parameterized.query
-    assert set(one.parameterized.parameter_values) == {NamedNode("urn:user:me")}
-    general = analyze_query(one.parameterized.query)
-    assert all(occurrence.all_keys for occurrence in general.occurrences)
-    assert general.parameterized is None
+    assert one.parameterized_query.template_query == two.parameterized_query.template_query
+    assert set(one.parameterized_query.parameter_values) == {NamedNode("urn:user:me")}
+    general = analyze_query(one.parameterized_query.template_query)
+    assert all(occurrence.all_key_variables for occurrence in general.triple_patterns)
+    assert general.parameterized_query is None

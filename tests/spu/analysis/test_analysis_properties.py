@@ -45,11 +45,11 @@ from w3c.manifests import cases, path_of
 
 from triplewire.broker.model import Bindings, QuadDelta, Query, QueryForm
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.translation import translate_query
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.spu.analysis import analyze_query
 from triplewire.spu.numbers import compare_in_oxigraph
-from triplewire.spu.units.construct_template import StableConstruct
-from triplewire.spu.units.key_lookup import find_key_values
+from triplewire.spu.units.construct_template import StableBlankNodeConstruct
+from triplewire.spu.units.key_lookup import find_affected_key_values
 
 EX = "http://example.org/"
 XSD = "http://www.w3.org/2001/XMLSchema#"
@@ -133,7 +133,9 @@ class SmallDataset:
             raise
 
     def restricted(self, query: Query, values: str = "", **more) -> Bindings:
-        text = translate_query(query.sparql, Prologue.shared(self.base_iri)).text(values=values)
+        text = translate_query_for_oxigraph(query.sparql, Prologue.get_cached(self.base_iri)).build_text(
+            values=values
+        )
         answer = self.store.query(text, **self.options(query), **more)
         if isinstance(answer, QueryBoolean):
             return Bindings(("boolean",), ((Literal(bool(answer)),),))
@@ -144,7 +146,7 @@ class SmallDataset:
 
     def bag(self, query: Query):
         if query not in self.stable:
-            self.stable[query] = StableConstruct.from_query(query)
+            self.stable[query] = StableBlankNodeConstruct.from_query(query)
         stable = self.stable[query]
         return (stable.evaluate(self) if stable else self.evaluate(query)).bag()
 
@@ -186,10 +188,10 @@ def check_query(dataset: SmallDataset, query: Query, rng: random.Random, deltas:
     select = not analysis.full_evaluation_reasons and analysis.form is not None
     for _ in range(deltas):
         delta = dataset.random_delta(rng, pool)
-        key_values = list(find_key_values(analysis, delta, dataset.store.quads_for_pattern, 10**6))
+        key_values = list(find_affected_key_values(analysis, delta, dataset.store.quads_for_pattern, 10**6))
         keyed = select and key_values and all(key_values)
         names = tuple(dict.fromkeys(name for keys in key_values for name in keys)) if keyed else ()
-        wide = analysis.select_with_keys(names)
+        wide = analysis.select_with_key_columns(names)
         wide_before = dataset.evaluate(wide) if keyed else None
         dataset.write(delta)
         try:
@@ -222,7 +224,7 @@ def check_keys(analysis, key_values, before: Bindings, after: Bindings, query, d
 def check_keyed_evaluation(dataset: SmallDataset, analysis, key_values, rng, query):
     """Check that substituting key values returns exactly the rows that have those values."""
     keys = rng.choice(key_values)
-    wide = analysis.select_with_keys(tuple(keys))
+    wide = analysis.select_with_key_columns(tuple(keys))
     full, some = dataset.evaluate(wide), dataset.restricted(wide, substitutions=keys)
     column_indexes = [(full.vars.index(key.value), term) for key, term in keys.items()]
     expected = Counter(row for row in full.rows if all(row[index] == term for index, term in column_indexes))
@@ -230,7 +232,7 @@ def check_keyed_evaluation(dataset: SmallDataset, analysis, key_values, rng, que
     COVERAGE_COUNTS["restricted evaluations with rows"] += bool(expected)
     assert some.vars == full.vars
     assert some.bag() == expected, f"{keys}: {wide.sparql}"
-    query, as_values = analysis.optimize_for_keys(wide, tuple(keys))
+    query, as_values = analysis.reorder_joins_from_variables(wide, tuple(keys))
     assert dataset.restricted(query, substitutions=keys).bag() == expected, query.sparql
     if as_values and keys and not any(isinstance(term, BlankNode | Triple) for term in keys.values()):
         values = f" VALUES ({' '.join(map(str, keys))}) {{ ({' '.join(map(str, keys.values()))}) }} "
@@ -240,18 +242,18 @@ def check_keyed_evaluation(dataset: SmallDataset, analysis, key_values, rng, que
 
 def check_template(dataset: SmallDataset, query: Query, analysis, before):
     """Check that the template's rows with the query's parameter values are the query's own results."""
-    if analysis.parameterized is None:
+    if analysis.parameterized_query is None:
         return
-    lifted = analysis.parameterized
-    answer = dataset.evaluate(lifted.query)
+    lifted = analysis.parameterized_query
+    answer = dataset.evaluate(lifted.template_query)
     column_indexes = {name: index for index, name in enumerate(answer.vars)}
     wanted = [
         (column_indexes[name.value], term)
         for name, term in zip(lifted.parameters, lifted.parameter_values, strict=True)
     ]
     conditions = [
-        (column_indexes[condition.variable.value], condition.operator, condition.number)
-        for condition in lifted.conditions
+        (column_indexes[condition.variable.value], condition.operator, condition.threshold)
+        for condition in lifted.numeric_conditions
     ]
     rows = [
         row
@@ -266,7 +268,7 @@ def check_template(dataset: SmallDataset, query: Query, analysis, before):
         assert Counter([(Literal(bool(rows)),)]) == before, query
         return
     own = [
-        tuple(row[column_indexes[c.value]] if isinstance(c, Variable) else c for c in lifted.columns)
+        tuple(row[column_indexes[c.value]] if isinstance(c, Variable) else c for c in lifted.column_sources)
         for row in rows
     ]
     assert Counter(own) == before, f"{query}\n{lifted}"

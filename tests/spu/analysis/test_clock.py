@@ -10,10 +10,10 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.spu.analysis import analyze_query
 from triplewire.spu.analysis.clock import (
     CalendarPeriod,
-    ClockUsage,
+    NowFunctionUsage,
     TimeThreshold,
-    find_clock_usage,
     find_now_comparisons,
+    find_now_usage,
 )
 
 MINUTE = 60 * 10**9
@@ -40,8 +40,8 @@ def parse(text):
     ],
 )
 def test_comparison_with_now_yields_a_threshold_in_any_arrangement(condition, later):
-    usage = find_clock_usage(parse(f"SELECT ?s {{ ?s :p ?t FILTER({condition}) }}"))
-    assert usage == ClockUsage(frozenset({TimeThreshold("t", later)}))
+    usage = find_now_usage(parse(f"SELECT ?s {{ ?s :p ?t FILTER({condition}) }}"))
+    assert usage == NowFunctionUsage(frozenset({TimeThreshold("t", later)}))
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ def test_comparison_with_now_yields_a_threshold_in_any_arrangement(condition, la
     ],
 )
 def test_threshold_is_found_through_bind_having_and_exists(text):
-    assert find_clock_usage(parse(text)) == ClockUsage(frozenset({TimeThreshold("t", 5 * MINUTE)}))
+    assert find_now_usage(parse(text)) == NowFunctionUsage(frozenset({TimeThreshold("t", 5 * MINUTE)}))
 
 
 @pytest.mark.parametrize(
@@ -68,8 +68,8 @@ def test_threshold_is_found_through_bind_having_and_exists(text):
     ],
 )
 def test_date_part_of_now_yields_a_calendar_period(condition, period):
-    assert find_clock_usage(parse(f"ASK {{ ?s :p ?day FILTER({condition}) }}")) == ClockUsage(
-        periods=frozenset({period})
+    assert find_now_usage(parse(f"ASK {{ ?s :p ?day FILTER({condition}) }}")) == NowFunctionUsage(
+        calendar_periods=frozenset({period})
     )
 
 
@@ -89,9 +89,9 @@ def test_date_part_of_now_yields_a_calendar_period(condition, period):
     ],
 )
 def test_unsupported_use_of_now_is_unpredictable(text):
-    usage = find_clock_usage(parse(text))
+    usage = find_now_usage(parse(text))
     assert usage is not None
-    assert not usage.is_predictable
+    assert not usage.has_predictable_change_times
 
 
 @pytest.mark.parametrize("text", ["SELECT ?s { ?s ?p ?t FILTER(NOW(", "SELECT NOW"])
@@ -99,11 +99,11 @@ def test_unparsable_query_with_now_is_unpredictable(text):
     """The query may be in the dialect of a remote endpoint, so the analysis must not raise."""
     timing = analyze_query(Query(text)).time_dependence
     assert timing is not None
-    assert not timing.is_predictable
+    assert not timing.has_predictable_change_times
 
 
 def test_now_in_names_and_strings_is_not_a_use_of_the_clock():
-    assert find_clock_usage(parse("SELECT ?now { ?now :now 'NOW()' }")) is None
+    assert find_now_usage(parse("SELECT ?now { ?now :now 'NOW()' }")) is None
 
 
 @pytest.mark.parametrize(
@@ -138,4 +138,4 @@ def test_comparison_text_has_expanded_prefixes():
     (usage,) = find_now_comparisons(
         parse("ASK { ?s ?p ?t FILTER(x:dateTime(?t) < NOW() - 'PT1S'^^x:duration) }")
     )
-    assert "".join(usage.text.split()) == f"(<{XSD}dateTime>(?t)<NOW()-'PT1S'^^<{XSD}duration>)"
+    assert "".join(usage.sparql_text.split()) == f"(<{XSD}dateTime>(?t)<NOW()-'PT1S'^^<{XSD}duration>)"

@@ -6,7 +6,7 @@ import pytest
 from pyoxigraph import Store
 
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.translation import translate_query
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.spu.analysis.clock import parse_duration_ns
 
 XSD = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
@@ -37,14 +37,14 @@ def test_adding_a_duration_works_for_any_variable_name(name, kind):
     store = Store()
     store.update(f'{XSD} INSERT DATA {{ <urn:s> <urn:p> "2020-12-24T18:40:00Z"^^xsd:dateTime }}')
     text = f'{XSD} SELECT (?{name} + "PT5M"^^xsd:{kind} AS ?later) {{ ?s ?p ?{name} }}'
-    ((total,),) = store.query(translate_query(text, Prologue.shared()).text())
+    ((total,),) = store.query(translate_query_for_oxigraph(text, Prologue.get_cached()).build_text())
     assert total is not None
     assert total.value == "2020-12-24T18:45:00Z"
 
 
 def test_strings_and_subtractions_are_not_rewritten():
     text = f"{XSD} SELECT (\"+ 'P1D'^^xsd:duration\" AS ?x) (?t - 'P1D'^^xsd:duration AS ?y) (?t + 'P1D' AS ?z) {{}}"
-    translated = translate_query(text, Prologue.shared()).text()
+    translated = translate_query_for_oxigraph(text, Prologue.get_cached()).build_text()
     assert "( \"+ 'P1D'^^xsd:duration\" AS ?x )" in translated
     assert "( ?t - 'P1D'^^<http://www.w3.org/2001/XMLSchema#duration> AS ?y )" in translated
     assert "( ?t + 'P1D' AS ?z )" in translated

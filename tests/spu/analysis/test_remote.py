@@ -6,13 +6,13 @@ import pytest
 from pyoxigraph import Literal, NamedNode, Quad
 
 from triplewire.broker.model import QuadDelta, Query
-from triplewire.spu.analysis.remote import analyze_remote
+from triplewire.spu.analysis.remote import analyze_query_for_remote_store
 
 PREFIXES = {"xsd": "http://www.w3.org/2001/XMLSchema#", "": "urn:"}
 
 
 def is_affected(text, quad, **settings):
-    analysis = analyze_remote(Query(text), None, PREFIXES, **settings)
+    analysis = analyze_query_for_remote_store(Query(text), None, PREFIXES, **settings)
     return analysis.is_affected_by(QuadDelta(frozenset({quad}), frozenset()))
 
 
@@ -27,14 +27,14 @@ def is_affected(text, quad, **settings):
     ],
 )
 def test_engine_specific_query_is_affected_by_every_write(text):
-    analysis = analyze_remote(Query(text), None, PREFIXES)
-    assert analysis.depends_on_everything
+    analysis = analyze_query_for_remote_store(Query(text), None, PREFIXES)
+    assert analysis.is_affected_by_every_write
     assert analysis.full_evaluation_reasons
 
 
 def test_query_with_casts_and_builtins_is_affected_only_by_matching_quads():
     text = "SELECT (xsd:string(?o) AS ?x) { :s :p ?o FILTER(CONTAINS(STR(?o), '(')) }"
-    assert not analyze_remote(Query(text), None, PREFIXES).depends_on_everything
+    assert not analyze_query_for_remote_store(Query(text), None, PREFIXES).is_affected_by_every_write
     quad = Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal("1"))
     assert is_affected(text, quad)
     assert not is_affected(text, Quad(NamedNode("urn:t"), NamedNode("urn:p"), Literal("1")))

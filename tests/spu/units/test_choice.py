@@ -10,81 +10,106 @@ from pyoxigraph import Literal, NamedNode, Quad
 from support.stores import EX, PROLOGUE, embedded
 
 from triplewire.broker.errors import RequestTooLarge
-from triplewire.broker.model import QuadDelta, Query, QueryForm, ReplayRequest
+from triplewire.broker.model import JournalReplayRequest, QuadDelta, Query, QueryForm
 from triplewire.spu.analysis.analysis import analyze_query
-from triplewire.spu.units.choice import choose_spu, sharing_key
-from triplewire.spu.units.constructed import ConstructedSpu
-from triplewire.spu.units.grouped import GroupedSpu
-from triplewire.spu.units.joined import JoinRowFinder
-from triplewire.spu.units.keyed import KeyedRowFinder
-from triplewire.spu.units.template import TemplateSpu
+from triplewire.spu.units.choice import choose_spu, query_sharing_key
+from triplewire.spu.units.constructed import ConstructQuerySpu
+from triplewire.spu.units.grouped import AggregateQuerySpu
+from triplewire.spu.units.joined import ChangedRowJoinFinder
+from triplewire.spu.units.keyed import KeyedChangedRowFinder
+from triplewire.spu.units.template import QueryTemplateSpu
 
 # Each query with its SPU, its row finder, and whether it shares the SPU with queries that differ in constants.
 UNSHARED, SHARED = False, True
 EXPECTED_CHOICES = [
     # basic graph patterns
-    ("SELECT ?s ?o { ?s :p ?o }", TemplateSpu, JoinRowFinder, UNSHARED),
-    ("SELECT * { ?s ?p ?o }", TemplateSpu, JoinRowFinder, UNSHARED),
-    ("SELECT ?s { ?s :p ?o ; :q ?x . ?o :r ?y }", TemplateSpu, JoinRowFinder, UNSHARED),
-    ("SELECT ?s { ?s :p [ :q ?o ] }", TemplateSpu, JoinRowFinder, UNSHARED),
-    ("SELECT ?s { GRAPH ?g { ?s :p ?o } }", TemplateSpu, JoinRowFinder, UNSHARED),
-    ("SELECT ?s { ?s :p ?o } ORDER BY ?o", TemplateSpu, JoinRowFinder, UNSHARED),
-    ("SELECT ?o { :a :p ?o }", TemplateSpu, JoinRowFinder, SHARED),
-    ("SELECT ?o { ?s :p ?o ; :q 'x' }", TemplateSpu, JoinRowFinder, SHARED),
-    ("SELECT ?s { ?s :p ?v FILTER(?v > 30) }", TemplateSpu, JoinRowFinder, SHARED),
-    ("SELECT ?s { ?s :p ?v ; :q :a FILTER(?v > 30 && ?v <= 40) }", TemplateSpu, JoinRowFinder, SHARED),
-    ("ASK { ?s :p ?o }", TemplateSpu, JoinRowFinder, UNSHARED),
-    ("ASK { :a :p ?o }", TemplateSpu, JoinRowFinder, SHARED),
-    # more than a basic graph pattern, with keys for every pattern
-    ("SELECT ?s { ?s :p ?o FILTER(?o != :z) }", TemplateSpu, KeyedRowFinder, UNSHARED),
-    ("SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } }", TemplateSpu, KeyedRowFinder, UNSHARED),
-    ("SELECT DISTINCT ?s { ?s :p ?o }", TemplateSpu, KeyedRowFinder, UNSHARED),
-    ("SELECT ?s ?o { ?s :p/:q ?o }", TemplateSpu, KeyedRowFinder, UNSHARED),
-    ("SELECT ?s (STR(?o) AS ?t) { ?s :p ?o }", TemplateSpu, KeyedRowFinder, UNSHARED),
-    ("SELECT ?s { ?s :p ?o . GRAPH :g { ?s :q ?x } }", TemplateSpu, KeyedRowFinder, UNSHARED),
-    ("SELECT ?s { ?s :p ?o MINUS { ?s :q ?o } }", TemplateSpu, KeyedRowFinder, UNSHARED),
-    ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?s :q ?x } }", TemplateSpu, KeyedRowFinder, SHARED),
-    ("ASK { ?s :p :a FILTER NOT EXISTS { ?s :q ?x } }", TemplateSpu, KeyedRowFinder, SHARED),
-    # keys for only some patterns, which is not enough for a shared template
-    ("SELECT ?s ?x { ?s :p ?o . ?o :q+ ?x }", TemplateSpu, KeyedRowFinder, UNSHARED),
-    ("SELECT ?s ?x { ?s :p :a . ?s :q+ ?x }", TemplateSpu, KeyedRowFinder, UNSHARED),
-    ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?x :q ?y } }", TemplateSpu, KeyedRowFinder, UNSHARED),
-    # aggregates
-    ("SELECT ?s (COUNT(*) AS ?n) { ?s :p ?o } GROUP BY ?s", GroupedSpu, JoinRowFinder, UNSHARED),
-    ("SELECT (COUNT(?o) AS ?n) { ?s :p ?o }", GroupedSpu, JoinRowFinder, UNSHARED),
-    ("SELECT (SUM(?o) AS ?n) { ?s :p ?o }", GroupedSpu, JoinRowFinder, UNSHARED),
+    ("SELECT ?s ?o { ?s :p ?o }", QueryTemplateSpu, ChangedRowJoinFinder, UNSHARED),
+    ("SELECT * { ?s ?p ?o }", QueryTemplateSpu, ChangedRowJoinFinder, UNSHARED),
+    ("SELECT ?s { ?s :p ?o ; :q ?x . ?o :r ?y }", QueryTemplateSpu, ChangedRowJoinFinder, UNSHARED),
+    ("SELECT ?s { ?s :p [ :q ?o ] }", QueryTemplateSpu, ChangedRowJoinFinder, UNSHARED),
+    ("SELECT ?s { GRAPH ?g { ?s :p ?o } }", QueryTemplateSpu, ChangedRowJoinFinder, UNSHARED),
+    ("SELECT ?s { ?s :p ?o } ORDER BY ?o", QueryTemplateSpu, ChangedRowJoinFinder, UNSHARED),
+    ("SELECT ?o { :a :p ?o }", QueryTemplateSpu, ChangedRowJoinFinder, SHARED),
+    ("SELECT ?o { ?s :p ?o ; :q 'x' }", QueryTemplateSpu, ChangedRowJoinFinder, SHARED),
+    ("SELECT ?s { ?s :p ?v FILTER(?v > 30) }", QueryTemplateSpu, ChangedRowJoinFinder, SHARED),
     (
-        "SELECT ?x (COUNT(*) AS ?n) { ?s :p ?o OPTIONAL { ?s :q ?x } } GROUP BY ?x",
-        GroupedSpu,
-        KeyedRowFinder,
+        "SELECT ?s { ?s :p ?v ; :q :a FILTER(?v > 30 && ?v <= 40) }",
+        QueryTemplateSpu,
+        ChangedRowJoinFinder,
+        SHARED,
+    ),
+    ("ASK { ?s :p ?o }", QueryTemplateSpu, ChangedRowJoinFinder, UNSHARED),
+    ("ASK { :a :p ?o }", QueryTemplateSpu, ChangedRowJoinFinder, SHARED),
+    # more than a basic graph pattern, with keys for every pattern
+    ("SELECT ?s { ?s :p ?o FILTER(?o != :z) }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    ("SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    ("SELECT DISTINCT ?s { ?s :p ?o }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    ("SELECT ?s ?o { ?s :p/:q ?o }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    ("SELECT ?s (STR(?o) AS ?t) { ?s :p ?o }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    ("SELECT ?s { ?s :p ?o . GRAPH :g { ?s :q ?x } }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    ("SELECT ?s { ?s :p ?o MINUS { ?s :q ?o } }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?s :q ?x } }", QueryTemplateSpu, KeyedChangedRowFinder, SHARED),
+    ("ASK { ?s :p :a FILTER NOT EXISTS { ?s :q ?x } }", QueryTemplateSpu, KeyedChangedRowFinder, SHARED),
+    # keys for only some patterns, which is not enough for a shared template
+    ("SELECT ?s ?x { ?s :p ?o . ?o :q+ ?x }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    ("SELECT ?s ?x { ?s :p :a . ?s :q+ ?x }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?x :q ?y } }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    # aggregates
+    (
+        "SELECT ?s (COUNT(*) AS ?n) { ?s :p ?o } GROUP BY ?s",
+        AggregateQuerySpu,
+        ChangedRowJoinFinder,
         UNSHARED,
     ),
-    ("SELECT (COUNT(*) AS ?n) { ?s :p :a OPTIONAL { ?s :q ?x } }", GroupedSpu, KeyedRowFinder, UNSHARED),
-    ("SELECT ?s (COUNT(*) AS ?n) { ?s :p :a ; :q ?x } GROUP BY ?s", GroupedSpu, JoinRowFinder, SHARED),
-    ("SELECT ?s (AVG(?o) AS ?n) { ?s :p ?o } GROUP BY ?s", GroupedSpu, JoinRowFinder, UNSHARED),
-    ("SELECT ?s (SUM(?v) AS ?n) { ?s :p ?v ; :q :a } GROUP BY ?s", GroupedSpu, JoinRowFinder, SHARED),
+    ("SELECT (COUNT(?o) AS ?n) { ?s :p ?o }", AggregateQuerySpu, ChangedRowJoinFinder, UNSHARED),
+    ("SELECT (SUM(?o) AS ?n) { ?s :p ?o }", AggregateQuerySpu, ChangedRowJoinFinder, UNSHARED),
+    (
+        "SELECT ?x (COUNT(*) AS ?n) { ?s :p ?o OPTIONAL { ?s :q ?x } } GROUP BY ?x",
+        AggregateQuerySpu,
+        KeyedChangedRowFinder,
+        UNSHARED,
+    ),
+    (
+        "SELECT (COUNT(*) AS ?n) { ?s :p :a OPTIONAL { ?s :q ?x } }",
+        AggregateQuerySpu,
+        KeyedChangedRowFinder,
+        UNSHARED,
+    ),
+    (
+        "SELECT ?s (COUNT(*) AS ?n) { ?s :p :a ; :q ?x } GROUP BY ?s",
+        AggregateQuerySpu,
+        ChangedRowJoinFinder,
+        SHARED,
+    ),
+    ("SELECT ?s (AVG(?o) AS ?n) { ?s :p ?o } GROUP BY ?s", AggregateQuerySpu, ChangedRowJoinFinder, UNSHARED),
+    (
+        "SELECT ?s (SUM(?v) AS ?n) { ?s :p ?v ; :q :a } GROUP BY ?s",
+        AggregateQuerySpu,
+        ChangedRowJoinFinder,
+        SHARED,
+    ),
     (
         "SELECT ?s (MAX(?x) AS ?n) { ?s :p ?o OPTIONAL { ?o :q ?x } } GROUP BY ?s",
-        GroupedSpu,
-        KeyedRowFinder,
+        AggregateQuerySpu,
+        KeyedChangedRowFinder,
         UNSHARED,
     ),
     (
         "SELECT ?s (COUNT(?x) AS ?n) { ?s :p ?o OPTIONAL { ?s :q ?x } } GROUP BY ?s",
-        GroupedSpu,
-        KeyedRowFinder,
+        AggregateQuerySpu,
+        KeyedChangedRowFinder,
         UNSHARED,
     ),
     # CONSTRUCT
-    ("CONSTRUCT { ?s :made ?o } { ?s :p ?o ; :q ?x }", ConstructedSpu, JoinRowFinder, UNSHARED),
-    ("CONSTRUCT WHERE { ?s :p ?o }", ConstructedSpu, JoinRowFinder, UNSHARED),
+    ("CONSTRUCT { ?s :made ?o } { ?s :p ?o ; :q ?x }", ConstructQuerySpu, ChangedRowJoinFinder, UNSHARED),
+    ("CONSTRUCT WHERE { ?s :p ?o }", ConstructQuerySpu, ChangedRowJoinFinder, UNSHARED),
     (
         "CONSTRUCT { ?s :made [] } { ?s :p ?o OPTIONAL { ?s :q ?x } }",
-        ConstructedSpu,
-        KeyedRowFinder,
+        ConstructQuerySpu,
+        KeyedChangedRowFinder,
         UNSHARED,
     ),
-    ("CONSTRUCT { :a :made ?o } { :a :p ?o }", ConstructedSpu, JoinRowFinder, UNSHARED),
+    ("CONSTRUCT { :a :made ?o } { :a :p ?o }", ConstructQuerySpu, ChangedRowJoinFinder, UNSHARED),
 ]
 FULLY_EVALUATED_QUERIES = [
     "SELECT ?s { ?s :p ?o } LIMIT 3",
@@ -121,13 +146,13 @@ def test_query_gets_the_cheapest_exact_spu(text, unit, way, shared):
     choice = choose_for(text)
     assert choice is not None
     assert type(choice.spu) is unit
-    assert type(choice.spu.row_finder) is way
-    assert (choice.key != query) is shared
+    assert type(choice.spu.changed_row_finder) is way
+    assert (choice.sharing_key != query) is shared
     if shared:
-        assert choice.key == sharing_key(analyze_query(query))
-        assert choice.analysis.query == analyze_query(query).parameterized.query
+        assert choice.sharing_key == query_sharing_key(analyze_query(query))
+        assert choice.query_analysis.query == analyze_query(query).parameterized_query.template_query
     else:
-        assert choice.analysis.query == query
+        assert choice.query_analysis.query == query
 
 
 @pytest.mark.parametrize("text", FULLY_EVALUATED_QUERIES)
@@ -152,9 +177,9 @@ def test_join_enforces_the_limit_on_changed_rows(text):
     rest = (Quad(NamedNode(f"{EX}{number}"), NamedNode(f"{EX}q"), NamedNode(f"{EX}a")) for number in range(6))
     delta = QuadDelta(frozenset((*quads, *rest)), frozenset())
     for max_rows, refused in ((5, True), (6, False)):
-        store, finder = embedded(), choose_for(text, max_rows).spu.row_finder
+        store, finder = embedded(), choose_for(text, max_rows).spu.changed_row_finder
         finder.before_write(delta, store)
-        store.replay(ReplayRequest(delta, 0, skips_records=True))
+        store.apply_replicated_delta(JournalReplayRequest(delta, 0, allows_sequence_gap=True))
         with pytest.raises(RequestTooLarge) if refused else nullcontext():
             finder.after_write(delta, store)
 
@@ -167,9 +192,9 @@ def test_join_enforces_the_limit_on_changed_rows(text):
     ],
 )
 def test_full_evaluation_of_a_shared_template_is_assumed_to_cost_more(text, keys):
-    costs = choose_for(text).spu.row_finder._cost_model
-    assert costs.is_keyed_cheaper(keys)
-    assert not costs.is_keyed_cheaper(keys + 1)
+    costs = choose_for(text).spu.changed_row_finder._cost_model
+    assert costs.is_per_key_evaluation_cheaper(keys)
+    assert not costs.is_per_key_evaluation_cheaper(keys + 1)
 
 
 @pytest.mark.parametrize(
@@ -185,27 +210,27 @@ def test_full_evaluation_of_a_shared_template_is_assumed_to_cost_more(text, keys
     ],
 )
 def test_sharing_key_is_equal_only_for_queries_that_differ_in_constants(one, other, alike):
-    keys = [sharing_key(analyze_query(Query(PROLOGUE + text))) for text in (one, other)]
+    keys = [query_sharing_key(analyze_query(Query(PROLOGUE + text))) for text in (one, other)]
     assert (keys[0] == keys[1]) is alike
 
 
 def test_queries_over_different_graphs_have_different_sharing_keys():
     text = f"{PROLOGUE} SELECT ?o {{ :a :p ?o }}"
     queries = [Query(text), Query(text, ("urn:g",)), Query(text, (), ("urn:g",))]
-    assert len({sharing_key(analyze_query(query)) for query in queries}) == 3
+    assert len({query_sharing_key(analyze_query(query)) for query in queries}) == 3
 
 
 def test_select_and_ask_have_different_sharing_keys():
     analysis = analyze_query(Query(f"{PROLOGUE} SELECT ?o {{ :a :p ?o }}"))
-    assert sharing_key(replace(analysis, form=QueryForm.ASK)) != sharing_key(analysis)
+    assert query_sharing_key(replace(analysis, form=QueryForm.ASK)) != query_sharing_key(analysis)
 
 
 def test_query_without_constants_is_its_own_sharing_key():
     query = Query(f"{PROLOGUE} SELECT ?s {{ ?s :p ?o }}")
-    assert sharing_key(analyze_query(query)) == query
+    assert query_sharing_key(analyze_query(query)) == query
 
 
 def test_pattern_with_more_than_16_triples_is_evaluated_by_key():
     few, many = (" . ".join(f"?s :p{number} ?o{number}" for number in range(count)) for count in (16, 17))
-    assert isinstance(choose_for(f"SELECT * {{ {few} }}").spu.row_finder, JoinRowFinder)
-    assert isinstance(choose_for(f"SELECT * {{ {many} }}").spu.row_finder, KeyedRowFinder)
+    assert isinstance(choose_for(f"SELECT * {{ {few} }}").spu.changed_row_finder, ChangedRowJoinFinder)
+    assert isinstance(choose_for(f"SELECT * {{ {many} }}").spu.changed_row_finder, KeyedChangedRowFinder)

@@ -13,7 +13,7 @@ from w3c.isomorphism import isomorphic
 
 from triplewire.broker.errors import BrokerError, SparqlSyntaxError
 from triplewire.broker.model import Query, Update
-from triplewire.spu.units.construct_template import StableConstruct
+from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 
 RELAXED = settings(
     max_examples=examples(150),
@@ -27,7 +27,7 @@ def make_store(*blocks, **sparql):
     """Return a store that contains these blocks of data."""
     store = embedded(**sparql)
     for block in blocks:
-        store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
+        store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     return store
 
 
@@ -46,7 +46,7 @@ def equal_when_canonicalized(left, right):
 def assert_same_graph(store, text, are_equal=equal_when_canonicalized):
     """Check that the stable evaluation equals Oxigraph's graph, and return its triples."""
     query = Query(PROLOGUE + text)
-    construct = StableConstruct.from_query(query)
+    construct = StableBlankNodeConstruct.from_query(query)
     assert construct is not None
     stable = construct.evaluate(store)
     assert stable.vars == ("subject", "predicate", "object")
@@ -95,7 +95,7 @@ def test_graph_equals_oxigraphs_for_random_queries_and_data(data, text):
         store.evaluate(Query(PROLOGUE + text))
     except BrokerError:
         return
-    if StableConstruct.from_query(Query(PROLOGUE + text)) is not None:
+    if StableBlankNodeConstruct.from_query(Query(PROLOGUE + text)) is not None:
         assert_same_graph(store, text, isomorphic)
 
 
@@ -103,7 +103,7 @@ def test_graph_equals_oxigraphs_for_random_queries_and_data(data, text):
 @given(st.lists(data_blocks(), max_size=4), constructs, updates)
 def test_same_solution_gets_the_same_blank_nodes_in_every_evaluation(data, text, update):
     query = Query(PROLOGUE + text)
-    construct = StableConstruct.from_query(query)
+    construct = StableBlankNodeConstruct.from_query(query)
     store = make_store(*data)
     try:
         store.evaluate(query)
@@ -114,18 +114,22 @@ def test_same_solution_gets_the_same_blank_nodes_in_every_evaluation(data, text,
     before = set(construct.evaluate(store).rows)
     assert set(construct.evaluate(store).rows) == before
     try:
-        store.apply(Update(update))
+        store.apply_update(Update(update))
     except BrokerError:
         return
     after = set(construct.evaluate(store).rows)
-    assert set(StableConstruct.from_query(query).evaluate(store).rows) == after
+    assert set(StableBlankNodeConstruct.from_query(query).evaluate(store).rows) == after
 
 
 @pytest.mark.parametrize("text", [text for text in TEMPLATE_QUERIES if "BNODE()" not in text])
 def test_blank_node_labels_are_equal_across_stores_with_the_same_data(text):
     query = Query(PROLOGUE + text)
     rows = [
-        set(StableConstruct.from_query(query).evaluate(make_store(":a :p 1, 'x' . :b :p 2 ; :q :a")).rows)
+        set(
+            StableBlankNodeConstruct.from_query(query)
+            .evaluate(make_store(":a :p 1, 'x' . :b :p 2 ; :q :a"))
+            .rows
+        )
         for _ in range(2)
     ]
     assert rows[0] == rows[1]
@@ -136,7 +140,7 @@ def test_each_duplicate_solution_gets_its_own_blank_nodes():
     query = Query(
         f"{PROLOGUE} CONSTRUCT {{ _:x :of ?s . _:x :in _:y }} WHERE {{ ?s :q ?o VALUES ?z {{ 1 2 3 }} }}"
     )
-    rows = StableConstruct.from_query(query).evaluate(store).rows
+    rows = StableBlankNodeConstruct.from_query(query).evaluate(store).rows
     assert len(rows) == 6
     assert len({row[0] for row in rows}) == 3
     assert len({term for row in rows for term in row if isinstance(term, BlankNode)}) == 6
@@ -153,7 +157,7 @@ def test_blank_nodes_from_the_data_keep_their_labels():
 def test_construct_respects_the_dataset_of_the_request():
     store = make_store(DATA, "GRAPH :g { :a :p 9 }")
     query = Query(f"{PROLOGUE} CONSTRUCT {{ _:x :p ?o }} {WHERE}", (f"{EX}g",))
-    rows = StableConstruct.from_query(query).evaluate(store).rows
+    rows = StableBlankNodeConstruct.from_query(query).evaluate(store).rows
     assert [row[2].value for row in rows] == ["9"]
 
 
@@ -175,7 +179,7 @@ def test_construct_respects_the_dataset_of_the_request():
     ],
 )
 def test_query_without_template_blank_nodes_is_left_to_oxigraph(text):
-    assert StableConstruct.from_query(Query(PROLOGUE + text)) is None
+    assert StableBlankNodeConstruct.from_query(Query(PROLOGUE + text)) is None
 
 
 ADVANCED_TEMPLATE_QUERIES = [
@@ -197,7 +201,7 @@ ADVANCED_TEMPLATE_QUERIES = [
 def test_triple_terms_reifiers_and_construct_where_are_stable(text):
     store = make_store(DATA, "GRAPH :g { :a :p 9 }", base_iri="http://base/")
     rows = assert_same_graph(store, text)
-    construct = StableConstruct.from_query(Query(PROLOGUE + text))
+    construct = StableBlankNodeConstruct.from_query(Query(PROLOGUE + text))
     assert set(construct.evaluate(store).rows) == set(construct.evaluate(store).rows)
     assert len(rows) > 0
 
@@ -217,7 +221,7 @@ def test_syntax_error_refers_to_the_original_query_text(text):
     store, query = make_store(DATA), Query(PROLOGUE + text)
     with pytest.raises(SparqlSyntaxError) as plain:
         store.evaluate(query)
-    construct = StableConstruct.from_query(query)
+    construct = StableBlankNodeConstruct.from_query(query)
     with pytest.raises(SparqlSyntaxError) as caught:
         construct.evaluate(store) if construct else store.evaluate(query)
     assert str(caught.value) == str(plain.value)

@@ -17,8 +17,8 @@ from triplewire.broker.errors import BrokerError, SparqlSyntaxError
 from triplewire.broker.model import BindingsDelta, Query, Update
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.choice import choose_spu
-from triplewire.spu.units.construct_template import StableConstruct
-from triplewire.spu.units.constructed import ConstructedSpu
+from triplewire.spu.units.construct_template import StableBlankNodeConstruct
+from triplewire.spu.units.constructed import ConstructQuerySpu
 from triplewire.spu.units.naive import NaiveSpu
 
 # These cover several solutions per triple, duplicate triples per solution, unbound variables and invalid triples.
@@ -76,15 +76,15 @@ changes = st.one_of(
 
 
 class SingleInstanceSpu:
-    """Adapter that gives a `ConstructedSpu` with one instance the simple methods of `NaiveSpu`."""
+    """Adapter that gives a `ConstructQuerySpu` with one instance the simple methods of `NaiveSpu`."""
 
     def __init__(self, query):
         choice = choose_spu(analyze_query(query), analyze_query, LimitsConfig().answer_rows)
         assert choice is not None, query.sparql
-        assert isinstance(choice.spu, ConstructedSpu), query.sparql
+        assert isinstance(choice.spu, ConstructQuerySpu), query.sparql
         self.unit, self.query = choice.spu, query
-        self.case = self.unit.instance_for(choice.analysis, shared=False)
-        self.unit.add_instance(self.case)
+        self.case = self.unit.template_instance_for(choice.query_analysis, shared=False)
+        self.unit.add_template_instance(self.case)
 
     def before_write(self, delta, store):
         self.unit.before_write(delta, store)
@@ -99,13 +99,13 @@ class SingleInstanceSpu:
 
 
 def make_spu(query):
-    """Return the adapted `ConstructedSpu` for a query."""
+    """Return the adapted `ConstructQuerySpu` for a query."""
     return SingleInstanceSpu(query)
 
 
 def apply_update(store, text, *spus):
     """Apply an update, and return the delta of each SPU."""
-    delta = store.apply(
+    delta = store.apply_update(
         Update(PROLOGUE + text), lambda change: [spu.before_write(change, store) for spu in spus]
     )
     return [spu.reevaluate(delta, store) for spu in spus]
@@ -120,7 +120,7 @@ def apply_update(store, text, *spus):
 def test_deltas_and_initial_results_agree_with_naive_spu(asked_queries, data, texts):
     store = embedded()
     for block in data:
-        store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
+        store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     pairs = [(make_spu(query), NaiveSpu(query)) for query in asked_queries]
     for spu, naive in pairs:
         assert spu.current_results(store).bag() == naive.current_results(store).bag()
@@ -142,14 +142,14 @@ def test_deltas_and_initial_results_agree_with_naive_spu(asked_queries, data, te
 def test_state_loaded_before_later_updates_is_brought_up_to_date(query, data, texts):
     store = embedded()
     for block in data:
-        store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
+        store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     adapter = make_spu(query)
-    loaded = adapter.unit.load(query, adapter.case, store)
+    loaded = adapter.unit.load_initial_state(query, adapter.case, store)
     for text in texts:
         with suppress(BrokerError):  # refused: nothing has changed
             assert not apply_update(store, text, adapter)[0]
-    now = adapter.unit.install(adapter.case, loaded, store)
-    if StableConstruct.from_query(query) is None:  # blank node labels depend on the history
+    now = adapter.unit.install_initial_state(adapter.case, loaded, store)
+    if StableBlankNodeConstruct.from_query(query) is None:  # blank node labels depend on the history
         assert now.bag() == NaiveSpu(query).current_results(store).bag()
 
 
@@ -220,4 +220,4 @@ def test_no_state_remains_after_all_solutions_are_removed():
     apply_update(store, "INSERT DATA { :a :p 1 , 2 . :b :p 3 }", plain, blank)
     apply_update(store, "DELETE WHERE { ?s :p ?o }", plain, blank)
     for spu in (plain, blank):
-        assert not any(map(dict, spu.unit._state))
+        assert not any(map(dict, spu.unit._triple_and_solution_counts))

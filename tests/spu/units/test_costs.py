@@ -14,50 +14,50 @@ seconds = st.floats(1e-6, 10)
 @pytest.mark.parametrize("limit", [0, 1, 64])
 def test_default_ratio_applies_until_both_costs_are_measured(limit):
     new, keys, whole = EvaluationCostModel(limit), EvaluationCostModel(limit), EvaluationCostModel(limit)
-    keys.record_keyed(5, 1000)
-    whole.record_full(1000)
+    keys.record_per_key_duration(5, 1000)
+    whole.record_full_evaluation_duration(1000)
     for costs in (new, keys, whole):
-        assert costs.is_keyed_cheaper(limit)
-        assert not costs.is_keyed_cheaper(limit + 1)
+        assert costs.is_per_key_evaluation_cheaper(limit)
+        assert not costs.is_per_key_evaluation_cheaper(limit + 1)
 
 
 @given(seconds, seconds, st.integers(1, 1000), st.integers(0, 100_000))
 def test_cheaper_method_is_chosen_after_one_measurement_of_each(for_keys, for_whole, keys, key_count):
     costs = EvaluationCostModel(3)
-    costs.record_keyed(keys, for_keys)
-    costs.record_full(for_whole)
-    assert costs.is_keyed_cheaper(key_count) is (key_count * (for_keys / keys) <= for_whole)
+    costs.record_per_key_duration(keys, for_keys)
+    costs.record_full_evaluation_duration(for_whole)
+    assert costs.is_per_key_evaluation_cheaper(key_count) is (key_count * (for_keys / keys) <= for_whole)
 
 
 def test_evaluation_of_zero_keys_is_not_a_measurement():
     costs = EvaluationCostModel(10)
-    costs.record_keyed(0, 100)
-    costs.record_full(0.1)
-    assert costs.is_keyed_cheaper(10)
-    assert not costs.is_keyed_cheaper(11)
+    costs.record_per_key_duration(0, 100)
+    costs.record_full_evaluation_duration(0.1)
+    assert costs.is_per_key_evaluation_cheaper(10)
+    assert not costs.is_per_key_evaluation_cheaper(11)
 
 
 @given(st.lists(seconds, min_size=1, max_size=60), st.lists(seconds, min_size=1, max_size=60))
 def test_estimate_stays_between_the_lowest_and_highest_measurement(for_keys, for_wholes):
     costs = EvaluationCostModel(3)
     for sample in for_keys:
-        costs.record_keyed(1, sample)
+        costs.record_per_key_duration(1, sample)
     for sample in for_wholes:
-        costs.record_full(sample)
-    assert costs.is_keyed_cheaper(int(min(for_wholes) / max(for_keys) * 0.999))
-    assert not costs.is_keyed_cheaper(int(max(for_wholes) / min(for_keys) * 1.001) + 1)
+        costs.record_full_evaluation_duration(sample)
+    assert costs.is_per_key_evaluation_cheaper(int(min(for_wholes) / max(for_keys) * 0.999))
+    assert not costs.is_per_key_evaluation_cheaper(int(max(for_wholes) / min(for_keys) * 1.001) + 1)
 
 
 @pytest.mark.parametrize(("first", "later"), [(1.0, 100.0), (100.0, 1.0)])
 def test_old_measurements_fade_out(first, later):
     costs = EvaluationCostModel(3)
-    costs.record_keyed(1, 1.0)
-    costs.record_full(first)
-    costs.record_full(later)
+    costs.record_per_key_duration(1, 1.0)
+    costs.record_full_evaluation_duration(first)
+    costs.record_full_evaluation_duration(later)
     after_one = first + 0.2 * (later - first)
-    assert costs.is_keyed_cheaper(int(after_one * 0.99))
-    assert not costs.is_keyed_cheaper(int(after_one * 1.01) + 1)
+    assert costs.is_per_key_evaluation_cheaper(int(after_one * 0.99))
+    assert not costs.is_per_key_evaluation_cheaper(int(after_one * 1.01) + 1)
     for _ in range(30):
-        costs.record_full(later)
-    assert costs.is_keyed_cheaper(int(later * 0.9))
-    assert not costs.is_keyed_cheaper(int(later * 1.2) + 1)
+        costs.record_full_evaluation_duration(later)
+    assert costs.is_per_key_evaluation_cheaper(int(later * 0.9))
+    assert not costs.is_per_key_evaluation_cheaper(int(later * 1.2) + 1)

@@ -20,7 +20,7 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.model import Bindings, Query, SubscribeRequest, Update
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.choice import choose_spu
-from triplewire.spu.units.grouped import GroupedSpu, _order_stored_rows
+from triplewire.spu.units.grouped import AggregateQuerySpu, _order_stored_rows
 
 SPARQL = SparqlConfig()
 ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
@@ -73,25 +73,25 @@ def test_aggregate_notifications_add_up_as_values_and_groups_change(data, texts,
 @given(blocks, cases, st.lists(changes, min_size=1, max_size=5), st.integers(0, 5))
 def test_groups_loaded_before_later_updates_are_brought_up_to_date(data, text, updates, loaded_after):
     store = embedded()
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     query = Query(text)
     choice = choose_spu(ANALYSE(query), ANALYSE, 1000)
     spu = choice.spu
-    instance = spu.instance_for(ANALYSE(query), shared=choice.key != query)
-    spu.add_instance(instance)
-    loaded = spu.load(query, instance, store)
+    instance = spu.template_instance_for(ANALYSE(query), shared=choice.sharing_key != query)
+    spu.add_template_instance(instance)
+    loaded = spu.load_initial_state(query, instance, store)
     bag = None
     for number, update in enumerate(updates):
         if number == loaded_after:
-            bag = spu.install(instance, loaded, store).bag()
-        delta = store.apply(Update(PROLOGUE + update), lambda delta: spu.before_write(delta, store))
+            bag = spu.install_initial_state(instance, loaded, store).bag()
+        delta = store.apply_update(Update(PROLOGUE + update), lambda delta: spu.before_write(delta, store))
         change = spu.after_write(delta, store).get(instance)
         if bag is None:
             assert change is None, "no change is reported before the state is installed"
         elif change is not None:
             bag = change.apply(bag)
     if bag is None:
-        bag = spu.install(instance, loaded, store).bag()
+        bag = spu.install_initial_state(instance, loaded, store).bag()
     assert bag == store.evaluate(query).bag()
 
 
@@ -191,7 +191,7 @@ def test_stored_rows_follow_the_order_of_a_new_evaluation():
 @pytest.mark.parametrize("shape", SHAPES)
 def test_aggregate_queries_with_group_keys_use_the_grouped_spu(shape):
     choice = choose_spu(ANALYSE(Query(PROLOGUE + shape.format(room="<urn:hall>"))), ANALYSE, 1000)
-    assert isinstance(choice.spu, GroupedSpu)
+    assert isinstance(choice.spu, AggregateQuerySpu)
 
 
 @pytest.mark.parametrize(
@@ -206,18 +206,20 @@ def test_aggregate_queries_with_group_keys_use_the_grouped_spu(shape):
 )
 def test_aggregates_without_usable_group_keys_do_not_use_the_grouped_spu(text):
     choice = choose_spu(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
-    assert choice is None or not isinstance(choice.spu, GroupedSpu)
+    assert choice is None or not isinstance(choice.spu, AggregateQuerySpu)
 
 
 def test_update_of_300_groups_gives_correct_results():
     store = embedded()
     core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     query = Query(f"{PROLOGUE} SELECT ?s (SUM(?v) AS ?n) {{ ?o :by ?s ; :value ?v }} GROUP BY ?s")
-    ((_, first),) = core.handle(SubscribeRequest(query, 1)).messages
+    ((_, first),) = core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
     bag = Counter(first.delta.added)
     for value in (1, 2):
         block = " . ".join(f":o{i}x{value} :by :s{i} ; :value {value}" for i in range(300))
-        ((_, message),) = core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}")).messages
+        ((_, message),) = core.execute_request(
+            Update(f"{PROLOGUE} INSERT DATA {{ {block} }}")
+        ).subscriber_messages
         assert message.delta.added.total() == 300
         bag = message.delta.apply(bag)
     assert bag == store.evaluate(query).bag()

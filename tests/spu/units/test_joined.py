@@ -13,10 +13,10 @@ from support.examples import examples
 from support.stores import EX, PROLOGUE, embedded
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.errors import OverBudget, RequestTooLarge
-from triplewire.broker.model import QuadDelta, Query, ReplayRequest, Update
+from triplewire.broker.errors import RequestTooLarge, TimeBudgetExceeded
+from triplewire.broker.model import JournalReplayRequest, QuadDelta, Query, Update
 from triplewire.spu.analysis.analysis import analyze_query
-from triplewire.spu.units.joined import JoinRowFinder
+from triplewire.spu.units.joined import ChangedRowJoinFinder
 
 # --- data: few terms, so that many quads join; predicates also occur as nodes ------------------------------------
 
@@ -134,13 +134,13 @@ def make_finder(query, max_rows=10_000):
     """Return the join row finder for a query."""
     pattern = analyze_query(query).basic_graph_pattern
     assert pattern is not None
-    return JoinRowFinder(pattern, max_rows)
+    return ChangedRowJoinFinder(pattern, max_rows)
 
 
 def apply_delta(store, delta, *finders):
     """Apply a delta, and return the added and removed rows of each row finder."""
-    store.replay(
-        ReplayRequest(delta, 0, skips_records=True),
+    store.apply_replicated_delta(
+        JournalReplayRequest(delta, 0, allows_sequence_gap=True),
         lambda change: [finder.before_write(change, store) for finder in finders],
     )
     return [finder.after_write(delta, store) for finder in finders]
@@ -161,8 +161,8 @@ def test_join_finds_the_difference_between_two_evaluations(asked_queries, deltas
     store = embedded(limits=LimitsConfig(answer_rows=MAX_ROWS))
     tracked = {query: (make_finder(query, MAX_ROWS), Counter()) for query in asked_queries}
     for delta in deltas:
-        store.replay(
-            ReplayRequest(delta, 0, skips_records=True),
+        store.apply_replicated_delta(
+            JournalReplayRequest(delta, 0, allows_sequence_gap=True),
             lambda change: [finder.before_write(change, store) for finder, _ in tracked.values()],
         )
         for query, (finder, before) in tuple(tracked.items()):
@@ -224,7 +224,7 @@ class CountingStore:
 
     def match(self, *pattern):
         self.lookups.append(pattern)
-        for quad in self._store.match(*pattern):
+        for quad in self._store.match_quads(*pattern):
             self.quads_read += 1
             yield quad
 
@@ -237,13 +237,16 @@ def insertion(*quads):
 @pytest.mark.parametrize("known", [(), (P,), (P, Q)])
 def test_star_needs_one_lookup_for_all_its_changed_quads(known):
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x ; :r ?y }}"))
-    store.replay(
-        ReplayRequest(insertion(*(Quad(A, one, Literal(1), DEFAULT) for one in known)), 0, skips_records=True)
+    store.apply_replicated_delta(
+        JournalReplayRequest(
+            insertion(*(Quad(A, one, Literal(1), DEFAULT) for one in known)), 0, allows_sequence_gap=True
+        )
     )
     delta = insertion(*(Quad(A, one, Literal(1), DEFAULT) for one in (P, Q, R) if one not in known))
     counting = CountingStore(store)
-    store.replay(
-        ReplayRequest(delta, 0, skips_records=True), lambda change: finder.before_write(change, counting)
+    store.apply_replicated_delta(
+        JournalReplayRequest(delta, 0, allows_sequence_gap=True),
+        lambda change: finder.before_write(change, counting),
     )
     assert finder.after_write(delta, counting)[0].total() == 1
     assert counting.lookups == [(A, None, None, DEFAULT)]
@@ -253,10 +256,11 @@ def test_subject_with_many_quads_is_not_read_completely():
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x }}"))
     wide = [Quad(A, WIDE, Literal(number), DEFAULT) for number in range(1000)]
     delta = insertion(Quad(A, P, B, DEFAULT), Quad(A, Q, B, DEFAULT))
-    store.replay(ReplayRequest(insertion(*wide), 0, skips_records=True))
+    store.apply_replicated_delta(JournalReplayRequest(insertion(*wide), 0, allows_sequence_gap=True))
     counting = CountingStore(store)
-    store.replay(
-        ReplayRequest(delta, 0, skips_records=True), lambda change: finder.before_write(change, counting)
+    store.apply_replicated_delta(
+        JournalReplayRequest(delta, 0, allows_sequence_gap=True),
+        lambda change: finder.before_write(change, counting),
     )
     assert finder.after_write(delta, counting)[0].total() == 1
     assert counting.quads_read < 100
@@ -272,11 +276,14 @@ def test_quads_that_match_no_pattern_cause_no_further_lookup():
 
 def test_pattern_outside_a_star_is_looked_up_with_its_predicate():
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o . ?o :q ?x }}"))
-    store.replay(ReplayRequest(insertion(Quad(B, Q, C, DEFAULT)), 0, skips_records=True))
+    store.apply_replicated_delta(
+        JournalReplayRequest(insertion(Quad(B, Q, C, DEFAULT)), 0, allows_sequence_gap=True)
+    )
     counting = CountingStore(store)
     delta = insertion(Quad(A, P, B, DEFAULT))
-    store.replay(
-        ReplayRequest(delta, 0, skips_records=True), lambda change: finder.before_write(change, counting)
+    store.apply_replicated_delta(
+        JournalReplayRequest(delta, 0, allows_sequence_gap=True),
+        lambda change: finder.before_write(change, counting),
     )
     assert finder.after_write(delta, counting)[0].total() == 1
     assert counting.lookups == [(B, Q, None, DEFAULT)]
@@ -286,11 +293,12 @@ def test_patterns_with_bound_variables_are_joined_first():
     store = embedded()
     finder = make_finder(Query(f"{PROLOGUE} SELECT * {{ ?x a :C . ?y a :C . ?x :p ?y . ?y :q ?z }}"))
     things = " . ".join(f":n{number} a :C" for number in range(100))
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {things} . :n1 :p :n2 }}"))
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {things} . :n1 :p :n2 }}"))
     counting = CountingStore(store)
     delta = insertion(Quad(NamedNode(f"{EX}n2"), Q, C, DEFAULT))
-    store.replay(
-        ReplayRequest(delta, 0, skips_records=True), lambda change: finder.before_write(change, counting)
+    store.apply_replicated_delta(
+        JournalReplayRequest(delta, 0, allows_sequence_gap=True),
+        lambda change: finder.before_write(change, counting),
     )
     assert finder.after_write(delta, counting)[0].total() == 1
     assert counting.quads_read < 10
@@ -298,7 +306,7 @@ def test_patterns_with_bound_variables_are_joined_first():
 
 def test_failed_write_leaves_no_state_for_the_next():
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x }}"))
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 , 2 ; :q 3 }}"))
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 , 2 ; :q 3 }}"))
     one, four, five = (Quad(A, p, Literal(value), DEFAULT) for p, value in ((P, 1), (Q, 4), (P, 5)))
     finder.before_write(QuadDelta(frozenset([four]), frozenset([one])), store)
     ((added, removed),) = apply_delta(store, insertion(five), finder)
@@ -308,12 +316,14 @@ def test_failed_write_leaves_no_state_for_the_next():
 @pytest.mark.parametrize("where", ["?a :p ?b . ?c :q ?d", "?a :p ?b . ?c :q ?c"])
 def test_join_stops_reading_at_its_step_budget(where):
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ {where} }}"), 100_000)
-    store.replay(
-        ReplayRequest(insertion(*(Quad(A, Q, Literal(n)) for n in range(12_000))), 0, skips_records=True)
+    store.apply_replicated_delta(
+        JournalReplayRequest(
+            insertion(*(Quad(A, Q, Literal(n)) for n in range(12_000))), 0, allows_sequence_gap=True
+        )
     )
     counting = CountingStore(store)
-    with pytest.raises(OverBudget):
-        finder.solutions_using({Quad(A, P, B)}, counting)
+    with pytest.raises(TimeBudgetExceeded):
+        finder.find_solutions_using_quads({Quad(A, P, B)}, counting)
     assert counting.quads_read < 11_000
 
 
@@ -322,14 +332,18 @@ def test_more_changed_rows_than_the_limit_are_refused(comes):
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT ?x {{ ?s :p _:b ; :q ?x }}"), 12)
     four, three = (frozenset(Quad(A, Q, Literal(i), DEFAULT) for i in range(count)) for count in (4, 3))
     stored = frozenset(Quad(A, P, Literal(i), DEFAULT) for i in range(4))
-    store.replay(
-        ReplayRequest(QuadDelta(stored if comes else stored | four, frozenset()), 0, skips_records=True)
+    store.apply_replicated_delta(
+        JournalReplayRequest(
+            QuadDelta(stored if comes else stored | four, frozenset()), 0, allows_sequence_gap=True
+        )
     )
     with pytest.raises(RequestTooLarge, match=r"limits\.answer_rows"):
         apply_delta(store, QuadDelta(four, frozenset()) if comes else QuadDelta(frozenset(), four), finder)
-    store.replay(
-        ReplayRequest(
-            QuadDelta(frozenset(), three) if comes else QuadDelta(three, frozenset()), 0, skips_records=True
+    store.apply_replicated_delta(
+        JournalReplayRequest(
+            QuadDelta(frozenset(), three) if comes else QuadDelta(three, frozenset()),
+            0,
+            allows_sequence_gap=True,
         )
     )
     ((added, removed),) = apply_delta(
@@ -343,4 +357,4 @@ def test_more_changed_rows_than_the_limit_are_refused(comes):
     ("text", "words"), [("?s :p ?o", "one pattern"), ("?s :p ?o ; :q ?x", "joined from the change outwards")]
 )
 def test_description_distinguishes_one_pattern_from_a_join(text, words):
-    assert make_finder(Query(f"{PROLOGUE} SELECT * {{ {text} }}")).description.startswith(words)
+    assert make_finder(Query(f"{PROLOGUE} SELECT * {{ {text} }}")).strategy_description.startswith(words)

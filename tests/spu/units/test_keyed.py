@@ -18,7 +18,7 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Query, Update
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units import keyed
-from triplewire.spu.units.keyed import KeyedRowFinder
+from triplewire.spu.units.keyed import KeyedChangedRowFinder
 
 # Patterns with their own keys and overlapping rows: one row agrees with the keys of several changed quads.
 SHAPES = [
@@ -53,16 +53,20 @@ changes = st.one_of(
 def has_keys(analysis):
     """Check whether a query can be evaluated by key."""
     return (
-        not analysis.depends_on_everything
+        not analysis.is_affected_by_every_write
         and not analysis.full_evaluation_reasons
-        and any(occurrence.all_keys for occurrence in analysis.occurrences)
+        and any(occurrence.all_key_variables for occurrence in analysis.triple_patterns)
     )
 
 
 def query_with_all_keys(analysis):
     """Return the query that the row finder evaluates, which has all keys among its columns."""
-    return analysis.select_with_keys(
-        tuple(dict.fromkeys(key for occurrence in analysis.occurrences for key in occurrence.all_keys))
+    return analysis.select_with_key_columns(
+        tuple(
+            dict.fromkeys(
+                key for occurrence in analysis.triple_patterns for key in occurrence.all_key_variables
+            )
+        )
     )
 
 
@@ -78,18 +82,18 @@ def test_keyed_evaluation_finds_the_difference_between_two_evaluations(
 ):
     store = embedded()
     for block in data:
-        store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
+        store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     finders, bags = {}, {}
     for analysis in map(analyze_query, map(Query, query_texts)):
         query = query_with_all_keys(analysis)
         if has_keys(analysis):
             with suppress(BrokerError):  # a random text that Oxigraph refuses
                 bags[query] = store.evaluate(query).bag()
-                finders[query] = KeyedRowFinder(analysis, whole_in_keys)
+                finders[query] = KeyedChangedRowFinder(analysis, whole_in_keys)
     assume(finders)
     for text in updates_:
         try:
-            delta = store.apply(
+            delta = store.apply_update(
                 Update(text), lambda delta: [finder.before_write(delta, store) for finder in finders.values()]
             )
         except BrokerError:
@@ -113,7 +117,7 @@ class RecordingStore:
 
     @property
     def match(self):
-        return self.store.match
+        return self.store.match_quads
 
     def evaluate(self, query, given=None, as_values=False):
         self.given += [None] if given is None else given
@@ -126,7 +130,9 @@ class RecordingStore:
     def apply_update(self, text, finder):
         """Apply an update. Return the added and removed rows, and the key values evaluated before the write."""
         self.given.clear()
-        delta = self.store.apply(Update(PROLOGUE + text), lambda change: finder.before_write(change, self))
+        delta = self.store.apply_update(
+            Update(PROLOGUE + text), lambda change: finder.before_write(change, self)
+        )
         before = self.given.copy()
         changes = finder.after_write(delta, self)
         assert self.given == before * 2, "the same key values are evaluated before and after"
@@ -135,7 +141,7 @@ class RecordingStore:
 
 def make_finder(text, *settings_):
     """Return the keyed row finder for a query."""
-    return KeyedRowFinder(analyze_query(Query(PROLOGUE + text)), *settings_)
+    return KeyedChangedRowFinder(analyze_query(Query(PROLOGUE + text)), *settings_)
 
 
 def test_row_that_agrees_with_several_keys_is_counted_once():
@@ -185,7 +191,7 @@ def test_pattern_without_keys_causes_full_evaluation():
 def test_unknown_delta_causes_full_evaluation():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
     finder.before_write(None, store_spy)
-    store_spy.store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
+    store_spy.store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
     added, removed = finder.after_write(None, store_spy)
     assert (added.total(), removed, store_spy.given) == (1, Counter(), [None, None])
 
@@ -216,8 +222,8 @@ def test_key_lookup_reaches_only_the_affected_keys(pattern, change, came):
 def test_failed_write_leaves_no_state_for_the_next():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s ?o { ?s :p ?o FILTER(?o > 0) }")
     store_spy.apply_update("INSERT DATA { :a :p 1 }", finder)
-    gone = store_spy.store.apply(Update(f"{PROLOGUE} DELETE DATA {{ :a :p 1 }}"))
-    store_spy.store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
+    gone = store_spy.store.apply_update(Update(f"{PROLOGUE} DELETE DATA {{ :a :p 1 }}"))
+    store_spy.store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
     finder.before_write(gone, store_spy)
     (added, removed), _ = store_spy.apply_update("INSERT DATA { :b :p 2 }", finder)
     assert (added.total(), removed) == (1, Counter())
@@ -247,7 +253,7 @@ def test_measured_costs_decide_between_keyed_and_full_evaluation(monkeypatch):
 
 
 def test_too_many_key_values_cause_full_evaluation(monkeypatch):
-    monkeypatch.setattr(keyed, "_MAX_KEY_VALUES", 5)
+    monkeypatch.setattr(keyed, "_MAX_KEY_BINDINGS_PER_WRITE", 5)
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
     assert len(store_spy.apply_update(insert_subjects(5, 1), finder)[1]) == 5
     assert store_spy.apply_update(insert_subjects(6, 2), finder)[1] == [None]

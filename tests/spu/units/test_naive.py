@@ -102,10 +102,10 @@ def test_failed_evaluation_raises_and_keeps_the_previous_results():
 )
 def test_every_query_form_reports_its_changed_rows(text, added, removed):
     store, spu = embedded(), NaiveSpu(Query(PROLOGUE + text))
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :s :p 1 }}"))
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :s :p 1 }}"))
     spu.current_results(store)
     assert not spu.reevaluate(None, store)
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :s :p 2 }}"))
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :s :p 2 }}"))
     delta = spu.reevaluate(None, store)
     assert (delta.added.total(), delta.removed.total()) == (added, removed)
     assert not spu.reevaluate(None, store)

@@ -19,7 +19,7 @@ from triplewire.broker.model import Query, SubscribeRequest, Update
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.choice import choose_spu
-from triplewire.spu.units.sliced import OrderedLimit, SlicedSpu, split_ordered_limit
+from triplewire.spu.units.sliced import OrderedLimit, OrderedLimitSpu, split_off_order_by_and_limit
 
 SPARQL = SparqlConfig()
 ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
@@ -73,16 +73,16 @@ def test_notifications_add_up_to_valid_top_rows_after_every_update(data, pattern
     text = f"{PROLOGUE} SELECT ?s ?v {{ {pattern} }}"
     store = embedded()
     core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
-    core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
+    core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     query = Query(f"{text} ORDER BY {order} LIMIT {limit}")
-    ((_, first),) = core.handle(SubscribeRequest(query, 1)).messages
+    ((_, first),) = core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
     bag = Counter(first.delta.added)
     for update in updates:
-        for _, notification in core.handle(Update(f"{PROLOGUE} {update}")).messages:
+        for _, notification in core.execute_request(Update(f"{PROLOGUE} {update}")).subscriber_messages:
             assert not notification.delta.removed - bag
             bag = notification.delta.apply(bag)
         assert_valid_top_rows(bag, text, order, limit, store)
-    ((_, late),) = core.handle(SubscribeRequest(query, 2)).messages
+    ((_, late),) = core.execute_request(SubscribeRequest(query, 2)).subscriber_messages
     assert Counter(late.delta.added) == bag
 
 
@@ -91,27 +91,35 @@ def test_notifications_add_up_to_valid_top_rows_after_every_update(data, pattern
 def test_top_rows_loaded_before_later_updates_are_brought_up_to_date(data, updates):
     text = f"{PROLOGUE} SELECT ?s ?v {{ ?s :value ?v }}"
     store = embedded()
-    store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     query = Query(f"{text} ORDER BY DESC(?v) LIMIT 3")
     spu = choose_spu(ANALYSE(query), ANALYSE, 1000).spu
-    instance = spu.instance_for(ANALYSE(query), shared=False)
-    spu.add_instance(instance)
-    loaded = spu.load(query, instance, store)
+    instance = spu.template_instance_for(ANALYSE(query), shared=False)
+    spu.add_template_instance(instance)
+    loaded = spu.load_initial_state(query, instance, store)
     for update in updates:
-        delta = store.apply(Update(f"{PROLOGUE} {update}"), lambda delta: spu.before_write(delta, store))
+        delta = store.apply_update(
+            Update(f"{PROLOGUE} {update}"), lambda delta: spu.before_write(delta, store)
+        )
         assert not spu.after_write(delta, store), "no change is reported before the state is installed"
-    assert_valid_top_rows(spu.install(instance, loaded, store).bag(), text, "DESC(?v)", 3, store)
+    assert_valid_top_rows(
+        spu.install_initial_state(instance, loaded, store).bag(), text, "DESC(?v)", 3, store
+    )
 
 
 def test_tied_row_stays_in_the_results_until_it_is_removed():
     core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     some = " . ".join(f":s{number} :value 21" for number in range(200))
-    core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {some} . :top :value 30 }}"))
+    core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {some} . :top :value 30 }}"))
     query = Query(f"{PROLOGUE} SELECT ?s {{ ?s :value ?v }} ORDER BY DESC(?v) LIMIT 3")
-    ((_, first),) = core.handle(SubscribeRequest(query, 1)).messages
+    ((_, first),) = core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
     assert first.delta.added.total() == 3
-    assert not core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :more :value 21 . :less :value 3 }}")).messages
-    ((_, notification),) = core.handle(Update(f"{PROLOGUE} DELETE DATA {{ :top :value 30 }}")).messages
+    assert not core.execute_request(
+        Update(f"{PROLOGUE} INSERT DATA {{ :more :value 21 . :less :value 3 }}")
+    ).subscriber_messages
+    ((_, notification),) = core.execute_request(
+        Update(f"{PROLOGUE} DELETE DATA {{ :top :value 30 }}")
+    ).subscriber_messages
     assert (notification.delta.added.total(), notification.delta.removed.total()) == (1, 1)
 
 
@@ -130,11 +138,11 @@ def test_tied_row_stays_in_the_results_until_it_is_removed():
     ],
 )
 def test_only_order_by_one_variable_with_limit_is_split_off(text, part):
-    parts = split_ordered_limit(parse_query(text))
+    parts = split_off_order_by_and_limit(parse_query(text))
     assert (parts and parts[1]) == part
 
 
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_order_by_with_limit_uses_the_sliced_spu(pattern):
     text = f"{PROLOGUE} SELECT ?s {{ {pattern} }} ORDER BY ?v LIMIT 2"
-    assert isinstance(choose_spu(ANALYSE(Query(text)), ANALYSE, 1000).spu, SlicedSpu)
+    assert isinstance(choose_spu(ANALYSE(Query(text)), ANALYSE, 1000).spu, OrderedLimitSpu)

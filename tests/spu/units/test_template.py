@@ -19,7 +19,7 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Query, SubscribeRequest, Update
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.choice import choose_spu
-from triplewire.spu.units.template import TemplateSpu
+from triplewire.spu.units.template import QueryTemplateSpu
 
 SPARQL = SparqlConfig()
 ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
@@ -72,14 +72,14 @@ def test_each_instance_gets_the_changes_of_its_own_query(data, texts, updates_):
     store = embedded()
     core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     for block in data:
-        core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
+        core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     bags, texts_by_spuid = {}, {}
     for text in texts:
-        ((_, first),) = core.handle(SubscribeRequest(Query(text), 1)).messages
+        ((_, first),) = core.execute_request(SubscribeRequest(Query(text), 1)).subscriber_messages
         bags[first.spuid], texts_by_spuid[first.spuid] = Counter(first.delta.added), text
     for text in updates_:
         try:
-            messages = core.handle(Update(text)).messages
+            messages = core.execute_request(Update(text)).subscriber_messages
         except BrokerError:
             messages = ()
         notified = set()
@@ -98,7 +98,11 @@ def is_shared(text):
     """Check whether a query shares its SPU with queries that differ in constants."""
     analysis = ANALYSE(Query(PROLOGUE + text))
     choice = choose_spu(analysis, ANALYSE, 1000)
-    return choice is not None and isinstance(choice.spu, TemplateSpu) and choice.key != analysis.query
+    return (
+        choice is not None
+        and isinstance(choice.spu, QueryTemplateSpu)
+        and choice.sharing_key != analysis.query
+    )
 
 
 @pytest.mark.parametrize("shape", SHAPES[:3] + SHAPES[4:5] + SHAPES[11:12])
@@ -125,26 +129,32 @@ def test_many_instances_use_one_group_that_ends_with_the_last():
     core = Core(embedded(), subscriptions)
     spuids = []
     for number in (*range(50), 7):
-        ((_, first),) = core.handle(
+        ((_, first),) = core.execute_request(
             SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s {{ ?s :p <urn:{number}> }}"), number)
-        ).messages
+        ).subscriber_messages
         spuids.append((number, first.spuid))
-    assert (len(subscriptions), subscriptions.group_count) == (51, 1)
-    messages = core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :s :p <urn:7> . :s :p <urn:70> }}")).messages
+    assert (len(subscriptions), subscriptions.query_group_count) == (51, 1)
+    messages = core.execute_request(
+        Update(f"{PROLOGUE} INSERT DATA {{ :s :p <urn:7> . :s :p <urn:70> }}")
+    ).subscriber_messages
     assert [subscriber for subscriber, _ in messages] == [7, 7]
     for number, spuid in spuids:
         subscriptions.unsubscribe(spuid, number)
-    assert (len(subscriptions), subscriptions.group_count) == (0, 0)
-    assert not core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :t :p <urn:7> }}")).messages
+    assert (len(subscriptions), subscriptions.query_group_count) == (0, 0)
+    assert not core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ :t :p <urn:7> }}")).subscriber_messages
 
 
 def test_update_with_500_keys_reports_all_rows():
     core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
-    core.handle(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?n {{ ?s :p {A} ; :q ?n }}"), 1))
+    core.execute_request(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?n {{ ?s :p {A} ; :q ?n }}"), 1))
     block = " ".join(f":s{i} :p {A} ; :q {i % 3} ." for i in range(500))
-    ((_, message),) = core.handle(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}")).messages
+    ((_, message),) = core.execute_request(
+        Update(f"{PROLOGUE} INSERT DATA {{ {block} }}")
+    ).subscriber_messages
     assert message.delta.added.total() == 500
-    ((_, message),) = core.handle(Update(f"{PROLOGUE} DELETE WHERE {{ ?s :p {A} }}")).messages
+    ((_, message),) = core.execute_request(
+        Update(f"{PROLOGUE} DELETE WHERE {{ ?s :p {A} }}")
+    ).subscriber_messages
     assert message.delta.removed.total() == 500
 
 
@@ -152,20 +162,22 @@ def test_update_with_500_keys_reports_all_rows():
 def test_update_with_100000_rows_takes_linear_time():
     """Quadratic work would hit the test's timeout."""
     core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
-    core.handle(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?o {{ ?s :p ?o }}"), 1))
+    core.execute_request(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?o {{ ?s :p ?o }}"), 1))
     numbers = ",".join(map(str, range(100_000)))
-    ((_, message),) = core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :s :p {numbers} }}")).messages
+    ((_, message),) = core.execute_request(
+        Update(f"{PROLOGUE} INSERT DATA {{ :s :p {numbers} }}")
+    ).subscriber_messages
     assert message.delta.added.total() == 100_000
 
 
 def test_rows_that_differ_only_in_unprojected_columns_cancel_out():
     core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
-    core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :a :p {C} ; :q 1 . :b :p {C} }}"))
-    core.handle(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?n {{ ?s :p {C} . ?s :q ?n }}"), 1))
-    assert not core.handle(
+    core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ :a :p {C} ; :q 1 . :b :p {C} }}"))
+    core.execute_request(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?n {{ ?s :p {C} . ?s :q ?n }}"), 1))
+    assert not core.execute_request(
         Update(f"{PROLOGUE} DELETE DATA {{ :a :q 1 }} ; INSERT DATA {{ :b :q 1 }}")
-    ).messages
-    ((_, message),) = core.handle(
+    ).subscriber_messages
+    ((_, message),) = core.execute_request(
         Update(f"{PROLOGUE} DELETE DATA {{ :b :q 1 }} ; INSERT DATA {{ :a :q 1, 2 }}")
-    ).messages
+    ).subscriber_messages
     assert (message.delta.added.total(), message.delta.removed.total()) == (1, 0)

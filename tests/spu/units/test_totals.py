@@ -11,8 +11,8 @@ from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.examples import examples
 
 from triplewire.broker.namespaces import XSD
-from triplewire.spu.units.top_values import NeedsEvaluation, to_order_key
-from triplewire.spu.units.totals import _EXTREME_FUNCTIONS, RunningTotals, totals_expressions
+from triplewire.spu.units.top_values import StoreEvaluationRequired, to_order_key
+from triplewire.spu.units.totals import _MIN_MAX_FUNCTIONS, RunningTotals, running_totals_expressions
 
 FUNCTIONS = ("COUNT", "SUM", "AVG", "MIN", "MAX")
 P = NamedNode("urn:p")
@@ -60,7 +60,7 @@ def aggregate_in_store(group, functions):
         store.add(Quad(subject, P, P))
         if value is not None:
             store.add(Quad(subject, NamedNode("urn:v"), value))
-    requested = [f"{item}(?v)" for item in FUNCTIONS] + totals_expressions(functions, "v")
+    requested = [f"{item}(?v)" for item in FUNCTIONS] + running_totals_expressions(functions, "v")
     columns = " ".join(f"({text} AS ?c{number})" for number, text in enumerate(requested))
     (row,) = store.query(f"SELECT {columns} {{ ?s <urn:p> ?o OPTIONAL {{ ?s <urn:v> ?v }} }}")
     return tuple(row)[: len(FUNCTIONS)], tuple(row)[len(FUNCTIONS) :]
@@ -76,7 +76,7 @@ def aggregate_in_store(group, functions):
 def test_running_totals_agree_with_oxigraph_or_request_an_evaluation(first, more, rng, requested):
     functions = frozenset(requested)
     group = list(first)
-    totals = RunningTotals.from_columns(functions, aggregate_in_store(group, functions)[1])
+    totals = RunningTotals.from_result_columns(functions, aggregate_in_store(group, functions)[1])
     if rng.random() < 0.3:
         totals, group = RunningTotals(functions), []
     for coming in more:
@@ -85,15 +85,15 @@ def test_running_totals_agree_with_oxigraph_or_request_an_evaluation(first, more
         change.subtract(going)
         for value, count in sorted(change.items(), key=lambda item: -item[1]):
             if count:
-                totals.update_count(value, count)
+                totals.add_or_remove_value(value, count)
         group = list((Counter(group) + Counter(coming) - Counter(going)).elements())
         expected = dict(zip(FUNCTIONS, aggregate_in_store(group, functions)[0], strict=True))
         for function in functions:
             try:
                 actual = totals.compute_aggregate(function, len(group))
-            except NeedsEvaluation:
+            except StoreEvaluationRequired:
                 continue
-            if function in _EXTREME_FUNCTIONS and actual is not None:  # either of two equal values is correct
+            if function in _MIN_MAX_FUNCTIONS and actual is not None:  # either of two equal values is correct
                 assert to_order_key(actual) == to_order_key(expected[function]), (function, group)
             else:
                 assert actual == expected[function], (function, group)
@@ -104,10 +104,10 @@ def test_running_totals_agree_with_oxigraph_or_request_an_evaluation(first, more
 def test_replacing_values_needs_no_evaluation(function):
     functions = frozenset([function])
     group = [Literal(number) for number in range(1000)]
-    totals = RunningTotals.from_columns(functions, aggregate_in_store(group, functions)[1])
+    totals = RunningTotals.from_result_columns(functions, aggregate_in_store(group, functions)[1])
     for number in range(1000, 1060):
-        totals.update_count(Literal(number), 1)
-        totals.update_count(Literal(number - 1), -1)
+        totals.add_or_remove_value(Literal(number), 1)
+        totals.add_or_remove_value(Literal(number - 1), -1)
         group[-1] = Literal(number)
         if function != "MIN":
             assert (
@@ -119,11 +119,11 @@ def test_replacing_values_needs_no_evaluation(function):
 def test_max_needs_an_evaluation_only_after_its_reserve_is_used_up():
     totals = RunningTotals(frozenset(["MAX"]))
     for number in range(1000):
-        totals.update_count(Literal(number), 1)
+        totals.add_or_remove_value(Literal(number), 1)
     for number in range(999, 940, -1):
-        totals.update_count(Literal(number), -1)
+        totals.add_or_remove_value(Literal(number), -1)
         assert totals.compute_aggregate("MAX", number) == Literal(number - 1)
     for number in range(940, 800, -1):
-        totals.update_count(Literal(number), -1)
-    with pytest.raises(NeedsEvaluation):
+        totals.add_or_remove_value(Literal(number), -1)
+    with pytest.raises(StoreEvaluationRequired):
         totals.compute_aggregate("MAX", 800)

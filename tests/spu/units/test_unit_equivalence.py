@@ -34,11 +34,11 @@ from support.query_strategies import (
 from support.random_updates import NUMBERS, UpdateGenerator, find_wanted_patterns
 
 from triplewire.broker.model import Query, Update
-from triplewire.spu.units.constructed import ConstructedSpu
-from triplewire.spu.units.grouped import GroupedSpu
-from triplewire.spu.units.joined import JoinRowFinder
-from triplewire.spu.units.keyed import KeyedRowFinder
-from triplewire.spu.units.template import TemplateSpu
+from triplewire.spu.units.constructed import ConstructQuerySpu
+from triplewire.spu.units.grouped import AggregateQuerySpu
+from triplewire.spu.units.joined import ChangedRowJoinFinder
+from triplewire.spu.units.keyed import KeyedChangedRowFinder
+from triplewire.spu.units.template import QueryTemplateSpu
 
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(80)))
 # Hypothesis does not shrink here, because the equivalence check shrinks a disagreement itself.
@@ -124,8 +124,8 @@ def test_spus_agree_with_naive_spu_for_all_query_forms():
     )
     assert spu_names >= {
         "Naive",
-        tally_name(TemplateSpu, KeyedRowFinder),
-        tally_name(ConstructedSpu, JoinRowFinder),
+        tally_name(QueryTemplateSpu, KeyedChangedRowFinder),
+        tally_name(ConstructQuerySpu, ChangedRowJoinFinder),
     }
 
 
@@ -136,7 +136,7 @@ def test_spus_agree_with_naive_spu_for_aggregates():
         st.lists(st.one_of(changes(plain), changes(plain), changes(plain), aggregates), max_size=6),
         EXACT_NUMBERS,
     )
-    assert tally_name(GroupedSpu, JoinRowFinder) in spu_names
+    assert tally_name(AggregateQuerySpu, ChangedRowJoinFinder) in spu_names
 
 
 @pytest.mark.hypothesis
@@ -145,7 +145,7 @@ def test_shared_spus_agree_with_naive_spu_for_many_instances():
         st.lists(cases(), min_size=4, max_size=16).map(lambda subscribed: [*subscribed, subscribed[0]]),
         st.lists(st.one_of(changes(), changes(), changes(), cases(), st.just(HUB)), max_size=6),
     )
-    assert tally_name(TemplateSpu, JoinRowFinder) in spu_names
+    assert tally_name(QueryTemplateSpu, ChangedRowJoinFinder) in spu_names
 
 
 @pytest.mark.hypothesis
@@ -155,7 +155,7 @@ def test_shared_spus_agree_with_naive_spu_for_every_spelling_of_a_constant():
         st.lists(constant_cases, min_size=8, max_size=24),
         st.lists(changes(constants), min_size=4, max_size=10),
     )
-    assert tally_name(TemplateSpu, JoinRowFinder) in spu_names
+    assert tally_name(QueryTemplateSpu, ChangedRowJoinFinder) in spu_names
 
 
 def test_graph_variable_around_a_sub_select_is_not_used_as_a_key():

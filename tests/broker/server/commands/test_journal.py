@@ -11,7 +11,7 @@ from support.deltas import replacement
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.journal.segment import list_segment_starts, segment_path
+from triplewire.broker.journal.segment import list_segment_start_sequences, segment_path
 from triplewire.broker.model import QuadDelta
 from triplewire.clients import cli
 
@@ -25,10 +25,10 @@ def data(tmp_path):
     """A data directory in use, with twenty replacements, a snapshot after ten, and an empty graph."""
     dataset = opened(tmp_path / "data")
     for number in range(1, 21):
-        dataset.write(replacement(number))
+        dataset.write_delta(replacement(number))
         if number == 10:
             dataset.write_snapshot()
-    dataset.write(QuadDelta(frozenset(), frozenset(), frozenset({NamedNode("urn:g")})))
+    dataset.write_delta(QuadDelta(frozenset(), frozenset(), frozenset({NamedNode("urn:g")})))
     yield tmp_path / "data"
     dataset.close()
 
@@ -37,7 +37,7 @@ def test_verify_lists_snapshots_and_segments(data, capsys):
     assert cli.run(["journal", "verify", str(data)]) == 0
     said = capsys.readouterr().out.splitlines()
     assert said[0].startswith("snapshot 10: 1 quads")
-    assert said[-1] == f"whole: 1 snapshots, {len(list_segment_starts(data))} segments"
+    assert said[-1] == f"whole: 1 snapshots, {len(list_segment_start_sequences(data))} segments"
 
 
 def test_verify_reports_damage_and_exits_with_1(data, capsys):
@@ -96,10 +96,10 @@ def test_backup_of_running_broker_is_a_usable_data_directory(data, tmp_path, cap
     out = tmp_path / "backup"
     assert cli.run(["journal", "backup", str(data), str(out)]) == 0
     assert "up to record 21" in capsys.readouterr().err
-    assert list_segment_starts(out)[0] > 1
+    assert list_segment_start_sequences(out)[0] > 1
     dataset = opened(out)
     assert frozenset(dataset.store) == replacement(20).inserted
-    dataset.write(replacement(21))
+    dataset.write_delta(replacement(21))
     dataset.close()
     assert cli.run(["journal", "backup", str(data), str(out)]) == 1
     assert "not empty" in capsys.readouterr().err

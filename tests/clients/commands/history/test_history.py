@@ -8,7 +8,7 @@ import pytest
 from support.hand_made_parts import observations, write_parts
 
 from triplewire.clients import cli
-from triplewire.clients.historic.generator import generate_rows
+from triplewire.clients.historic.generator import generate_sensor_csv_rows
 
 LINES = observations(50)
 
@@ -27,7 +27,7 @@ def run_history(*arguments):
 
 def test_generate_writes_rows_to_file_or_standard_output(tmp_path, capsys):
     assert run_history("generate", "--rows", 30, "--seed", 7, "--broken", "10%", tmp_path / "a.csv") == 0
-    assert (tmp_path / "a.csv").read_text() == "".join(generate_rows(30, 7, 0.1))
+    assert (tmp_path / "a.csv").read_text() == "".join(generate_sensor_csv_rows(30, 7, 0.1))
 
     assert run_history("generate", "--rows", 3, "-") == 0
     assert len(list(csv.reader(capsys.readouterr().out.splitlines()))) == 4

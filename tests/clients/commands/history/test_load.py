@@ -104,7 +104,7 @@ def mapped(form, tmp_path, monkeypatch):
     monkeypatch.setattr(
         cli_history_load,
         "_run_mapping_job",
-        lambda job, *_, **__: produced.append(write_parts(Path(job.out), LINES)),
+        lambda job, *_, **__: produced.append(write_parts(Path(job.output_folder), LINES)),
     )
     produced = []
     assert run_load(*arguments, "--url", "http://127.0.0.1:9") == 3

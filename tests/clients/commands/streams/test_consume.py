@@ -6,7 +6,7 @@ from support.cli_running import run_cli_process
 from support.fake_stream import FakeStream
 from support.fake_tracker import FakeTracker
 
-from triplewire.broker.wire.gap_markers import ANY_CHAIN, MissingEvents, create_gap_marker
+from triplewire.broker.wire.gap_markers import ANY_PUBLISHER_CHAIN_ID, MissingEvents, create_gap_marker
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients import cli
 
@@ -102,7 +102,7 @@ def test_gap_markers_are_reported_and_not_printed_as_events(stream, capsysbinary
     lost = (
         MissingEvents("00ff", "client\x1b", 7, 9),
         MissingEvents("00ff", "", 12, 12),
-        MissingEvents(ANY_CHAIN, "", 3600, 7200),
+        MissingEvents(ANY_PUBLISHER_CHAIN_ID, "", 3600, 7200),
     )
     for missing in lost:
         stream.publish(create_gap_marker(missing, "s"))

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.archive.archive import Archive, ArchiveManifest, live_generation_folder
+from triplewire.clients.historic.archive.archive import (
+    Archive,
+    ArchiveManifest,
+    uncompacted_generation_folder,
+)
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.origin import JournalPosition
 
@@ -18,7 +22,7 @@ def test_manifest_round_trips_and_keeps_its_name_across_generations():
     assert second.name == INITIAL_MANIFEST.name
     assert INITIAL_MANIFEST.name.startswith("urn:uuid:")
     assert INITIAL_MANIFEST.name != ArchiveManifest.create_initial(JournalPosition(7, "e"), 1_000).name
-    assert live_generation_folder(2) == "live/00000002"
+    assert uncompacted_generation_folder(2) == "live/00000002"
     for text in ("", "[]", "{}", INITIAL_MANIFEST.encode().replace('"format": 1', '"format": 2')):
         with pytest.raises(ValueError, match=r"format|manifest|JSON|Expecting"):
             ArchiveManifest.decode(text)
@@ -37,7 +41,7 @@ def test_newest_manifest_is_read_and_duplicate_or_damaged_manifest_is_rejected(s
     assert len(list((tmp_path / "manifest").glob("*.json"))) == 5
     with pytest.raises(HistoryError, match="another process"):
         archive.publish_manifest(newest)
-    assert archive.read_start_time().isoformat() == "1970-01-01T00:00:01+00:00"
+    assert archive.read_history_start_time().isoformat() == "1970-01-01T00:00:01+00:00"
     assert archive.read_changes().isEmpty()
     (tmp_path / "manifest/00000008.json").write_text("{")
     with pytest.raises(HistoryError, match=r"00000008\.json"):
@@ -48,10 +52,10 @@ def test_prepare_folder_rejects_foreign_files_and_clears_interrupted_attempt(spa
     (tmp_path / "theirs").mkdir()
     (tmp_path / "theirs/days").mkdir()
     with pytest.raises(HistoryError, match="not an archive"):
-        Archive(spark, str(tmp_path / "theirs")).prepare_folder()
+        Archive(spark, str(tmp_path / "theirs")).initialize_empty_folder()
     assert (tmp_path / "theirs/days").exists()
     archive = Archive(spark, str(tmp_path / "ours"))
-    archive.prepare_folder()
+    archive.initialize_empty_folder()
     (tmp_path / "ours/days/day=2026-05-04").mkdir(parents=True)
-    archive.prepare_folder()
+    archive.initialize_empty_folder()
     assert not (tmp_path / "ours/days").exists()

@@ -7,11 +7,11 @@ import json
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.archive.archive import (
-    LIVE_SCHEMA,
-    SINK_LOG_FOLDER,
+    SPARK_SINK_LOG_FOLDER,
+    UNCOMPACTED_ROW_SCHEMA,
     Archive,
     ArchiveManifest,
-    list_relocated_files,
+    list_sink_files_if_moved,
 )
 from triplewire.clients.historic.journal.origin import JournalPosition
 
@@ -34,7 +34,7 @@ class FakeHadoopFolder:
 
 def write_sink_log(path, **texts):
     """Write the files of a sink log. An entry that starts with `-` removes a path."""
-    log = path / FOLDER / SINK_LOG_FOLDER
+    log = path / FOLDER / SPARK_SINK_LOG_FOLDER
     log.mkdir(parents=True)
     for name, entries in texts.items():
         lines = [
@@ -49,7 +49,7 @@ def test_relocated_files_are_listed_from_newest_compact_log_onward(tmp_path):
     write_sink_log(
         tmp_path, _8=[f"{old}/z"], _9__compact=[f"{old}/a", f"{old}/b%20c"], _10=[f"{old}/d", f"-{old}/a"]
     )
-    assert list_relocated_files(FakeHadoopFolder(tmp_path), FOLDER) == [
+    assert list_sink_files_if_moved(FakeHadoopFolder(tmp_path), FOLDER) == [
         "day=2026-05-04/b c",
         "day=2026-05-04/d",
     ]
@@ -57,11 +57,11 @@ def test_relocated_files_are_listed_from_newest_compact_log_onward(tmp_path):
 
 def test_archive_at_original_path_needs_no_relocated_files(tmp_path):
     write_sink_log(tmp_path, _0=[f"{tmp_path.as_uri()}/{FOLDER}/day=2026-05-04/a"])
-    assert list_relocated_files(FakeHadoopFolder(tmp_path), FOLDER) is None
+    assert list_sink_files_if_moved(FakeHadoopFolder(tmp_path), FOLDER) is None
 
 
 def test_moved_archive_returns_only_logged_files_with_their_day(spark, tmp_path):
-    schema = spark.createDataFrame([], LIVE_SCHEMA).schema
+    schema = spark.createDataFrame([], UNCOMPACTED_ROW_SCHEMA).schema
     row = [F.lit(None).cast(field.dataType).alias(field.name) for field in schema if field.name != "day"]
     rows = spark.range(1).select(*row, F.lit("2026-05-04").cast("date").alias("day"))
     changes = tmp_path / FOLDER
@@ -71,6 +71,9 @@ def test_moved_archive_returns_only_logged_files_with_their_day(spark, tmp_path)
     write_sink_log(tmp_path, _0=[f"file:///old/{FOLDER}/day=2026-05-04/{first.name}"])
     manifest = ArchiveManifest("urn:a", 1, JournalPosition(0, "e"), 0, ())
     result = (
-        Archive(spark, str(tmp_path)).read_live_rows(manifest).select(F.col("day").cast("string")).collect()
+        Archive(spark, str(tmp_path))
+        .read_uncompacted_rows(manifest)
+        .select(F.col("day").cast("string"))
+        .collect()
     )
     assert [day for (day,) in result] == ["2026-05-04"]

@@ -20,11 +20,11 @@ from support.archives import (
 from support.faults import until
 from support.following import journal, update
 
-from triplewire.broker.journal.segment import list_segment_starts
+from triplewire.broker.journal.segment import list_segment_start_sequences
 from triplewire.clients.historic.archive.archive import Archive
-from triplewire.clients.historic.archive.archiving import Archiver, ArchiveSettings, log
+from triplewire.clients.historic.archive.archiving import ArchiveSettings, JournalArchiver, log
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.journal.options import JournalSourceOptions
 from triplewire.clients.historic.journal.origin import JournalGap
 
 RUN_ONCE = ArchiveSettings()
@@ -38,7 +38,7 @@ SMALL_JOURNAL_OPTIONS = (
 
 def run_archiver(spark, options, out, settings=RUN_ONCE):
     archive = Archive(spark, str(out))
-    Archiver(archive, options, settings).run(threading.Event())
+    JournalArchiver(archive, options, settings).run(threading.Event())
     return archive
 
 
@@ -67,7 +67,7 @@ def test_archive_equals_journal_and_can_be_continued_after_moving(spark, tmp_pat
     data = tmp_path / "data"
     with start_persistent_broker(data) as broker:
         send_sample_updates(broker, 5)
-    options = JournalOptions(data=str(data))
+    options = JournalSourceOptions(data=str(data))
     archive = run_archiver(spark, options, tmp_path / "out")
     assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)
     assert len(read_journal_rows(data)) > 15
@@ -92,13 +92,13 @@ def test_archive_of_trimmed_journal_starts_with_dataset_from_snapshot(spark, tmp
             send_sample_updates(broker, 10, first=150)
             update(broker, "DELETE { ?s :p ?o } WHERE { ?s :p ?o }")
         everything = query_all_quads(broker)
-        by_url = run_archiver(spark, JournalOptions(url=broker.http), tmp_path / "by-url")
+        by_url = run_archiver(spark, JournalSourceOptions(url=broker.http), tmp_path / "by-url")
         rows = read_archive_rows(by_url.read_changes())
         assert replay_changes(rows) == everything
         assert not [count for count in Counter(rows).values() if count > 1]
-    first = list_segment_starts(data)[0]
+    first = list_segment_start_sequences(data)[0]
     rows = read_archive_rows(
-        run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out").read_changes()
+        run_archiver(spark, JournalSourceOptions(data=str(data)), tmp_path / "out").read_changes()
     )
     assert [row for row in rows if row[0] >= first] == read_journal_rows(data, first - 1)
     assert {row[0] for row in rows if row[0] < first} <= {first - 1}
@@ -110,17 +110,17 @@ def test_expired_records_raise_journal_gap_with_first_retained_record(spark, tmp
     data = tmp_path / "data"
     with start_persistent_broker(data) as broker:
         send_sample_updates(broker, 3)
-    run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
+    run_archiver(spark, JournalSourceOptions(data=str(data)), tmp_path / "out")
     with start_persistent_broker(data, *SMALL_JOURNAL_OPTIONS) as broker:
         deadline = time.monotonic() + WAIT_S
         while journal(broker)["first_sequence"] <= 5:
             assert time.monotonic() < deadline
             send_sample_updates(broker, 30)
         with pytest.raises(JournalGap, match="begin a new archive"):
-            run_archiver(spark, JournalOptions(url=broker.http), tmp_path / "out")
-    first = list_segment_starts(data)[0]
+            run_archiver(spark, JournalSourceOptions(url=broker.http), tmp_path / "out")
+    first = list_segment_start_sequences(data)[0]
     with pytest.raises(JournalGap, match=f"record 4 .* begins with record {first}: begin a new archive"):
-        run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
+        run_archiver(spark, JournalSourceOptions(data=str(data)), tmp_path / "out")
 
 
 def test_journal_restored_from_backup_raises_journal_gap(spark, tmp_path):
@@ -131,13 +131,13 @@ def test_journal_restored_from_backup_raises_journal_gap(spark, tmp_path):
     shutil.copytree(data, backup)
     with start_persistent_broker(data) as broker:
         send_sample_updates(broker, 2, first=2)
-    run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
+    run_archiver(spark, JournalSourceOptions(data=str(data)), tmp_path / "out")
     shutil.rmtree(data)
     backup.rename(data)
     with start_persistent_broker(data) as broker:
         send_sample_updates(broker, 5, first=10)
     with pytest.raises(JournalGap, match="lost record 4"):
-        run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
+        run_archiver(spark, JournalSourceOptions(data=str(data)), tmp_path / "out")
 
 
 def test_continuous_archiver_has_all_changes_when_stopped(spark, tmp_path):
@@ -145,7 +145,9 @@ def test_continuous_archiver_has_all_changes_when_stopped(spark, tmp_path):
     with start_persistent_broker(data) as broker:
         archive = Archive(spark, str(out))
         stopped = threading.Event()
-        running = Archiver(archive, JournalOptions(data=str(data)), ArchiveSettings(every_s=0.2))
+        running = JournalArchiver(
+            archive, JournalSourceOptions(data=str(data)), ArchiveSettings(poll_interval_s=0.2)
+        )
         thread = threading.Thread(target=running.run, args=(stopped,))
         thread.start()
         try:
@@ -162,7 +164,7 @@ def test_continuous_archiver_has_all_changes_when_stopped(spark, tmp_path):
 
 def test_missing_journal_is_reported_and_creates_no_archive(spark, tmp_path):
     with pytest.raises(HistoryError, match="nowhere: there is no journal"):
-        run_archiver(spark, JournalOptions(data=str(tmp_path / "nowhere")), tmp_path / "out")
+        run_archiver(spark, JournalSourceOptions(data=str(tmp_path / "nowhere")), tmp_path / "out")
     with pytest.raises(HistoryError, match="there is no archive"):
         Archive(spark, str(tmp_path / "out")).read_changes()
 
@@ -173,7 +175,9 @@ def test_continuous_archiver_resumes_after_broker_restart(spark, tmp_path, caplo
         send_sample_updates(broker, 2)
         archive = Archive(spark, str(out))
         stopped = threading.Event()
-        running = Archiver(archive, JournalOptions(url=broker.http), ArchiveSettings(every_s=0.2))
+        running = JournalArchiver(
+            archive, JournalSourceOptions(url=broker.http), ArchiveSettings(poll_interval_s=0.2)
+        )
         thread = threading.Thread(target=running.run, args=(stopped,))
         thread.start()
         try:

@@ -11,20 +11,20 @@ from support.archives import read_archive_rows, read_journal_rows
 from tests.clients.historic.histories import append_records
 from triplewire.clients.historic.archive.archive import Archive
 from triplewire.clients.historic.archive.archiving import (
-    Archiver,
     ArchiveSettings,
-    compact_live_generation,
-    write_generation,
+    JournalArchiver,
+    compact_current_generation,
+    write_compacted_generation,
 )
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.journal.options import JournalSourceOptions
 
 YESTERDAY = datetime.now(UTC) - timedelta(days=1)
 
 
 def run_archiver(archive, data, *, compact):
-    settings = ArchiveSettings(compact=compact)
-    Archiver(archive, JournalOptions(data=str(data)), settings).run(threading.Event())
+    settings = ArchiveSettings(compact_past_days=compact)
+    JournalArchiver(archive, JournalSourceOptions(data=str(data)), settings).run(threading.Event())
 
 
 def test_compaction_merges_past_days_without_loss_and_detects_second_writer(spark, tmp_path):
@@ -36,19 +36,19 @@ def test_compaction_merges_past_days_without_loss_and_detects_second_writer(spar
     manifest = archive.require_manifest()
     assert (manifest.generation, manifest.folded, manifest.place.sequence) == (2, (0, 1), 10)
     assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)
-    assert archive.read_live_rows(manifest).isEmpty()
+    assert archive.read_uncompacted_rows(manifest).isEmpty()
     append_records(data, datetime.now(UTC), 5)
     run_archiver(archive, data, compact=True)
     assert archive.require_manifest() == manifest, "today is not over"
     assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)
     assert len(list(out.glob("days/day=*/generation=1/*.parquet"))) == 1
-    second = compact_live_generation(archive, archive.require_manifest())
+    second = compact_current_generation(archive, archive.require_manifest())
     assert second.folded == (0, 1, 2)
     assert not (out / "live/00000001").exists()
     assert (out / "live/00000002").exists(), "readers of the previous manifest need these files"
     assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)
     with pytest.raises(HistoryError, match="another process"):
-        compact_live_generation(archive, manifest)
+        compact_current_generation(archive, manifest)
 
 
 def test_interrupted_compaction_is_ignored_and_repeated(spark, tmp_path):
@@ -56,7 +56,7 @@ def test_interrupted_compaction_is_ignored_and_repeated(spark, tmp_path):
     archive = Archive(spark, str(out))
     append_records(data, YESTERDAY, 4)
     run_archiver(archive, data, compact=False)
-    write_generation(archive, 1, archive.read_live_rows(archive.require_manifest()))
+    write_compacted_generation(archive, 1, archive.read_uncompacted_rows(archive.require_manifest()))
     assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)
     append_records(data, datetime.now(UTC), 4)
     run_archiver(archive, data, compact=True)

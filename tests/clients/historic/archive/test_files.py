@@ -11,11 +11,11 @@ from triplewire.clients.historic.spark.hadoop import HadoopFolder
 def test_write_new_never_replaces_a_file_and_ignores_leftover_drafts(spark, tmp_path):
     files = HadoopFolder(spark, str(tmp_path / "out"))
     assert files.list_names("manifest") == []
-    assert files.write_new("manifest/1.json", "é\n")
-    assert not files.write_new("manifest/1.json", "other")
+    assert files.write_if_absent("manifest/1.json", "é\n")
+    assert not files.write_if_absent("manifest/1.json", "other")
     assert files.read("manifest/1.json") == "é\n"
     (tmp_path / "out/manifest/2.json.draft").write_text("hal")
-    assert files.write_new("manifest/2.json", "half")
+    assert files.write_if_absent("manifest/2.json", "half")
     assert [name for name in files.list_names("manifest") if name.endswith("json")] == ["1.json", "2.json"]
     assert files.read("manifest/2.json") == "half"
     files.remove("manifest/1.json")

@@ -11,14 +11,14 @@ from pyoxigraph import Literal, Quad, RdfFormat
 
 from tests.clients.historic.histories import P
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.dataset.epochs import Epochs
+from triplewire.broker.dataset.epochs import JournalEpochHistory
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.segment import list_segment_starts
-from triplewire.broker.journal.snapshot_writer import write_draft
+from triplewire.broker.journal.segment import list_segment_start_sequences
+from triplewire.broker.journal.snapshot_writer import write_snapshot_draft
 from triplewire.broker.model import QuadDelta
 from triplewire.clients.historic.archive.archiving import read_initial_dataset
-from triplewire.clients.historic.journal.options import JournalOptions
-from triplewire.clients.historic.journal.source import register_sources
+from triplewire.clients.historic.journal.options import JournalSourceOptions
+from triplewire.clients.historic.journal.source import register_spark_data_sources
 
 PAST = (datetime.now(UTC) - timedelta(hours=1)).timestamp()
 SMALL_JOURNAL = JournalConfig(segment_bytes=600, keep_bytes=1, snapshots_kept=1)
@@ -33,7 +33,7 @@ def write_trimmed_journal(directory, steps, seen):
     """Write records that toggle quads, add a fuzzy snapshot, and trim the journal. Return the state after each record."""
     states = [frozenset()]
     journal = Journal.open(directory, SMALL_JOURNAL)
-    Epochs.start_new(directory, 0)
+    JournalEpochHistory.start_new_epoch(directory, 0)
     store = pyoxigraph.Store()
     try:
         for toggled in steps:
@@ -45,12 +45,12 @@ def write_trimmed_journal(directory, steps, seen):
                 "",
                 PAST,
             )
-            journal.commit_last()
+            journal.commit_last_record()
         sequence, fuzzy, until = sorted(seen)
         # A fuzzy snapshot may have each quad as it was at either of two positions.
         snapshot_numbers = {n for n in range(8) if n in (states[sequence] if n % 3 else states[fuzzy])}
         store.extend(map(numbered_quad, snapshot_numbers))
-        write_draft(directory, store, sequence).publish(until, int(PAST * 1000))
+        write_snapshot_draft(directory, store, sequence).publish(until, int(PAST * 1000))
         journal.apply_retention(PAST)
     finally:
         journal.close()
@@ -64,11 +64,11 @@ def test_initial_dataset_equals_state_before_oldest_record_for_any_snapshot(
 ):
     directory = tmp_path_factory.mktemp("data")
     states = write_trimmed_journal(directory, steps, seen)
-    first = list_segment_starts(directory)[0]
+    first = list_segment_start_sequences(directory)[0]
     assert first > 1
-    register_sources(spark)
-    options = JournalOptions(data=str(directory))
-    beginning = options.create_origin().find_start()
+    register_spark_data_sources(spark)
+    options = JournalSourceOptions(data=str(directory))
+    beginning = options.create_journal_source().find_oldest_state()
     assert beginning.position.sequence == first - 1
     rows = read_initial_dataset(spark, options, beginning).collect()
     lines = "".join(f"{r.subject} {r.predicate} {r.object} {r.graph or ''} .\n" for r in rows)
@@ -80,5 +80,5 @@ def test_initial_dataset_equals_state_before_oldest_record_for_any_snapshot(
 
 def test_journal_without_snapshot_has_no_initial_dataset(spark, tmp_path):
     Journal.open(tmp_path, SMALL_JOURNAL).close()
-    options = JournalOptions(data=str(tmp_path))
-    assert read_initial_dataset(spark, options, options.create_origin().find_start()) is None
+    options = JournalSourceOptions(data=str(tmp_path))
+    assert read_initial_dataset(spark, options, options.create_journal_source().find_oldest_state()) is None

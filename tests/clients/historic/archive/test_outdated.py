@@ -5,7 +5,10 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store
 
-from triplewire.clients.historic.archive.rollups import build_outdated_result_deletes, delete_outdated_results
+from triplewire.clients.historic.archive.rollups import (
+    build_outdated_value_deletes,
+    delete_outdated_rollup_values,
+)
 from triplewire.clients.historic.lexical import SOSA
 
 RESULT = NamedNode(f"{SOSA}hasSimpleResult")
@@ -28,7 +31,7 @@ def test_only_changed_results_in_the_graph_are_deleted_in_batches(graph):
     store.extend(remaining)
     store.extend([Quad(example_iri(number), RESULT, Literal(99.5), *at) for number in (0, 700, 1199)])
     updates = list(
-        build_outdated_result_deletes(
+        build_outdated_value_deletes(
             [(str(example_iri(number)), number / 4) for number in range(1200)], graph
         )
     )
@@ -48,11 +51,11 @@ def test_each_delete_update_is_sent_to_the_client():
             self.updates.append(text)
 
     client = Client()
-    delete_outdated_results(client, [], None)
+    delete_outdated_rollup_values(client, [], None)
     assert client.updates == []
     results = [("<http://example.org/1>", 1.0)]
-    delete_outdated_results(client, results, None)
-    assert client.updates == list(build_outdated_result_deletes(results, None))
+    delete_outdated_rollup_values(client, results, None)
+    assert client.updates == list(build_outdated_value_deletes(results, None))
 
 
 def test_unchanged_results_of_any_magnitude_are_not_deleted():
@@ -60,7 +63,7 @@ def test_unchanged_results_of_any_magnitude_are_not_deleted():
     numbers = [1e300, 1e-7, -3.0, 0.1, 123456789.123]
     store.extend([Quad(example_iri(at), RESULT, Literal(number)) for at, number in enumerate(numbers)])
     before = set(store)
-    for update in build_outdated_result_deletes(
+    for update in build_outdated_value_deletes(
         [(str(example_iri(at)), number) for at, number in enumerate(numbers)], None
     ):
         store.update(update)

@@ -11,10 +11,10 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.model import QuadDelta
 from triplewire.clients.historic.archive.archive import Archive
-from triplewire.clients.historic.archive.archiving import Archiver, ArchiveSettings
+from triplewire.clients.historic.archive.archiving import ArchiveSettings, JournalArchiver
 from triplewire.clients.historic.archive.rollups import RollupSettings, compute_rollups, read_last_change_time
-from triplewire.clients.historic.archive.slices import ArchiveSlice
-from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.archive.slices import ArchiveQueryFilter
+from triplewire.clients.historic.journal.options import JournalSourceOptions
 from triplewire.clients.historic.lexical import SOSA
 
 NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
@@ -37,19 +37,21 @@ def test_only_complete_periods_before_the_grace_time_are_rolled_up(spark, tmp_pa
     for number in range(12):  # One observation every half hour, journaled without delay.
         time = NOON + timedelta(minutes=30 * number)
         journal.append(QuadDelta(observation_quads(number, time), frozenset()), "", time.timestamp())
-        journal.commit_last()
+        journal.commit_last_record()
     journal.close()
     archive = Archive(spark, str(tmp_path / "out"))
-    Archiver(archive, JournalOptions(data=str(data)), ArchiveSettings()).run(threading.Event())
+    JournalArchiver(archive, JournalSourceOptions(data=str(data)), ArchiveSettings()).run(threading.Event())
     assert read_last_change_time(archive) == NOON + timedelta(hours=5, minutes=30)
-    selection = ArchiveSlice(start=NOON + timedelta(minutes=10), end=NOON + timedelta(days=9))
+    selection = ArchiveQueryFilter(start=NOON + timedelta(minutes=10), end=NOON + timedelta(days=9))
     rollups = compute_rollups(
         archive, selection, RollupSettings("hour", "", "http://example.org/"), timedelta(hours=1)
     )
-    result = {(row.start.astimezone(UTC).hour, row["count"]) for row in rollups.samples.collect()}
+    result = {
+        (row.start.astimezone(UTC).hour, row["count"]) for row in rollups.statistics_per_period.collect()
+    }
     assert result == {(13, 2), (14, 2), (15, 2)}
-    assert rollups.rollup.archive == archive.require_manifest().name
-    manifest = rollups.write(str(tmp_path / "parts"))
-    assert rollups.write(str(tmp_path / "parts")).total_lines == manifest.total_lines > 0
-    assert len(list(rollups.iter_results())) == 15
+    assert rollups.settings.archive_urn == archive.require_manifest().name
+    manifest = rollups.write_part_files(str(tmp_path / "parts"))
+    assert rollups.write_part_files(str(tmp_path / "parts")).total_lines == manifest.total_lines > 0
+    assert len(list(rollups.iter_observation_values())) == 15
     rollups.close()

@@ -10,10 +10,10 @@ import pytest
 from pyoxigraph import Literal, NamedNode, RdfFormat
 
 from triplewire.clients.historic.archive.rollups import (
-    STATISTICS,
+    ALL_STATISTIC_NAMES,
     RollupSettings,
-    build_rollup_lines,
-    select_rollup_results,
+    build_rollup_ntriples,
+    select_observation_values,
 )
 from triplewire.clients.historic.lexical import SOSA
 
@@ -45,14 +45,14 @@ def index_by_subject(quads):
 
 def test_each_statistic_is_an_observation_with_interval_procedure_and_provenance(spark):
     samples = spark.createDataFrame(SAMPLES, SCHEMA)
-    quads = parse_lines(build_rollup_lines(samples, RollupSettings("hour", ARCHIVE, BASE)))
+    quads = parse_lines(build_rollup_ntriples(samples, RollupSettings("hour", ARCHIVE, BASE)))
     result = index_by_subject(quads)
     observed = {
         subject: properties
         for subject, properties in result.items()
         if f"{SOSA}hasSimpleResult" in properties
     }
-    assert len(observed) == 2 * len(STATISTICS)
+    assert len(observed) == 2 * len(ALL_STATISTIC_NAMES)
     with_property = {
         next(iter(properties[f"{SOSA}usedProcedure"])).value: properties
         for properties in observed.values()
@@ -61,7 +61,7 @@ def test_each_statistic_is_an_observation_with_interval_procedure_and_provenance
     expected = {"min": 1.0, "max": 1e10, "mean": 2.5, "last": -0.1}
     results_ = {
         name: with_property[f"{BASE}procedure/{name}-of-hour"][f"{SOSA}hasSimpleResult"]
-        for name in STATISTICS
+        for name in ALL_STATISTIC_NAMES
     }
     assert {name: float(next(iter(results_[name])).value) for name in expected} == expected
     assert all(next(iter(results_[name])).datatype.value == f"{XSD}double" for name in expected)
@@ -86,17 +86,17 @@ def test_each_statistic_is_an_observation_with_interval_procedure_and_provenance
 def test_same_samples_give_same_quads_and_other_period_gives_other_iris(spark):
     samples = spark.createDataFrame(SAMPLES[:1], SCHEMA)
     hourly = RollupSettings("hour", ARCHIVE, BASE, ("mean",))
-    quads = parse_lines(build_rollup_lines(samples, hourly))
-    assert parse_lines(build_rollup_lines(samples, hourly)) == quads
-    day = parse_lines(build_rollup_lines(samples, RollupSettings("day", ARCHIVE, BASE, ("mean",))))
+    quads = parse_lines(build_rollup_ntriples(samples, hourly))
+    assert parse_lines(build_rollup_ntriples(samples, hourly)) == quads
+    day = parse_lines(build_rollup_ntriples(samples, RollupSettings("day", ARCHIVE, BASE, ("mean",))))
     assert not {quad.subject for quad in day if "/rollup/" in str(quad.subject)} & {
         quad.subject for quad in quads
     }
     assert "2026-05-05T10:00:00Z" in str(day)
-    (row,) = select_rollup_results(samples, hourly).collect()
+    (row,) = select_observation_values(samples, hourly).collect()
     assert row.number == 2.5
     assert {str(quad.subject) for quad in quads if quad.predicate.value == f"{SOSA}hasSimpleResult"} == {
         row.observation
     }
     with pytest.raises(ValueError, match="absolute IRI"):
-        build_rollup_lines(samples, RollupSettings("hour", ARCHIVE, "no base"))
+        build_rollup_ntriples(samples, RollupSettings("hour", ARCHIVE, "no base"))

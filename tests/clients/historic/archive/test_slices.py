@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from triplewire.clients.historic.archive.slices import ArchiveSlice, downsample, select_values
+from triplewire.clients.historic.archive.slices import ArchiveQueryFilter, downsample, select_archived_values
 
 from .. import plain_slices
 from ..plain_slices import PROPERTY, SENSOR, TIME, VALUE, Change, Value
@@ -95,13 +95,15 @@ def test_values_and_samples_match_reference_for_random_histories(spark, historie
     start, end, then = DAY - timedelta(hours=3), DAY + timedelta(days=1), DAY - timedelta(days=1) + as_of
     try:
         for moment in (None, then):
-            wanted = ArchiveSlice(start=start, end=end, as_of=moment)
-            result = select_values(frame, wanted, date(2026, 5, 1))
+            wanted = ArchiveQueryFilter(start=start, end=end, as_of=moment)
+            result = select_archived_values(frame, wanted, date(2026, 5, 1))
             plain = plain_slices.observed(history, start, end, moment)
             assert collect_values(result) == plain
             assert collect_samples(downsample(result, every)) == plain_slices.downsampled(plain, every)
-            replaced = select_values(
-                frame, ArchiveSlice(start=start, end=end, as_of=moment, predicate=VALUE[1:-1]), DAY.date()
+            replaced = select_archived_values(
+                frame,
+                ArchiveQueryFilter(start=start, end=end, as_of=moment, predicate=VALUE[1:-1]),
+                DAY.date(),
             )
             only = [change for change in history if change.quad[2] == VALUE]
             assert collect_values(replaced) == plain_slices.replaced(only, start, end, moment)
@@ -131,7 +133,7 @@ def test_slice_filters_by_sensor_property_graph_and_arrival_delay(spark):
     sensor, end = "http://example.org/s", DAY + timedelta(hours=2)
 
     def numbers(since=DAY, **asked):
-        result = select_values(frame, ArchiveSlice(start=DAY, end=end, **asked), since.date())
+        result = select_archived_values(frame, ArchiveQueryFilter(start=DAY, end=end, **asked), since.date())
         return sorted(row.value[1] for row in result.collect())
 
     assert numbers(sensor=sensor) == ["1", "2", "4"]

@@ -10,20 +10,24 @@ import pytest
 from support.plain_mapping import map_sources
 from support.record_lines import lines_in
 
-from triplewire.clients.historic.execution.execution import apply_rules, build_join_records, build_records
+from triplewire.clients.historic.execution.execution import (
+    apply_mapping_rules,
+    build_joined_quad_records,
+    build_quad_records,
+)
 from triplewire.clients.historic.plan import (
     ConstantTerm,
-    JoinSpec,
     MappingPlan,
     MappingSource,
     NumberFormat,
-    QuadRule,
-    Reference,
+    QuadMappingRule,
+    SourceFieldReference,
+    SourceJoin,
     StringTemplate,
     TermMap,
     TermType,
 )
-from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.sources.sources import open_source_table
 
 READINGS = (
     {"id": "1", "station": "a", "value": "20.5", "kind": "t"},
@@ -42,47 +46,52 @@ STATIONS = (
     {"name": "bad iri", "site": "<x>", "kinds": ["t"]},
     {"name": None, "site": "west", "kinds": ["t"]},
 )
-ID = TermMap(StringTemplate(("http://e/", Reference("id"))), TermType.IRI)
-SITE = TermMap(StringTemplate(("http://site/", Reference("site", ("site",)))), TermType.IRI)
-RAW_SITE = TermMap(StringTemplate(("http://site/", Reference("site", ("site",)))), TermType.LITERAL)
-NAME = Reference("name", ("name",))
-STATION = Reference("station")
+ID = TermMap(StringTemplate(("http://e/", SourceFieldReference("id"))), TermType.IRI)
+SITE = TermMap(StringTemplate(("http://site/", SourceFieldReference("site", ("site",)))), TermType.IRI)
+RAW_SITE = TermMap(
+    StringTemplate(("http://site/", SourceFieldReference("site", ("site",)))), TermType.LITERAL
+)
+NAME = SourceFieldReference("name", ("name",))
+STATION = SourceFieldReference("station")
 
 
 def join_rule(number, object_map, join, **more):
-    return QuadRule(
+    return QuadMappingRule(
         "readings", ID, TermMap(ConstantTerm(f"urn:{number}"), TermType.IRI), object_map, join=join, **more
     )
 
 
 RULES = (
-    QuadRule(
+    QuadMappingRule(
         "readings",
         ID,
         TermMap(ConstantTerm("urn:value"), TermType.IRI),
-        TermMap(Reference("value"), TermType.LITERAL, value_format=NumberFormat()),
+        TermMap(SourceFieldReference("value"), TermType.LITERAL, value_format=NumberFormat()),
     ),
-    join_rule(0, SITE, JoinSpec("stations", ((STATION, NAME),))),
+    join_rule(0, SITE, SourceJoin("stations", ((STATION, NAME),))),
     join_rule(
         1,
         RAW_SITE,
-        JoinSpec("stations", ((STATION, NAME), (Reference("kind"), Reference("k", ("kinds", 0))))),
+        SourceJoin(
+            "stations",
+            ((STATION, NAME), (SourceFieldReference("kind"), SourceFieldReference("k", ("kinds", 0)))),
+        ),
     ),
-    join_rule(2, SITE, JoinSpec("stations"), preconditions=(Reference("kind"),)),
+    join_rule(2, SITE, SourceJoin("stations"), skip_if_null_fields=(SourceFieldReference("kind"),)),
     join_rule(
-        3, SITE, JoinSpec("stations", ((StringTemplate(("s-", STATION)), StringTemplate(("s-", NAME))),))
+        3, SITE, SourceJoin("stations", ((StringTemplate(("s-", STATION)), StringTemplate(("s-", NAME))),))
     ),
     join_rule(
         4,
         SITE,
-        JoinSpec("stations", ((ConstantTerm("a"), NAME),)),
+        SourceJoin("stations", ((ConstantTerm("a"), NAME),)),
         graph=TermMap(ConstantTerm("urn:g"), TermType.IRI),
     ),
     # One parent row has an invalid subject, and is skipped.
     join_rule(
         5,
-        TermMap(Reference("site", ("site",)), TermType.IRI, base="http://raw/"),
-        JoinSpec("stations", ((STATION, NAME),)),
+        TermMap(SourceFieldReference("site", ("site",)), TermType.IRI, base_iri="http://raw/"),
+        SourceJoin("stations", ((STATION, NAME),)),
     ),
 )
 
@@ -101,9 +110,9 @@ def made(spark, tmp_path_factory):
         MappingSource("stations", str(folder / "stations.jsonl"), "jsonl"),
     )
     mapping = MappingPlan(sources, RULES, "http://base/")
-    tables = {source.name: open_table(spark, source) for source in sources}
-    rows = apply_rules(tables["readings"], mapping)
-    frames = [build_records(rows), *build_join_records(rows, tables, mapping.base_iri)]
+    tables = {source.name: open_source_table(spark, source) for source in sources}
+    rows = apply_mapping_rules(tables["readings"], mapping)
+    frames = [build_quad_records(rows), *build_joined_quad_records(rows, tables, mapping.base_iri)]
     assert len(frames) == len(RULES)
     return mapping, lines_in(reduce(lambda one, other: one.unionByName(other), frames))
 

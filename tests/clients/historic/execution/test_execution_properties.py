@@ -11,22 +11,22 @@ from hypothesis import strategies as st
 from support.plain_mapping import plain_mapping
 from support.record_lines import lines_in
 
-from triplewire.clients.historic.execution.execution import apply_rules, build_records
+from triplewire.clients.historic.execution.execution import apply_mapping_rules, build_quad_records
 from triplewire.clients.historic.plan import (
     ConstantTerm,
+    LookupTableExpression,
     MappingPlan,
     MappingSource,
     NumberFormat,
     PercentEncoding,
-    QuadRule,
-    Reference,
+    QuadMappingRule,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TermType,
     TimeFormat,
-    ValueLookup,
 )
-from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.sources.sources import open_source_table
 from triplewire.clients.historic.sources.table import SourceTable
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -152,18 +152,18 @@ def constant_iri(value):
 
 def rules_for_objects(*objects, subject):
     return tuple(
-        QuadRule("s", subject, constant_iri(f"http://p/{number}"), object_map)
+        QuadMappingRule("s", subject, constant_iri(f"http://p/{number}"), object_map)
         for number, object_map in enumerate(objects)
     )
 
 
 def column_literal(name="x", **more):
-    return TermMap(Reference(name), TermType.LITERAL, **more)
+    return TermMap(SourceFieldReference(name), TermType.LITERAL, **more)
 
 
 def assert_matches_reference(table, mapping, rows):
     """Assert that Spark and the reference evaluator produce the same quads, and reject the same rows for the same reasons."""
-    result = lines_in(build_records(apply_rules(table, mapping)))
+    result = lines_in(build_quad_records(apply_mapping_rules(table, mapping)))
     lines = {line for line in result if line.startswith("<")}
     expected, rejections = plain_mapping(rows, mapping)
     reasons_by_row: dict[int, set[str]] = {}
@@ -188,7 +188,7 @@ def csv_mapping(mapping_rules):
     return MappingPlan((MappingSource("s", "", "csv", nulls=()),), mapping_rules, "http://base/x/")
 
 
-SUBJECT = TermMap(StringTemplate(("http://s/", Reference("n"))), TermType.IRI)
+SUBJECT = TermMap(StringTemplate(("http://s/", SourceFieldReference("n"))), TermType.IRI)
 
 
 def numbered_rows(values):
@@ -204,13 +204,17 @@ def test_escaping_and_percent_encoding_match_reference(spark, values):
         rules_for_objects(
             column_literal(),
             column_literal(datatype="http://d/t"),
-            TermMap(StringTemplate(("http://t/", Reference("x"), "/e")), TermType.IRI),
+            TermMap(StringTemplate(("http://t/", SourceFieldReference("x"), "/e")), TermType.IRI),
             TermMap(
-                StringTemplate(("http://t/", Reference("x"))), TermType.IRI, encoding=PercentEncoding.URI
+                StringTemplate(("http://t/", SourceFieldReference("x"))),
+                TermType.IRI,
+                percent_encoding=PercentEncoding.URI,
             ),
-            TermMap(StringTemplate((Reference("x"), "-", Reference("n"))), TermType.IRI),
-            TermMap(StringTemplate(("a", Reference("x"))), TermType.LITERAL),
-            TermMap(Reference("x"), TermType.BLANK),
+            TermMap(
+                StringTemplate((SourceFieldReference("x"), "-", SourceFieldReference("n"))), TermType.IRI
+            ),
+            TermMap(StringTemplate(("a", SourceFieldReference("x"))), TermType.LITERAL),
+            TermMap(SourceFieldReference("x"), TermType.BLANK),
             subject=SUBJECT,
         )
     )
@@ -222,7 +226,7 @@ def test_escaping_and_percent_encoding_match_reference(spark, values):
 @pytest.mark.usefixtures("large_input_settings")
 def test_iri_resolution_and_validation_match_reference(spark, values):
     rows = numbered_rows(values)
-    result = rules_for_objects(TermMap(Reference("x"), TermType.IRI), subject=SUBJECT)
+    result = rules_for_objects(TermMap(SourceFieldReference("x"), TermType.IRI), subject=SUBJECT)
     mapping = csv_mapping(result)
     assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
@@ -262,7 +266,9 @@ def test_iso_times_match_reference_in_zones_with_and_without_daylight_saving(spa
     for zone in ZONES:
         reading = TimeFormat(zone=zone)
         subject = TermMap(
-            StringTemplate(("http://s/", Reference("n"), "/", Reference("x", value_format=reading))),
+            StringTemplate(
+                ("http://s/", SourceFieldReference("n"), "/", SourceFieldReference("x", value_format=reading))
+            ),
             TermType.IRI,
         )
         mapping = csv_mapping(rules_for_objects(column_literal(value_format=reading), subject=subject))
@@ -306,7 +312,9 @@ def test_first_matching_time_pattern_is_used_also_for_joined_columns(spark):
     reading = TimeFormat(
         ("dd.MM.yyyy HH:mm", "yyyy/MM/dd h:mm a", "yyyy/MM/dd", "dd.MM.yyyy HH:mmXXX"), "Europe/Berlin"
     )
-    joined = Reference("{y} {z}", joined_parts=(Reference("y"), " ", Reference("z")))
+    joined = SourceFieldReference(
+        "{y} {z}", concatenated_parts=(SourceFieldReference("y"), " ", SourceFieldReference("z"))
+    )
     other = TermMap(joined, TermType.LITERAL, value_format=reading)
     mapping = csv_mapping(rules_for_objects(column_literal(value_format=reading), other, subject=SUBJECT))
     assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
@@ -330,24 +338,26 @@ JSON_ROWS = st.fixed_dictionaries(
 
 
 def json_mapping(path):
-    subject = TermMap(StringTemplate(("http://s/", Reference("n", ("n",)))), TermType.IRI)
-    x, y, tag = (Reference(name, (name,)) for name in ("x", "y", "tag"))
+    subject = TermMap(StringTemplate(("http://s/", SourceFieldReference("n", ("n",)))), TermType.IRI)
+    x, y, tag = (SourceFieldReference(name, (name,)) for name in ("x", "y", "tag"))
     produced = rules_for_objects(
         TermMap(y, TermType.LITERAL),
-        TermMap(Reference("deep", ("deep", "x y")), TermType.LITERAL, language=tag),
-        TermMap(Reference("all", ("x", None)), TermType.LITERAL),
-        TermMap(StringTemplate(("http://o/", Reference("all", ("x", None)), "/", y)), TermType.IRI),
-        TermMap(Reference("first", ("x", 0)), TermType.LITERAL, datatype=f"{XSD}string"),
-        TermMap(ValueLookup(tag, (("en", "English"), ("1", "one"))), TermType.LITERAL),
+        TermMap(SourceFieldReference("deep", ("deep", "x y")), TermType.LITERAL, language=tag),
+        TermMap(SourceFieldReference("all", ("x", None)), TermType.LITERAL),
+        TermMap(
+            StringTemplate(("http://o/", SourceFieldReference("all", ("x", None)), "/", y)), TermType.IRI
+        ),
+        TermMap(SourceFieldReference("first", ("x", 0)), TermType.LITERAL, datatype=f"{XSD}string"),
+        TermMap(LookupTableExpression(tag, (("en", "English"), ("1", "one"))), TermType.LITERAL),
         subject=subject,
     )
-    needed = QuadRule(
+    needed = QuadMappingRule(
         "s",
         subject,
         constant_iri("http://p/x"),
         TermMap(x, TermType.LITERAL),
-        required=True,
-        preconditions=(y,),
+        rejects_row_on_null_term=True,
+        skip_if_null_fields=(y,),
     )
     return MappingPlan((MappingSource("s", str(path), "jsonl"),), (*produced, needed), "http://base/")
 
@@ -363,4 +373,4 @@ def test_json_values_and_paths_match_reference(spark, tmp_path_factory, request,
     path = tmp_path_factory.mktemp("json") / "rows.jsonl"
     path.write_text("".join(f"{json.dumps(row)}\n" for row in rows))
     mapping = json_mapping(path)
-    assert_matches_reference(open_table(spark, mapping.sources[0]), mapping, rows)
+    assert_matches_reference(open_source_table(spark, mapping.sources[0]), mapping, rows)

@@ -13,8 +13,12 @@ import pytest
 from support.record_lines import lines_in
 from support.rml_case import EXCEPTIONS, cases
 
-from triplewire.clients.historic.execution.execution import apply_rules, build_join_records, build_records
-from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.execution.execution import (
+    apply_mapping_rules,
+    build_joined_quad_records,
+    build_quad_records,
+)
+from triplewire.clients.historic.sources.sources import open_source_table
 
 pytestmark = pytest.mark.slow
 # RML-Core has no CSV sources. These cases have a missing column, a join, and values that need escaping.
@@ -23,14 +27,16 @@ OLDER_CASES = {"RMLTC0002c-CSV", "RMLTC0009a-CSV", "RMLTC0010b-CSV"}
 
 def lines_from_spark(spark, mapping):
     """Return the quads and the rejected rows that Spark makes of a mapping, as lines."""
-    used = {rule.source for rule in mapping.rules} | {
-        rule.join.parent for rule in mapping.rules if rule.join is not None
+    used = {rule.source_name for rule in mapping.rules} | {
+        rule.join.parent_source_name for rule in mapping.rules if rule.join is not None
     }
-    tables = {source.name: open_table(spark, source) for source in mapping.sources if source.name in used}
+    tables = {
+        source.name: open_source_table(spark, source) for source in mapping.sources if source.name in used
+    }
     lines = []
     for table in tables.values():
-        rows = apply_rules(table, mapping)
-        for frame in (build_records(rows), *build_join_records(rows, tables, mapping.base_iri)):
+        rows = apply_mapping_rules(table, mapping)
+        for frame in (build_quad_records(rows), *build_joined_quad_records(rows, tables, mapping.base_iri)):
             lines += lines_in(frame)
     return lines
 

@@ -7,14 +7,14 @@ import re
 import pytest
 
 from triplewire.clients.historic.execution.terms import (
+    ABSOLUTE_IRI_PATTERN,
     INVALID_IPV6_HOST,
-    IRI_SHAPE,
-    STRAY_PERCENT,
-    is_safe_iri_prefix,
+    INVALID_PERCENT_ESCAPE_PATTERN,
+    prefix_guarantees_valid_iri,
 )
 from triplewire.clients.historic.lexical import IRI_PATTERN
 
-IRI_SHAPE_REGEX = re.compile(IRI_SHAPE.replace(r"\z", r"\Z"))
+IRI_SHAPE_REGEX = re.compile(ABSOLUTE_IRI_PATTERN.replace(r"\z", r"\Z"))
 VALID_IRIS = (
     "http://e/x",
     "http://user:pw@e:80/a?b#c",
@@ -51,7 +51,7 @@ INVALID_IRIS = (
 def test_java_iri_patterns_agree_with_the_python_pattern(text):
     result = (
         bool(IRI_SHAPE_REGEX.search(text))
-        and not re.search(STRAY_PERCENT, text)
+        and not re.search(INVALID_PERCENT_ESCAPE_PATTERN, text)
         and not re.search(INVALID_IPV6_HOST, text)
     )
     assert result == (text in VALID_IRIS)
@@ -75,4 +75,4 @@ def test_java_iri_patterns_agree_with_the_python_pattern(text):
     ],
 )
 def test_iri_prefix_is_safe_only_after_the_authority_has_ended(text, is_safe):
-    assert is_safe_iri_prefix(text) == is_safe
+    assert prefix_guarantees_valid_iri(text) == is_safe

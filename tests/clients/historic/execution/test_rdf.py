@@ -9,7 +9,7 @@ import pytest
 from support.record_lines import lines_in
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.rdf import build_rdf_records, read_rdf_table
+from triplewire.clients.historic.execution.rdf import parse_lines_to_quad_records, read_rdf_table
 from triplewire.clients.historic.mapping_run import run_mapping
 from triplewire.clients.historic.parts.quarantine import add_line_numbers
 from triplewire.clients.historic.plan import MappingPlan, MappingSource
@@ -32,7 +32,7 @@ GENID = "<http://base/.well-known/genid/a%20b.nq-"
 def test_valid_lines_are_canonicalized_and_invalid_lines_are_rejected(spark, tmp_path):
     (tmp_path / "a b.nq").write_text("\n".join(LINES))
     table = read_rdf_table(spark, MappingSource("s", str(tmp_path), "nquads"))
-    produced = build_rdf_records(table, "http://base/")
+    produced = parse_lines_to_quad_records(table, "http://base/")
     result = lines_in(produced)
     quads = [line for line in result if line.startswith("<")]
     assert quads == [
@@ -46,7 +46,7 @@ def test_valid_lines_are_canonicalized_and_invalid_lines_are_rejected(spark, tmp
     assert {row["raw"]: row["reasons"] for row in broken} == {
         LINES[number]: ["bad line"] for number in (4, 7, 8, 9)
     }
-    lines = add_line_numbers(table.frame, table).select("line", "raw").collect()
+    lines = add_line_numbers(table.dataframe, table).select("line", "raw").collect()
     assert {row.line: row.raw for row in lines} == {
         number: line for number, line in enumerate(LINES, 1) if line and not line.startswith("#")
     }
@@ -59,7 +59,9 @@ def test_equally_named_files_in_two_directories_get_distinct_blank_node_iris(spa
     names = {}
     for path in (str(tmp_path), f"{tmp_path}/*/x.nt", f"{tmp_path}/a", f"{tmp_path}/a/x.nt"):
         lines = lines_in(
-            build_rdf_records(read_rdf_table(spark, MappingSource("s", path, "ntriples")), "http://base/")
+            parse_lines_to_quad_records(
+                read_rdf_table(spark, MappingSource("s", path, "ntriples")), "http://base/"
+            )
         )
         names[path.removeprefix(str(tmp_path))] = [line.split("genid/")[1].split(">")[0] for line in lines]
     assert {path: sorted(result) for path, result in names.items()} == {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.clients.historic.execution.records import records_from_lines
+from triplewire.clients.historic.execution.records import records_from_nquads_lines
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
@@ -34,7 +34,7 @@ RECORDS = {
 
 def test_record_has_subject_type_sensor_and_time_of_its_line(spark):
     frame = spark.createDataFrame([(line,) for line in RECORDS], "line string")
-    result = records_from_lines(frame, rows=3).collect()
+    result = records_from_nquads_lines(frame, rows=3).collect()
     assert [row.quads for row in result] == [line if line.startswith("<") else None for line in RECORDS]
     assert [(row.subject, row.made, row.typed, row.sensor, row.time) for row in result] == list(
         RECORDS.values()

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from triplewire.clients.historic.execution.repeated_hours import (
-    TransitionRow,
-    can_repeat,
-    find_second_hour_rows,
-    group_into_spans,
+    DaylightSavingTransitionRow,
+    can_be_dst_ambiguous,
+    find_rows_in_second_occurrence,
+    group_rows_into_index_ranges,
 )
 from triplewire.clients.historic.plan import TimeFormat
 
@@ -16,7 +16,7 @@ from triplewire.clients.historic.plan import TimeFormat
 def rows_at_times(*clocks, file="a", series="", first=0):
     """Return rows at these wall-clock times, written as h.mm. The hour from 2 to 3 o'clock repeats."""
     return [
-        TransitionRow(
+        DaylightSavingTransitionRow(
             file,
             0,
             first + index,
@@ -44,27 +44,34 @@ def rows_at_times(*clocks, file="a", series="", first=0):
 )
 def test_row_order_identifies_rows_in_the_second_hour(clocks, second, unclear):
     """Rows may be oldest first, newest first or sorted by time. A single pass through the hour is ambiguous."""
-    result, left = find_second_hour_rows(rows_at_times(*clocks))
-    assert {row.index for row in result} == second
+    result, left = find_rows_in_second_occurrence(rows_at_times(*clocks))
+    assert {row.row_index for row in result} == second
     assert len(left) == unclear
 
 
 def test_interleaved_series_and_separate_files_are_resolved_independently():
     one, other = rows_at_times(1, 2, 2, 3, series="one"), rows_at_times(1, 2, 2, 3, series="other", first=4)
-    result, _ = find_second_hour_rows([*one, *other, *rows_at_times(1, 2, 2, 3, file="b")])
-    assert {(row.file, row.index) for row in result} == {("a", 2), ("a", 6), ("b", 2)}
+    result, _ = find_rows_in_second_occurrence([*one, *other, *rows_at_times(1, 2, 2, 3, file="b")])
+    assert {(row.file_uri, row.row_index) for row in result} == {("a", 2), ("a", 6), ("b", 2)}
     turns = [
-        TransitionRow(
-            "a", 0, 2 * row.index + (row.series == "other"), row.wall_time_us, row.is_repeated, row.series
+        DaylightSavingTransitionRow(
+            "a",
+            0,
+            2 * row.row_index + (row.series == "other"),
+            row.wall_time_us,
+            row.wall_time_occurs_twice,
+            row.series,
         )
         for row in one
     ]
     turns += [
-        TransitionRow("a", 0, 2 * (row.index - 4) + 1, row.wall_time_us, row.is_repeated, row.series)
+        DaylightSavingTransitionRow(
+            "a", 0, 2 * (row.row_index - 4) + 1, row.wall_time_us, row.wall_time_occurs_twice, row.series
+        )
         for row in other
     ]
-    result, _ = find_second_hour_rows(turns)
-    assert group_into_spans(turns, result) == {"a": [(0, 4, 5)]}
+    result, _ = find_rows_in_second_occurrence(turns)
+    assert group_rows_into_index_ranges(turns, result) == {"a": [(0, 4, 5)]}
 
 
 @pytest.mark.parametrize(
@@ -81,4 +88,4 @@ def test_interleaved_series_and_separate_files_are_resolved_independently():
 )
 def test_only_wall_clock_formats_in_daylight_saving_zones_can_repeat(formats, zone, expected):
     """A date means midnight, which repeats in only a few zones."""
-    assert can_repeat(TimeFormat(formats, zone)) is expected
+    assert can_be_dst_ambiguous(TimeFormat(formats, zone)) is expected

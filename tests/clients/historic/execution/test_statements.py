@@ -6,9 +6,9 @@ import pytest
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from support.record_lines import lines_of
 
-from triplewire.clients.historic.execution.statements import QuadColumns, build_subject_record
-from triplewire.clients.historic.execution.term_maps import TermColumn
-from triplewire.clients.historic.execution.texts import ColumnSteps
+from triplewire.clients.historic.execution.statements import QuadColumns, build_subject_quads_record
+from triplewire.clients.historic.execution.term_maps import RdfTermColumn
+from triplewire.clients.historic.execution.texts import IntermediateSparkColumns
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
@@ -17,11 +17,11 @@ COLUMNS = "s string, o string, p string, many array<string>, n string, yes boole
 
 
 def constant_term(text):
-    return lambda: TermColumn(F.lit(text), constant=text)
+    return lambda: RdfTermColumn(F.lit(text), constant_term=text)
 
 
 def column_term(name, *, many=False):
-    return lambda: TermColumn(F.col(name), is_array=many)
+    return lambda: RdfTermColumn(F.col(name), is_array=many)
 
 
 def quad_factory(*terms, given=None):
@@ -31,9 +31,11 @@ def quad_factory(*terms, given=None):
 
 
 def build_record(spark, row, *factories):
-    steps = ColumnSteps()
-    record = build_subject_record(F.col("s"), [factory() for factory in factories], steps, "key")
-    frame = steps.add_to(spark.createDataFrame([row], COLUMNS)).select(*record.to_named_columns(F.lit(1)))
+    steps = IntermediateSparkColumns()
+    record = build_subject_quads_record(F.col("s"), [factory() for factory in factories], steps, "key")
+    frame = steps.add_to_dataframe(spark.createDataFrame([row], COLUMNS)).select(
+        *record.to_named_columns(F.lit(1))
+    )
     (result,) = frame.collect()
     return result
 

@@ -7,7 +7,7 @@ from support.plain_mapping import plain_mapping
 from support.tables import mapping_of
 
 from triplewire.clients.historic.execution.term_maps import build_constant_term
-from triplewire.clients.historic.plan import ConstantTerm, QuadRule, TermMap, TermType
+from triplewire.clients.historic.plan import ConstantTerm, QuadMappingRule, TermMap, TermType
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 BASE = "http://base/"
@@ -15,7 +15,7 @@ TERMS = (
     TermMap(ConstantTerm("http://e/x"), TermType.IRI),
     TermMap(ConstantTerm("x y"), TermType.IRI),
     TermMap(ConstantTerm("x"), TermType.IRI),
-    TermMap(ConstantTerm("x"), TermType.IRI, base="urn:other:"),
+    TermMap(ConstantTerm("x"), TermType.IRI, base_iri="urn:other:"),
     TermMap(ConstantTerm("a b/\u00e4%"), TermType.BLANK),
     TermMap(ConstantTerm('say "hi"\n\t\\\x00\x7f'), TermType.LITERAL),
     TermMap(ConstantTerm("x"), TermType.LITERAL, datatype=f"{XSD}string"),
@@ -31,7 +31,9 @@ TERMS = (
 @pytest.mark.parametrize("term", TERMS)
 def test_constant_term_matches_reference_or_is_none_if_invalid(term):
     subject = TermMap(ConstantTerm("urn:s"), TermType.IRI)
-    lines, rejections = plain_mapping([{}], mapping_of("x", "csv", QuadRule("s", subject, subject, term)))
+    lines, rejections = plain_mapping(
+        [{}], mapping_of("x", "csv", QuadMappingRule("s", subject, subject, term))
+    )
     produced = build_constant_term(term, BASE)
     assert (produced is None) == bool(rejections)
     assert {f"<urn:s> <urn:s> {produced} ."} == lines or (produced is None and not lines)

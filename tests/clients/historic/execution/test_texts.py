@@ -4,41 +4,43 @@ from __future__ import annotations
 
 from pyspark.sql import functions as F  # noqa: N812
 
-from triplewire.clients.historic.execution.texts import TextBuilder
+from triplewire.clients.historic.execution.texts import StringColumnBuilder
 from triplewire.clients.historic.plan import (
+    LookupTableExpression,
     MappingSource,
     NumberFormat,
     PercentEncoding,
-    Reference,
+    SourceFieldReference,
     StringTemplate,
     TimeFormat,
-    ValueLookup,
 )
 from triplewire.clients.historic.sources.table import SourceTable
 
-TIME_REFERENCE = Reference("t", value_format=TimeFormat(zone="Europe/Berlin"))
-NUMBER_REFERENCE = Reference("n", value_format=NumberFormat())
-TEMPLATE = StringTemplate(("o/", Reference("x"), "/", TIME_REFERENCE, "/", NUMBER_REFERENCE))
+TIME_REFERENCE = SourceFieldReference("t", value_format=TimeFormat(zone="Europe/Berlin"))
+NUMBER_REFERENCE = SourceFieldReference("n", value_format=NumberFormat())
+TEMPLATE = StringTemplate(("o/", SourceFieldReference("x"), "/", TIME_REFERENCE, "/", NUMBER_REFERENCE))
 
 
 def create_builder(spark):
     rows = [(("a b", "2020-07-01 02:00", "1,50"),), (("ä", "2020-01-01", "7e3"),), (("x", None, "1"),)]
     frame = spark.createDataFrame(rows, "row struct<x: string, t: string, n: string>")
-    return TextBuilder(SourceTable(MappingSource("s", "", "csv", nulls=()), frame, frame))
+    return StringColumnBuilder(SourceTable(MappingSource("s", "", "csv", nulls=()), frame, frame))
 
 
 def test_template_encodes_values_and_is_null_if_any_value_is_null(spark):
     builder = create_builder(spark)
     result = builder.build(TEMPLATE, PercentEncoding.IRI)
     assert result.constant_prefix == "o/"
-    produced = builder.steps.add_to(builder.table.frame).select(result.text.alias("text"))
+    produced = builder.intermediate_columns.add_to_dataframe(builder.source_table.dataframe).select(
+        result.text.alias("text")
+    )
     expected = [None, "o/ä/2019-12-31T23%3A00%3A00Z/7.0E3", None]
     assert [row.text for row in produced.collect()] == expected
 
 
 def test_repeated_expression_returns_cached_columns(spark):
     builder = create_builder(spark)
-    lookup = ValueLookup(Reference("x"), (("x", "y"),))
+    lookup = LookupTableExpression(SourceFieldReference("x"), (("x", "y"),))
     assert builder.build(lookup, PercentEncoding.NONE) is builder.build(lookup, PercentEncoding.NONE)
     assert builder.build(TEMPLATE, PercentEncoding.IRI) is builder.build(TEMPLATE, PercentEncoding.IRI)
     assert builder.build(TEMPLATE, PercentEncoding.NONE) is not builder.build(TEMPLATE, PercentEncoding.IRI)
@@ -46,8 +48,8 @@ def test_repeated_expression_returns_cached_columns(spark):
 
 def test_bound_builder_has_its_own_cache_and_shares_steps(spark):
     builder = create_builder(spark)
-    reference = Reference("x")
-    bound = builder.bind(reference, F.to_variant_object(F.array(F.lit("z")))[0])
-    assert reference in bound.bound_values
-    assert bound.cache == {}
-    assert bound.steps is builder.steps
+    reference = SourceFieldReference("x")
+    bound = builder.with_bound_reference(reference, F.to_variant_object(F.array(F.lit("z")))[0])
+    assert reference in bound.bound_wildcard_values
+    assert bound.built_column_cache == {}
+    assert bound.intermediate_columns is builder.intermediate_columns

@@ -7,11 +7,11 @@ import re
 import pytest
 
 from triplewire.clients.historic.execution.time_patterns import (
-    ISO_END_OF_DAY,
-    ISO_NORMALIZATIONS,
+    ISO_HOUR_24_PATTERN,
     ISO_TIME_PATTERN,
-    build_end_of_day_regex,
-    relax_pattern,
+    ISO_VARIANT_REPLACEMENTS,
+    build_hour_24_regex,
+    make_leading_zeros_optional,
 )
 
 
@@ -27,7 +27,7 @@ from triplewire.clients.historic.execution.time_patterns import (
     ],
 )
 def test_relaxed_pattern_makes_leading_zeros_optional_in_delimited_fields(pattern, read):
-    assert relax_pattern(pattern) == read
+    assert make_leading_zeros_optional(pattern) == read
 
 
 @pytest.mark.parametrize(
@@ -43,14 +43,14 @@ def test_relaxed_pattern_makes_leading_zeros_optional_in_delimited_fields(patter
     ],
 )
 def test_end_of_day_regex_matches_only_24_00(pattern, text, instead):
-    expression = build_end_of_day_regex(pattern)
+    expression = build_hour_24_regex(pattern)
     result = re.sub(expression, r"\g<1>00\g<2>", text) if re.search(expression, text) else None
     assert result == instead
 
 
 def test_patterns_without_24_hour_field_have_no_end_of_day_regex():
-    assert build_end_of_day_regex("dd.MM.yyyy hh:mm a") is None
-    assert build_end_of_day_regex("yyyyMMdd") is None
+    assert build_hour_24_regex("dd.MM.yyyy hh:mm a") is None
+    assert build_hour_24_regex("yyyyMMdd") is None
 
 
 @pytest.mark.parametrize(
@@ -79,11 +79,11 @@ def test_patterns_without_24_hour_field_have_no_end_of_day_regex():
     ],
 )
 def test_iso_8601_variants_are_normalized_and_ambiguous_texts_are_not(text, written):
-    for pattern, instead in ISO_NORMALIZATIONS:
+    for pattern, instead in ISO_VARIANT_REPLACEMENTS:
         text = re.sub(pattern, re.sub(r"\$(\d)", r"\\g<\1>", instead), text)
     assert (text if re.search(ISO_TIME_PATTERN, text) else None) == written
 
 
 def test_iso_end_of_day_matches_only_exact_midnight():
-    assert re.search(ISO_END_OF_DAY, "2024-03-31T24:00:00Z")
-    assert not re.search(ISO_END_OF_DAY, "2024-03-31T24:00:01Z")
+    assert re.search(ISO_HOUR_24_PATTERN, "2024-03-31T24:00:00Z")
+    assert not re.search(ISO_HOUR_24_PATTERN, "2024-03-31T24:00:01Z")

@@ -11,8 +11,8 @@ from support.archives import send_sample_updates, start_persistent_broker
 from support.faults import until
 from support.following import journal
 
-from triplewire.broker.journal.inspection import dump
-from triplewire.clients.historic.journal.broker import HttpJournalOrigin
+from triplewire.broker.journal.inspection import iter_journal_records
+from triplewire.clients.historic.journal.broker import HttpJournalSource
 from triplewire.clients.historic.journal.origin import (
     JournalGap,
     JournalPosition,
@@ -27,7 +27,7 @@ FREQUENT_SNAPSHOT_OPTIONS = ("--set=journal.segment_bytes=4096", "--set=journal.
 
 
 def create_origin(url, tokens=None):
-    return HttpJournalOrigin(url, as_token_source(tokens), ClientSettings(timeout_s=30))
+    return HttpJournalSource(url, as_token_source(tokens), ClientSettings(timeout_s=30))
 
 
 def wait_for_snapshots(broker):
@@ -39,19 +39,19 @@ def test_http_origin_reads_records_and_snapshot_and_detects_gaps(tmp_path):
     with start_persistent_broker(tmp_path, *FREQUENT_SNAPSHOT_OPTIONS) as broker:
         send_sample_updates(broker, 60)
         origin = create_origin(broker.http)
-        begin = origin.find_start()
+        begin = origin.find_oldest_state()
         assert begin.position.sequence == 0
         assert begin.snapshot_end_sequence == journal(broker)["last_sequence"]
         end = origin.find_batch_end(begin.position, UNLIMITED_BYTES)
         assert end.sequence == begin.snapshot_end_sequence
         assert list(origin.read_records(begin.position, end.sequence)) == list(
-            dump(tmp_path, up_to=end.sequence)
+            iter_journal_records(tmp_path, up_to=end.sequence)
         )
         assert begin.position.sequence < origin.find_batch_end(begin.position, 1000).sequence < end.sequence
         assert origin.find_batch_end(end, UNLIMITED_BYTES) == end
-        until(lambda: origin.find_start().snapshot is not None)
+        until(lambda: origin.find_oldest_state().snapshot_sequence is not None)
         wait_for_snapshots(broker)
-        snapshot = origin.find_start().snapshot
+        snapshot = origin.find_oldest_state().snapshot_sequence
         (part,) = origin.list_snapshot_parts(snapshot)
         texts = list(origin.read_snapshot_part(snapshot, part))
         assert all(text.endswith(b"\n") for text in texts)
@@ -66,7 +66,7 @@ def test_http_origin_reads_records_and_snapshot_and_detects_gaps(tmp_path):
 
 def test_unreachable_broker_raises_retryable_error_with_address():
     with pytest.raises(JournalUnavailable, match=r"127\.0\.0\.1:9"):
-        create_origin("http://127.0.0.1:9").find_start()
+        create_origin("http://127.0.0.1:9").find_oldest_state()
 
 
 def test_broker_without_journal_raises_read_error(tmp_path):
@@ -75,7 +75,7 @@ def test_broker_without_journal_raises_read_error(tmp_path):
     broker = RunningBroker.start()
     try:
         with pytest.raises(JournalReadError, match="there is no journal to follow"):
-            create_origin(broker.http).find_start()
+            create_origin(broker.http).find_oldest_state()
     finally:
         broker.stop()
 
@@ -89,10 +89,10 @@ def origin_with_mock_transport(monkeypatch, answer):
         from triplewire.clients.historic.journal.broker import _BearerTokenAuth
 
         return client(
-            transport=httpx.MockTransport(answer), auth=_BearerTokenAuth(self._tokens, self._base_url)
+            transport=httpx.MockTransport(answer), auth=_BearerTokenAuth(self._token_source, self._base_url)
         )
 
-    monkeypatch.setattr(HttpJournalOrigin, "_create_client", create_client)
+    monkeypatch.setattr(HttpJournalSource, "_create_client", create_client)
     return origin
 
 

@@ -11,11 +11,11 @@ from triplewire.broker.journal.quad_lines import serialize_quads
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.model import QuadDelta
 from triplewire.clients.historic.journal.change_rows import (
-    ChangeRow,
-    QuadTexts,
+    QuadChangeRow,
+    SerializedQuadTerms,
     iter_arrow_batches,
     iter_change_rows,
-    split_quad_lines,
+    split_nquads_into_terms,
 )
 
 IRIS = st.sampled_from(
@@ -37,19 +37,19 @@ QUADS = st.builds(
 def expected_texts(quad):
     graph = None if isinstance(quad.graph_name, DefaultGraph) else str(quad.graph_name)
     object_ = f"<<( {quad.object} )>>" if isinstance(quad.object, Triple) else str(quad.object)
-    return QuadTexts(graph, str(quad.subject), str(quad.predicate), object_)
+    return SerializedQuadTerms(graph, str(quad.subject), str(quad.predicate), object_)
 
 
 @given(st.sets(QUADS, max_size=20))
 def test_quad_lines_split_into_the_same_terms_as_oxigraph(quads):
-    assert sorted(split_quad_lines(serialize_quads(quads)), key=str) == sorted(
+    assert sorted(split_nquads_into_terms(serialize_quads(quads)), key=str) == sorted(
         map(expected_texts, quads), key=str
     )
 
 
 def test_invalid_quad_line_raises_syntax_error():
     with pytest.raises(SyntaxError):
-        list(split_quad_lines(b"<http://a> <http://b>\n"))
+        list(split_nquads_into_terms(b"<http://a> <http://b>\n"))
 
 
 def test_record_rows_list_removals_before_additions():
@@ -57,8 +57,8 @@ def test_record_rows_list_removals_before_additions():
     old, new = Quad(p, p, Literal(1)), Quad(p, p, Literal(2), p)
     record = JournalRecord.from_delta(QuadDelta(frozenset({new}), frozenset({old})), 7, 1_000, "who")
     assert list(iter_change_rows(record)) == [
-        ChangeRow(7, 1_000, "who", False, expected_texts(old)),
-        ChangeRow(7, 1_000, "who", True, expected_texts(new)),
+        QuadChangeRow(7, 1_000, "who", False, expected_texts(old)),
+        QuadChangeRow(7, 1_000, "who", True, expected_texts(new)),
     ]
     assert (
         list(
@@ -71,7 +71,7 @@ def test_record_rows_list_removals_before_additions():
 
 
 def test_arrow_batches_are_limited_by_rows_and_bytes():
-    small = ChangeRow(1, 1, "", True, QuadTexts(None, "<a:a>", "<a:a>", "<a:a>"))
+    small = QuadChangeRow(1, 1, "", True, SerializedQuadTerms(None, "<a:a>", "<a:a>", "<a:a>"))
     assert [batch.num_rows for batch in iter_arrow_batches([small] * 25_000)] == [10_000, 10_000, 5_000]
     large = small._replace(quad=small.quad._replace(object="x" * 1024 * 1024))
     assert [batch.num_rows for batch in iter_arrow_batches([large] * 9)] == [4, 4, 1]

@@ -11,10 +11,10 @@ from pyoxigraph import NamedNode, Quad, Store
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.segment import list_segment_starts
+from triplewire.broker.journal.segment import list_segment_start_sequences
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.model import QuadDelta
-from triplewire.clients.historic.journal.directory import DirectoryJournalOrigin
+from triplewire.clients.historic.journal.directory import DirectoryJournalSource
 from triplewire.clients.historic.journal.origin import JournalGap, JournalPosition, JournalReadError
 
 from ..histories import P, append_records
@@ -42,29 +42,33 @@ def insert_delta(number):
 
 
 def read_sequences(origin, after, upto):
-    return [record.sequence for record in origin.read_records(after, upto)]
+    return [record.sequence_number for record in origin.read_records(after, upto)]
 
 
 def test_split_ranges_cover_every_record_exactly_once(tmp_path):
     append_records(tmp_path, PAST, 40, SMALL_JOURNAL)
-    origin = DirectoryJournalOrigin(tmp_path)
-    begin = origin.find_start()
-    assert (begin.position.sequence, begin.snapshot, begin.time_ms) == (0, None, int(PAST.timestamp() * 1000))
+    origin = DirectoryJournalSource(tmp_path)
+    begin = origin.find_oldest_state()
+    assert (begin.position.sequence, begin.snapshot_sequence, begin.time_ms) == (
+        0,
+        None,
+        int(PAST.timestamp() * 1000),
+    )
     end = origin.find_batch_end(begin.position, UNLIMITED_BYTES)
     assert end.sequence == 40
     assert origin.find_batch_end(end, UNLIMITED_BYTES) == end
-    pieces = origin.split_range(JournalPosition(3, ""), 38)
+    pieces = origin.split_record_range(JournalPosition(3, ""), 38)
     assert len(pieces) > 5
     assert [number for after, upto in pieces for number in read_sequences(origin, after, upto)] == [
         *range(4, 39)
     ]
-    assert origin.split_range(end, 40) == []
+    assert origin.split_record_range(end, 40) == []
 
 
 def test_small_batch_limit_still_advances_through_all_records(tmp_path):
     append_records(tmp_path, PAST, 40, SMALL_JOURNAL)
-    origin = DirectoryJournalOrigin(tmp_path)
-    places = [origin.find_start().position]
+    origin = DirectoryJournalSource(tmp_path)
+    places = [origin.find_oldest_state().position]
     while (end := origin.find_batch_end(places[-1], 1)) != places[-1]:
         places.append(end)
     assert places[-1].sequence == 40
@@ -77,18 +81,18 @@ def test_record_is_readable_only_after_it_can_no_longer_be_undone(tmp_path, monk
     append_records(tmp_path, PAST, 2)
     journal = Journal.open(tmp_path, JournalConfig())
     try:
-        origin = DirectoryJournalOrigin(tmp_path)
-        begin = origin.find_start().position
+        origin = DirectoryJournalSource(tmp_path)
+        begin = origin.find_oldest_state().position
         journal.append(insert_delta("refused"), "", clock.time())
         assert origin.find_batch_end(begin, UNLIMITED_BYTES).sequence == 2
-        journal.undo_last()
+        journal.undo_last_record()
         assert origin.find_batch_end(begin, UNLIMITED_BYTES).sequence == 2
         journal.append(insert_delta("instead"), "", clock.time())
-        journal.commit_last()
-        origin.wait_until_settled()
+        journal.commit_last_record()
+        origin.wait_until_records_irrevocable()
         assert origin.find_batch_end(begin, UNLIMITED_BYTES).sequence == 3
         (record,) = origin.read_records(JournalPosition(2, ""), 3)
-        assert b"instead" in record.inserted
+        assert b"instead" in record.inserted_nquads
     finally:
         journal.close()
 
@@ -97,11 +101,11 @@ def test_trimmed_segments_raise_journal_gap_and_move_the_start(tmp_path):
     append_records(tmp_path, PAST, 40, SMALL_JOURNAL)
     journal = Journal.open(tmp_path, SMALL_JOURNAL)
     try:
-        origin = DirectoryJournalOrigin(tmp_path)
+        origin = DirectoryJournalSource(tmp_path)
         late = origin.read_records(JournalPosition(0, ""), 40)
-        assert next(late).sequence == 1
+        assert next(late).sequence_number == 1
         take_snapshot(journal, Store(), SMALL_JOURNAL, time.time())
-        first = list_segment_starts(tmp_path)[0]
+        first = list_segment_start_sequences(tmp_path)[0]
         assert first > 20
         with pytest.raises(JournalGap, match=f"no longer retained; it begins with record {first}"):
             list(late)
@@ -109,8 +113,12 @@ def test_trimmed_segments_raise_journal_gap_and_move_the_start(tmp_path):
             JournalGap, match=rf"record 11 .* it begins with record {first}.*journal\.keep_bytes"
         ):
             origin.find_batch_end(JournalPosition(10, ""), UNLIMITED_BYTES)
-        begin = DirectoryJournalOrigin(tmp_path).find_start()
-        assert (begin.position.sequence, begin.snapshot, begin.snapshot_end_sequence) == (first - 1, 40, 40)
+        begin = DirectoryJournalSource(tmp_path).find_oldest_state()
+        assert (begin.position.sequence, begin.snapshot_sequence, begin.snapshot_end_sequence) == (
+            first - 1,
+            40,
+            40,
+        )
         assert origin.list_snapshot_parts(40) == []
         with pytest.raises(JournalGap, match="snapshot 7 no longer exists"):
             origin.list_snapshot_parts(7)
@@ -122,14 +130,14 @@ def test_sequence_number_reused_in_another_epoch_raises_journal_gap(tmp_path):
     append_records(tmp_path / "a", PAST, 3)
     shutil.copytree(tmp_path / "a", tmp_path / "b")
     append_records(tmp_path / "a", PAST, 3)
-    origin = DirectoryJournalOrigin(tmp_path / "a")
-    place = origin.find_batch_end(origin.find_start().position, UNLIMITED_BYTES)
+    origin = DirectoryJournalSource(tmp_path / "a")
+    place = origin.find_batch_end(origin.find_oldest_state().position, UNLIMITED_BYTES)
     append_records(tmp_path / "b", PAST, 5)
     append_records(tmp_path / "b", PAST, 5)
     with pytest.raises(JournalGap, match="lost record 6"):
-        DirectoryJournalOrigin(tmp_path / "b").find_batch_end(place, UNLIMITED_BYTES)
+        DirectoryJournalSource(tmp_path / "b").find_batch_end(place, UNLIMITED_BYTES)
     assert (
-        DirectoryJournalOrigin(tmp_path / "b")
+        DirectoryJournalSource(tmp_path / "b")
         .find_batch_end(place._replace(epoch=""), UNLIMITED_BYTES)
         .sequence
         == 13
@@ -138,13 +146,13 @@ def test_sequence_number_reused_in_another_epoch_raises_journal_gap(tmp_path):
 
 def test_missing_or_damaged_journal_raises_read_error_with_location(tmp_path):
     with pytest.raises(JournalReadError, match="there is no journal"):
-        DirectoryJournalOrigin(tmp_path / "none").find_start()
+        DirectoryJournalSource(tmp_path / "none").find_oldest_state()
     append_records(tmp_path, PAST, 3)
     (path,) = (tmp_path / "journal").iterdir()
     data = bytearray(path.read_bytes())
     data[120] ^= 1
     path.write_bytes(data)
     with pytest.raises(JournalReadError, match=path.name):
-        DirectoryJournalOrigin(tmp_path).find_batch_end(JournalPosition(0, ""), UNLIMITED_BYTES)
+        DirectoryJournalSource(tmp_path).find_batch_end(JournalPosition(0, ""), UNLIMITED_BYTES)
     with pytest.raises(JournalReadError, match=path.name):
-        list(DirectoryJournalOrigin(tmp_path).read_records(JournalPosition(0, ""), 3))
+        list(DirectoryJournalSource(tmp_path).read_records(JournalPosition(0, ""), 3))

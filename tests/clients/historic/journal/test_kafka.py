@@ -10,7 +10,7 @@ from support.sharing import SharedDatasetCluster
 
 from triplewire.clients.cli import run
 from triplewire.clients.historic.archive.archive import Archive
-from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.journal.options import JournalSourceOptions
 from triplewire.clients.historic.journal.origin import JournalGap, JournalPosition, JournalReadError
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -26,7 +26,9 @@ def sharing(kafka):
 
 
 def create_origin(sharing):
-    return JournalOptions(url=f"kafka://{sharing.kafka.address}/{sharing.topic}").create_origin()
+    return JournalSourceOptions(
+        url=f"kafka://{sharing.kafka.address}/{sharing.topic}"
+    ).create_journal_source()
 
 
 def expire_all_records(sharing):
@@ -45,15 +47,15 @@ def expire_all_records(sharing):
 def test_kafka_origin_resumes_at_bookmark_and_detects_gaps(sharing):
     origin = create_origin(sharing)
     with pytest.raises(JournalReadError, match="no broker has its journal there"):
-        origin.find_start()
+        origin.find_oldest_state()
     broker = sharing.start()
     for number in range(3):
         update(broker, f"INSERT DATA {{ :a :p {number} }}")
-    first = origin.find_batch_end(origin.find_start().position, 1)
+    first = origin.find_batch_end(origin.find_oldest_state().position, 1)
     last = origin.find_batch_end(first, UNLIMITED_BYTES)
     assert (first.sequence, last.sequence, origin.find_batch_end(last, UNLIMITED_BYTES)) == (1, 3, last)
     for place in (first, last._replace(sequence=1)):
-        assert [record.sequence for record in origin.read_records(place, 3)] == [2, 3]
+        assert [record.sequence_number for record in origin.read_records(place, 3)] == [2, 3]
     for epoch in (f"{first.epoch}0", f"{UNLIMITED_BYTES}:1:0", "a-directory"):
         with pytest.raises(JournalGap, match="begin a new archive"):
             origin.find_batch_end(JournalPosition(1, epoch), UNLIMITED_BYTES)

@@ -12,7 +12,11 @@ from support.archives import read_archive_rows, read_journal_rows
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.snapshot_writer import take_snapshot
-from triplewire.clients.historic.journal.source import JOURNAL_FORMAT, SNAPSHOT_FORMAT, register_sources
+from triplewire.clients.historic.journal.source import (
+    JOURNAL_SPARK_FORMAT_NAME,
+    SNAPSHOT_SPARK_FORMAT_NAME,
+    register_spark_data_sources,
+)
 
 from ..histories import append_records
 
@@ -21,9 +25,9 @@ SMALL_JOURNAL = JournalConfig(segment_bytes=1_000)
 
 
 def test_batch_sources_read_record_ranges_and_snapshots(spark, tmp_path):
-    register_sources(spark)
+    register_spark_data_sources(spark)
     append_records(tmp_path, PAST, 30, SMALL_JOURNAL)
-    read = spark.read.format(JOURNAL_FORMAT).option("data", str(tmp_path))
+    read = spark.read.format(JOURNAL_SPARK_FORMAT_NAME).option("data", str(tmp_path))
     everything = read.load()
     assert everything.rdd.getNumPartitions() > 3
     assert read_archive_rows(everything) == read_journal_rows(tmp_path)
@@ -34,7 +38,7 @@ def test_batch_sources_read_record_ranges_and_snapshots(spark, tmp_path):
     store.update("INSERT DATA { <a:a> <a:b> 'x' }")
     take_snapshot(journal, store, SMALL_JOURNAL, PAST.timestamp())
     journal.close()
-    read = spark.read.format(SNAPSHOT_FORMAT).option("data", str(tmp_path))
+    read = spark.read.format(SNAPSHOT_SPARK_FORMAT_NAME).option("data", str(tmp_path))
     (row,) = read.option("snapshot", "30").load().collect()
     assert (row.sequence, row.added, row.graph, row.subject, row.object) == (30, True, None, "<a:a>", '"x"')
     with pytest.raises(PySparkException, match="snapshot 4 no longer exists"):
@@ -43,11 +47,14 @@ def test_batch_sources_read_record_ranges_and_snapshots(spark, tmp_path):
 
 def test_token_does_not_appear_in_query_plan(spark, tmp_path):
     """Spark shows and logs query plans."""
-    register_sources(spark)
+    register_spark_data_sources(spark)
     append_records(tmp_path, PAST, 1)
     frame = (
-        spark.read.format(JOURNAL_FORMAT).option("data", str(tmp_path)).option("token", "very-secret").load()
+        spark.read.format(JOURNAL_SPARK_FORMAT_NAME)
+        .option("data", str(tmp_path))
+        .option("token", "very-secret")
+        .load()
     )
     assert frame.count() == 2
     assert "very-secret" not in frame._jdf.queryExecution().toString()
-    assert JOURNAL_FORMAT in frame._jdf.queryExecution().toString()
+    assert JOURNAL_SPARK_FORMAT_NAME in frame._jdf.queryExecution().toString()

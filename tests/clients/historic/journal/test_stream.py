@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from pyspark.sql.streaming.datasource import ReadAllAvailable, ReadMaxBytes
 
-from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.journal.options import JournalSourceOptions
 from triplewire.clients.historic.journal.origin import JournalPosition, JournalReadError
 from triplewire.clients.historic.journal.source import (
     JournalStreamReader,
@@ -73,7 +73,7 @@ def test_pickled_reader_and_partitions_read_the_requested_records(tmp_path):
     assert sorted({row["sequence"] for row in rows}) == [2, 3, 4, 5]
     assert len(rows) == 8
     again = read_partition(
-        JournalOptions(data=str(tmp_path)), RecordRangePartition(JournalPosition(1, ""), 5)
+        JournalSourceOptions(data=str(tmp_path)), RecordRangePartition(JournalPosition(1, ""), 5)
     )
     assert [row for batch in again for row in batch.to_pylist()] == rows
 

@@ -102,7 +102,7 @@ async def test_kafka_source_yields_committed_changes_in_batch_and_streaming_mode
         kafka.stop()
     assert process.returncode == 0, process.stderr[-3000:]
     expected = [
-        [row.sequence, row.time_ms, row.client, row.added, *row.quad]
+        [row.sequence_number, row.time_ms, row.client_id, row.is_addition, *row.quad]
         for record in (first, second)
         for row in iter_change_rows(record)
     ]

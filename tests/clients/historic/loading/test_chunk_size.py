@@ -2,22 +2,24 @@
 
 import pytest
 
-from triplewire.clients.historic.loading.online import ChunkSettings, ChunkSizer
+from triplewire.clients.historic.loading.online import UploadChunkSettings, UploadChunkSizer
 
-SETTINGS = ChunkSettings(target_s=0.02, min_lines=50, max_lines=10_000, initial_lines=500)
+SETTINGS = UploadChunkSettings(target_duration_s=0.02, min_lines=50, max_lines=10_000, initial_lines=500)
 
 
 def converged_size(line_s, overhead_s=0.0):
     """Return the chunk size after 50 responses, if each line takes the broker `line_s` seconds."""
-    size = ChunkSizer(SETTINGS, overhead_s)
+    size = UploadChunkSizer(SETTINGS, overhead_s)
     for _ in range(50):
-        size.record_duration(size.next_lines, overhead_s + size.next_lines * line_s)
-    return size.next_lines
+        size.record_chunk_duration(
+            size.next_chunk_line_count, overhead_s + size.next_chunk_line_count * line_s
+        )
+    return size.next_chunk_line_count
 
 
 @pytest.mark.parametrize("line_s", [10e-6, 40e-6, 200e-6])
 def test_chunk_size_converges_to_target_duration(line_s):
-    assert converged_size(line_s) * line_s == pytest.approx(SETTINGS.target_s, rel=0.05)
+    assert converged_size(line_s) * line_s == pytest.approx(SETTINGS.target_duration_s, rel=0.05)
 
 
 @pytest.mark.parametrize(("line_s", "lines"), [(1e-7, 10_000), (1.0, 50), (0.0, 10_000)])
@@ -31,24 +33,24 @@ def test_network_latency_does_not_shrink_chunks():
 
 def test_one_slow_response_at_most_halves_the_chunk_size():
     """A snapshot can delay a single response."""
-    size = ChunkSizer(SETTINGS)
+    size = UploadChunkSizer(SETTINGS)
     for _ in range(20):
-        size.record_duration(size.next_lines, size.next_lines * 10e-6)
-    before = size.next_lines
-    size.record_duration(size.next_lines, 3.0)
+        size.record_chunk_duration(size.next_chunk_line_count, size.next_chunk_line_count * 10e-6)
+    before = size.next_chunk_line_count
+    size.record_chunk_duration(size.next_chunk_line_count, 3.0)
 
-    assert before // 2 <= size.next_lines < before
+    assert before // 2 <= size.next_chunk_line_count < before
     for _ in range(40):
-        size.record_duration(size.next_lines, size.next_lines * 10e-6)
-    assert size.next_lines == pytest.approx(before, rel=0.1)
+        size.record_chunk_duration(size.next_chunk_line_count, size.next_chunk_line_count * 10e-6)
+    assert size.next_chunk_line_count == pytest.approx(before, rel=0.1)
 
 
 def test_too_large_response_caps_size_even_below_the_minimum():
-    size = ChunkSizer(SETTINGS)
-    size.record_too_large(60)
+    size = UploadChunkSizer(SETTINGS)
+    size.record_chunk_too_large(60)
     for _ in range(20):
-        size.record_duration(size.next_lines, 1e-6)
+        size.record_chunk_duration(size.next_chunk_line_count, 1e-6)
 
-    assert size.next_lines == 30
-    size.record_too_large(1)
-    assert size.next_lines == 1
+    assert size.next_chunk_line_count == 30
+    size.record_chunk_too_large(1)
+    assert size.next_chunk_line_count == 1

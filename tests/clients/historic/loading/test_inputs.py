@@ -4,7 +4,11 @@ import os
 
 import pytest
 
-from triplewire.clients.historic.loading.resume import InputsFile, fingerprint_inputs, total_source_bytes
+from triplewire.clients.historic.loading.resume import (
+    InputFingerprintFile,
+    fingerprint_mapping_inputs,
+    total_source_bytes,
+)
 
 
 @pytest.fixture
@@ -17,7 +21,9 @@ def files(tmp_path):
 
 
 def fingerprint_of(files, *sources, more=()):
-    return fingerprint_inputs(files / "mapping.toml", [str(files / source) for source in sources], *more)
+    return fingerprint_mapping_inputs(
+        files / "mapping.toml", [str(files / source) for source in sources], *more
+    )
 
 
 @pytest.mark.parametrize("source", ["one.csv", "*.csv", "folder", "f*/deep"])
@@ -65,28 +71,30 @@ def test_extra_options_change_the_fingerprint(files):
 
 
 def test_remote_sources_are_fingerprinted_by_path(files):
-    one, same, other = (fingerprint_inputs(files / "mapping.toml", [f"hdfs://a/{name}"]) for name in "bbc")
+    one, same, other = (
+        fingerprint_mapping_inputs(files / "mapping.toml", [f"hdfs://a/{name}"]) for name in "bbc"
+    )
     assert one == same != other
 
 
 def test_inputs_file_matches_saved_values_until_removed(tmp_path):
     environment = {"XDG_STATE_HOME": str(tmp_path)}
-    inputs = InputsFile("hdfs://a/parts", environment)
-    assert not inputs.matches("f", "m")
+    inputs = InputFingerprintFile("hdfs://a/parts", environment)
+    assert not inputs.matches_fingerprint("f", "m")
     inputs.save("f", "m")
 
-    assert InputsFile("hdfs://a/parts/", environment).matches("f", "m")
-    assert not inputs.matches("f", "other")
-    assert not inputs.matches("other", "m")
-    assert not InputsFile("hdfs://a/other", environment).matches("f", "m")
+    assert InputFingerprintFile("hdfs://a/parts/", environment).matches_fingerprint("f", "m")
+    assert not inputs.matches_fingerprint("f", "other")
+    assert not inputs.matches_fingerprint("other", "m")
+    assert not InputFingerprintFile("hdfs://a/other", environment).matches_fingerprint("f", "m")
     inputs.remove()
     inputs.remove()
-    assert not inputs.matches("f", "m")
+    assert not inputs.matches_fingerprint("f", "m")
 
 
 def test_corrupt_inputs_file_does_not_match(tmp_path):
-    inputs = InputsFile("parts", {"XDG_STATE_HOME": str(tmp_path)})
+    inputs = InputFingerprintFile("parts", {"XDG_STATE_HOME": str(tmp_path)})
     inputs.save("f", "m")
     (path,) = (tmp_path / "triplewire").iterdir()
     path.write_text("[" * 60_000)
-    assert not inputs.matches("f", "m")
+    assert not inputs.matches_fingerprint("f", "m")

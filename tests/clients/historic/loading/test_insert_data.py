@@ -5,8 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Store, serialize
 
-from triplewire.broker.update.plain_data import plain_data_quads
-from triplewire.clients.historic.loading.insert_data import UnloadableLine, build_insert_updates
+from triplewire.broker.update.plain_data import parse_single_data_block
+from triplewire.clients.historic.loading.insert_data import UnloadableLineError, build_insert_updates
 
 TEXTS = st.text(max_size=20) | st.sampled_from(
     ["{", "} }", "PREFIX a: <b>", "version 1", "a\\u007B", "@base <a> ."]
@@ -49,7 +49,7 @@ def test_updates_take_the_brokers_fast_path(quads):
         serialize_quad(Quad(quad.subject, quad.predicate, quad.object, NamedNode("g:1"))) for quad in quads
     ]
     (update,) = build_insert_updates(lines)
-    result = plain_data_quads(update.decode(), "", "http://localhost/")
+    result = parse_single_data_block(update.decode(), "", "http://localhost/")
 
     assert result is not None
     assert {serialize_quad(quad) for quad in result[1]} == set(lines)
@@ -91,7 +91,7 @@ def test_blank_lines_and_comments_are_skipped():
     ],
 )
 def test_invalid_line_or_blank_node_is_rejected_with_its_index(line, reason):
-    with pytest.raises(UnloadableLine, match=reason) as caught:
+    with pytest.raises(UnloadableLineError, match=reason) as caught:
         build_insert_updates([b"<a:s> <a:p> <a:o> .\n", line])
 
-    assert caught.value.index == 1
+    assert caught.value.line_index == 1

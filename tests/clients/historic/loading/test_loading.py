@@ -3,9 +3,9 @@
 import pytest
 from support.hand_made_parts import observations, write_parts
 
-from triplewire.clients.historic.loading.loading import load_into_broker, open_parts
-from triplewire.clients.historic.loading.online import OnlineSettings
-from triplewire.clients.historic.part_files import PartsError
+from triplewire.clients.historic.loading.loading import load_into_broker, open_part_files
+from triplewire.clients.historic.loading.online import OnlineLoadSettings
+from triplewire.clients.historic.part_files import PartFilesError
 from triplewire.clients.sparql import SparqlClient
 
 LINES = observations(50)
@@ -13,15 +13,15 @@ LINES = observations(50)
 
 def test_repeated_load_sends_nothing_unless_restarted_or_graph_differs(fake, tmp_path):
     write_parts(tmp_path, LINES)
-    files = open_parts(str(tmp_path))
+    files = open_part_files(str(tmp_path))
     with SparqlClient(fake.http) as client:
         line_counts = [
-            load_into_broker(files, client, fake.http, settings, restart=anew).lines
+            load_into_broker(files, client, fake.http, settings, restart=anew).sent_line_count
             for settings, anew in [
                 (None, False),
                 (None, False),
                 (None, True),
-                (OnlineSettings(graph="g:1"), False),
+                (OnlineLoadSettings(target_graph="g:1"), False),
             ]
         ]
     assert line_counts == [len(LINES), 0, len(LINES), len(LINES)]
@@ -34,10 +34,10 @@ def test_local_parts_are_opened_without_spark(tmp_path):
     def never():
         raise AssertionError
 
-    files = open_parts(tmp_path.as_uri(), never)
+    files = open_part_files(tmp_path.as_uri(), never)
     assert files.total_lines == len(LINES)
 
 
 def test_directory_without_manifest_raises_parts_error(tmp_path):
-    with pytest.raises(PartsError, match=r"manifest\.json"):
-        open_parts(str(tmp_path / "none"))
+    with pytest.raises(PartFilesError, match=r"manifest\.json"):
+        open_part_files(str(tmp_path / "none"))

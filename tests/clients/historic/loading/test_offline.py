@@ -7,9 +7,9 @@ from support.hand_made_parts import observations, write_parts
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.inspection import dump
-from triplewire.clients.historic.loading.loading import load_offline
-from triplewire.clients.historic.part_files import PartsError
+from triplewire.broker.journal.inspection import iter_journal_records
+from triplewire.clients.historic.loading.loading import load_into_data_directory
+from triplewire.clients.historic.part_files import PartFilesError
 
 LINES = observations(200)
 
@@ -31,25 +31,27 @@ def parse_quads(lines):
 def test_new_directory_gets_a_snapshot_and_no_journal_records(tmp_path, engine):
     progress = []
     files = write_parts(tmp_path / "parts", LINES, 3, gzipped=True)
-    load_offline(files, tmp_path / "data", engine=engine, on_progress=progress.append)
+    load_into_data_directory(files, tmp_path / "data", engine=engine, on_progress=progress.append)
 
     assert read_stored_quads(tmp_path / "data", engine) == parse_quads(LINES)
-    assert list(dump(tmp_path / "data")) == []
+    assert list(iter_journal_records(tmp_path / "data")) == []
     assert progress[-1] == files.total_bytes
 
 
 def test_existing_directory_journals_only_new_quads(tmp_path):
-    load_offline(write_parts(tmp_path / "a", LINES[:300]), tmp_path / "data")
-    load_offline(write_parts(tmp_path / "a", LINES[:300]), tmp_path / "data")
-    assert list(dump(tmp_path / "data")) == []
+    load_into_data_directory(write_parts(tmp_path / "a", LINES[:300]), tmp_path / "data")
+    load_into_data_directory(write_parts(tmp_path / "a", LINES[:300]), tmp_path / "data")
+    assert list(iter_journal_records(tmp_path / "data")) == []
 
-    load_offline(write_parts(tmp_path / "b", LINES), tmp_path / "data")
-    assert parse_quads([record.inserted for record in dump(tmp_path / "data")]) == parse_quads(LINES[300:])
+    load_into_data_directory(write_parts(tmp_path / "b", LINES), tmp_path / "data")
+    assert parse_quads(
+        [record.inserted_nquads for record in iter_journal_records(tmp_path / "data")]
+    ) == parse_quads(LINES[300:])
     assert read_stored_quads(tmp_path / "data") == parse_quads(LINES)
 
 
 def test_offline_load_puts_triples_into_the_given_graph(tmp_path):
-    load_offline(write_parts(tmp_path / "a", LINES), tmp_path / "data", graph="g:1")
+    load_into_data_directory(write_parts(tmp_path / "a", LINES), tmp_path / "data", graph="g:1")
     assert {quad.graph_name.value for quad in read_stored_quads(tmp_path / "data")} == {"g:1"}
 
 
@@ -57,12 +59,12 @@ def test_offline_load_puts_triples_into_the_given_graph(tmp_path):
 @pytest.mark.parametrize("damage", ["no quad", "no part"])
 def test_unreadable_parts_leave_the_directory_unchanged(tmp_path, damage, there):
     if there:
-        load_offline(write_parts(tmp_path / "a", LINES[:there]), tmp_path / "data")
+        load_into_data_directory(write_parts(tmp_path / "a", LINES[:there]), tmp_path / "data")
     files = write_parts(tmp_path / "b", [*LINES, b"nonsense\n"] if damage == "no quad" else LINES)
     if damage == "no part":
-        (tmp_path / "b" / files.parts[2].name).unlink()
-    with pytest.raises(PartsError, match="b"):
-        load_offline(files, tmp_path / "data")
+        (tmp_path / "b" / files.manifest_entries[2].name).unlink()
+    with pytest.raises(PartFilesError, match="b"):
+        load_into_data_directory(files, tmp_path / "data")
 
     assert read_stored_quads(tmp_path / "data") == parse_quads(LINES[:there])
 
@@ -71,6 +73,6 @@ def test_directory_of_running_broker_is_refused(tmp_path):
     dataset = open_dataset(StoreConfig(data=str(tmp_path / "data")), JournalConfig())
     try:
         with pytest.raises(StoreError):
-            load_offline(write_parts(tmp_path / "a", LINES), tmp_path / "data")
+            load_into_data_directory(write_parts(tmp_path / "a", LINES), tmp_path / "data")
     finally:
         dataset.close()

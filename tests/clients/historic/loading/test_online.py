@@ -12,21 +12,21 @@ from support.running import RunningBroker
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.clients.historic.loading.online import (
-    ChunkSettings,
     LoadInterrupted,
     OnlineLoader,
-    OnlineSettings,
+    OnlineLoadSettings,
+    UploadChunkSettings,
 )
 from triplewire.clients.historic.loading.resume import START_POSITION, LoadPosition, locate_progress_file
-from triplewire.clients.historic.part_files import PartsError
+from triplewire.clients.historic.part_files import PartFilesError
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
 pytestmark = pytest.mark.slow
 
 LINES = observations(400)
-FIXED_CHUNKS = ChunkSettings(initial_lines=100, min_lines=100, max_lines=100)
-SAVE_EVERY_CHUNK = OnlineSettings(chunks=FIXED_CHUNKS, save_interval_s=0.0)
+FIXED_CHUNKS = UploadChunkSettings(initial_lines=100, min_lines=100, max_lines=100)
+SAVE_EVERY_CHUNK = OnlineLoadSettings(chunk_settings=FIXED_CHUNKS, progress_save_interval_s=0.0)
 
 
 @pytest.fixture
@@ -64,7 +64,11 @@ def test_all_parts_are_loaded_in_chunks_with_progress(fake, client, tmp_path, gz
     loaded = create_loader(client, files, on_progress=progress.append).run()
 
     assert set(fake.store) == parse_quads(LINES)
-    assert (loaded.lines, loaded.previously_loaded_lines, loaded.requests) == (len(LINES), 0, 12)
+    assert (loaded.sent_line_count, loaded.previously_loaded_line_count, loaded.request_count) == (
+        len(LINES),
+        0,
+        12,
+    )
     assert progress == [0, *(part * 400 + chunk for part in range(3) for chunk in (100, 200, 300, 400))]
     assert progress_file_for(files).read() == LoadPosition(3)
 
@@ -81,12 +85,16 @@ def test_resumed_load_skips_acknowledged_lines(fake, client, tmp_path):
     create_loader(client, files).run()
     before = count_updates(fake)
     loaded = create_loader(client, files).run()
-    assert (loaded.lines, loaded.previously_loaded_lines, count_updates(fake) - before) == (0, len(LINES), 3)
+    assert (loaded.sent_line_count, loaded.previously_loaded_line_count, count_updates(fake) - before) == (
+        0,
+        len(LINES),
+        3,
+    )
 
     progress_file_for(files).save(LoadPosition(1, 250))
     loaded = create_loader(client, files).run()
-    assert (loaded.lines, loaded.previously_loaded_lines) == (len(LINES) - 650, 650)
-    assert not loaded.was_restarted
+    assert (loaded.sent_line_count, loaded.previously_loaded_line_count) == (len(LINES) - 650, 650)
+    assert not loaded.restarted_after_data_loss
 
 
 @pytest.mark.parametrize(
@@ -97,7 +105,7 @@ def test_load_restarts_if_broker_lost_acknowledged_lines(fake, client, tmp_path,
     progress_file_for(files).save(position)
     loaded = create_loader(client, files).run()
 
-    assert loaded.was_restarted
+    assert loaded.restarted_after_data_loss
     assert set(fake.store) == parse_quads(LINES)
 
 
@@ -108,7 +116,7 @@ def test_one_deleted_quad_does_not_restart_the_load(fake, client, tmp_path):
     fake.store.remove(gone)
     loaded = create_loader(client, files).run()
 
-    assert not loaded.was_restarted
+    assert not loaded.restarted_after_data_loss
     assert gone not in fake.store
 
 
@@ -117,7 +125,7 @@ def test_load_resumes_if_token_may_not_query(fake, client, tmp_path):
     progress_file_for(files).save(LoadPosition(1))
     loaded = create_loader(client, files, on_progress=reply_after_lines(fake, 400, [(403, {}, b"no")])).run()
 
-    assert loaded.lines == 800
+    assert loaded.sent_line_count == 800
     assert set(fake.store) == parse_quads(LINES[400:])
 
 
@@ -132,19 +140,19 @@ def test_retryable_status_is_retried_with_backoff(fake, client, tmp_path, status
     assert set(fake.store) == parse_quads(LINES)
     assert len(waits) == 5
     assert all(0 < wait <= 30 for wait in waits)
-    assert loaded.lines == len(LINES)
+    assert loaded.sent_line_count == len(LINES)
 
 
 def test_long_outage_interrupts_load_and_saves_progress(fake, client, tmp_path):
     files = write_parts(tmp_path, LINES)
     on_progress = reply_after_lines(fake, 200, [(503, {}, b"not now")] * 10_000)
-    settings = OnlineSettings(chunks=FIXED_CHUNKS, give_up_s=0.05)
+    settings = OnlineLoadSettings(chunk_settings=FIXED_CHUNKS, retry_timeout_s=0.05)
     with pytest.raises(LoadInterrupted, match=r"not now.*200 of 1200 lines are loaded"):
         create_loader(client, files, settings, on_progress=on_progress).run()
 
     assert progress_file_for(files).read() == LoadPosition(0, 200)
     fake.replies.clear()
-    assert create_loader(client, files).run().previously_loaded_lines == 200
+    assert create_loader(client, files).run().previously_loaded_line_count == 200
     assert set(fake.store) == parse_quads(LINES)
 
 
@@ -180,7 +188,7 @@ def test_chunk_rejected_as_too_large_is_halved(fake, client, tmp_path):
     sizes = [request["body"].count(" .\n") for request in fake.requests[3:]]
     assert sizes[:5] == [100, 50, 25, 25, 50]
     assert max(sizes[6:]) <= 25
-    assert loaded.lines == len(LINES)
+    assert loaded.sent_line_count == len(LINES)
 
 
 def test_single_line_rejected_as_too_large_ends_the_load(fake, client, tmp_path):
@@ -192,7 +200,7 @@ def test_single_line_rejected_as_too_large_ends_the_load(fake, client, tmp_path)
 def test_invalid_line_is_reported_by_part_and_line_number(fake, client, tmp_path):
     files = write_parts(tmp_path, [*LINES[:250], b"nonsense\n", *LINES[250:]], 1)
     with pytest.raises(
-        PartsError, match=r"part-00000\.nq, line 251: .*N-Quads.*200 of 1201 lines are loaded"
+        PartFilesError, match=r"part-00000\.nq, line 251: .*N-Quads.*200 of 1201 lines are loaded"
     ):
         create_loader(client, files).run()
 
@@ -207,18 +215,18 @@ def test_part_with_wrong_line_count_raises_parts_error(client, tmp_path, change)
     (tmp_path / "manifest.json").write_text(json.dumps(manifest))
     files = type(files)(str(tmp_path))
 
-    with pytest.raises(PartsError, match="its manifest says"):
+    with pytest.raises(PartFilesError, match="its manifest says"):
         create_loader(client, files).run()
     assert progress_file_for(files).read() != LoadPosition(1)
 
 
 def test_load_into_graph_also_verifies_progress_in_that_graph(fake, client, tmp_path):
     files = write_parts(tmp_path, LINES, 2)
-    settings = OnlineSettings(chunks=FIXED_CHUNKS, graph="g:1")
+    settings = OnlineLoadSettings(chunk_settings=FIXED_CHUNKS, target_graph="g:1")
     create_loader(client, files, settings).run()
 
     assert {quad.graph_name.value for quad in fake.store} == {"g:1"}
-    assert not create_loader(client, files, settings).run().was_restarted
+    assert not create_loader(client, files, settings).run().restarted_after_data_loss
 
 
 def test_load_completes_after_broker_is_killed_and_restarted(tmp_path):
@@ -234,7 +242,7 @@ def test_load_completes_after_broker_is_killed_and_restarted(tmp_path):
                 client,
                 files,
                 progress_file_for(files),
-                OnlineSettings(save_interval_s=0.1),
+                OnlineLoadSettings(progress_save_interval_s=0.1),
                 on_progress=lambda lines: half.set() if lines > files.total_lines // 3 else None,
             )
             thread = threading.Thread(target=lambda: result.append(load.run()))
@@ -244,7 +252,7 @@ def test_load_completes_after_broker_is_killed_and_restarted(tmp_path):
             broker = RunningBroker.start(*arguments, "--http-port", str(port), memory=False)
             thread.join(60)
             assert result
-            assert not result[0].was_restarted
+            assert not result[0].restarted_after_data_loss
             dump = httpx.get(
                 f"{broker.http}/rdf-graph-store?default",
                 headers={"Accept": "application/n-triples"},
@@ -266,7 +274,7 @@ def test_restarted_broker_without_journal_receives_everything_again(tmp_path):
             broker.kill()
             broker = RunningBroker.start("--http-port", str(port))
             loaded = create_loader(client, files).run()
-            assert loaded.was_restarted
+            assert loaded.restarted_after_data_loss
             assert client.ask(f"ASK {{ {LINES[0].decode()} }}")
     finally:
         broker.kill()

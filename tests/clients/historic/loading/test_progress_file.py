@@ -8,13 +8,13 @@ from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.loading.resume import (
     START_POSITION,
     LoadPosition,
-    ProgressFile,
+    LoadProgressFile,
     locate_progress_file,
 )
 
 
 def progress_in(path, manifest="m", destination="d"):
-    return ProgressFile(path / "progress.json", manifest, destination)
+    return LoadProgressFile(path / "progress.json", manifest, destination)
 
 
 def test_saved_position_is_read_back_without_leftover_files(tmp_path):

@@ -4,14 +4,14 @@ import pytest
 from support.hand_made_parts import observations, write_parts
 
 from triplewire.clients.historic.loading.loading import create_hadoop_fetcher
-from triplewire.clients.historic.part_files import PartFiles, PartsError
+from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
 
 LINES = observations(50)
 
 
 def test_parts_are_fetched_through_hadoop(tmp_path, spark):
     write_parts(tmp_path / "a b", LINES, 3, gzipped=True)
-    files = PartFiles("hdfs://there", create_hadoop_fetcher(spark, f"file://{tmp_path}/a b/"))
+    files = NQuadsPartFiles("hdfs://there", create_hadoop_fetcher(spark, f"file://{tmp_path}/a b/"))
     stream = files.open_concatenated(lambda _: None)
     assert b"".join(iter(stream.read, b"")) == b"".join(LINES)
 
@@ -19,10 +19,10 @@ def test_parts_are_fetched_through_hadoop(tmp_path, spark):
 def test_missing_remote_file_raises_file_not_found(tmp_path, spark):
     with pytest.raises(FileNotFoundError, match=r"none\.nq"):
         create_hadoop_fetcher(spark, tmp_path.as_uri())("none.nq", tmp_path / "copy")
-    with pytest.raises(PartsError, match="never finished"):
-        PartFiles("hdfs://there", create_hadoop_fetcher(spark, tmp_path.as_uri()))
+    with pytest.raises(PartFilesError, match="never finished"):
+        NQuadsPartFiles("hdfs://there", create_hadoop_fetcher(spark, tmp_path.as_uri()))
 
 
 def test_unknown_file_system_scheme_raises_parts_error(tmp_path, spark):
-    with pytest.raises(PartsError, match="nowhere"):
-        PartFiles("nowhere://there", create_hadoop_fetcher(spark, "nowhere://there"))
+    with pytest.raises(PartFilesError, match="nowhere"):
+        NQuadsPartFiles("nowhere://there", create_hadoop_fetcher(spark, "nowhere://there"))

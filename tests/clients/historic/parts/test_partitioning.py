@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.execution.records import records_from_lines
+from triplewire.clients.historic.execution.records import records_from_nquads_lines
 from triplewire.clients.historic.parts.sorting import (
-    Partitioning,
-    RecordSample,
-    _choose_boundaries,
+    PartitioningSample,
+    SubjectRangePartitioning,
+    _choose_partition_boundaries,
+    choose_partitioning_from_sample,
     choose_sample_fraction,
-    find_part_number,
-    plan_partitioning,
+    find_subject_partition_number,
 )
 
 SUBJECTS = [f"<s{number:03}>" for number in range(100)]
@@ -26,36 +26,50 @@ def test_sample_is_a_thousandth_of_the_source_within_size_limits(size, fraction)
 
 
 def test_boundaries_are_evenly_spaced_and_never_leave_first_part_empty():
-    assert _choose_boundaries(SUBJECTS, 4) == ["<s025>", "<s050>", "<s075>"]
-    assert _choose_boundaries(SUBJECTS, 1) == []
-    assert _choose_boundaries([], 9) == []
-    assert _choose_boundaries(["<a>"] * 50 + ["<b>"] * 50, 10) == ["<b>"]
-    assert _choose_boundaries(["<a>"] * 9, 3) == []
+    assert _choose_partition_boundaries(SUBJECTS, 4) == ["<s025>", "<s050>", "<s075>"]
+    assert _choose_partition_boundaries(SUBJECTS, 1) == []
+    assert _choose_partition_boundaries([], 9) == []
+    assert _choose_partition_boundaries(["<a>"] * 50 + ["<b>"] * 50, 10) == ["<b>"]
+    assert _choose_partition_boundaries(["<a>"] * 9, 3) == []
 
 
 def test_part_count_follows_estimated_size_and_core_count(spark):
     lines = [(f"{subject} <p> <o> .",) for subject in SUBJECTS] + [('{"raw":"x"}',)] * 50
-    frame = records_from_lines(spark.createDataFrame(lines, "line string"))
+    frame = records_from_nquads_lines(spark.createDataFrame(lines, "line string"))
     size = sum(len(line) + 1 for (line,) in lines[:100])
-    assert len(plan_partitioning(RecordSample(frame, 0.1), size, cores=2).boundaries) == 9
-    assert plan_partitioning(RecordSample(frame, 1.0), size, cores=2) == Partitioning([], [])
-    assert plan_partitioning(None, size, cores=2) == Partitioning()
+    assert (
+        len(choose_partitioning_from_sample(PartitioningSample(frame, 0.1), size, cores=2).boundary_subjects)
+        == 9
+    )
+    assert choose_partitioning_from_sample(
+        PartitioningSample(frame, 1.0), size, cores=2
+    ) == SubjectRangePartitioning([], [])
+    assert choose_partitioning_from_sample(None, size, cores=2) == SubjectRangePartitioning()
     # A large input gets one part for each core, even if one part could hold it.
-    assert len(plan_partitioning(RecordSample(frame, size / (64 << 20)), 1 << 40, cores=4).boundaries) == 3
+    assert (
+        len(
+            choose_partitioning_from_sample(
+                PartitioningSample(frame, size / (64 << 20)), 1 << 40, cores=4
+            ).boundary_subjects
+        )
+        == 3
+    )
 
 
 def test_subject_with_many_distinct_records_is_marked_large(spark):
     lines = [f"<a> <p> <o{number}> ." for number in range(30)]
     lines += [f"<b> <p> <o{number}> ." for number in range(29)] + ["<c> <p> <o> ."] * 500
-    frame = records_from_lines(spark.createDataFrame([(line,) for line in lines], "line string"))
-    assert plan_partitioning(RecordSample(frame, 1.0), 1 << 20, cores=1).large_subjects == ["<a>"]
+    frame = records_from_nquads_lines(spark.createDataFrame([(line,) for line in lines], "line string"))
+    assert choose_partitioning_from_sample(
+        PartitioningSample(frame, 1.0), 1 << 20, cores=1
+    ).oversized_subjects == ["<a>"]
 
 
 def test_subject_equal_to_boundary_belongs_to_the_following_part(spark):
     texts = ["<a> .", "<b> .", "<b>", "<c> .", "<z> ."]
     frame = spark.createDataFrame([(text,) for text in texts], "line string")
     rows = frame.select(
-        "line", find_part_number(frame.line, ["<b>", "<bb>", "<c>"]).alias("bucket")
+        "line", find_subject_partition_number(frame.line, ["<b>", "<bb>", "<c>"]).alias("bucket")
     ).collect()
     assert {row.line: row.bucket for row in rows} == {
         "<a> .": 0,
@@ -65,5 +79,6 @@ def test_subject_equal_to_boundary_belongs_to_the_following_part(spark):
         "<z> .": 3,
     }
     assert {
-        row.bucket for row in frame.select(find_part_number(frame.line, []).alias("bucket")).collect()
+        row.bucket
+        for row in frame.select(find_subject_partition_number(frame.line, []).alias("bucket")).collect()
     } == {0}

@@ -9,19 +9,23 @@ import random
 import pytest
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.execution.records import records_from_lines
-from triplewire.clients.historic.part_files import PartEntry, PartFiles
+from triplewire.clients.historic.execution.records import records_from_nquads_lines
+from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFileManifestEntry
 from triplewire.clients.historic.parts import sorting
 from triplewire.clients.historic.parts.parts import (
-    PartSettings,
+    PartFileSettings,
     PartsManifest,
-    hash_mapping,
+    hash_mapping_plan,
     parse_partition_number,
-    summarize_output,
-    write_parts,
-    write_records,
+    summarize_mapping_output,
+    write_nquads_part_files,
+    write_sorted_quad_records,
 )
-from triplewire.clients.historic.parts.sorting import REJECTED_KIND, STATISTICS_KIND, RecordSample
+from triplewire.clients.historic.parts.sorting import (
+    REJECTED_ROWS_OUTPUT_KIND,
+    SUBJECT_STATISTICS_OUTPUT_KIND,
+    PartitioningSample,
+)
 
 LINES = [
     f'<http://e/{number:03}> <urn:p> "{text}" .'
@@ -41,9 +45,9 @@ def shuffled(lines):
 
 def read_parts(out):
     """Return the lines of each part, and check them against the manifest."""
-    files = PartFiles(str(out))
+    files = NQuadsPartFiles(str(out))
     result = []
-    for part in files.parts:
+    for part in files.manifest_entries:
         with files.open(part) as lines:
             result.append(lines.read().decode().splitlines())
         assert len(result[-1]) == part.lines
@@ -55,11 +59,13 @@ def read_parts(out):
 def test_parts_are_globally_sorted_and_distinct_and_keep_subjects_together(
     spark, tmp_path, compression, monkeypatch
 ):
-    monkeypatch.setattr(sorting, "_SMALL_INPUT_BYTES", 1)
-    frame = records_from_lines(lines_frame(spark, shuffled(LINES + LINES[:50] + REJECTION_LINES)), rows=1)
-    settings = PartSettings(compression, part_bytes=2000)
-    written = write_records(frame, str(tmp_path), settings, RecordSample(frame, 1.0))
-    parts, report = summarize_output(spark, written)
+    monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_PARTITIONING", 1)
+    frame = records_from_nquads_lines(
+        lines_frame(spark, shuffled(LINES + LINES[:50] + REJECTION_LINES)), rows=1
+    )
+    settings = PartFileSettings(compression, target_file_bytes=2000)
+    written = write_sorted_quad_records(frame, str(tmp_path), settings, PartitioningSample(frame, 1.0))
+    parts, report = summarize_mapping_output(spark, written)
     assert len(parts) > 3
     result = []
     for part in parts:
@@ -71,14 +77,16 @@ def test_parts_are_globally_sorted_and_distinct_and_keep_subjects_together(
     assert result == sorted(LINES, key=str.encode)
     assert (report.rows, report.duplicates) == (350, 50)
     assert [
-        row.value for row in spark.read.text(written.path_of_kind(REJECTED_KIND)).collect()
+        row.value for row in spark.read.text(written.path_of_output_kind(REJECTED_ROWS_OUTPUT_KIND)).collect()
     ] == REJECTION_LINES
-    assert not written.has_kind(STATISTICS_KIND)
+    assert not written.has_output_kind(SUBJECT_STATISTICS_OUTPUT_KIND)
     assert not (tmp_path / "manifest.json").exists()
 
 
 def test_manifest_lists_parts_mapping_and_sources(spark, tmp_path):
-    manifest = write_parts(lines_frame(spark, LINES), str(tmp_path / "out"), mapping="m", sources=("a", "b"))
+    manifest = write_nquads_part_files(
+        lines_frame(spark, LINES), str(tmp_path / "out"), mapping="m", sources=("a", "b")
+    )
     document = json.loads((tmp_path / "out" / "manifest.json").read_text())
     assert document == json.loads(manifest.to_json())
     assert (document["mapping"], document["sources"], document["version"]) == ("m", ["a", "b"], 1)
@@ -88,30 +96,32 @@ def test_manifest_lists_parts_mapping_and_sources(spark, tmp_path):
 
 @pytest.mark.slow
 def test_interrupted_run_cannot_be_loaded_and_does_not_affect_next_run(spark, tmp_path):
-    write_records(records_from_lines(lines_frame(spark, LINES[:9])), str(tmp_path), PartSettings(), None)
+    write_sorted_quad_records(
+        records_from_nquads_lines(lines_frame(spark, LINES[:9])), str(tmp_path), PartFileSettings(), None
+    )
     with pytest.raises(HistoryError, match="never finished"):
-        PartFiles(str(tmp_path))
-    write_parts(lines_frame(spark, LINES[9:12]), str(tmp_path))
+        NQuadsPartFiles(str(tmp_path))
+    write_nquads_part_files(lines_frame(spark, LINES[9:12]), str(tmp_path))
     assert read_parts(tmp_path) == [sorted(LINES[9:12], key=str.encode)]
 
 
 @pytest.mark.slow
 def test_existing_parts_are_replaced_only_with_overwrite(spark, tmp_path):
     """The manifest is removed first, so that incomplete new parts are never loaded."""
-    write_parts(lines_frame(spark, LINES[:3]), str(tmp_path))
+    write_nquads_part_files(lines_frame(spark, LINES[:3]), str(tmp_path))
     with pytest.raises(HistoryError, match="has parts already"):
-        write_parts(lines_frame(spark, LINES[3:5]), str(tmp_path))
+        write_nquads_part_files(lines_frame(spark, LINES[3:5]), str(tmp_path))
     assert read_parts(tmp_path) == [sorted(LINES[:3], key=str.encode)]
     broken = lines_frame(spark, LINES).selectExpr("raise_error('no') AS line")
     with pytest.raises(Exception, match="no"):
-        write_parts(broken, str(tmp_path), PartSettings(overwrite=True))
+        write_nquads_part_files(broken, str(tmp_path), PartFileSettings(overwrite=True))
     assert not (tmp_path / "manifest.json").exists()
-    write_parts(lines_frame(spark, LINES[3:5]), str(tmp_path), PartSettings(overwrite=True))
+    write_nquads_part_files(lines_frame(spark, LINES[3:5]), str(tmp_path), PartFileSettings(overwrite=True))
     assert read_parts(tmp_path) == [sorted(LINES[3:5], key=str.encode)]
 
 
 def test_empty_input_gives_manifest_without_parts(spark, tmp_path):
-    assert write_parts(lines_frame(spark, LINES).where("false"), str(tmp_path)).parts == ()
+    assert write_nquads_part_files(lines_frame(spark, LINES).where("false"), str(tmp_path)).parts == ()
     assert read_parts(tmp_path) == []
 
 
@@ -125,19 +135,21 @@ def test_partition_number_is_parsed_from_spark_file_name():
 def test_writing_parts_restores_spark_settings(spark, tmp_path):
     key = "spark.sql.maxConcurrentOutputFileWriters"
     before = spark.conf.get(key)
-    write_parts(lines_frame(spark, LINES[:3]), str(tmp_path))
+    write_nquads_part_files(lines_frame(spark, LINES[:3]), str(tmp_path))
     assert spark.conf.get(key) == before
 
 
 def test_unknown_compression_is_rejected_with_valid_choices():
     with pytest.raises(HistoryError, match="'lzma' is not one of gzip, none"):
-        PartSettings("lzma")
+        PartFileSettings("lzma")
 
 
 def test_manifest_sums_lines_and_mapping_hash_depends_on_content():
-    assert PartsManifest((PartEntry("a", 2, 20), PartEntry("b", 3, 30))).total_lines == 5
     assert (
-        hash_mapping(PartEntry("a", 2, 20))
-        == hash_mapping(PartEntry("a", 2, 20))
-        != hash_mapping(PartEntry("a", 2, 21))
+        PartsManifest((PartFileManifestEntry("a", 2, 20), PartFileManifestEntry("b", 3, 30))).total_lines == 5
+    )
+    assert (
+        hash_mapping_plan(PartFileManifestEntry("a", 2, 20))
+        == hash_mapping_plan(PartFileManifestEntry("a", 2, 20))
+        != hash_mapping_plan(PartFileManifestEntry("a", 2, 21))
     )

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from triplewire.clients.historic.execution.records import records_from_lines
-from triplewire.clients.historic.parts.parts import PartSettings, summarize_output, write_records
-from triplewire.clients.historic.parts.report import MappingReport, SensorCoverage
+from triplewire.clients.historic.execution.records import records_from_nquads_lines
+from triplewire.clients.historic.parts.parts import (
+    PartFileSettings,
+    summarize_mapping_output,
+    write_sorted_quad_records,
+)
+from triplewire.clients.historic.parts.report import MappingReport, SensorObservationSummary
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "http://www.w3.org/1999/02/22-rdf-syntax-ns#type"
@@ -38,16 +42,18 @@ LINES = [
 
 def test_report_counts_observations_and_sensor_coverage(spark, tmp_path):
     frame = spark.createDataFrame([(line,) for line in LINES], "line string")
-    written = write_records(records_from_lines(frame, rows=2), str(tmp_path), PartSettings(), None)
-    (part,), result = summarize_output(spark, written)
+    written = write_sorted_quad_records(
+        records_from_nquads_lines(frame, rows=2), str(tmp_path), PartFileSettings(), None
+    )
+    (part,), result = summarize_mapping_output(spark, written)
     assert (part.lines, part.bytes) == (len(LINES), sum(len(line.encode()) + 1 for line in LINES))
     assert (result.observations, result.rows, result.duplicates) == (5, 2 * len(LINES), 0)
     assert (result.first, result.last) == ("2018-01-01T00:00:00Z", "2026-06-01T00:00:00Z")
     assert (result.sensor_count, result.notes) == (3, ())
     assert result.sensors == (
-        SensorCoverage("http://e/s1", 3, "2019-12-31T23:00:00.25Z", "2020-01-01T00:00:00Z"),
-        SensorCoverage("http://e/s2", 1, None, None),
-        SensorCoverage("http://e/s3", 1, "2018-01-01T00:00:00Z", "2018-01-01T00:00:00Z"),
+        SensorObservationSummary("http://e/s1", 3, "2019-12-31T23:00:00.25Z", "2020-01-01T00:00:00Z"),
+        SensorObservationSummary("http://e/s2", 1, None, None),
+        SensorObservationSummary("http://e/s3", 1, "2018-01-01T00:00:00Z", "2018-01-01T00:00:00Z"),
     )
 
 
@@ -58,8 +64,9 @@ def test_report_notes_observations_with_conflicting_values(spark, tmp_path):
         *(observation_lines(name)[0].replace('"1"', '"2"') for name in "bd"),
     ]
     frame = spark.createDataFrame([(line,) for line in lines], "line string")
-    _, result = summarize_output(
-        spark, write_records(records_from_lines(frame), str(tmp_path), PartSettings(), None)
+    _, result = summarize_mapping_output(
+        spark,
+        write_sorted_quad_records(records_from_nquads_lines(frame), str(tmp_path), PartFileSettings(), None),
     )
     (note,) = result.notes
     assert note.startswith("observations with more than one value: 2, such as <http://e/b>.")
@@ -68,5 +75,7 @@ def test_report_notes_observations_with_conflicting_values(spark, tmp_path):
 
 def test_output_without_quads_gives_empty_report(spark, tmp_path):
     frame = spark.createDataFrame([('{"raw":"x"}',)], "line string")
-    written = write_records(records_from_lines(frame), str(tmp_path), PartSettings(), None)
-    assert summarize_output(spark, written) == ((), MappingReport())
+    written = write_sorted_quad_records(
+        records_from_nquads_lines(frame), str(tmp_path), PartFileSettings(), None
+    )
+    assert summarize_mapping_output(spark, written) == ((), MappingReport())

@@ -6,36 +6,40 @@ import json
 
 import pytest
 
-from triplewire.clients.historic.execution.execution import apply_rules, build_records
-from triplewire.clients.historic.parts.parts import PartSettings, write_records
-from triplewire.clients.historic.parts.quarantine import MAX_RAW_CHARS, Quarantine
+from triplewire.clients.historic.execution.execution import apply_mapping_rules, build_quad_records
+from triplewire.clients.historic.parts.parts import PartFileSettings, write_sorted_quad_records
+from triplewire.clients.historic.parts.quarantine import MAX_REJECTED_ROW_TEXT_CHARS, RejectedRowQuarantine
 from triplewire.clients.historic.plan import (
     MappingPlan,
     MappingSource,
     NumberFormat,
-    QuadRule,
-    Reference,
+    QuadMappingRule,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TermType,
 )
-from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.sources.sources import open_source_table
 
-SUBJECT = TermMap(StringTemplate(("http://e/", Reference("x"))), TermType.IRI)
-VALUE = TermMap(Reference("y"), TermType.LITERAL, value_format=NumberFormat())
-LONG_CELL = "z" * (MAX_RAW_CHARS + 5)
+SUBJECT = TermMap(StringTemplate(("http://e/", SourceFieldReference("x"))), TermType.IRI)
+VALUE = TermMap(SourceFieldReference("y"), TermType.LITERAL, value_format=NumberFormat())
+LONG_CELL = "z" * (MAX_REJECTED_ROW_TEXT_CHARS + 5)
 
 
 def build_quarantine(spark, folder, out, *names):
     """Map the same two columns of each named source, and return the run's quarantine."""
     sources = tuple(MappingSource(name, str(folder / name), "csv") for name in names)
-    rules = tuple(QuadRule(name, SUBJECT, SUBJECT, VALUE, required=True) for name in names)
+    rules = tuple(
+        QuadMappingRule(name, SUBJECT, SUBJECT, VALUE, rejects_row_on_null_term=True) for name in names
+    )
     mapping = MappingPlan(sources, rules)
-    tables = [open_table(spark, source) for source in sources]
-    first, *others = [build_records(apply_rules(table, mapping)) for table in tables]
+    tables = [open_source_table(spark, source) for source in sources]
+    first, *others = [build_quad_records(apply_mapping_rules(table, mapping)) for table in tables]
     for frame in others:
         first = first.unionByName(frame)
-    return Quarantine(spark, write_records(first, str(out), PartSettings(), None), tables)
+    return RejectedRowQuarantine(
+        spark, write_sorted_quad_records(first, str(out), PartFileSettings(), None), tables
+    )
 
 
 @pytest.fixture(scope="module")
@@ -74,9 +78,9 @@ def test_quarantine_is_written_sorted_with_line_numbers_and_truncated_text(found
         ("b.csv", 2, "one", ["too many columns"], "5,5,5"),
         ("two", 2, "two", ["bad number"], "6,also ba"),
     ]
-    assert len(rows[3]["raw"]) == MAX_RAW_CHARS
+    assert len(rows[3]["raw"]) == MAX_REJECTED_ROW_TEXT_CHARS
     assert rows[0]["why"] == ["y: 'bad' is not a number with a decimal point"]
-    assert quarantine.read_examples(str(folder / "rejected"))["bad number"] == (
+    assert quarantine.read_example_per_reason(str(folder / "rejected"))["bad number"] == (
         f"{folder}/one/a.csv:3: y: 'bad' is not a number with a decimal point"
     )
 
@@ -85,6 +89,6 @@ def test_run_without_rejections_writes_no_quarantine(spark, tmp_path):
     (tmp_path / "one").write_text("x,y\n1,1\n")
     quarantine = build_quarantine(spark, tmp_path, tmp_path / "out", "one")
     assert quarantine.count_rejections() == (0, {})
-    assert quarantine.build_frame() is None
+    assert quarantine.build_rejected_rows_dataframe() is None
     quarantine.write(str(tmp_path / "rejected"))
     assert not (tmp_path / "rejected").exists()

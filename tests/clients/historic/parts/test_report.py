@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 
-from triplewire.clients.historic.parts.report import MappingReport, SensorCoverage
+from triplewire.clients.historic.parts.report import MappingReport, SensorObservationSummary
 
 
 def sensor_coverage(number):
-    return SensorCoverage(
+    return SensorObservationSummary(
         f"http://e/s{number}", 1000 - number, None if number else "2020-01-01T00:00:00Z", None
     )
 

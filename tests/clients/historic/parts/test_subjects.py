@@ -7,22 +7,26 @@ import random
 import pytest
 
 from triplewire.clients.historic.execution.records import (
-    IS_OBSERVATION,
-    QUAD_COUNT,
-    QUADS,
-    ROW_COUNT,
-    SENSOR,
-    SUBJECT,
-    TIME,
+    IS_OBSERVATION_COLUMN,
+    OBSERVATION_TIME_COLUMN,
+    QUAD_COUNT_COLUMN,
+    QUADS_COLUMN,
+    SENSOR_IRI_COLUMN,
+    SOURCE_ROW_COUNT_COLUMN,
+    SUBJECT_COLUMN,
     parse_epoch_micros,
-    records_from_lines,
+    records_from_nquads_lines,
 )
-from triplewire.clients.historic.parts.parts import PartSettings, summarize_output, write_records
-from triplewire.clients.historic.parts.sorting import REJECTED_KIND, RecordSample
+from triplewire.clients.historic.parts.parts import (
+    PartFileSettings,
+    summarize_mapping_output,
+    write_sorted_quad_records,
+)
+from triplewire.clients.historic.parts.sorting import REJECTED_ROWS_OUTPUT_KIND, PartitioningSample
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
-SCHEMA = f"{SUBJECT} string, {QUADS} string, {QUAD_COUNT} int, {IS_OBSERVATION} boolean, {SENSOR} string, {TIME} bigint, {ROW_COUNT} int"
+SCHEMA = f"{SUBJECT_COLUMN} string, {QUADS_COLUMN} string, {QUAD_COUNT_COLUMN} int, {IS_OBSERVATION_COLUMN} boolean, {SENSOR_IRI_COLUMN} string, {OBSERVATION_TIME_COLUMN} bigint, {SOURCE_ROW_COUNT_COLUMN} int"
 
 
 def random_records(rng, subjects, rows):
@@ -53,15 +57,15 @@ def random_records(rng, subjects, rows):
 @pytest.mark.parametrize("how", [(3, 200, 10_000), (40, 150, 3), (2, 300, 5)])
 def test_merged_records_equal_sorted_set_of_lines_also_for_large_subjects(spark, tmp_path, monkeypatch, how):
     subjects, rows, large = how
-    monkeypatch.setattr("triplewire.clients.historic.parts.sorting._LARGE_SUBJECT_RECORDS", large)
+    monkeypatch.setattr("triplewire.clients.historic.parts.sorting._OVERSIZED_SUBJECT_MIN_RECORDS", large)
     rng = random.Random(subjects)
     given = random_records(rng, subjects, rows)
     frame = spark.createDataFrame(given, SCHEMA)
-    written = write_records(
-        frame, str(tmp_path), PartSettings("none", part_bytes=2000), RecordSample(frame, 1.0)
+    written = write_sorted_quad_records(
+        frame, str(tmp_path), PartFileSettings("none", target_file_bytes=2000), PartitioningSample(frame, 1.0)
     )
-    assert written.has_large_subjects == (large < 10_000)
-    parts, report = summarize_output(spark, written)
+    assert written.has_oversized_subjects == (large < 10_000)
+    parts, report = summarize_mapping_output(spark, written)
     texts = [(tmp_path / part.name).read_text().splitlines() for part in parts]
     lines = {line for entry in given if entry[0] and entry[1] for line in entry[1].split("\n")}
     assert [line for text in texts for line in text] == sorted(lines, key=str.encode)
@@ -85,20 +89,22 @@ def test_merged_records_equal_sorted_set_of_lines_also_for_large_subjects(spark,
             times[subject] = max(time, times.get(subject, 0))
     assert report.last == f"1970-01-01T00:00:0{max(times.values()) // 1_000_000}Z"
     assert report.first == f"1970-01-01T00:00:0{min(times.values()) // 1_000_000}Z"
-    rejected = spark.read.text(written.path_of_kind(REJECTED_KIND)).collect()
+    rejected = spark.read.text(written.path_of_output_kind(REJECTED_ROWS_OUTPUT_KIND)).collect()
     assert sorted(row.value for row in rejected) == [f'{{"raw":"{number}"}}' for number in range(4)]
 
 
 def test_single_line_records_give_same_parts_as_grouped_records(spark, tmp_path):
     given = random_records(random.Random(7), 20, 100)
     lines = [line for one in given if one[0] and one[1] for line in one[1].split("\n")]
-    whole = write_records(
-        spark.createDataFrame(given, SCHEMA), str(tmp_path / "a"), PartSettings("none"), None
+    whole = write_sorted_quad_records(
+        spark.createDataFrame(given, SCHEMA), str(tmp_path / "a"), PartFileSettings("none"), None
     )
     frame = spark.createDataFrame([(line,) for line in lines], "line string")
-    single = write_records(records_from_lines(frame), str(tmp_path / "b"), PartSettings("none"), None)
-    (part,), one = summarize_output(spark, whole)
-    (same,), other = summarize_output(spark, single)
+    single = write_sorted_quad_records(
+        records_from_nquads_lines(frame), str(tmp_path / "b"), PartFileSettings("none"), None
+    )
+    (part,), one = summarize_mapping_output(spark, whole)
+    (same,), other = summarize_mapping_output(spark, single)
     assert (tmp_path / "a" / part.name).read_bytes() == (tmp_path / "b" / same.name).read_bytes()
     assert (one.sensors, one.first, one.last, one.observations, one.duplicates) == (
         other.sensors,

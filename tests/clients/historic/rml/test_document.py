@@ -60,5 +60,5 @@ def test_literal_and_resource_are_rejected_in_each_others_place(tmp_path):
     with pytest.raises(MappingProblem, match="subjectMap is a text"):
         node.get_children("subjectMap", "subject map")
     with pytest.raises(MappingProblem, match="baseIRI must be a text"):
-        node.get_text("baseIRI")
-    assert node.get_text("subject") is None
+        node.get_property_text("baseIRI")
+    assert node.get_property_text("subject") is None

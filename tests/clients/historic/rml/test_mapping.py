@@ -9,9 +9,9 @@ from support.plain_mapping import map_sources, plain_mapping
 from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.plan import (
     ConstantTerm,
-    JoinSpec,
-    Reference,
-    RejectionReason,
+    RowRejectionReason,
+    SourceFieldReference,
+    SourceJoin,
     StringTemplate,
     TermMap,
     TermType,
@@ -68,8 +68,8 @@ def test_r2rml_table_is_a_csv_file_beside_the_mapping(tmp_path):
     (source,) = mapping.sources
     assert (source.name, source.path, source.format) == ("Students", str(tmp_path / "Students.csv"), "csv")
     (rule,) = mapping.rules
-    assert rule.subject.expression == StringTemplate(("http://example.com/", Reference("ID")))
-    assert rule.object.expression == Reference("Name")
+    assert rule.subject.expression == StringTemplate(("http://example.com/", SourceFieldReference("ID")))
+    assert rule.object.expression == SourceFieldReference("Name")
 
 
 def test_parent_map_with_join_condition_becomes_a_join(tmp_path):
@@ -84,7 +84,7 @@ def test_parent_map_with_join_condition_becomes_a_join(tmp_path):
         """,
     )
     (rule,) = mapping.rules
-    assert rule.join == JoinSpec("b.csv", ((Reference("town"), Reference("name")),))
+    assert rule.join == SourceJoin("b.csv", ((SourceFieldReference("town"), SourceFieldReference("name")),))
     rows = {
         "a.csv": [{"id": "1", "town": "x"}, {"id": "2", "town": None}, {"id": "3", "town": "y"}],
         "b.csv": [{"id": "7", "name": "x"}, {"id": "8", "name": "x"}, {"id": "9", "name": None}],
@@ -106,7 +106,9 @@ def test_parent_map_without_join_condition_uses_the_same_row(tmp_path):
     )
     (rule,) = mapping.rules
     assert rule.join is None
-    assert rule.object == TermMap(StringTemplate(("http://example.com/b/", Reference("id"))), TermType.IRI)
+    assert rule.object == TermMap(
+        StringTemplate(("http://example.com/b/", SourceFieldReference("id"))), TermType.IRI
+    )
 
 
 def test_json_array_elements_keep_their_natural_datatypes(tmp_path):
@@ -139,7 +141,7 @@ def test_typed_columns_are_canonicalized_and_ill_typed_rows_rejected(tmp_path):
         {"v": "1", "t": "2026-02-30"},
     ]
     lines, rejections = plain_mapping(rows, mapping)
-    assert rejections == [(1, RejectionReason.BAD_NUMBER), (2, RejectionReason.IMPOSSIBLE_TIME)]
+    assert rejections == [(1, RowRejectionReason.BAD_NUMBER), (2, RowRejectionReason.IMPOSSIBLE_TIME)]
     xsd = "http://www.w3.org/2001/XMLSchema#"
     assert lines == {
         f'<http://example.com/s> <http://example.com/v> "20.5"^^<{xsd}decimal> .',

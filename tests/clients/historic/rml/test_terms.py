@@ -10,7 +10,7 @@ from triplewire.clients.historic.plan import (
     ConstantTerm,
     NumberFormat,
     PercentEncoding,
-    Reference,
+    SourceFieldReference,
     StringTemplate,
     TermMap,
     TermType,
@@ -38,22 +38,30 @@ def parse_subject_map(directory, text: str) -> TermMap:
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("rml:reference 'v'", TermMap(Reference("v"), TermType.LITERAL)),
-        ("rr:column 'v'", TermMap(Reference("v"), TermType.LITERAL)),
-        ("rml:template 'x{v}'", TermMap(StringTemplate(("x", Reference("v"))), TermType.IRI)),
+        ("rml:reference 'v'", TermMap(SourceFieldReference("v"), TermType.LITERAL)),
+        ("rr:column 'v'", TermMap(SourceFieldReference("v"), TermType.LITERAL)),
+        ("rml:template 'x{v}'", TermMap(StringTemplate(("x", SourceFieldReference("v"))), TermType.IRI)),
         (
             "rml:template 'x{v}' ; rml:termType rml:Literal",
-            TermMap(StringTemplate(("x", Reference("v"))), TermType.LITERAL),
+            TermMap(StringTemplate(("x", SourceFieldReference("v"))), TermType.LITERAL),
         ),
         (
             "rml:template 'x{v}' ; rml:language 'de'",
-            TermMap(StringTemplate(("x", Reference("v"))), TermType.LITERAL, language=ConstantTerm("de")),
+            TermMap(
+                StringTemplate(("x", SourceFieldReference("v"))),
+                TermType.LITERAL,
+                language=ConstantTerm("de"),
+            ),
         ),
-        ("rml:reference 'v' ; rml:termType rml:IRI", TermMap(Reference("v"), TermType.IRI)),
-        ("rml:reference 'v' ; rr:termType rr:BlankNode", TermMap(Reference("v"), TermType.BLANK)),
+        ("rml:reference 'v' ; rml:termType rml:IRI", TermMap(SourceFieldReference("v"), TermType.IRI)),
+        ("rml:reference 'v' ; rr:termType rr:BlankNode", TermMap(SourceFieldReference("v"), TermType.BLANK)),
         (
             "rml:template '{v}' ; rml:termType rml:URI",
-            TermMap(StringTemplate((Reference("v"),)), TermType.IRI, encoding=PercentEncoding.URI),
+            TermMap(
+                StringTemplate((SourceFieldReference("v"),)),
+                TermType.IRI,
+                percent_encoding=PercentEncoding.URI,
+            ),
         ),
         ("rml:constant ex:o", TermMap(ConstantTerm("http://example.com/o"), TermType.IRI)),
         ("rml:constant 'o'", TermMap(ConstantTerm("o"), TermType.LITERAL)),
@@ -61,25 +69,37 @@ def parse_subject_map(directory, text: str) -> TermMap:
         ("rml:constant 5", TermMap(ConstantTerm("5"), TermType.LITERAL, datatype=XSD + "integer")),
         (
             "rml:reference 'v' ; rml:datatype xsd:double",
-            TermMap(Reference("v"), TermType.LITERAL, datatype=XSD + "double", value_format=NumberFormat()),
+            TermMap(
+                SourceFieldReference("v"),
+                TermType.LITERAL,
+                datatype=XSD + "double",
+                value_format=NumberFormat(),
+            ),
         ),
         (
             "rml:reference 'v' ; rml:datatype xsd:dateTime",
             TermMap(
-                Reference("v"), TermType.LITERAL, datatype=XSD + "dateTime", value_format=TimeFormat(zone="")
+                SourceFieldReference("v"),
+                TermType.LITERAL,
+                datatype=XSD + "dateTime",
+                value_format=TimeFormat(zone=""),
             ),
         ),
         (
             "rml:reference 'v' ; rml:datatype xsd:date",
-            TermMap(Reference("v"), TermType.LITERAL, datatype=XSD + "date"),
+            TermMap(SourceFieldReference("v"), TermType.LITERAL, datatype=XSD + "date"),
         ),
         (
             "rml:reference 'v' ; rml:languageMap [ rml:reference 'l' ]",
-            TermMap(Reference("v"), TermType.LITERAL, language=Reference("l")),
+            TermMap(SourceFieldReference("v"), TermType.LITERAL, language=SourceFieldReference("l")),
         ),
         (
             "rml:reference 'v' ; rml:datatypeMap [ rml:template '{d}' ]",
-            TermMap(Reference("v"), TermType.LITERAL, datatype=StringTemplate((Reference("d"),))),
+            TermMap(
+                SourceFieldReference("v"),
+                TermType.LITERAL,
+                datatype=StringTemplate((SourceFieldReference("d"),)),
+            ),
         ),
     ],
 )
@@ -95,14 +115,18 @@ def test_object_shortcut_equals_constant_object_map(tmp_path):
 
 
 def test_subject_reference_is_an_iri_by_default(tmp_path):
-    assert parse_subject_map(tmp_path, "rml:reference 'v'") == TermMap(Reference("v"), TermType.IRI)
+    assert parse_subject_map(tmp_path, "rml:reference 'v'") == TermMap(
+        SourceFieldReference("v"), TermType.IRI
+    )
 
 
 def test_dotted_reference_is_a_path_in_json_and_a_name_in_csv(tmp_path):
     assert parse_object_map(
         tmp_path, "rml:objectMap [ rml:reference '$.a.b' ]", JSON
-    ).expression == Reference("$.a.b", ("a", "b"))
-    assert parse_object_map(tmp_path, "rml:objectMap [ rml:reference 'a.b' ]").expression == Reference("a.b")
+    ).expression == SourceFieldReference("$.a.b", ("a", "b"))
+    assert parse_object_map(
+        tmp_path, "rml:objectMap [ rml:reference 'a.b' ]"
+    ).expression == SourceFieldReference("a.b")
 
 
 def test_base_iri_of_triples_map_applies_to_its_terms(tmp_path):
@@ -112,7 +136,7 @@ def test_base_iri_of_triples_map_applies_to_its_terms(tmp_path):
             "ex:base/", "<http://example.com/base/>"
         ),
     )
-    assert mapping.rules[0].subject.base == "http://example.com/base/"
+    assert mapping.rules[0].subject.base_iri == "http://example.com/base/"
 
 
 @pytest.mark.parametrize(

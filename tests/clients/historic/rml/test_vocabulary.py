@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from triplewire.clients.historic.rml.vocabulary import (
+    ALLOWED_PROPERTIES_BY_NODE_KIND,
     IGNORED_PROPERTIES,
-    PROPERTIES_BY_ROLE,
     UNSUPPORTED_PROPERTIES,
     rml_local_name,
 )
@@ -30,5 +30,5 @@ def test_rml_namespaces_share_local_names_and_csvw_keeps_its_prefix(iri, expecte
 
 def test_unsupported_and_ignored_properties_do_not_overlap():
     assert not UNSUPPORTED_PROPERTIES.keys() & IGNORED_PROPERTIES
-    assert "template" in PROPERTIES_BY_ROLE["subject map"]
-    assert "language" not in PROPERTIES_BY_ROLE["subject map"]
+    assert "template" in ALLOWED_PROPERTIES_BY_NODE_KIND["subject map"]
+    assert "language" not in ALLOWED_PROPERTIES_BY_NODE_KIND["subject map"]

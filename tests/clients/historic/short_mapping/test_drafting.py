@@ -9,7 +9,7 @@ import pytest
 from triplewire.clients import cli
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.short_mapping.drafting import draft_mapping
+from triplewire.clients.historic.short_mapping.drafting import draft_mapping_from_csv
 
 LOGGER_FILE = (
     '"TOA5","Roof","CR1000X"\n"TIMESTAMP","RECORD","AirTC_Avg","RH"\n"TS","RN","Deg C","%"\n"","","Avg","Smp"\n'
@@ -74,7 +74,7 @@ INFLUX_FILE = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01
 )
 def test_draft_is_a_valid_mapping_with_the_detected_settings(tmp_path, text, lines):
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
-    result = draft_mapping(tmp_path / "data.csv")
+    result = draft_mapping_from_csv(tmp_path / "data.csv")
     assert [line for line in lines if line not in result.splitlines()] == []
     (tmp_path / "m.toml").write_text(result, encoding="utf-8")
     assert read_mapping(tmp_path / "m.toml").rules
@@ -91,7 +91,7 @@ def test_draft_is_a_valid_mapping_with_the_detected_settings(tmp_path, text, lin
 )
 def test_draft_detects_encoding_and_compression(tmp_path, data, line):
     (tmp_path / "data.csv").write_bytes(data)
-    assert line in draft_mapping(tmp_path / "data.csv").splitlines()
+    assert line in draft_mapping_from_csv(tmp_path / "data.csv").splitlines()
 
 
 @pytest.mark.parametrize(
@@ -107,12 +107,12 @@ def test_draft_detects_encoding_and_compression(tmp_path, data, line):
 def test_draft_rejects_file_without_times_or_numbers(tmp_path, data, message):
     (tmp_path / "data.csv").write_bytes(data)
     with pytest.raises(SourceError, match=message):
-        draft_mapping(tmp_path / "data.csv")
+        draft_mapping_from_csv(tmp_path / "data.csv")
 
 
 def test_draft_comments_on_column_with_units_in_its_cells(tmp_path):
     (tmp_path / "data.csv").write_text("t,a,b\n2024-01-01,1,5.5 C\n2024-01-02,2,6 C\n", encoding="utf-8")
-    *_, last = draft_mapping(tmp_path / "data.csv").splitlines()
+    *_, last = draft_mapping_from_csv(tmp_path / "data.csv").splitlines()
     assert last == "# left out: 'b' has text beside its numbers, such as '5.5 C'"
 
 
@@ -138,30 +138,30 @@ def test_draft_comments_on_column_with_units_in_its_cells(tmp_path):
 )
 def test_draft_writes_uncertain_guesses_as_comments(tmp_path, text, said):
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
-    assert said in draft_mapping(tmp_path / "data.csv")
+    assert said in draft_mapping_from_csv(tmp_path / "data.csv")
 
 
 def test_missing_code_applies_to_other_columns_unless_readings_are_near_it(tmp_path):
     """Another column may have the code further down, but a meter that feeds in may really measure it."""
     text = "t,rain,air,power\n2024-01-01,-999,-5,-800\n2024-01-02,2,3,400\n"
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
-    observations = draft_mapping(tmp_path / "data.csv").split("[[observation]]")[1:]
+    observations = draft_mapping_from_csv(tmp_path / "data.csv").split("[[observation]]")[1:]
     assert ["nulls = [-999]" in one for one in observations] == [True, True, False]
 
 
 def test_draft_says_how_many_rows_of_a_long_file_were_read(tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.clients.historic.short_mapping.sheet._MAX_SAMPLE_BYTES", 50)
     (tmp_path / "data.csv").write_text(LONG_FILE, encoding="utf-8")
-    assert "the first 2 rows" in draft_mapping(tmp_path / "data.csv")
+    assert "the first 2 rows" in draft_mapping_from_csv(tmp_path / "data.csv")
 
 
 def test_suffix_of_duplicate_column_name_is_not_taken_as_unit(tmp_path):
     """`1` is also the symbol for "unitless"."""
     (tmp_path / "data.csv").write_text("t,v,v\n2024-01-01,3,4\n", encoding="utf-8")
-    assert "unit" not in draft_mapping(tmp_path / "data.csv")
+    assert "unit" not in draft_mapping_from_csv(tmp_path / "data.csv")
 
 
 def test_draft_command_prints_the_mapping(tmp_path, capsys):
     (tmp_path / "data.csv").write_text(METER_FILE, encoding="utf-8")
     assert cli.run(["history", "draft", str(tmp_path / "data.csv")]) == 0
-    assert capsys.readouterr().out == draft_mapping(tmp_path / "data.csv")
+    assert capsys.readouterr().out == draft_mapping_from_csv(tmp_path / "data.csv")

@@ -10,11 +10,11 @@ from support.plain_mapping import plain_mapping
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.short_mapping.drafting import draft_mapping
+from triplewire.clients.historic.short_mapping.drafting import draft_mapping_from_csv
 from triplewire.clients.historic.sources.csv_layout import (
     create_csv_reader,
     detect_layout,
-    find_expected_columns,
+    find_columns_used_by_mapping,
 )
 
 NEW_YEAR = "2024-01-01T00:00:00Z"
@@ -342,12 +342,14 @@ FILES_BY_PRODUCER = {
 def map_with_draft(path):
     """Map a file with its drafted mapping. Return (sensor, property, time, value, unit) tuples and the rejected rows."""
     mapping_file = path.with_suffix(".toml")
-    mapping_file.write_text(draft_mapping(path), encoding="utf-8")
+    mapping_file.write_text(draft_mapping_from_csv(path), encoding="utf-8")
     mapping = read_mapping(mapping_file)
     (source,) = mapping.sources
     text = path.read_text(encoding="utf-8")
     layout = (
-        detect_layout(text, source, find_expected_columns(mapping, source.name)) if source.header else None
+        detect_layout(text, source, find_columns_used_by_mapping(mapping, source.name))
+        if source.header
+        else None
     )
     columns, head, delimiter = (
         (layout.columns, layout.preamble_lines, layout.delimiter)
@@ -408,4 +410,4 @@ def test_noaa_values_with_quality_codes_are_not_read_as_numbers(tmp_path):
         '"037","2024-01-01T00:50:00","4","99999","+0091,1","+9999,9"\n'
     )
     with pytest.raises(SourceError, match="no column has numbers"):
-        draft_mapping(tmp_path / "data.csv")
+        draft_mapping_from_csv(tmp_path / "data.csv")

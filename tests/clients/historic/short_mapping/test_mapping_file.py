@@ -6,7 +6,7 @@ import pytest
 from support.mapping_files import form
 
 from triplewire.clients.historic.errors import MappingError
-from triplewire.clients.historic.short_mapping.mapping_file import read_short_mapping
+from triplewire.clients.historic.short_mapping.mapping_file import read_toml_mapping
 
 SHORT_MAPPING = """
 base = "https://example.org/"
@@ -30,7 +30,7 @@ def test_short_mapping_gives_plan_with_base_and_source_beside_the_file(tmp_path)
 
 def test_missing_file_and_invalid_toml_are_reported_with_the_path(tmp_path):
     with pytest.raises(MappingError, match=r"a\.toml: can't be read: No such file"):
-        read_short_mapping(tmp_path / "a.toml")
+        read_toml_mapping(tmp_path / "a.toml")
     with pytest.raises(MappingError, match=r"form\.toml: invalid TOML: Invalid value"):
         form(tmp_path, "base = ")
 

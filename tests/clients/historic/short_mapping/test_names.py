@@ -4,32 +4,32 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.errors import MappingError, MappingProblem, ProblemCollector
+from triplewire.clients.historic.errors import MappingError, MappingProblem, MappingProblemCollector
 from triplewire.clients.historic.plan import (
     ConstantTerm,
+    LookupTableExpression,
     MappingSource,
-    Reference,
+    SourceFieldReference,
     StringTemplate,
-    ValueLookup,
 )
 from triplewire.clients.historic.short_mapping.names import (
     DEFAULT_PREFIXES,
-    PLACEHOLDER_NAME,
-    NameResolver,
-    ResourceName,
+    PARSE_ERROR_PLACEHOLDER_IRI,
+    ResourceIriResolver,
+    ResourceIriSpec,
 )
 from triplewire.clients.historic.short_mapping.table import ConfigTable
 from triplewire.clients.historic.short_mapping.units import UNIT_IRI_BY_SYMBOL
 
 BASE = "https://example.org/"
-RESOLVER = NameResolver(
+RESOLVER = ResourceIriResolver(
     BASE, DEFAULT_PREFIXES | {"ex": "https://example.org/vocabulary#"}, MappingSource("a.csv", "a.csv", "csv")
 )
 
 
-def parse_sensor_name(value, known=None) -> ResourceName:
-    problems = ProblemCollector("f.toml")
-    result = RESOLVER.parse_name(ConfigTable({"sensor": value}, "", problems), "sensor", known)
+def parse_sensor_name(value, known=None) -> ResourceIriSpec:
+    problems = MappingProblemCollector("f.toml")
+    result = RESOLVER.parse_iri_setting(ConfigTable({"sensor": value}, "", problems), "sensor", known)
     problems.raise_if_any()
     return result
 
@@ -46,46 +46,48 @@ def parse_sensor_name(value, known=None) -> ResourceName:
     ],
 )
 def test_string_resolves_to_constant_iri_with_last_segment_as_key(text, iri, key):
-    assert parse_sensor_name(text) == ResourceName(ConstantTerm(iri), (key,))
+    assert parse_sensor_name(text) == ResourceIriSpec(ConstantTerm(iri), (key,))
 
 
 def test_column_name_gives_iri_below_base_and_kind():
-    column = Reference("station")
-    assert parse_sensor_name({"column": "station"}) == ResourceName(
+    column = SourceFieldReference("station")
+    assert parse_sensor_name({"column": "station"}) == ResourceIriSpec(
         StringTemplate((BASE + "sensor/", column)), (column,)
     )
 
 
 def test_iri_column_is_used_unchanged():
-    assert parse_sensor_name({"iri": "s"}) == ResourceName(Reference("s"), (Reference("s"),))
+    assert parse_sensor_name({"iri": "s"}) == ResourceIriSpec(
+        SourceFieldReference("s"), (SourceFieldReference("s"),)
+    )
 
 
 def test_template_resolves_against_base_or_prefix_with_columns_as_key():
-    a, b = Reference("a"), Reference("b")
-    assert parse_sensor_name({"template": "x/{a}-{b}"}) == ResourceName(
+    a, b = SourceFieldReference("a"), SourceFieldReference("b")
+    assert parse_sensor_name({"template": "x/{a}-{b}"}) == ResourceIriSpec(
         StringTemplate((BASE + "x/", a, "-", b)), (a, "/", b)
     )
-    assert parse_sensor_name({"template": "ex:{a}"}) == ResourceName(
+    assert parse_sensor_name({"template": "ex:{a}"}) == ResourceIriSpec(
         StringTemplate((BASE + "vocabulary#", a)), (a,)
     )
-    assert parse_sensor_name({"template": "{a}"}) == ResourceName(StringTemplate((BASE, a)), (a,))
+    assert parse_sensor_name({"template": "{a}"}) == ResourceIriSpec(StringTemplate((BASE, a)), (a,))
 
 
 def test_names_table_gives_lookup_with_column_as_key():
-    column = Reference("kind")
+    column = SourceFieldReference("kind")
     result = parse_sensor_name({"column": "kind", "names": {"t": "ex:temperature", "rh": "humidity"}})
     table = (("t", BASE + "vocabulary#temperature"), ("rh", BASE + "humidity"))
-    assert result == ResourceName(ValueLookup(column, table), (column,))
+    assert result == ResourceIriSpec(LookupTableExpression(column, table), (column,))
 
 
 def test_unit_symbols_resolve_as_constants_and_in_lookups():
     degrees = "http://qudt.org/vocab/unit/DEG_C"
-    assert parse_sensor_name("°C", UNIT_IRI_BY_SYMBOL).expression == ConstantTerm(degrees)
-    assert parse_sensor_name("unit:DEG_C", UNIT_IRI_BY_SYMBOL).expression == ConstantTerm(degrees)
+    assert parse_sensor_name("°C", UNIT_IRI_BY_SYMBOL).iri_expression == ConstantTerm(degrees)
+    assert parse_sensor_name("unit:DEG_C", UNIT_IRI_BY_SYMBOL).iri_expression == ConstantTerm(degrees)
     result = parse_sensor_name(
         {"column": "u", "names": {"Grad": "unit:DEG_C"}}, UNIT_IRI_BY_SYMBOL
-    ).expression
-    assert isinstance(result, ValueLookup)
+    ).iri_expression
+    assert isinstance(result, LookupTableExpression)
     table = dict(result.table)
     assert table["°C"] == table["Grad"] == degrees
 
@@ -117,17 +119,17 @@ def test_unknown_key_and_invalid_lookup_entry_are_both_recorded():
 
 
 def test_missing_name_is_recorded_and_replaced_by_placeholder():
-    problems = ProblemCollector("f.toml")
-    assert RESOLVER.parse_name(ConfigTable({}, "", problems), "sensor") is PLACEHOLDER_NAME
+    problems = MappingProblemCollector("f.toml")
+    assert RESOLVER.parse_iri_setting(ConfigTable({}, "", problems), "sensor") is PARSE_ERROR_PLACEHOLDER_IRI
     with pytest.raises(MappingError, match="sensor: is missing"):
         problems.raise_if_any()
 
 
 def test_json_path_must_select_a_single_value():
     """Several values would give one observation several results."""
-    names = NameResolver(BASE, DEFAULT_PREFIXES, MappingSource("a.json", "a.json", "json", "$[*]"))
-    assert names.parse_reference("$.a.b") == Reference("$.a.b", ("a", "b"))
+    names = ResourceIriResolver(BASE, DEFAULT_PREFIXES, MappingSource("a.json", "a.json", "json", "$[*]"))
+    assert names.parse_field_reference("$.a.b") == SourceFieldReference("$.a.b", ("a", "b"))
     with pytest.raises(MappingProblem, match="names several values"):
-        names.parse_reference("$.a[*]")
+        names.parse_field_reference("$.a[*]")
     with pytest.raises(MappingProblem, match="is empty"):
-        names.parse_reference("")
+        names.parse_field_reference("")

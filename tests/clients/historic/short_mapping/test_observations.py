@@ -7,7 +7,7 @@ from support.mapping_files import form
 from support.plain_mapping import plain_mapping
 
 from triplewire.clients.historic.errors import MappingError
-from triplewire.clients.historic.plan import RejectionReason
+from triplewire.clients.historic.plan import RowRejectionReason
 
 HEAD = """
 base = "https://example.org/"
@@ -102,11 +102,11 @@ def test_missing_value_is_skipped_unless_gaps_are_rejected(tmp_path):
     assert map_rows(tmp_path, HEAD + TEMPERATURE_OBSERVATION, row) == (set(), [])
     assert map_rows(tmp_path, HEAD + TEMPERATURE_OBSERVATION + 'gaps = "reject"\n', row) == (
         set(),
-        [(0, RejectionReason.MISSING_VALUE)],
+        [(0, RowRejectionReason.MISSING_VALUE)],
     )
     assert map_rows(tmp_path, 'gaps = "reject"\n' + HEAD + TEMPERATURE_OBSERVATION, row) == (
         set(),
-        [(0, RejectionReason.MISSING_VALUE)],
+        [(0, RowRejectionReason.MISSING_VALUE)],
     )
 
 
@@ -134,12 +134,12 @@ def test_missing_value_markers_give_no_observation(tmp_path, text, nulls, is_gap
 @pytest.mark.parametrize(
     ("row", "reason"),
     [
-        ({"s": None, "t": "2026-07-01", "v": "1"}, RejectionReason.MISSING_VALUE),
-        ({"s": "a", "t": None, "v": "1"}, RejectionReason.MISSING_VALUE),
-        ({"s": "a", "t": "2026-02-30", "v": "1"}, RejectionReason.IMPOSSIBLE_TIME),
-        ({"s": "a", "t": "2026-03-29 02:30", "v": "1"}, RejectionReason.IMPOSSIBLE_TIME),
-        ({"s": "a", "t": "2026-07-01", "v": "1,5"}, RejectionReason.BAD_NUMBER),
-        ({"s": "a", "t": "2026-07-01", "v": "21 C"}, RejectionReason.BAD_NUMBER),
+        ({"s": None, "t": "2026-07-01", "v": "1"}, RowRejectionReason.MISSING_VALUE),
+        ({"s": "a", "t": None, "v": "1"}, RowRejectionReason.MISSING_VALUE),
+        ({"s": "a", "t": "2026-02-30", "v": "1"}, RowRejectionReason.IMPOSSIBLE_TIME),
+        ({"s": "a", "t": "2026-03-29 02:30", "v": "1"}, RowRejectionReason.IMPOSSIBLE_TIME),
+        ({"s": "a", "t": "2026-07-01", "v": "1,5"}, RowRejectionReason.BAD_NUMBER),
+        ({"s": "a", "t": "2026-07-01", "v": "21 C"}, RowRejectionReason.BAD_NUMBER),
     ],
 )
 def test_rejected_row_produces_no_quads(tmp_path, row, reason):
@@ -176,9 +176,9 @@ def test_property_and_unit_can_come_from_columns(tmp_path):
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        ({"kind": "x"}, RejectionReason.UNKNOWN_NAME),
-        ({"u": "x"}, RejectionReason.UNKNOWN_NAME),
-        ({"u": None}, RejectionReason.MISSING_VALUE),
+        ({"kind": "x"}, RowRejectionReason.UNKNOWN_NAME),
+        ({"u": "x"}, RowRejectionReason.UNKNOWN_NAME),
+        ({"u": None}, RowRejectionReason.MISSING_VALUE),
     ],
 )
 def test_unknown_property_or_unit_rejects_the_row(tmp_path, change, reason):
@@ -285,6 +285,6 @@ def test_date_and_time_columns_are_joined_into_one_timestamp(tmp_path):
         {"s": "a", "day": "1.7.2026", "hour": "25:00", "v": "1"},
     ]
     lines, rejections = map_rows(tmp_path, text, *rows)
-    assert rejections == [(1, RejectionReason.MISSING_VALUE), (2, RejectionReason.IMPOSSIBLE_TIME)]
+    assert rejections == [(1, RowRejectionReason.MISSING_VALUE), (2, RowRejectionReason.IMPOSSIBLE_TIME)]
     result = describe_subject(lines, "observation/a/temperature/2026-07-01T08%3A00%3A00Z")
     assert (SOSA + "resultTime", f'"2026-07-01T08:00:00Z"^^<{XSD}dateTime>') in result

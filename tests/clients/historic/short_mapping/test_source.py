@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from triplewire.clients.historic.errors import MappingError, ProblemCollector
+from triplewire.clients.historic.errors import MappingError, MappingProblemCollector
 from triplewire.clients.historic.plan import MappingSource
-from triplewire.clients.historic.short_mapping.mapping_file import parse_source
+from triplewire.clients.historic.short_mapping.mapping_file import parse_source_section
 from triplewire.clients.historic.short_mapping.table import ConfigTable
 
 
 def parse_source_table(**values) -> MappingSource:
-    problems = ProblemCollector("f.toml")
-    result = parse_source(ConfigTable(values, "source", problems), Path("/forms"))
+    problems = MappingProblemCollector("f.toml")
+    result = parse_source_section(ConfigTable(values, "source", problems), Path("/forms"))
     problems.raise_if_any()
     return result
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.errors import MappingError, MappingProblem, ProblemCollector
+from triplewire.clients.historic.errors import MappingError, MappingProblem, MappingProblemCollector
 from triplewire.clients.historic.short_mapping.table import ConfigTable
 
 
 def collect_problems(values, read) -> str:
     """Call `read` on a table of `values`, and return the error message, or an empty string if there are no problems."""
-    problems = ProblemCollector("f.toml")
+    problems = MappingProblemCollector("f.toml")
     read(ConfigTable(values, "", problems))
     try:
         problems.raise_if_any()
@@ -84,6 +84,6 @@ def test_try_parse_records_problem_and_returns_fallback():
         raise MappingProblem("no IRI")
 
     def read(table: ConfigTable) -> None:
-        assert table.try_parse("a", broken, "instead") == "instead"
+        assert table.parse_or_record_problem("a", broken, "instead") == "instead"
 
     assert collect_problems({}, read) == "f.toml: a: no IRI"

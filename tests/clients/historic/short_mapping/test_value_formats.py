@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.errors import MappingError, ProblemCollector
+from triplewire.clients.historic.errors import MappingError, MappingProblemCollector
 from triplewire.clients.historic.plan import NumberFormat, TimeFormat
 from triplewire.clients.historic.short_mapping.observations import parse_time_format, parse_value_format
 from triplewire.clients.historic.short_mapping.table import ConfigTable
@@ -13,7 +13,7 @@ XSD = "http://www.w3.org/2001/XMLSchema#"
 
 
 def parse_table(parse, **values):
-    problems = ProblemCollector("f.toml")
+    problems = MappingProblemCollector("f.toml")
     result = parse(ConfigTable(values, "time", problems))
     problems.raise_if_any()
     return result

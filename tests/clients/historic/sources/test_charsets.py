@@ -7,7 +7,11 @@ from support.tables import read_source_rows
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource
-from triplewire.clients.historic.sources.charsets import UTF_8, is_single_byte_encoding, prepare_charset
+from triplewire.clients.historic.sources.charsets import (
+    UTF_8,
+    configure_source_charset,
+    is_single_byte_encoding,
+)
 
 
 @pytest.mark.parametrize("name", ["iso-8859-1", "ISO-8859-7", "windows-1252", "cp437", "koi8-r", "latin-1"])
@@ -24,14 +28,15 @@ def test_multibyte_shifting_and_ebcdic_encodings_are_not_single_byte(name):
 
 def test_utf_8_and_ascii_names_are_normalized_to_utf_8(spark):
     assert {
-        prepare_charset(spark, MappingSource("s", "", "csv", encoding=name)) for name in ("utf8", "US-ASCII")
+        configure_source_charset(spark, MappingSource("s", "", "csv", encoding=name))
+        for name in ("utf8", "US-ASCII")
     } == {UTF_8}
 
 
 @pytest.mark.parametrize("name", ["klingon", "rot13", "no name", ""])
 def test_unknown_encoding_raises_source_error(spark, name):
     with pytest.raises(SourceError, match=r"s: the encoding .* is not known"):
-        prepare_charset(spark, MappingSource("s", "", "csv", encoding=name))
+        configure_source_charset(spark, MappingSource("s", "", "csv", encoding=name))
 
 
 @pytest.mark.parametrize("multiline", [False, True])

@@ -7,9 +7,9 @@ from support.record_lines import lines_in
 from support.tables import literals, mapping_of, read_source_rows
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.execution import apply_rules, build_records
+from triplewire.clients.historic.execution.execution import apply_mapping_rules, build_quad_records
 from triplewire.clients.historic.plan import MappingSource
-from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.sources.sources import open_source_table
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 # Each entry has a Spark SQL expression and its expected literal.
@@ -38,7 +38,9 @@ def test_typed_columns_give_natural_literals_and_nulls_give_none(spark, tmp_path
     frame = spark.sql(f"SELECT 1 AS n, {columns} UNION ALL SELECT 2, {nulls}")
     frame.write.format(format_).save(str(tmp_path / "in"))
     mapping = mapping_of(tmp_path / "in", format_, *literals(*LITERALS_BY_TYPE), nulls=())
-    produced = lines_in(build_records(apply_rules(open_table(spark, mapping.sources[0]), mapping)))
+    produced = lines_in(
+        build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping))
+    )
     assert set(produced) == {
         f"<http://e/1> <urn:{name}> {literal} ." for name, (_, literal) in LITERALS_BY_TYPE.items()
     }
@@ -59,17 +61,19 @@ def test_rows_are_numbered_per_file_and_include_partition_columns(spark, tmp_pat
 def test_array_column_rejects_its_row_as_not_a_value(spark, tmp_path):
     spark.sql("SELECT 1 AS n, array(1, 2) AS list").write.parquet(str(tmp_path / "in"))
     mapping = mapping_of(tmp_path / "in", "parquet", *literals("list"))
-    (line,) = lines_in(build_records(apply_rules(open_table(spark, mapping.sources[0]), mapping)))
+    (line,) = lines_in(
+        build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping))
+    )
     assert '"reasons":["not a value"]' in line
 
 
 @pytest.mark.parametrize("format_", ["parquet", "orc"])
 def test_missing_or_wrongly_formatted_file_raises_source_error(spark, tmp_path, format_):
     with pytest.raises(SourceError, match="none can't be read as"):
-        open_table(spark, MappingSource("s", str(tmp_path / "none"), format_))
+        open_source_table(spark, MappingSource("s", str(tmp_path / "none"), format_))
     (tmp_path / "empty").mkdir()
     with pytest.raises(SourceError, match="empty"):
-        open_table(spark, MappingSource("s", str(tmp_path / "empty"), format_))
+        open_source_table(spark, MappingSource("s", str(tmp_path / "empty"), format_))
     (tmp_path / "in").write_text("x,y\n1,2\n")
     with pytest.raises(SourceError, match="in can't be read as"):
-        open_table(spark, MappingSource("s", str(tmp_path / "in"), format_))
+        open_source_table(spark, MappingSource("s", str(tmp_path / "in"), format_))

@@ -10,7 +10,7 @@ from support.tables import read_source_rows
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource
-from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.sources.sources import open_source_table
 
 SPLIT = "spark.sql.files.maxPartitionBytes"
 
@@ -160,4 +160,4 @@ def test_multiline_row_has_the_number_of_its_first_line(spark, tmp_path):
 def test_unreadable_csv_source_raises_source_error_with_cause(spark, tmp_path, files, options, message):
     write_csv_files(tmp_path, **files)
     with pytest.raises(SourceError, match=message):
-        open_table(spark, MappingSource("s", str(tmp_path), "csv", **options))
+        open_source_table(spark, MappingSource("s", str(tmp_path), "csv", **options))

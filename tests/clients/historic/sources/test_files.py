@@ -10,11 +10,11 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.files import (
     display_path,
     estimate_total_bytes,
-    find_base_path,
+    find_common_path_prefix,
     list_files,
     read_file_head,
     relative_file_path,
-    to_reader_paths,
+    to_spark_reader_paths,
 )
 
 GLOB_LIKE_NAME = "a [1] {b} *?\u00e4 50%.csv"
@@ -55,7 +55,7 @@ def test_listing_expands_directories_and_globs_and_skips_hidden_files(spark, fol
 
 def test_file_name_with_glob_characters_is_read_literally(spark, folder):
     (uri,) = [uri for uri in list_files(spark, str(folder)) if "50" in uri]
-    assert [row.value for row in spark.read.text(to_reader_paths([uri])).collect()] == [
+    assert [row.value for row in spark.read.text(to_spark_reader_paths([uri])).collect()] == [
         GLOB_LIKE_NAME,
         "rest",
     ]
@@ -100,11 +100,11 @@ def test_compressed_file_is_estimated_at_six_times_its_size(spark, tmp_path):
 def test_file_path_is_relative_to_wildcard_free_prefix_of_source(spark):
     uris = ["file:///d/a%20b/x.nt", "file:///d/c/x.nt"]
     for path in ("/d", "/d/", "/d/*/x.nt", "file:///d", "file:/d/**"):
-        assert [relative_file_path(find_base_path(spark, path), uri) for uri in uris] == [
+        assert [relative_file_path(find_common_path_prefix(spark, path), uri) for uri in uris] == [
             "a b/x.nt",
             "c/x.nt",
         ]
-    assert relative_file_path(find_base_path(spark, "/d/c/x.nt"), uris[1]) == "x.nt"
+    assert relative_file_path(find_common_path_prefix(spark, "/d/c/x.nt"), uris[1]) == "x.nt"
     assert relative_file_path("/elsewhere", uris[0]) == "x.nt"
 
 

@@ -8,10 +8,10 @@ from support.tables import literals, mapping_of, read_source_rows
 
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.execution import apply_rules, build_records
-from triplewire.clients.historic.plan import MappingSource, Reference
+from triplewire.clients.historic.execution.execution import apply_mapping_rules, build_quad_records
+from triplewire.clients.historic.plan import MappingSource, SourceFieldReference
 from triplewire.clients.historic.sources import items
-from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.sources.sources import open_source_table
 
 JSON_EVENT = Item(
     "e1",
@@ -69,13 +69,15 @@ def test_events_become_rows_and_invalid_events_become_faults(spark, tmp_path):
 def test_mapping_can_reference_members_of_json_body(spark, tmp_path):
     (tmp_path / "a.items").write_bytes(encode_event(JSON_EVENT) + encode_event(TEXT_EVENT))
     rules = literals(
-        Reference("t", ("json", "temperature")),
-        Reference("tag", ("json", "tags", None)),
+        SourceFieldReference("t", ("json", "temperature")),
+        SourceFieldReference("tag", ("json", "tags", None)),
         "event_type",
-        subject=("http://e/", Reference("event_id")),
+        subject=("http://e/", SourceFieldReference("event_id")),
     )
     mapping = mapping_of(tmp_path / "a.items", "items", *rules)
-    produced = lines_in(build_records(apply_rules(open_table(spark, mapping.sources[0]), mapping)))
+    produced = lines_in(
+        build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping))
+    )
     assert set(produced) == {
         '<http://e/e1> <urn:t> "2.15E1"^^<http://www.w3.org/2001/XMLSchema#double> .',
         '<http://e/e1> <urn:tag> "a" .',
@@ -85,11 +87,11 @@ def test_mapping_can_reference_members_of_json_body(spark, tmp_path):
 
 
 def test_events_keep_file_order_across_chunk_boundaries(monkeypatch):
-    monkeypatch.setattr(items, "_CHUNK_BYTES", 7)
+    monkeypatch.setattr(items, "_PARSE_CHUNK_BYTES", 7)
     wire = b"".join(map(encode_event, (JSON_EVENT, TEXT_EVENT, JSON_EVENT)))
     assert [row["event_id"] for row in items._parse_events(memoryview(wire))] == ["e1", "e2", "e1"]
 
 
 def test_missing_event_file_raises_source_error(spark, tmp_path):
     with pytest.raises(SourceError, match="none"):
-        open_table(spark, MappingSource("s", str(tmp_path / "none"), "items"))
+        open_source_table(spark, MappingSource("s", str(tmp_path / "none"), "items"))

@@ -9,9 +9,9 @@ from support.archives import read_journal_rows, send_sample_updates, start_persi
 from support.record_lines import lines_in
 from support.tables import literals, mapping_of, read_source_rows
 
-from triplewire.clients.historic.execution.execution import apply_rules, build_records
-from triplewire.clients.historic.plan import MappingSource, Reference
-from triplewire.clients.historic.sources.sources import open_table, read_journal_table
+from triplewire.clients.historic.execution.execution import apply_mapping_rules, build_quad_records
+from triplewire.clients.historic.plan import MappingSource, SourceFieldReference
+from triplewire.clients.historic.sources.sources import open_source_table, read_journal_table
 
 
 @pytest.fixture(scope="module")
@@ -40,9 +40,13 @@ def test_each_change_is_a_row_numbered_by_its_record(spark, data):
 
 
 def test_journal_columns_keep_their_types_in_a_mapping(spark, data):
-    subject = ("http://e/", Reference("sequence"))
+    subject = ("http://e/", SourceFieldReference("sequence"))
     mapping = mapping_of(data, "journal", *literals("added", "object", subject=subject))
-    produced = set(lines_in(build_records(apply_rules(open_table(spark, mapping.sources[0]), mapping))))
+    produced = set(
+        lines_in(
+            build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping))
+        )
+    )
     number = read_journal_rows(data)[-1][0]
     assert (
         f'<http://e/{number}> <urn:added> "false"^^<http://www.w3.org/2001/XMLSchema#boolean> .' in produced
@@ -59,4 +63,4 @@ def test_empty_journal_has_no_rows(spark, tmp_path):
 
 def test_missing_journal_error_names_the_path(spark, tmp_path):
     with pytest.raises(Exception, match="none"):
-        read_journal_table(spark, MappingSource("s", str(tmp_path / "none"), "journal")).frame.collect()
+        read_journal_table(spark, MappingSource("s", str(tmp_path / "none"), "journal")).dataframe.collect()

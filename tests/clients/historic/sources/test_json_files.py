@@ -11,10 +11,10 @@ from support.record_lines import lines_in
 from support.tables import literals, mapping_of, read_source_rows
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.execution import apply_rules, build_records
-from triplewire.clients.historic.plan import MappingSource, Reference
+from triplewire.clients.historic.execution.execution import apply_mapping_rules, build_quad_records
+from triplewire.clients.historic.plan import MappingSource, SourceFieldReference
 from triplewire.clients.historic.sources.json_files import read_json_lines_table
-from triplewire.clients.historic.sources.sources import open_table
+from triplewire.clients.historic.sources.sources import open_source_table
 
 DOCUMENT = {
     "name": "station",
@@ -126,11 +126,13 @@ def test_each_json_value_keeps_its_own_type(spark, tmp_path):
     ]
     path = tmp_path / "a.jsonl"
     path.write_text("".join(f"{json.dumps(row)}\n" for row in rows))
-    subject = ("http://e/", Reference("n", ("n",)))
+    subject = ("http://e/", SourceFieldReference("n", ("n",)))
     paths = {"v": ("v",), "each": ("deep", "list", None), "first": ("deep", "list", 0), "extra": ("extra",)}
-    rules = literals(*(Reference(name, steps) for name, steps in paths.items()), subject=subject)
+    rules = literals(*(SourceFieldReference(name, steps) for name, steps in paths.items()), subject=subject)
     mapping = mapping_of(path, "jsonl", *rules)
-    produced = lines_in(build_records(apply_rules(open_table(spark, mapping.sources[0]), mapping)))
+    produced = lines_in(
+        build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping))
+    )
     expected, rejections = plain_mapping(rows, mapping)
     assert {line for line in produced if line.startswith("<")} == expected
     rejected = [json.loads(line) for line in produced if not line.startswith("<")]

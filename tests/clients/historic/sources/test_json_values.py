@@ -9,12 +9,12 @@ from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.table import (
-    _format_member_step,
+    _format_json_path_member,
+    apply_json_path_step_to_each,
     expand_json_children,
     get_json_at_path,
-    get_json_step_of_each,
-    parse_json_with_marker,
-    unwrap_marked_json,
+    parse_json_with_end_marker,
+    strip_json_end_marker,
 )
 
 TEXTS = (
@@ -37,7 +37,7 @@ TEXTS = (
 def test_json_text_with_trailing_content_parses_as_null(spark):
     frame = spark.createDataFrame([(text,) for text in TEXTS], "text string")
     result = frame.select(
-        "text", F.to_json(unwrap_marked_json(parse_json_with_marker(F.col("text")))).alias("value")
+        "text", F.to_json(strip_json_end_marker(parse_json_with_end_marker(F.col("text")))).alias("value")
     ).collect()
     values = {row.text: row.value and json.loads(row.value) for row in result}
     assert [text for text in TEXTS if values[text] is None] == [*TEXTS[3:]]
@@ -55,7 +55,7 @@ def test_path_steps_select_members_and_elements_or_null(spark):
         "nothing": get_json_at_path(value, ("a b", 7), "string"),
         "root": F.to_json(get_json_at_path(value, (), "variant")),
         "members": F.to_json(expand_json_children(one)),
-        "each": F.to_json(get_json_step_of_each(one, "x")),
+        "each": F.to_json(apply_json_path_step_to_each(one, "x")),
     }
     (row,) = spark.range(1).select(*[column.alias(name) for name, column in columns.items()]).collect()
     assert json.loads(row.root) == document
@@ -66,4 +66,4 @@ def test_path_steps_select_members_and_elements_or_null(spark):
 def test_member_name_with_both_kinds_of_quotes_is_rejected():
     """Spark's JSON paths have no escapes."""
     with pytest.raises(SourceError, match="both kinds of quotes"):
-        _format_member_step("a'\"")
+        _format_json_path_member("a'\"")

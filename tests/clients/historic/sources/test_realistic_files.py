@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from triplewire.clients.historic.mapping_run import RunSettings, preview_mapping, run_mapping
+from triplewire.clients.historic.mapping_run import MappingRunSettings, preview_mapping, run_mapping
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.part_files import PartFiles
-from triplewire.clients.historic.parts.report import RejectionLimit
+from triplewire.clients.historic.part_files import NQuadsPartFiles
+from triplewire.clients.historic.parts.report import RejectedRowLimit
 
 KEYS = ("resultTime", "hasSimpleResult")
 BERLIN = 'zone = "Europe/Berlin"\n'
@@ -36,11 +36,11 @@ def map_files(spark, folder, text, **files):
         file_bytes = content if isinstance(content, bytes) else content.encode()
         (data / name.replace("__", ".")).write_bytes(file_bytes)
     plan = read_mapping(folder / "m.toml")
-    settings = RunSettings(max_rejected=RejectionLimit(share=1.0))
+    settings = MappingRunSettings(rejected_row_limit=RejectedRowLimit(max_fraction=1.0))
     report = run_mapping(spark, plan, {plan.sources[0].name: str(data)}, str(folder / "out"), settings)
     result: dict[str, dict[str, str]] = {}
-    parts = PartFiles(str(folder / "out"))
-    for part in parts.parts:
+    parts = NQuadsPartFiles(str(folder / "out"))
+    for part in parts.manifest_entries:
         with parts.open(part) as lines:
             for line in lines:
                 subject, predicate, value = line.decode().split(" ", 2)

@@ -6,7 +6,7 @@ import pytest
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource
-from triplewire.clients.historic.sources.sources import open_table, pin_file_splits
+from triplewire.clients.historic.sources.sources import make_file_splits_deterministic, open_source_table
 
 PINNED = "spark.sql.files.minPartitionNum"
 
@@ -15,17 +15,17 @@ def test_unknown_format_is_rejected_with_valid_choices(spark):
     with pytest.raises(
         SourceError, match="s: the format 'xls' is not one of csv, json, jsonl, parquet, orc, items"
     ):
-        open_table(spark, MappingSource("s", "x.xls", "xls"))
+        open_source_table(spark, MappingSource("s", "x.xls", "xls"))
 
 
 def test_file_splits_are_pinned_unless_already_configured(spark):
     before = spark.conf.get(PINNED, None)
     try:
         spark.conf.unset(PINNED)
-        pin_file_splits(spark)
+        make_file_splits_deterministic(spark)
         assert spark.conf.get(PINNED) == str(spark.sparkContext.defaultParallelism)
         spark.conf.set(PINNED, "7")
-        pin_file_splits(spark)
+        make_file_splits_deterministic(spark)
         assert spark.conf.get(PINNED) == "7"
     finally:
         spark.conf.unset(PINNED)

@@ -7,8 +7,8 @@ import json
 import pytest
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import MappingSource, Reference
-from triplewire.clients.historic.sources.table import SourceTable, steps_before_wildcard
+from triplewire.clients.historic.plan import MappingSource, SourceFieldReference
+from triplewire.clients.historic.sources.table import SourceTable, path_steps_before_wildcard
 
 ROW = (
     "named_struct('x', 'NA', 'y', named_struct('z', array(10, 20), 'd', array(-999.0D, double('NaN'), 1.5D)),"
@@ -24,36 +24,41 @@ def table(spark):
 
 def test_references_resolve_into_structs_arrays_and_json_with_null_markers(spark, table):
     references = {
-        "text": Reference("x"),
-        "struct": Reference("y.z[1]", ("y", "z", 1)),
-        "over": Reference("y.z[9]", ("y", "z", 9)),
-        "json": Reference("j.k[0]", ("j", "k", 0)),
+        "text": SourceFieldReference("x"),
+        "struct": SourceFieldReference("y.z[1]", ("y", "z", 1)),
+        "over": SourceFieldReference("y.z[9]", ("y", "z", 9)),
+        "json": SourceFieldReference("j.k[0]", ("j", "k", 0)),
     }
-    cells = {name: table.resolve_reference(reference) for name, reference in references.items()}
+    cells = {name: table.resolve_field_reference(reference) for name, reference in references.items()}
     numbers = [
-        table.resolve_reference(Reference("y.d", ("y", "d", place), missing_markers=("-999",)))[0]
+        table.resolve_field_reference(
+            SourceFieldReference("y.d", ("y", "d", place), missing_value_markers=("-999",))
+        )[0]
         for place in range(3)
     ]
     columns = [column.alias(name) for name, (column, _) in cells.items()]
-    (row,) = table.frame.limit(1).select(*columns, *numbers).collect()
+    (row,) = table.dataframe.limit(1).select(*columns, *numbers).collect()
     assert row[-3:] == (None, None, 1.5)
     assert (row.text, row.struct, row.over, json.loads(row.json.toJson())) == (None, 20, None, 7)
     assert [type_.typeName() for _, type_ in cells.values()] == ["string", "integer", "integer", "variant"]
 
 
-@pytest.mark.parametrize("reference", [Reference("w"), Reference("X"), Reference("y.w", ("y", "w"))])
+@pytest.mark.parametrize(
+    "reference",
+    [SourceFieldReference("w"), SourceFieldReference("X"), SourceFieldReference("y.w", ("y", "w"))],
+)
 def test_missing_column_error_lists_available_columns(table, reference):
     with pytest.raises(SourceError, match=rf"s: there is no column '{reference.name}'; there are x, y, j"):
-        table.resolve_reference(reference)
+        table.resolve_field_reference(reference)
 
 
 def test_sample_is_a_repeatable_fraction_of_the_rows(table):
-    counts = {table.sample(0.1).frame.count() for _ in range(2)}
+    counts = {table.sample(0.1).dataframe.count() for _ in range(2)}
     assert len(counts) == 1
     assert 50 < counts.pop() < 200
 
 
 def test_path_prefix_ends_at_first_wildcard():
-    assert steps_before_wildcard(("a", 0, None, "b")) == ("a", 0)
-    assert steps_before_wildcard(("a",)) == ("a",)
-    assert steps_before_wildcard(()) == ()
+    assert path_steps_before_wildcard(("a", 0, None, "b")) == ("a", 0)
+    assert path_steps_before_wildcard(("a",)) == ("a",)
+    assert path_steps_before_wildcard(()) == ()

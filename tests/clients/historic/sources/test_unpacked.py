@@ -11,7 +11,7 @@ from support.spreadsheets import write_spreadsheet
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingPlan, MappingSource
-from triplewire.clients.historic.short_mapping.drafting import draft_mapping
+from triplewire.clients.historic.short_mapping.drafting import draft_mapping_from_csv
 from triplewire.clients.historic.sources.unpacked import unpack_sources
 
 
@@ -40,7 +40,7 @@ def test_spreadsheet_becomes_csv_with_iso_dates_and_padded_rows(tmp_path):
         "a.csv": "Messwerte,,\nZeit,T (\u00b0C),rF\n2024-03-31 02:30:00,21.3,\n2024-04-01 00:00:00,,48\n"
     }
     assert delimiter == ","
-    assert 'unit = "\u00b0C"' in draft_mapping(tmp_path / "a.xlsx")
+    assert 'unit = "\u00b0C"' in draft_mapping_from_csv(tmp_path / "a.xlsx")
 
 
 def test_zip_members_and_uppercase_gzip_are_unpacked_without_mac_metadata(tmp_path):

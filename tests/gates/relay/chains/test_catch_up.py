@@ -16,15 +16,20 @@ from support.streams import open_memory_stream
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.gates.relay.chains import checkpoints, gaps
-from triplewire.gates.relay.chains.checkpoints import ChainCheckpoints
-from triplewire.gates.relay.chains.counts import NodeCounts
-from triplewire.gates.relay.chains.delivery import DeliveryQueue
+from triplewire.gates.relay.chains.checkpoints import PublisherChainCheckpoints
+from triplewire.gates.relay.chains.counts import RelayNodeCounters
+from triplewire.gates.relay.chains.delivery import EventDeliveryQueue
 from triplewire.gates.relay.chains.forwarding import StreamForwarder
-from triplewire.gates.relay.chains.gaps import BatchSlice, GapMarker
-from triplewire.gates.relay.protocol.messages import AbsentMessage, HeadsMessage, ResendRequest, decode_frame
+from triplewire.gates.relay.chains.gaps import BatchSlice, LostEventsMarker
+from triplewire.gates.relay.protocol.messages import (
+    CachedEventRangesMessage,
+    EventsUnavailableReply,
+    ResendRequest,
+    decode_frame,
+)
 from triplewire.gates.relay.protocol.signed_batches import sign_batch, unpack_events
-from triplewire.gates.relay.protocol.tickets import ChainCertificate
-from triplewire.gates.relay.replication import OverlayFeed
+from triplewire.gates.relay.protocol.tickets import PublisherChainCertificate
+from triplewire.gates.relay.replication import ReplicatedStreamFeed
 
 KEY = Ed25519PrivateKey.generate()
 CHAIN, OTHER = b"12345678", b"abcdefgh"
@@ -41,35 +46,43 @@ class FakeNeighbor:
     rtt_ms = 1.0
 
     def __init__(self, peer, kept=(), newest=0):
-        self.peer = peer
+        self.peer_id = peer
         self.said = []
-        self.kept = {each.first: each for each in kept}
+        self.kept = {each.first_event_number: each for each in kept}
         self.newest = newest
         self.forwarding = None
 
-    def send(self, message):
+    def send_control_message(self, message):
         for each in decode_frame(message):
             self.said.append(each)
             if isinstance(each, ResendRequest):
                 asyncio.get_running_loop().call_soon(self._answer, each)
 
-    send_batch = send
+    send_batch = send_control_message
 
     def _answer(self, want):
-        for number in range(want.first, want.last + 1):
+        for number in range(want.first_event_number, want.last_event_number + 1):
             if number in self.kept:
                 self.forwarding.handle_resent_batch(self.kept[number], self)
-        for number in range(want.first, want.last + 1):
+        for number in range(want.first_event_number, want.last_event_number + 1):
             if number not in self.kept:
-                self.forwarding.handle_absent(AbsentMessage(want.chain, number, number), self)
-        if len(self.kept) < want.last - want.first + 1:
+                self.forwarding.handle_events_unavailable(
+                    EventsUnavailableReply(want.chain_id, number, number), self
+                )
+        if len(self.kept) < want.last_event_number - want.first_event_number + 1:
             oldest = min(self.kept, default=self.newest + 1)
-            self.forwarding.handle_heads(HeadsMessage({want.chain: (oldest, self.newest)}), self)
+            self.forwarding.handle_cached_ranges(
+                CachedEventRangesMessage({want.chain_id: (oldest, self.newest)}), self
+            )
 
 
 def requested_ranges(link):
     """Return the ranges that were requested over the link."""
-    return [(message.first, message.last) for message in link.said if isinstance(message, ResendRequest)]
+    return [
+        (message.first_event_number, message.last_event_number)
+        for message in link.said
+        if isinstance(message, ResendRequest)
+    ]
 
 
 class RestartedNode:
@@ -83,24 +96,28 @@ class RestartedNode:
         self.forwarding = StreamForwarder(
             self.sink,
             RelayConfig(gap_tries=1),
-            NodeCounts(),
-            lambda _, want: self.origin.append((want.chain, want.first, want.last)),
+            RelayNodeCounters(),
+            lambda _, want: self.origin.append(
+                (want.chain_id, want.first_event_number, want.last_event_number)
+            ),
             lambda _: None,
             lambda: False,
             places,
         )
-        self.forwarding.set_expected_delay(50.0)
+        self.forwarding.set_delivery_delay_p99(50.0)
         for link in neighbours:
             link.forwarding = self.forwarding
             self.forwarding.add_neighbor(link)
 
     def certify(self, chain=CHAIN, source="a"):
         now = time.time()
-        found = ChainCertificate("news", chain, KEY.public_key(), "me", "o", "ws://x:1/l", now + 100)
-        assert self.forwarding.add_certificate(found, "a.b.c", source)
+        found = PublisherChainCertificate("news", chain, KEY.public_key(), "me", "o", "ws://x:1/l", now + 100)
+        assert self.forwarding.add_publisher_certificate(found, "a.b.c", source)
 
     def tell(self, oldest, newest, chain=CHAIN, link=0):
-        self.forwarding.handle_heads(HeadsMessage({chain: (oldest, newest)}), self.links[link])
+        self.forwarding.handle_cached_ranges(
+            CachedEventRangesMessage({chain: (oldest, newest)}), self.links[link]
+        )
 
     async def settled(self):
         """Wait until the catch-up has finished and no gap is open."""
@@ -108,11 +125,11 @@ class RestartedNode:
         end = clock() + 30
         # A partial reply restarts the wait for the rest.
         while (
-            not self.forwarding._catch_up_state._is_finished
-            or self.forwarding._sequencer.next_deadline() is not None
+            not self.forwarding._missed_event_recovery._is_finished
+            or self.forwarding._event_sequencer.next_deadline() is not None
         ):
             assert clock() < end
-            self.forwarding.tick()
+            self.forwarding.run_periodic_work()
             await asyncio.sleep(0.01)
         await asyncio.sleep(0.02)
 
@@ -123,8 +140,8 @@ class RestartedNode:
 
 @pytest.fixture(autouse=True)
 def _soon(monkeypatch):
-    monkeypatch.setattr(checkpoints, "COLLECT_HEADS_S", 0.1)
-    monkeypatch.setattr(gaps, "_MIN_FINAL_WAIT_S", 0.2)
+    monkeypatch.setattr(checkpoints, "NEIGHBOR_ANNOUNCEMENT_WAIT_S", 0.1)
+    monkeypatch.setattr(gaps, "_MIN_WAIT_AFTER_LAST_RETRY_S", 0.2)
 
 
 @pytest.fixture
@@ -133,13 +150,13 @@ def places_of(tmp_path):
 
     def make(following=None, *, chain=CHAIN, ago_s=1.0, there=True):
         clock = [time.time() - ago_s]
-        before = ChainCheckpoints(tmp_path / "p", "me", 9, 1000, lambda: clock[0])
-        before.finish_catch_up()
+        before = PublisherChainCheckpoints(tmp_path / "p", "me", 9, 1000, lambda: clock[0])
+        before.mark_caught_up()
         before.write_if_due(has_neighbors=there)
         if following is not None:
-            before.set_position(chain, following)
+            before.set_next_event_number(chain, following)
         before.write()
-        return ChainCheckpoints(tmp_path / "p", "me", 9, 1000)
+        return PublisherChainCheckpoints(tmp_path / "p", "me", 9, 1000)
 
     return make
 
@@ -154,7 +171,7 @@ async def test_newest_batch_proves_a_gap_that_another_neighbor_fills(places_of):
     await until(lambda: len(back.sink.ids) == 5)
     assert requested_ranges(link)[0] == (8, 8) and (4, 7) in requested_ranges(other)
     await back.settled()
-    assert back.said() == [] and back.places.get_resume_point(CHAIN) == 8
+    assert back.said() == [] and back.places.get_last_stored_event_number(CHAIN) == 8
     await back.forwarding.close()
 
 
@@ -164,7 +181,7 @@ async def test_cached_events_are_recovered_and_the_rest_is_reported(places_of):
     back.certify()
     back.tell(7, 8)
     await until(lambda: len(back.sink.ids) == 2)
-    assert back.said() == [(4, 6)] and back.places.get_resume_point(CHAIN) == 8
+    assert back.said() == [(4, 6)] and back.places.get_last_stored_event_number(CHAIN) == 8
     await back.settled()
     assert back.said() == [(4, 6)]
     await back.forwarding.close()
@@ -176,11 +193,11 @@ async def test_unproven_loss_is_reported_but_the_events_are_still_accepted_later
     back.certify()
     back.tell(9, 8)
     await back.settled()
-    assert back.said() == [(4, 8)] and back.places.get_resume_point(CHAIN) == 3
+    assert back.said() == [(4, 8)] and back.places.get_last_stored_event_number(CHAIN) == 3
     assert {*back.origin} == {(CHAIN, 8, 8)}
-    back.forwarding.handle_batch(make_batch(4, 5), back.links[0])
+    back.forwarding.handle_received_batch(make_batch(4, 5), back.links[0])
     await until(lambda: len(back.sink.ids) == 5)
-    assert back.places.get_resume_point(CHAIN) == 8
+    assert back.places.get_last_stored_event_number(CHAIN) == 8
     await back.forwarding.close()
 
 
@@ -199,7 +216,7 @@ async def test_chain_started_during_the_downtime_is_requested_from_its_beginning
 @pytest.mark.usefixtures("simulated_time")
 async def test_node_that_missed_nothing_requests_nothing(places_of):
     places = places_of(9)
-    places.mark_local(OTHER)
+    places.mark_locally_published(OTHER)
     link = FakeNeighbor("a", newest=8)
     back = RestartedNode(places, link)
     for chain in (CHAIN, OTHER):
@@ -212,7 +229,7 @@ async def test_node_that_missed_nothing_requests_nothing(places_of):
 
 @pytest.mark.usefixtures("simulated_time")
 async def test_new_stream_starts_at_the_position_of_its_neighbors(tmp_path):
-    places = ChainCheckpoints(tmp_path / "p", "me", 0, 1000)
+    places = PublisherChainCheckpoints(tmp_path / "p", "me", 0, 1000)
     link = FakeNeighbor("a", newest=8)
     back = RestartedNode(places, link)
     back.certify()
@@ -221,10 +238,10 @@ async def test_new_stream_starts_at_the_position_of_its_neighbors(tmp_path):
     assert (
         back.said(),
         requested_ranges(link),
-        places.get_resume_point(CHAIN),
-        places.get_resume_point(OTHER),
+        places.get_last_stored_event_number(CHAIN),
+        places.get_last_stored_event_number(OTHER),
     ) == ([], [], 8, 0)
-    back.forwarding.handle_batch(make_batch(9), link)
+    back.forwarding.handle_received_batch(make_batch(9), link)
     await until(lambda: len(back.sink.ids) == 1)
     await back.forwarding.close()
 
@@ -257,7 +274,8 @@ async def test_stream_wide_marker_is_sent_only_if_chains_may_have_been_forgotten
 async def test_damaged_checkpoints_request_everything_and_report_a_possible_loss(tmp_path):
     (tmp_path / "p").write_bytes(b"TWSp")
     back = RestartedNode(
-        ChainCheckpoints(tmp_path / "p", "me", 9, 1000), FakeNeighbor("a", [make_batch(1), make_batch(2)], 2)
+        PublisherChainCheckpoints(tmp_path / "p", "me", 9, 1000),
+        FakeNeighbor("a", [make_batch(1), make_batch(2)], 2),
     )
     back.certify()
     back.tell(1, 2)
@@ -284,40 +302,49 @@ async def test_reconnection_catches_up_like_a_restart(places_of):
         places_of(1), FakeNeighbor("a", newest=0), FakeNeighbor("b", [make_batch(2), make_batch(3)], 3)
     )
     back.certify()
-    back.forwarding.handle_batch(make_batch(1), back.links[0])
+    back.forwarding.handle_received_batch(make_batch(1), back.links[0])
     await back.settled()
     for link in back.links:
-        back.forwarding.remove_neighbor(link.peer)
-    back.forwarding.tick()
+        back.forwarding.remove_neighbor(link.peer_id)
+    back.forwarding.run_periodic_work()
     back.forwarding.add_neighbor(back.links[1])
     back.tell(2, 3, link=1)
     await until(lambda: len(back.sink.ids) == 3)
     await back.settled()
-    assert back.said() == [] and back.places.get_resume_point(CHAIN) == 3
+    assert back.said() == [] and back.places.get_last_stored_event_number(CHAIN) == 3
     await back.forwarding.close()
 
 
 @pytest.mark.usefixtures("simulated_time")
 async def test_checkpoints_advance_only_after_the_stream_has_stored_the_events(tmp_path):
     carrier, stream = FakeCarrier(), open_memory_stream()
-    places = ChainCheckpoints(tmp_path / "p", "me", 0, 1000)
-    feed = OverlayFeed(stream, carrier, checkpoints=places)
+    places = PublisherChainCheckpoints(tmp_path / "p", "me", 0, 1000)
+    feed = ReplicatedStreamFeed(stream, carrier, checkpoints=places)
     assert carrier.places == {feed.name: places}
-    given = DeliveryQueue(
-        carrier.sinks[feed.name], 10, lambda _: "", lambda: None, NodeCounts(), places.set_position
+    given = EventDeliveryQueue(
+        carrier.sinks[feed.name],
+        10,
+        lambda _: "",
+        lambda: None,
+        RelayNodeCounters(),
+        places.set_next_event_number,
     )
     given.put(
-        [BatchSlice(make_batch(1, 3), 1), GapMarker(CHAIN, 4, 5), GapMarker(CHAIN, 6, 9, is_certain=False)]
+        [
+            BatchSlice(make_batch(1, 3), 1),
+            LostEventsMarker(CHAIN, 4, 5),
+            LostEventsMarker(CHAIN, 6, 9, is_loss_certain=False),
+        ]
     )
     await until(lambda: len(stream.history) == 5 and not len(given))
-    assert places.get_resume_point(CHAIN) == 5
+    assert places.get_last_stored_event_number(CHAIN) == 5
     places.write()
-    assert not ChainCheckpoints(tmp_path / "p", "me", 4, 1000).is_trusted
-    assert ChainCheckpoints(tmp_path / "p", "me", 5, 1000).is_trusted
+    assert not PublisherChainCheckpoints(tmp_path / "p", "me", 4, 1000).is_file_valid
+    assert PublisherChainCheckpoints(tmp_path / "p", "me", 5, 1000).is_file_valid
     stream.close()
     given.put([BatchSlice(make_batch(6), 6)])
     await until(lambda: not len(given))
-    assert places.get_resume_point(CHAIN) == 5
+    assert places.get_last_stored_event_number(CHAIN) == 5
     await given.close()
     await feed.close()
 
@@ -336,22 +363,24 @@ def test_every_missed_event_is_delivered_or_reported(tmp_path_factory, data):
     goes_on = data.draw(st.booleans())
 
     async def run():
-        before = ChainCheckpoints(path, "me", 9, 1000)
-        before.finish_catch_up()
-        before.set_position(CHAIN, following)
+        before = PublisherChainCheckpoints(path, "me", 9, 1000)
+        before.mark_caught_up()
+        before.set_next_event_number(CHAIN, following)
         before.write()
         parcels = [make_batch(number) for number in range(1, newest + 2)]
-        number_of = {item.event_id: each.first for each in parcels for item in unpack_events(each)}
+        number_of = {
+            item.event_id: each.first_event_number for each in parcels for item in unpack_events(each)
+        }
         links = [
             FakeNeighbor("abc"[at], [parcels[number - 1] for number in kept], newest)
             for at, kept in enumerate(neighbours)
         ]
-        back = RestartedNode(ChainCheckpoints(path, "me", 9, 1000), *links)
+        back = RestartedNode(PublisherChainCheckpoints(path, "me", 9, 1000), *links)
         back.certify()
         for at, oldest in enumerate(heads):
             back.tell(oldest, newest, link=at)
         if goes_on:
-            back.forwarding.handle_batch(parcels[newest], links[0])
+            back.forwarding.handle_received_batch(parcels[newest], links[0])
         await back.settled()
         await asyncio.sleep(0)
         came = [number_of[event_id] for event_id in back.sink.ids]
@@ -359,7 +388,7 @@ def test_every_missed_event_is_delivered_or_reported(tmp_path_factory, data):
         await back.forwarding.close()
         assert came == sorted({*came})
         assert {*range(1, had + 1), *came} | told >= {*range(1, newest + 1 + goes_on)}
-        assert back.places.get_resume_point(CHAIN) == max([following - 1, *came])
+        assert back.places.get_last_stored_event_number(CHAIN) == max([following - 1, *came])
         if any(neighbours) or goes_on:
             assert {*came} >= {n for kept in neighbours for n in kept if n >= following}
 

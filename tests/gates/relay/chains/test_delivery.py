@@ -10,9 +10,9 @@ from support.overlay import RecordingSink, items, until
 
 from triplewire.broker.errors import Overloaded
 from triplewire.gates.relay.chains import delivery
-from triplewire.gates.relay.chains.counts import NodeCounts
-from triplewire.gates.relay.chains.delivery import DeliveryQueue
-from triplewire.gates.relay.chains.gaps import BatchSlice, GapMarker
+from triplewire.gates.relay.chains.counts import RelayNodeCounters
+from triplewire.gates.relay.chains.delivery import EventDeliveryQueue
+from triplewire.gates.relay.chains.gaps import BatchSlice, LostEventsMarker
 from triplewire.gates.relay.protocol.signed_batches import sign_batch
 
 pytestmark = pytest.mark.usefixtures("simulated_time")
@@ -26,15 +26,15 @@ def make_slice(events, first=1, *, since=None):
 
 
 def make_queue(sink, most=10, room=lambda: None):
-    counted = NodeCounts()
-    return DeliveryQueue(sink, most, lambda chain: f"of {chain.decode()}", room, counted), counted
+    counted = RelayNodeCounters()
+    return EventDeliveryQueue(sink, most, lambda chain: f"of {chain.decode()}", room, counted), counted
 
 
 async def test_batches_and_markers_are_delivered_in_order():
     sink = RecordingSink()
     some = items(5)
     gives, counted = make_queue(sink)
-    gives.put([make_slice(some[:3], since=2), GapMarker(CHAIN, 4, 8), make_slice(some[3:], 9)])
+    gives.put([make_slice(some[:3], since=2), LostEventsMarker(CHAIN, 4, 8), make_slice(some[3:], 9)])
     await until(lambda: len(sink.ids) == 4)
     assert sink.ids == [item.event_id for item in some[1:]]
     assert sink.gaps == [(CHAIN.hex(), 4, 8)]
@@ -85,7 +85,7 @@ async def test_signed_batch_with_malformed_events_becomes_a_gap():
     sink = RecordingSink()
     gives, counted = make_queue(sink)
     good = sign_batch(CHAIN, 1, items(2), KEY)
-    content = good.data[: good.events_offset] + b"x" * (len(good.data) - good.events_offset - 64)
+    content = good.wire_bytes[: good.events_offset] + b"x" * (len(good.wire_bytes) - good.events_offset - 64)
     bad = type(good)(CHAIN, 1, 2, content + KEY.sign(content), good.events_offset)
     gives.put([BatchSlice(bad, 1), make_slice(items(1), 3)])
     await until(lambda: len(sink.ids) == 1)

@@ -4,67 +4,67 @@ from __future__ import annotations
 
 from support.signed_batches import CHAIN, make_chain_id
 
-from triplewire.gates.relay.chains.duplicates import DuplicateFilter
+from triplewire.gates.relay.chains.duplicates import DuplicateEventFilter
 
 
 def test_events_in_order_are_new_only_once():
-    duplicates = DuplicateFilter()
+    duplicates = DuplicateEventFilter()
 
     assert duplicates.mark_seen(CHAIN, 1, 3, 0.0) == [(1, 3)]
     assert duplicates.mark_seen(CHAIN, 4, 4, 0.0) == [(4, 4)]
     assert duplicates.mark_seen(CHAIN, 1, 3, 0.0) == []
     assert duplicates.mark_seen(CHAIN, 4, 4, 0.0) == []
-    assert duplicates.find_unseen(CHAIN, 1, 9) == [(5, 9)]
+    assert duplicates.find_unseen_ranges(CHAIN, 1, 9) == [(5, 9)]
 
 
 def test_gaps_are_filled_in_any_order():
-    duplicates = DuplicateFilter()
+    duplicates = DuplicateEventFilter()
     duplicates.mark_seen(CHAIN, 1, 1, 0.0)
     duplicates.mark_seen(CHAIN, 10, 10, 0.0)
 
-    assert duplicates.find_unseen(CHAIN, 1, 10) == [(2, 9)]
+    assert duplicates.find_unseen_ranges(CHAIN, 1, 10) == [(2, 9)]
     assert duplicates.mark_seen(CHAIN, 5, 6, 0.0) == [(5, 6)]
-    assert duplicates.find_unseen(CHAIN, 1, 10) == [(2, 4), (7, 9)]
+    assert duplicates.find_unseen_ranges(CHAIN, 1, 10) == [(2, 4), (7, 9)]
     assert duplicates.mark_seen(CHAIN, 2, 2, 0.0) == [(2, 2)]
     assert duplicates.mark_seen(CHAIN, 9, 9, 0.0) == [(9, 9)]
-    assert duplicates.find_unseen(CHAIN, 1, 10) == [(3, 4), (7, 8)]
+    assert duplicates.find_unseen_ranges(CHAIN, 1, 10) == [(3, 4), (7, 8)]
     assert duplicates.mark_seen(CHAIN, 3, 12, 0.0) == [(3, 4), (7, 8), (11, 12)]
     assert duplicates.is_duplicate(CHAIN, 1, 12)
 
 
 def test_checking_for_duplicates_records_nothing():
     """The batch may be forged, and must not hide the real one."""
-    duplicates = DuplicateFilter()
+    duplicates = DuplicateEventFilter()
 
     assert not duplicates.is_duplicate(CHAIN, 5, 6)
-    assert duplicates.find_unseen(CHAIN, 5, 6) == [(5, 6)]
+    assert duplicates.find_unseen_ranges(CHAIN, 5, 6) == [(5, 6)]
     assert duplicates.mark_seen(CHAIN, 5, 6, 0.0) == [(5, 6)]
     assert duplicates.is_duplicate(CHAIN, 5, 6)
     assert not duplicates.is_duplicate(CHAIN, 6, 7)
-    assert duplicates.find_unseen(CHAIN, 6, 9) == [(7, 9)]
+    assert duplicates.find_unseen_ranges(CHAIN, 6, 9) == [(7, 9)]
 
 
 def test_events_before_the_first_batch_count_as_seen():
-    duplicates = DuplicateFilter()
+    duplicates = DuplicateEventFilter()
     duplicates.mark_seen(CHAIN, 100, 101, 0.0)
 
     assert duplicates.mark_seen(CHAIN, 98, 99, 0.0) == []
 
 
 def test_events_after_a_set_start_count_as_new():
-    duplicates = DuplicateFilter()
-    duplicates.start_after(CHAIN, 90, 0.0)
+    duplicates = DuplicateEventFilter()
+    duplicates.start_after_event_number(CHAIN, 90, 0.0)
 
     assert duplicates.mark_seen(CHAIN, 100, 100, 0.0) == [(100, 100)]
-    assert duplicates.find_unseen(CHAIN, 1, 100) == [(91, 99)]
+    assert duplicates.find_unseen_ranges(CHAIN, 1, 100) == [(91, 99)]
     assert duplicates.mark_seen(CHAIN, 89, 92, 0.0) == [(91, 92)]
-    duplicates.start_after(CHAIN, 0, 0.0)
+    duplicates.start_after_event_number(CHAIN, 0, 0.0)
     assert duplicates.mark_seen(CHAIN, 1, 1, 0.0) == []
 
 
 def test_false_start_claim_cannot_hide_signed_batches():
-    duplicates = DuplicateFilter()
-    duplicates.start_after(CHAIN, 2**62, 0.0)
+    duplicates = DuplicateEventFilter()
+    duplicates.start_after_event_number(CHAIN, 2**62, 0.0)
 
     assert not duplicates.is_duplicate(CHAIN, 5, 5)
     assert duplicates.mark_seen(CHAIN, 5, 5, 0.0) == [(5, 5)]
@@ -72,30 +72,30 @@ def test_false_start_claim_cannot_hide_signed_batches():
 
 
 def test_lowest_start_claim_wins():
-    duplicates = DuplicateFilter()
-    duplicates.start_after(CHAIN, 50, 0.0)
-    duplicates.start_after(CHAIN, 20, 0.0)
-    duplicates.start_after(CHAIN, 70, 0.0)
+    duplicates = DuplicateEventFilter()
+    duplicates.start_after_event_number(CHAIN, 50, 0.0)
+    duplicates.start_after_event_number(CHAIN, 20, 0.0)
+    duplicates.start_after_event_number(CHAIN, 70, 0.0)
 
     duplicates.mark_seen(CHAIN, 100, 100, 0.0)
 
-    assert duplicates.find_unseen(CHAIN, 1, 100) == [(21, 99)]
+    assert duplicates.find_unseen_ranges(CHAIN, 1, 100) == [(21, 99)]
 
 
 def test_evicted_chain_still_recognizes_replayed_events():
-    duplicates = DuplicateFilter(max_chains=2)
+    duplicates = DuplicateEventFilter(max_chains=2)
     for number in range(3):
         duplicates.mark_seen(make_chain_id(number), 1, 5, float(number))
 
     duplicates.mark_seen(make_chain_id(1), 6, 6, 3.0)
-    assert duplicates.find_unseen(make_chain_id(0), 1, 9) == [(6, 9)]
+    assert duplicates.find_unseen_ranges(make_chain_id(0), 1, 9) == [(6, 9)]
     assert duplicates.mark_seen(make_chain_id(0), 5, 7, 4.0) == [(6, 7)]
-    duplicates.start_after(make_chain_id(2), 0, 4.0)
+    duplicates.start_after_event_number(make_chain_id(2), 0, 4.0)
     assert duplicates.is_duplicate(make_chain_id(2), 1, 5)
 
 
 def test_idle_chains_expire():
-    duplicates = DuplicateFilter(idle_s=600.0)
+    duplicates = DuplicateEventFilter(idle_s=600.0)
 
     def has_gap_by_chain():
         """Return which chains still have their gap. An evicted chain counts everything as seen."""
@@ -110,13 +110,13 @@ def test_idle_chains_expire():
     assert has_gap_by_chain() == [False, True, True]
 
     duplicates.mark_seen(make_chain_id(1), 4, 4, 700.0)
-    duplicates.expire(1_200.0)
+    duplicates.evict_idle_chains(1_200.0)
 
     assert has_gap_by_chain() == [False, True, False]
 
 
 def test_memory_of_evicted_chains_is_bounded():
-    duplicates = DuplicateFilter(max_chains=2)
+    duplicates = DuplicateEventFilter(max_chains=2)
     for number in range(5):
         duplicates.mark_seen(make_chain_id(number), 1, 5, float(number))
 
@@ -130,14 +130,14 @@ def test_memory_of_evicted_chains_is_bounded():
 
 
 def test_gap_limit_evicts_the_lowest_gaps_of_the_chain_with_most():
-    duplicates = DuplicateFilter(max_gaps=10)
+    duplicates = DuplicateEventFilter(max_gaps=10)
     duplicates.mark_seen(make_chain_id(1), 1, 1, 0.0)
     duplicates.mark_seen(make_chain_id(1), 3, 3, 0.0)
     for number in range(1, 101, 2):
         duplicates.mark_seen(make_chain_id(2), number, number, 0.0)
 
-    assert duplicates.find_unseen(make_chain_id(1), 1, 3) == [(2, 2)]
-    missing = duplicates.find_unseen(make_chain_id(2), 1, 99)
+    assert duplicates.find_unseen_ranges(make_chain_id(1), 1, 3) == [(2, 2)]
+    missing = duplicates.find_unseen_ranges(make_chain_id(2), 1, 99)
     assert len(missing) <= 9
     assert missing[-1] == (98, 98)
     assert duplicates.is_duplicate(make_chain_id(2), 2, 2)

@@ -13,20 +13,20 @@ from support.overlay import RecordingSink, items, until
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError
 from triplewire.gates.relay.chains import gaps
-from triplewire.gates.relay.chains.counts import NodeCounts
+from triplewire.gates.relay.chains.counts import RelayNodeCounters
 from triplewire.gates.relay.chains.forwarding import StreamForwarder
 from triplewire.gates.relay.protocol.messages import (
     MAX_CERTIFICATES_PER_REQUEST,
-    AbsentMessage,
+    AnnouncedEventRange,
+    CachedEventRangesMessage,
     CertificateMessage,
-    ChainHead,
-    HeadsMessage,
+    EventsUnavailableReply,
     ResendRequest,
     ResentBatch,
     decode_frame,
 )
 from triplewire.gates.relay.protocol.signed_batches import SignedBatch, sign_batch
-from triplewire.gates.relay.protocol.tickets import ChainCertificate
+from triplewire.gates.relay.protocol.tickets import PublisherChainCertificate
 
 pytestmark = pytest.mark.usefixtures("simulated_time")
 
@@ -39,7 +39,7 @@ class ForwarderHarness:
 
     def __init__(self, links="abc", *, has_events=False, source="a", **settings):
         self.name = f"node {id(self)}"
-        self.counted = NodeCounts()
+        self.counted = RelayNodeCounters()
         self.sink = RecordingSink()
         self.asked_origin = []
         self.forgotten = []
@@ -47,7 +47,9 @@ class ForwarderHarness:
             self.sink,
             RelayConfig(**settings),
             self.counted,
-            lambda certificate, want: self.asked_origin.append((certificate.node, want.first, want.last)),
+            lambda certificate, want: self.asked_origin.append(
+                (certificate.node_id, want.first_event_number, want.last_event_number)
+            ),
             self.forgotten.append,
             lambda: False,
         )
@@ -58,8 +60,10 @@ class ForwarderHarness:
 
     def certify(self, chain, key=KEY, expires=None, source="a", node="origin", **more):
         expires = time.time() + 100 if expires is None else expires
-        found = ChainCertificate("news", chain, key.public_key(), "me", node, "ws://x:1/links", expires)
-        return self.forwarding.add_certificate(found, "a.b.c", source, **more)
+        found = PublisherChainCertificate(
+            "news", chain, key.public_key(), "me", node, "ws://x:1/links", expires
+        )
+        return self.forwarding.add_publisher_certificate(found, "a.b.c", source, **more)
 
 
 class InMemoryLink:
@@ -69,33 +73,33 @@ class InMemoryLink:
     rtt_ms = 1.0
 
     def __init__(self, peer, there):
-        self.peer = peer
+        self.peer_id = peer
         self.there = there
         self.back = None
         self.said = []
 
-    def send(self, message):
+    def send_control_message(self, message):
         for decoded in decode_frame(message):
             self.said.append(decoded)
             asyncio.get_running_loop().call_soon(self._arrive, decoded)
 
-    send_batch = send
+    send_batch = send_control_message
 
     def _arrive(self, message):
-        if self.back.peer not in self.there.forwarding:
+        if self.back.peer_id not in self.there.forwarding:
             return
         there = self.there.forwarding
         match message:
             case SignedBatch():
-                there.handle_batch(message, self.back)
+                there.handle_received_batch(message, self.back)
             case ResentBatch():
                 there.handle_resent_batch(message.batch, self.back)
-            case HeadsMessage():
-                there.handle_heads(message, self.back)
+            case CachedEventRangesMessage():
+                there.handle_cached_ranges(message, self.back)
             case ResendRequest():
                 there.handle_resend_request(message, self.back)
-            case AbsentMessage():
-                there.handle_absent(message, self.back)
+            case EventsUnavailableReply():
+                there.handle_events_unavailable(message, self.back)
 
 
 def connect_nodes(one, other):
@@ -121,8 +125,8 @@ def make_batch(first, count=1, chain=CHAIN, key=KEY):
 async def test_batch_is_forwarded_once_to_every_neighbor_but_its_sender(here):
     a, b, c = here.links
     one = make_batch(1, 3)
-    here.forwarding.handle_batch(one, a)
-    here.forwarding.handle_batch(one, b)
+    here.forwarding.handle_received_batch(one, a)
+    here.forwarding.handle_received_batch(one, b)
     assert (a.of(SignedBatch), b.of(SignedBatch), c.of(SignedBatch)) == ([], [one], [one])
     assert (here.counted.duplicates, here.counted.duplicate_items, here.counted.items) == (1, 3, 3)
     await until(lambda: len(here.sink.ids) == 3)
@@ -140,22 +144,22 @@ async def test_certificate_is_forwarded_only_when_new_or_renewed(here):
 
 async def test_forged_batch_raises_and_does_not_hide_the_real_one(here):
     forged = make_batch(1, key=Ed25519PrivateKey.generate())
-    for give in (here.forwarding.handle_batch, here.forwarding.handle_resent_batch):
+    for give in (here.forwarding.handle_received_batch, here.forwarding.handle_resent_batch):
         with pytest.raises(ProtocolError, match="not signed"):
             give(forged, here.links[0])
-    here.forwarding.handle_batch(make_batch(1), here.links[1])
+    here.forwarding.handle_received_batch(make_batch(1), here.links[1])
     assert here.counted.forged == 2 and here.counted.items == 1
 
 
 async def test_resent_batch_is_forwarded_only_if_it_is_the_newest(here):
     """Otherwise a neighbor could stop new events by marking them as resent."""
     a, b, c = here.links
-    here.forwarding.handle_batch(make_batch(1), a)
-    here.forwarding.handle_batch(make_batch(5), a)
+    here.forwarding.handle_received_batch(make_batch(1), a)
+    here.forwarding.handle_received_batch(make_batch(5), a)
     filling = make_batch(2)
     here.forwarding.handle_resent_batch(filling, a)
     assert filling not in b.said
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 9)}), b)
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 9)}), b)
     news = make_batch(9)
     here.forwarding.handle_resent_batch(news, a)
     assert news not in a.said and news not in b.said and news in c.said
@@ -164,51 +168,57 @@ async def test_resent_batch_is_forwarded_only_if_it_is_the_newest(here):
 async def test_new_neighbor_receives_the_cached_ranges():
     here = ForwarderHarness(has_events=True, kept_bytes=1_200, backfill_s=0.2)
     here.certify(OTHER, has_events=True)
-    here.forwarding.handle_batch(make_batch(7, 2), here.links[0])
+    here.forwarding.handle_received_batch(make_batch(7, 2), here.links[0])
     late = FakeLink("late")
     here.forwarding.add_neighbor(late)
-    assert late.said == [CertificateMessage("a.b.c", has_events=True), HeadsMessage({CHAIN: (7, 8)})]
+    assert late.said == [
+        CertificateMessage("a.b.c", has_published_events=True),
+        CachedEventRangesMessage({CHAIN: (7, 8)}),
+    ]
     await asyncio.sleep(0.25)
-    here.forwarding.handle_batch(make_batch(9), here.links[0])
+    here.forwarding.handle_received_batch(make_batch(9), here.links[0])
     later = FakeLink("later")
     here.forwarding.add_neighbor(later)
-    assert later.of(HeadsMessage) == [HeadsMessage({CHAIN: (7, 9)}, {CHAIN: 9})]
-    here.forwarding.handle_batch(make_batch(1, 5, chain=OTHER), here.links[0])
+    assert later.of(CachedEventRangesMessage) == [CachedEventRangesMessage({CHAIN: (7, 9)}, {CHAIN: 9})]
+    here.forwarding.handle_received_batch(make_batch(1, 5, chain=OTHER), here.links[0])
     latest = FakeLink("latest")
     here.forwarding.add_neighbor(latest)
-    assert latest.of(HeadsMessage) == [HeadsMessage({CHAIN: (10, 9)}), HeadsMessage({OTHER: (1, 5)})]
+    assert latest.of(CachedEventRangesMessage) == [
+        CachedEventRangesMessage({CHAIN: (10, 9)}),
+        CachedEventRangesMessage({OTHER: (1, 5)}),
+    ]
     await here.forwarding.close()
 
 
 async def test_new_neighbor_gets_urgent_certificates_and_must_request_others(here):
     here.certify(OTHER, has_events=True)
     here.certify(b"busy....", has_events=True)
-    here.forwarding.handle_batch(make_batch(7, chain=b"busy...."), here.links[0])
+    here.forwarding.handle_received_batch(make_batch(7, chain=b"busy...."), here.links[0])
     here.certify(b"mine....", source="")
-    here.forwarding.publish(make_batch(1, chain=b"mine...."))
+    here.forwarding.publish_local_batch(make_batch(1, chain=b"mine...."))
     here.certify(b"ended...", expires=time.time() - 1)
     late = FakeLink("late")
     here.forwarding.add_neighbor(late)
-    begun, begins = CertificateMessage("a.b.c", has_events=True), CertificateMessage("a.b.c")
+    begun, begins = CertificateMessage("a.b.c", has_published_events=True), CertificateMessage("a.b.c")
     assert late.said == [
-        *(begun, HeadsMessage({b"mine....": (1, 1)})),
-        *(begins, HeadsMessage({CHAIN: (1, 0)})),
-        *(begun, HeadsMessage({b"busy....": (7, 7)})),
-        HeadsMessage({b"ended...": (1, 0)}),
+        *(begun, CachedEventRangesMessage({b"mine....": (1, 1)})),
+        *(begins, CachedEventRangesMessage({CHAIN: (1, 0)})),
+        *(begun, CachedEventRangesMessage({b"busy....": (7, 7)})),
+        CachedEventRangesMessage({b"ended...": (1, 0)}),
     ]
     late.said.clear()
     for chain in (OTHER, CHAIN, b"ended..."):
         here.forwarding.handle_certificate_request(chain, late)
-    assert late.said == [begun, begins, HeadsMessage({CHAIN: (1, 0)})]
+    assert late.said == [begun, begins, CachedEventRangesMessage({CHAIN: (1, 0)})]
     late.said.clear()
     here.forwarding.handle_certificate_request(b"busy....", late)
-    assert late.said == [begun, HeadsMessage({b"busy....": (7, 7)})]
+    assert late.said == [begun, CachedEventRangesMessage({b"busy....": (7, 7)})]
     here.forwarding.handle_certificate_request(CHAIN, stranger := FakeLink("x"))
     here.forwarding.handle_certificate_request(b"mine....", stranger)
     assert stranger.said == [begun]
-    assert here.forwarding.needs_new_certificate(b"ended...") and not here.forwarding.needs_new_certificate(
-        CHAIN
-    )
+    assert here.forwarding.is_certificate_expiring(
+        b"ended..."
+    ) and not here.forwarding.is_certificate_expiring(CHAIN)
 
 
 async def test_certificate_requests_are_rate_limited():
@@ -226,11 +236,11 @@ async def test_new_link_gets_few_certificates_despite_ten_thousand_chains():
         chain = number.to_bytes(8, "big")
         here.certify(chain, has_events=bool(number % 2))
         if number % 2:
-            here.forwarding._chains[chain].newest = number
+            here.forwarding._publisher_chains_by_id[chain].newest_event_number = number
     late = FakeLink("late")
     here.forwarding.add_neighbor(late)
     assert len(late.of(CertificateMessage)) == MAX_CERTIFICATES_PER_REQUEST
-    assert sum(len(heads.cached_ranges) for heads in late.of(HeadsMessage)) == 10_000
+    assert sum(len(heads.ranges_by_chain_id) for heads in late.of(CachedEventRangesMessage)) == 10_000
     assert late.bytes < 250_000
     await here.forwarding.close()
 
@@ -238,17 +248,17 @@ async def test_new_link_gets_few_certificates_despite_ten_thousand_chains():
 async def test_certificate_of_a_running_chain_is_forwarded_as_begun():
     here = ForwarderHarness()
     a, b, c = here.links
-    here.certify(OTHER, has_events=True, earlier_claims={b: ChainHead(3, 2, 3)})
+    here.certify(OTHER, has_events=True, earlier_claims={b: AnnouncedEventRange(3, 2, 3)})
     assert (a.said, b.said) == ([], [CertificateMessage("a.b.c")])
     assert c.said == [
         CertificateMessage("a.b.c"),
-        CertificateMessage("a.b.c", has_events=True),
-        HeadsMessage({OTHER: (3, 2)}),
+        CertificateMessage("a.b.c", has_published_events=True),
+        CachedEventRangesMessage({OTHER: (3, 2)}),
     ]
-    here.forwarding.handle_batch(make_batch(3, chain=OTHER), b)
-    here.forwarding.handle_batch(make_batch(3), b)
+    here.forwarding.handle_received_batch(make_batch(3, chain=OTHER), b)
+    here.forwarding.handle_received_batch(make_batch(3), b)
     await until(lambda: len(here.sink.ids) == 1)
-    here.forwarding.handle_batch(make_batch(1, 2), c)
+    here.forwarding.handle_received_batch(make_batch(1, 2), c)
     await until(lambda: len(here.sink.ids) == 4)
     assert not here.sink.gaps
     await here.forwarding.close()
@@ -257,36 +267,39 @@ async def test_certificate_of_a_running_chain_is_forwarded_as_begun():
 async def test_claims_about_the_local_chain_are_ignored():
     here = ForwarderHarness("a", source="", backfill_s=0.05)
     here.forwarding.add_neighbor(other := FakeLink("b"))
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 0)}), other)
-    here.forwarding.publish(make_batch(1, 3))
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 0)}), other)
+    here.forwarding.publish_local_batch(make_batch(1, 3))
     await asyncio.sleep(0.06)
-    here.forwarding.publish(make_batch(4))
+    here.forwarding.publish_local_batch(make_batch(4))
     here.forwarding.add_neighbor(newcomer := FakeLink("c"))
-    assert newcomer.of(HeadsMessage) == [HeadsMessage({CHAIN: (1, 4)}, {CHAIN: 4})]
+    assert newcomer.of(CachedEventRangesMessage) == [CachedEventRangesMessage({CHAIN: (1, 4)}, {CHAIN: 4})]
     await here.forwarding.close()
 
 
 async def test_certificate_of_a_quiet_chain_is_not_sent_to_new_links(monkeypatch):
-    monkeypatch.setattr("triplewire.gates.relay.chains.forwarding._IMMINENT_BATCH_S", 0.1)
+    monkeypatch.setattr("triplewire.gates.relay.chains.forwarding._FIRST_BATCH_EXPECTED_WITHIN_S", 0.1)
     here = ForwarderHarness(has_events=True)
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (3, 5)}), here.links[0])
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (3, 5)}), here.links[0])
     here.forwarding.add_neighbor(soon := FakeLink("d"))
-    assert soon.said == [CertificateMessage("a.b.c", has_events=True), HeadsMessage({CHAIN: (3, 2)})]
+    assert soon.said == [
+        CertificateMessage("a.b.c", has_published_events=True),
+        CachedEventRangesMessage({CHAIN: (3, 2)}),
+    ]
     await asyncio.sleep(0.11)
     here.forwarding.add_neighbor(late := FakeLink("e"))
-    assert late.said == [HeadsMessage({CHAIN: (3, 2)})]
+    assert late.said == [CachedEventRangesMessage({CHAIN: (3, 2)})]
     await here.forwarding.close()
 
 
 async def test_rejoining_node_reports_expired_events_at_once():
     here = ForwarderHarness("a", has_events=True, backfill_s=0.05)
     (a,) = here.links
-    here.forwarding.handle_batch(make_batch(1, 3), a)
+    here.forwarding.handle_received_batch(make_batch(1, 3), a)
     here.forwarding.remove_neighbor("a")
-    here.forwarding.leave()
+    here.forwarding.leave_stream()
     here.forwarding.add_neighbor(b := FakeLink("b"))
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (8, 9)}, {CHAIN: 9}), b)
-    here.forwarding.handle_batch(make_batch(10), b)
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (8, 9)}, {CHAIN: 9}), b)
+    here.forwarding.handle_received_batch(make_batch(10), b)
     await until(lambda: here.sink.gaps == [(CHAIN.hex(), 4, 7)], 0.3)
     await until(lambda: b.of(ResendRequest) == [ResendRequest(CHAIN, 8, 9)])
     here.forwarding.handle_resent_batch(make_batch(8, 2), b)
@@ -301,21 +314,21 @@ async def test_chain_start_is_announced_before_its_batches_are_forwarded():
     a, b, c = here.links
     b.said.clear()
     here.certify(OTHER, has_events=True)
-    assert not b.said and not c.of(HeadsMessage)
-    here.forwarding.handle_heads(HeadsMessage({OTHER: (1, 3)}), a)
-    told = [CertificateMessage("a.b.c", has_events=True), HeadsMessage({OTHER: (1, 0)})]
+    assert not b.said and not c.of(CachedEventRangesMessage)
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({OTHER: (1, 3)}), a)
+    told = [CertificateMessage("a.b.c", has_published_events=True), CachedEventRangesMessage({OTHER: (1, 0)})]
     assert b.said == told
     first, fourth = make_batch(1, 3, chain=OTHER), make_batch(4, chain=OTHER)
-    here.forwarding.handle_batch(fourth, a)
+    here.forwarding.handle_received_batch(fourth, a)
     here.forwarding.handle_resent_batch(first, a)
     assert b.said == [*told, fourth]
 
     there = ForwarderHarness("xyz")  # the view of one of those neighbors
     x, y, _ = there.links
     there.certify(OTHER, has_events=True, source="x")
-    there.forwarding.handle_heads(HeadsMessage({OTHER: (1, 0)}), x)
-    there.forwarding.handle_batch(fourth, x)
-    there.forwarding.handle_batch(first, y)
+    there.forwarding.handle_cached_ranges(CachedEventRangesMessage({OTHER: (1, 0)}), x)
+    there.forwarding.handle_received_batch(fourth, x)
+    there.forwarding.handle_received_batch(first, y)
     await until(lambda: len(there.sink.ids) == 4)
     assert not there.counted.late
     for each in (here, there):
@@ -326,14 +339,18 @@ async def test_unannounced_chain_starts_at_its_first_batch():
     here = ForwarderHarness(has_events=True)
     b = here.links[1]
     fifth = make_batch(5)
-    here.forwarding.handle_batch(fifth, here.links[0])
-    assert b.said == [CertificateMessage("a.b.c", has_events=True), HeadsMessage({CHAIN: (5, 4)}), fifth]
+    here.forwarding.handle_received_batch(fifth, here.links[0])
+    assert b.said == [
+        CertificateMessage("a.b.c", has_published_events=True),
+        CachedEventRangesMessage({CHAIN: (5, 4)}),
+        fifth,
+    ]
     b.said.clear()
     here.certify(OTHER, has_events=True, expires=(later := time.time() + 60))
     here.certify(OTHER, expires=later, source="c")
     assert b.said == [CertificateMessage("a.b.c")]
-    here.forwarding.handle_batch(make_batch(3, chain=OTHER), here.links[2])
-    here.forwarding.handle_batch(make_batch(1, 2, chain=OTHER), here.links[0])
+    here.forwarding.handle_received_batch(make_batch(3, chain=OTHER), here.links[2])
+    here.forwarding.handle_received_batch(make_batch(1, 2, chain=OTHER), here.links[0])
     await until(lambda: len(here.sink.ids) == 4)
     await here.forwarding.close()
 
@@ -343,7 +360,7 @@ async def test_first_events_may_arrive_out_of_order_long_after_the_certificate(h
     now = loop.time
     monkeypatch.setattr(loop, "time", lambda: now() + 60)
     for first in (3, 1, 2):
-        here.forwarding.handle_batch(make_batch(first), here.links[1])
+        here.forwarding.handle_received_batch(make_batch(first), here.links[1])
     await until(lambda: len(here.sink.ids) == 3)
     assert here.counted.duplicates == 0
 
@@ -353,10 +370,10 @@ async def test_events_published_during_a_disconnection_are_recovered():
     settings = {"backfill_s": 0.05, "silent_s": 0.05, "ping_s": 0.05}
     one, other = ForwarderHarness("", source="", **settings), ForwarderHarness("", **settings)
     connect_nodes(one, other)
-    one.forwarding.publish(make_batch(1))
+    one.forwarding.publish_local_batch(make_batch(1))
     await until(lambda: len(other.sink.ids) == 1)
     other.forwarding.remove_neighbor(one.name)
-    one.forwarding.publish(make_batch(2, 3))
+    one.forwarding.publish_local_batch(make_batch(2, 3))
     await asyncio.sleep(0.15)
     one.forwarding.remove_neighbor(other.name)
     assert not one.forwarding.has_unreplicated_events
@@ -364,7 +381,7 @@ async def test_events_published_during_a_disconnection_are_recovered():
     await until(lambda: len(other.sink.ids) == 4, 3)
     newcomer = ForwarderHarness("", has_events=True, **settings)
     connect_nodes(one, newcomer)
-    one.forwarding.publish(make_batch(5))
+    one.forwarding.publish_local_batch(make_batch(5))
     await until(lambda: len(newcomer.sink.ids) == 1)
     assert not other.sink.gaps and not newcomer.sink.gaps
     for each in (one, other, newcomer):
@@ -373,21 +390,21 @@ async def test_events_published_during_a_disconnection_are_recovered():
 
 async def test_expired_events_from_a_disconnection_are_reported_as_a_gap(monkeypatch):
     """The chain's newest batch stays cached, and proves that earlier events existed."""
-    monkeypatch.setattr(gaps, "_MIN_FINAL_WAIT_S", 0.1)
+    monkeypatch.setattr(gaps, "_MIN_WAIT_AFTER_LAST_RETRY_S", 0.1)
     settings = {"kept_s": 0.1, "backfill_s": 0.1, "silent_s": 0.05, "ping_s": 0.05, "gap_tries": 1}
     one, between, other = (ForwarderHarness("", source=source, **settings) for source in ("", "a", "a"))
-    other.forwarding.set_expected_delay(50.0)
+    other.forwarding.set_delivery_delay_p99(50.0)
     connect_nodes(one, other)
     connect_nodes(one, between)
-    one.forwarding.publish(make_batch(1))
+    one.forwarding.publish_local_batch(make_batch(1))
     await until(lambda: len(other.sink.ids) == len(between.sink.ids) == 1)
     other.forwarding.remove_neighbor(one.name)
     for number in range(2, 6):
-        one.forwarding.publish(make_batch(number))
+        one.forwarding.publish_local_batch(make_batch(number))
     await until(lambda: len(between.sink.ids) == 5)
     await asyncio.sleep(0.15)
     for each in (one, between):
-        each.forwarding.tick()
+        each.forwarding.run_periodic_work()
     connect_nodes(between, other)
     await until(lambda: len(other.sink.ids) == 2, 5)
     assert other.sink.gaps == [(CHAIN.hex(), 2, 4)]
@@ -401,7 +418,7 @@ async def test_new_member_requests_only_backfill_and_old_member_everything(is_ne
     if not is_new:
         await asyncio.sleep(0.11)
     here.certify(OTHER, has_events=True)
-    here.forwarding.handle_heads(HeadsMessage({OTHER: (1, 4)}, {OTHER: 3}), here.links[1])
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({OTHER: (1, 4)}, {OTHER: 3}), here.links[1])
     await until(lambda: here.links[1].of(ResendRequest) == [ResendRequest(OTHER, first, 4)])
     await here.forwarding.close()
 
@@ -409,11 +426,11 @@ async def test_new_member_requests_only_backfill_and_old_member_everything(is_ne
 async def test_events_sent_to_a_lost_last_neighbor_are_handed_to_the_next():
     here = ForwarderHarness("a", silent_s=0.2, ping_s=0.1)
     here.certify(b"mine....", source="")
-    here.forwarding.publish(make_batch(1, chain=b"mine...."))
+    here.forwarding.publish_local_batch(make_batch(1, chain=b"mine...."))
     await asyncio.sleep(0.35)
     some = [make_batch(number, chain=b"mine....") for number in (2, 3)]
     for each in some:
-        here.forwarding.publish(each)
+        here.forwarding.publish_local_batch(each)
     here.forwarding.remove_neighbor("a")
     assert here.forwarding.has_unreplicated_events
     for name in "bc":
@@ -431,15 +448,15 @@ async def test_events_sent_to_a_lost_last_neighbor_are_handed_to_the_next():
 async def test_handover_sends_heads_first_so_that_the_newcomer_sees_no_gap():
     one = ForwarderHarness("a", source="")
     for number in range(1, 6):
-        one.forwarding.publish(make_batch(number))
-    one.forwarding._cache.expire(asyncio.get_running_loop().time() + 1000)
+        one.forwarding.publish_local_batch(make_batch(number))
+    one.forwarding._batch_cache.evict_over_limits(asyncio.get_running_loop().time() + 1000)
     await asyncio.sleep(0.01)
     one.forwarding.remove_neighbor("a")
-    one.forwarding.publish(make_batch(6))
+    one.forwarding.publish_local_batch(make_batch(6))
     newcomer = ForwarderHarness("", has_events=True)
     said = connect_nodes(one, newcomer).said
     assert [type(each) for each in said if not isinstance(each, CertificateMessage)][:2] == [
-        HeadsMessage,
+        CachedEventRangesMessage,
         SignedBatch,
     ]
     await until(lambda: newcomer.sink.ids)
@@ -450,11 +467,11 @@ async def test_handover_sends_heads_first_so_that_the_newcomer_sees_no_gap():
 
 async def test_deferred_batches_evicted_from_the_cache_are_requested_again():
     here = ForwarderHarness("a", sink_parcels=2, kept_bytes=3_000)
-    here.forwarding.set_expected_delay(50.0)
+    here.forwarding.set_delivery_delay_p99(50.0)
     here.sink.may_take = asyncio.Event()
     some = [make_batch(number) for number in range(1, 41)]
     for each in some:
-        here.forwarding.handle_batch(each, here.links[0])
+        here.forwarding.handle_received_batch(each, here.links[0])
     assert here.counted.items == 40
     here.sink.may_take.set()
 
@@ -463,7 +480,7 @@ async def test_deferred_batches_evicted_from_the_cache_are_requested_again():
         while len(here.sink.ids) < 40:
             for want in here.links[0].of(ResendRequest)[asked:]:
                 asked += 1
-                for each in some[want.first - 1 : want.last]:
+                for each in some[want.first_event_number - 1 : want.last_event_number]:
                     here.forwarding.handle_resent_batch(each, here.links[0])
                     await asyncio.sleep(0)
             await asyncio.sleep(0.01)
@@ -477,15 +494,15 @@ async def test_deferred_batches_evicted_from_the_cache_are_requested_again():
 
 
 async def test_deferred_chain_evicted_entirely_is_reported_as_a_gap(monkeypatch):
-    monkeypatch.setattr(gaps, "_MIN_FINAL_WAIT_S", 0.1)
+    monkeypatch.setattr(gaps, "_MIN_WAIT_AFTER_LAST_RETRY_S", 0.1)
     here = ForwarderHarness("a", sink_parcels=1, kept_bytes=2_000, gap_tries=1)
-    here.forwarding.set_expected_delay(50.0)
+    here.forwarding.set_delivery_delay_p99(50.0)
     here.certify(OTHER)
     here.sink.may_take = asyncio.Event()
-    here.forwarding.handle_batch(make_batch(1), here.links[0])
-    here.forwarding.handle_batch(make_batch(1, 3, chain=OTHER), here.links[0])
+    here.forwarding.handle_received_batch(make_batch(1), here.links[0])
+    here.forwarding.handle_received_batch(make_batch(1, 3, chain=OTHER), here.links[0])
     for number in range(2, 30):
-        here.forwarding.handle_batch(make_batch(number), here.links[0])
+        here.forwarding.handle_received_batch(make_batch(number), here.links[0])
     here.sink.may_take.set()
     await until(lambda: (OTHER.hex(), 1, 3) in here.sink.gaps, 5)
     await here.forwarding.close()
@@ -495,22 +512,22 @@ async def test_heads_received_while_the_sink_is_full_apply_later():
     here = ForwarderHarness("a", sink_parcels=1)
     here.sink.may_take = asyncio.Event()
     for number in range(1, 4):
-        here.forwarding.handle_batch(make_batch(number), here.links[0])
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 5)}), here.links[0])
+        here.forwarding.handle_received_batch(make_batch(number), here.links[0])
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 5)}), here.links[0])
     here.sink.may_take.set()
     await until(lambda: here.links[0].of(ResendRequest) == [ResendRequest(CHAIN, 4, 5)], 3)
     await here.forwarding.close()
 
 
 async def test_lost_late_and_forgotten_events_are_counted(monkeypatch):
-    monkeypatch.setattr(gaps, "_MIN_FINAL_WAIT_S", 0.1)
+    monkeypatch.setattr(gaps, "_MIN_WAIT_AFTER_LAST_RETRY_S", 0.1)
     here = ForwarderHarness("a", gap_tries=1)
-    here.forwarding.set_expected_delay(50.0)
-    here.forwarding.handle_batch(make_batch(1), here.links[0])
-    here.forwarding.handle_batch(make_batch(4), here.links[0])
+    here.forwarding.set_delivery_delay_p99(50.0)
+    here.forwarding.handle_received_batch(make_batch(1), here.links[0])
+    here.forwarding.handle_received_batch(make_batch(4), here.links[0])
     await until(lambda: here.sink.gaps == [(CHAIN.hex(), 2, 3)], 5)
-    here.forwarding.handle_batch(make_batch(2), here.links[0])
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 9)}), here.links[0])
+    here.forwarding.handle_received_batch(make_batch(2), here.links[0])
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 9)}), here.links[0])
     await until(lambda: here.counted.forgotten, 5)
     counted = here.counted
     assert (counted.markers, counted.lost, counted.late, counted.early) == (1, 2, 1, 0)
@@ -518,17 +535,17 @@ async def test_lost_late_and_forgotten_events_are_counted(monkeypatch):
 
 
 async def test_quiet_chain_is_announced_once_to_all_neighbors(here):
-    here.forwarding.handle_batch(make_batch(1), here.links[0])
-    here.forwarding.tick()
-    assert not here.links[1].of(HeadsMessage)
+    here.forwarding.handle_received_batch(make_batch(1), here.links[0])
+    here.forwarding.run_periodic_work()
+    assert not here.links[1].of(CachedEventRangesMessage)
 
     def has_announced():
-        here.forwarding.tick()
-        return here.links[1].of(HeadsMessage) == [HeadsMessage({CHAIN: (1, 1)})]
+        here.forwarding.run_periodic_work()
+        return here.links[1].of(CachedEventRangesMessage) == [CachedEventRangesMessage({CHAIN: (1, 1)})]
 
     await until(has_announced, 3)
-    here.forwarding.tick()
-    assert all(len(link.of(HeadsMessage)) == 1 for link in here.links)
+    here.forwarding.run_periodic_work()
+    assert all(len(link.of(CachedEventRangesMessage)) == 1 for link in here.links)
 
 
 async def test_resend_reply_has_batches_before_absent_ranges(here):
@@ -536,15 +553,15 @@ async def test_resend_reply_has_batches_before_absent_ranges(here):
     a = here.links[0]
     there = [make_batch(3), make_batch(4), make_batch(8)]
     for each in there:
-        here.forwarding.handle_batch(each, here.links[1])
+        here.forwarding.handle_received_batch(each, here.links[1])
     a.said.clear()
     here.forwarding.handle_resend_request(ResendRequest(CHAIN, 1, 10), a)
     assert a.said == [
         *map(ResentBatch, there),
-        AbsentMessage(CHAIN, 1, 2),
-        AbsentMessage(CHAIN, 5, 7),
-        AbsentMessage(CHAIN, 9, 10),
-        HeadsMessage({CHAIN: (3, 8)}),
+        EventsUnavailableReply(CHAIN, 1, 2),
+        EventsUnavailableReply(CHAIN, 5, 7),
+        EventsUnavailableReply(CHAIN, 9, 10),
+        CachedEventRangesMessage({CHAIN: (3, 8)}),
     ]
     a.said.clear()
     here.forwarding.handle_resend_request(ResendRequest(CHAIN, 3, 4), a)
@@ -554,21 +571,21 @@ async def test_resend_reply_has_batches_before_absent_ranges(here):
 async def test_oversized_resend_request_is_answered_in_part(here):
     a = here.links[0]
     for first in (1, 1_000, 1_001, 5_000):
-        here.forwarding.handle_batch(make_batch(first), here.links[1])
+        here.forwarding.handle_received_batch(make_batch(first), here.links[1])
     a.said.clear()
     here.forwarding.handle_resend_request(ResendRequest(CHAIN, 1, 10**12), a)
-    assert [each.batch.first for each in a.of(ResentBatch)] == [1, 1_000]
-    assert a.of(AbsentMessage) == [AbsentMessage(CHAIN, 2, 999)]
+    assert [each.batch.first_event_number for each in a.of(ResentBatch)] == [1, 1_000]
+    assert a.of(EventsUnavailableReply) == [EventsUnavailableReply(CHAIN, 2, 999)]
 
 
 async def test_non_neighbor_is_served_only_the_local_chain(here):
     x = FakeLink("x")
-    here.forwarding.handle_batch(make_batch(1), here.links[0])
+    here.forwarding.handle_received_batch(make_batch(1), here.links[0])
     here.forwarding.handle_resend_request(ResendRequest(CHAIN, 1, 1), x)
     assert x.said == [] and here.counted.resent_refused == 1
     own = b"87654321"
     here.certify(own, source="")
-    here.forwarding.publish(make_batch(1, chain=own))
+    here.forwarding.publish_local_batch(make_batch(1, chain=own))
     here.forwarding.handle_resend_request(ResendRequest(own, 1, 1), x)
     assert len(x.of(ResentBatch)) == 1
 
@@ -577,7 +594,7 @@ async def test_resend_limit_is_per_node_and_survives_reconnection():
     here = ForwarderHarness(link_bytes=20_000)
     a, b, _ = here.links
     for number in range(1, 101):
-        here.forwarding.handle_batch(make_batch(number), b)
+        here.forwarding.handle_received_batch(make_batch(number), b)
     for _ in range(20):
         here.forwarding.handle_resend_request(ResendRequest(CHAIN, 1, 100), a)
         here.forwarding.remove_neighbor("a")
@@ -592,18 +609,21 @@ async def test_resend_limit_is_per_node_and_survives_reconnection():
 
 async def test_gap_is_requested_from_holders_then_other_neighbors_then_the_origin(here):
     a, b, c = here.links
-    here.forwarding.handle_batch(make_batch(1), a)
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 3)}), b)
-    here.forwarding.handle_batch(make_batch(4), a)
+    here.forwarding.handle_received_batch(make_batch(1), a)
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 3)}), b)
+    here.forwarding.handle_received_batch(make_batch(4), a)
     await until(lambda: b.of(ResendRequest))
     assert b.of(ResendRequest)[0] == ResendRequest(CHAIN, 2, 3)
     for link in (b, a, c, b):
         for want in link.of(ResendRequest)[-1:]:
-            here.forwarding.handle_absent(AbsentMessage(*(want.chain, want.first, want.last)), link)
+            here.forwarding.handle_events_unavailable(
+                EventsUnavailableReply(*(want.chain_id, want.first_event_number, want.last_event_number)),
+                link,
+            )
     for _ in range(3):
         for link in here.links:
             if link.of(ResendRequest):
-                here.forwarding.handle_absent(AbsentMessage(CHAIN, 2, 3), link)
+                here.forwarding.handle_events_unavailable(EventsUnavailableReply(CHAIN, 2, 3), link)
     assert a.of(ResendRequest) and c.of(ResendRequest)
     assert ("origin", 2, 3) in here.asked_origin
     here.forwarding.handle_resent_batch(make_batch(2, 2), a)
@@ -612,19 +632,19 @@ async def test_gap_is_requested_from_holders_then_other_neighbors_then_the_origi
 
 async def test_silent_neighbor_that_claims_everything_does_not_block_recovery(here):
     a, b, c = here.links
-    here.forwarding.set_expected_delay(50.0)
-    here.forwarding.handle_batch(make_batch(1), b)
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 10**9)}), a)
-    here.forwarding.handle_batch(make_batch(3), b)
+    here.forwarding.set_delivery_delay_p99(50.0)
+    here.forwarding.handle_received_batch(make_batch(1), b)
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 10**9)}), a)
+    here.forwarding.handle_received_batch(make_batch(3), b)
     await until(lambda: ResendRequest(CHAIN, 2, 2) in b.said and ResendRequest(CHAIN, 2, 2) in c.said, 5)
     assert ResendRequest(CHAIN, 2, 2) in a.said
 
 
 async def test_requests_to_a_lost_neighbor_are_redirected_at_once(here):
     _, b, _ = here.links
-    here.forwarding.handle_batch(make_batch(1), b)
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 3)}), b)
-    here.forwarding.handle_batch(make_batch(4), b)
+    here.forwarding.handle_received_batch(make_batch(1), b)
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 3)}), b)
+    here.forwarding.handle_received_batch(make_batch(4), b)
     await until(lambda: b.of(ResendRequest))
     here.forwarding.remove_neighbor("b")
     assert any(link.of(ResendRequest) for link in here.links if link is not b)
@@ -632,45 +652,45 @@ async def test_requests_to_a_lost_neighbor_are_redirected_at_once(here):
 
 async def test_chains_beyond_the_limit_are_refused_until_idle_ones_expire():
     here = ForwarderHarness(chains=2, chain_idle_s=0.2)
-    here.forwarding.handle_batch(make_batch(1), here.links[0])
+    here.forwarding.handle_received_batch(make_batch(1), here.links[0])
     assert here.certify(b"second..")
     assert not here.certify(b"third...")
     await asyncio.sleep(0.25)
     assert here.certify(b"third...")
     assert sorted(here.forgotten) == sorted([CHAIN, b"second.."])
-    assert list(here.forwarding.list_chains()) == [b"third..."]
+    assert list(here.forwarding.list_publisher_chain_ids()) == [b"third..."]
     await here.forwarding.close()
 
 
 async def test_local_chain_expires_before_remote_chains():
     here = ForwarderHarness(chain_idle_s=1.0)
     assert here.certify(b"mine....", source="")
-    here.forwarding.publish(make_batch(1, chain=b"mine...."))
+    here.forwarding.publish_local_batch(make_batch(1, chain=b"mine...."))
     await asyncio.sleep(0.8)
     assert here.certify(CHAIN, expires=time.time() + 500)
     assert here.certify(b"mine....", expires=time.time() + 500, source="")
     now = asyncio.get_running_loop().time()
-    here.forwarding._evict_idle_chains(now)
+    here.forwarding._evict_idle_publisher_chains(now)
     assert here.forgotten == [b"mine...."]
-    here.forwarding._evict_idle_chains(now + 0.9)
+    here.forwarding._evict_idle_publisher_chains(now + 0.9)
     assert here.forgotten == [b"mine...."]
-    here.forwarding._evict_idle_chains(now + 1.1)
+    here.forwarding._evict_idle_publisher_chains(now + 1.1)
     assert here.forgotten == [b"mine....", CHAIN]
     await here.forwarding.close()
 
 
 async def test_heads_include_events_that_the_node_is_still_waiting_for(here):
     a, *_ = here.links
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 5)}), a)
-    here.forwarding.handle_batch(make_batch(6), a)
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 5)}), a)
+    here.forwarding.handle_received_batch(make_batch(6), a)
     late = FakeLink("late")
     here.forwarding.add_neighbor(late)
-    (heads,) = late.of(HeadsMessage)
-    assert heads.cached_ranges == {CHAIN: (1, 6)}
+    (heads,) = late.of(CachedEventRangesMessage)
+    assert heads.ranges_by_chain_id == {CHAIN: (1, 6)}
     # The view of the node that receives these heads.
     there = ForwarderHarness()
-    there.forwarding.handle_heads(heads, there.links[0])
-    there.forwarding.handle_batch(make_batch(7), there.links[0])
+    there.forwarding.handle_cached_ranges(heads, there.links[0])
+    there.forwarding.handle_received_batch(make_batch(7), there.links[0])
     for number in range(1, 7):
         there.forwarding.handle_resent_batch(make_batch(number), there.links[1])
     await until(lambda: len(there.sink.ids) == 7)
@@ -681,15 +701,15 @@ async def test_heads_include_events_that_the_node_is_still_waiting_for(here):
 async def test_claimed_events_are_requested_again_over_a_new_link():
     here = ForwarderHarness(gap_tries=1)
     a, b, c = here.links
-    here.forwarding.handle_batch(make_batch(1), a)
+    here.forwarding.handle_received_batch(make_batch(1), a)
     for link in (b, c):
-        here.forwarding.remove_neighbor(link.peer)
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 5)}), a)
+        here.forwarding.remove_neighbor(link.peer_id)
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 5)}), a)
     here.forwarding.remove_neighbor("a")
     await asyncio.sleep(0.1)  # The request would have been due by now.
     again = FakeLink("a")
     here.forwarding.add_neighbor(again)
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 5)}), again)
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 5)}), again)
     await until(lambda: again.of(ResendRequest) == [ResendRequest(CHAIN, 2, 5)], 1)
     await here.forwarding.close()
 
@@ -698,11 +718,11 @@ async def test_claimed_events_are_requested_again_over_a_new_link():
 async def test_heads_received_before_sharing_apply_once_the_stream_is_shared(tries):
     here = ForwarderHarness(gap_tries=tries)
     a, *others = here.links
-    here.forwarding.handle_batch(make_batch(1), a)
+    here.forwarding.handle_received_batch(make_batch(1), a)
     for link in (a, *others):
-        here.forwarding.remove_neighbor(link.peer)
+        here.forwarding.remove_neighbor(link.peer_id)
     late = FakeLink("late")
-    here.forwarding.handle_heads(HeadsMessage({CHAIN: (1, 5)}), late)
+    here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 5)}), late)
     await asyncio.sleep(1.2)
     here.forwarding.add_neighbor(late)
     await until(lambda: late.of(ResendRequest) == [ResendRequest(CHAIN, 2, 5)], 1)

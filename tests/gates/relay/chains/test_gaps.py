@@ -7,75 +7,75 @@ from random import Random
 import pytest
 from support.signed_batches import CHAIN
 
-from triplewire.gates.relay.chains.gaps import ChainGap, ChainState, GapSchedule
+from triplewire.gates.relay.chains.gaps import EventGap, PublisherChainState, ResendRequestSchedule
 
 
 def make_gap(due, first=2, last=3):
     """Return a proven gap that is due at the given time."""
-    return ChainGap(ChainState(CHAIN, 0.0), first, last, due, is_proven=True)
+    return EventGap(PublisherChainState(CHAIN, 0.0), first, last, due, are_events_known_to_exist=True)
 
 
 def make_schedule(tries=5):
     """Return a schedule with a p99 delay of 100 ms."""
-    return GapSchedule(Random(1), tries, 100.0)
+    return ResendRequestSchedule(Random(1), tries, 100.0)
 
 
 def test_gaps_are_popped_in_order_of_due_time():
     times = make_schedule()
     gaps = [make_gap(due) for due in (3.0, 1.0, 2.0)]
     for each in gaps:
-        times.put(each)
+        times.schedule_gap(each)
 
     assert times.next_deadline() == 1.0
-    assert times.pop_due(0.9) is None
-    assert [times.pop_due(3.0) for _ in range(4)] == [gaps[1], gaps[2], gaps[0], None]
+    assert times.pop_due_gap(0.9) is None
+    assert [times.pop_due_gap(3.0) for _ in range(4)] == [gaps[1], gaps[2], gaps[0], None]
 
 
 def test_postponed_gap_needs_no_new_entry():
     times, later = make_schedule(), make_gap(1.0)
-    times.put(later)
-    later.due_at = 5.0
+    times.schedule_gap(later)
+    later.next_attempt_at = 5.0
 
     assert times.next_deadline() == 5.0
-    assert times.pop_due(4.9) is None
-    assert times.pop_due(5.0) is later
+    assert times.pop_due_gap(4.9) is None
+    assert times.pop_due_gap(5.0) is later
 
 
 def test_gap_moved_earlier_is_popped_once_at_the_new_time():
     times, sooner = make_schedule(), make_gap(5.0)
-    times.put(sooner)
-    sooner.due_at = 1.0
-    times.put(sooner)
+    times.schedule_gap(sooner)
+    sooner.next_attempt_at = 1.0
+    times.schedule_gap(sooner)
 
-    assert times.pop_due(1.0) is sooner
-    sooner.due_at = 9.0
-    times.put(sooner)
-    assert times.pop_due(8.0) is None
-    assert times.pop_due(9.0) is sooner
+    assert times.pop_due_gap(1.0) is sooner
+    sooner.next_attempt_at = 9.0
+    times.schedule_gap(sooner)
+    assert times.pop_due_gap(8.0) is None
+    assert times.pop_due_gap(9.0) is sooner
 
 
 def test_closed_and_lost_gaps_are_never_due():
     times = make_schedule()
     closed, lost = make_gap(1.0), make_gap(2.0)
-    times.put(closed)
-    times.put(lost)
-    closed.close()
-    lost.is_lost = True
+    times.schedule_gap(closed)
+    times.schedule_gap(lost)
+    closed.mark_empty()
+    lost.is_given_up = True
 
     assert times.next_deadline() is None
-    assert times.pop_due(10.0) is None
+    assert times.pop_due_gap(10.0) is None
 
 
 def test_filled_gaps_do_not_accumulate_in_the_heap():
     times = make_schedule()
     still = make_gap(50.0)
-    times.put(still)
+    times.schedule_gap(still)
     for _ in range(20_000):
         filled = make_gap(100.0)
-        times.put(filled)
-        filled.close()
+        times.schedule_gap(filled)
+        filled.mark_empty()
 
-    assert len(times._heap) <= 1_024
+    assert len(times._gaps_by_due_time) <= 1_024
     assert times.next_deadline() == 50.0
 
 
@@ -88,23 +88,23 @@ def test_retry_delays_grow_up_to_a_limit(tries):
     assert max(waits) <= 11.0
     assert 0.3 <= waits[0] <= 0.33 or tries == 1
     assert waits[-1] >= 5.0
-    assert times.initial_wait_s + sum(waits) <= times.max_gap_wait_s
+    assert times.first_request_delay_s + sum(waits) <= times.max_wait_before_giving_up_s
 
 
 def test_remainder_of_a_split_gap_keeps_its_request_state():
     whole = make_gap(1.0, 2, 9)
-    whole.attempts, whole.absent_peers, whole.requested_until = 2, {"a"}, 8
+    whole.resend_request_count, whole.peers_without_events, whole.last_requested_event_number = 2, {"a"}, 8
 
-    rest = whole.copy_from(6)
-    whole.absent_peers.clear()
+    rest = whole.copy_starting_at(6)
+    whole.peers_without_events.clear()
 
     assert (
-        rest.first,
-        rest.last,
-        rest.attempts,
-        rest.absent_peers,
-        rest.requested_until,
-        rest.is_proven,
+        rest.first_event_number,
+        rest.last_event_number,
+        rest.resend_request_count,
+        rest.peers_without_events,
+        rest.last_requested_event_number,
+        rest.are_events_known_to_exist,
     ) == (
         6,
         9,

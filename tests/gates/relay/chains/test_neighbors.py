@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from triplewire.gates.relay.chains.neighbors import ResendAllowances
+from triplewire.gates.relay.chains.neighbors import ResendRateLimiter
 
 
 def test_allowance_refills_over_time_up_to_one_second():
-    allowances = ResendAllowances(100)
+    allowances = ResendRateLimiter(100)
     assert [allowances.try_acquire("a", 60, 0.0) for _ in range(3)] == [True, True, False]
     assert not allowances.try_acquire("a", 60, 0.1)
     assert allowances.try_acquire("a", 60, 0.3)
@@ -14,7 +14,7 @@ def test_allowance_refills_over_time_up_to_one_second():
 
 
 def test_allowances_are_per_node_and_the_oldest_is_evicted():
-    allowances = ResendAllowances(1)
+    allowances = ResendRateLimiter(1)
     assert all(allowances.try_acquire(f"n{number}", 1, 0.0) for number in range(1_001))
     assert not allowances.try_acquire("n1000", 1, 0.0)
     assert not allowances.try_acquire("n1", 1, 0.0)

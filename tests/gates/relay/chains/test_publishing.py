@@ -14,20 +14,20 @@ from support.overlay import items
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import EngineError
 from triplewire.gates.relay.chains import publishing
-from triplewire.gates.relay.chains.counts import NodeCounts
-from triplewire.gates.relay.chains.publishing import PublishingChain, wait_until_sent
+from triplewire.gates.relay.chains.counts import RelayNodeCounters
+from triplewire.gates.relay.chains.publishing import LocalPublisherChain, wait_until_sent
 from triplewire.gates.relay.protocol.signed_batches import (
     BatchLimits,
     derive_chain_id,
     unpack_events,
     verify_batch,
-    verify_key_proof,
+    verify_key_possession_proof,
 )
 from triplewire.gates.relay.protocol.tickets import decode_base64url
 
 
 def make_chain(sent, **settings_):
-    return PublishingChain("news", "n", RelayConfig(**settings_), NodeCounts(), sent.append)
+    return LocalPublisherChain("news", "n", RelayConfig(**settings_), RelayNodeCounters(), sent.append)
 
 
 @settings(max_examples=examples(30), deadline=None)
@@ -52,24 +52,24 @@ def test_published_events_are_sent_once_in_order_and_within_the_batch_size(calls
     assert [item.event_id for parcel in sent for item in unpack_events(parcel)] == expected
     following = 1
     for parcel in sent:
-        assert (parcel.chain, parcel.first) == (chain.chain_id, following)
+        assert (parcel.chain_id, parcel.first_event_number) == (chain.chain_id, following)
         assert verify_batch(parcel, Ed25519PublicKey.from_public_bytes(decode_base64url(chain.public_key)))
-        assert len(parcel.encoded_events) <= 1_500 or parcel.count == 1
-        following = parcel.last + 1
+        assert len(parcel.encoded_events) <= 1_500 or parcel.event_count == 1
+        following = parcel.last_event_number + 1
 
 
 async def test_key_proof_is_valid_only_for_its_stream_node_and_key():
     one, other = make_chain([]), make_chain([])
-    key, proof = decode_base64url(one.public_key), decode_base64url(one.key_proof)
+    key, proof = decode_base64url(one.public_key), decode_base64url(one.key_possession_proof)
     assert (one.chain_id, one.chain_id == other.chain_id) == (derive_chain_id("news", "n", key), False)
-    assert verify_key_proof("news", "n", key, proof)
+    assert verify_key_possession_proof("news", "n", key, proof)
     for stream, node, another in (
         ("new", "n", key),
         ("news", "m", key),
         ("news", "n", decode_base64url(other.public_key)),
     ):
-        assert not verify_key_proof(stream, node, another, proof)
-    assert not verify_key_proof("news", "n", key[1:], proof)
+        assert not verify_key_possession_proof(stream, node, another, proof)
+    assert not verify_key_possession_proof("news", "n", key[1:], proof)
 
 
 @pytest.mark.usefixtures("simulated_time")
@@ -82,7 +82,7 @@ async def test_first_event_after_a_pause_is_sent_at_once_and_later_ones_are_batc
     assert len(sent) == 1
     assert second == third
     await wait_until_sent([*second, *third])
-    assert [parcel.count for parcel in sent] == [1, 3]
+    assert [parcel.event_count for parcel in sent] == [1, 3]
 
 
 async def test_flush_sends_pending_events_once():
@@ -106,7 +106,7 @@ async def test_oversized_event_fails_without_leaving_a_gap(monkeypatch):
     with pytest.raises(EngineError, match="cannot send"):
         await wait_until_sent(chain.append(items(1, size=2_000)))
     await wait_until_sent(chain.append(items(1)))
-    assert [parcel.first for parcel in sent] == [1]
+    assert [parcel.first_event_number for parcel in sent] == [1]
 
 
 async def test_send_failure_is_raised_to_the_publisher_and_later_events_are_sent(caplog):

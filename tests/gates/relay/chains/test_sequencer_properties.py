@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from support.examples import examples
 from support.signed_batches import make_chain_id, placeholder_batch
 
-from triplewire.gates.relay.chains.gaps import GapMarker
-from triplewire.gates.relay.chains.sequencer import ChainSequencer, SequencerLimits
+from triplewire.gates.relay.chains.gaps import LostEventsMarker
+from triplewire.gates.relay.chains.sequencer import EventSequencer, EventSequencerLimits
 
 P99_MS = 100.0
 ROUNDING_S = 1e-6
@@ -75,15 +75,19 @@ class ChainModel:
 
     def take(self, delivery, now):
         """Check that a delivery is next in order, and that a marker covers only events that have not arrived."""
-        last = delivery.last if isinstance(delivery, GapMarker) else delivery.batch.last
-        assert self.next is None or delivery.first == self.next
-        assert delivery.first <= last
-        numbers = set(range(delivery.first, last + 1))
-        if isinstance(delivery, GapMarker):
+        last = (
+            delivery.last_event_number
+            if isinstance(delivery, LostEventsMarker)
+            else delivery.batch.last_event_number
+        )
+        assert self.next is None or delivery.first_event_number == self.next
+        assert delivery.first_event_number <= last
+        numbers = set(range(delivery.first_event_number, last + 1))
+        if isinstance(delivery, LostEventsMarker):
             assert not numbers & self.come
             self.marked |= numbers
         else:
-            assert delivery.batch.first <= delivery.first
+            assert delivery.batch.first_event_number <= delivery.first_event_number
             assert numbers <= self.come
             self.delivered |= numbers
         self.next = last + 1
@@ -100,10 +104,10 @@ class SequencerSimulation:
     def __init__(self, conditions):
         self.weather = conditions
         self.rng = Random(conditions.seed)
-        limits = SequencerLimits(
+        limits = EventSequencerLimits(
             max_events_per_request=conditions.want_items, max_buffered_batches=conditions.held_parcels
         )
-        self.into = ChainSequencer(Random(conditions.seed), limits, p99_ms=P99_MS)
+        self.into = EventSequencer(Random(conditions.seed), limits, p99_ms=P99_MS)
         self.now = 0.0
         self.told = defaultdict(ChainModel)
         self.published = {}
@@ -125,18 +129,18 @@ class SequencerSimulation:
                 happens()
             else:
                 self.now = max(self.now, due)
-            self._record_deliveries(self.into.pop_deliveries(self.now))
-            for want in self.into.pop_requests(self.now):
+            self._record_deliveries(self.into.pop_ready_deliveries(self.now))
+            for want in self.into.pop_due_resend_requests(self.now):
                 self._answer_request(want)
             self._check_invariants()
 
     def _schedule_chain(self, chain):
         conditions, first, at = self.weather, 1, 0.0
         if conditions.begins:
-            self.into.start_after(chain, 0, 0.0)
+            self.into.start_after_event_number(chain, 0, 0.0)
         for _ in range(conditions.parcels):
             parcel = placeholder_batch(first, self.rng.randint(1, conditions.largest), chain)
-            first = parcel.last + 1
+            first = parcel.last_event_number + 1
             at += self.rng.choice((0.0, 0.01, 0.1))
             for _ in range(conditions.copies):
                 if self.rng.random() >= conditions.loses:
@@ -157,16 +161,16 @@ class SequencerSimulation:
         heapq.heappush(self._events, (at, next(self._serial), action))
 
     def _receive_batch(self, parcel):
-        model = self.told[parcel.chain]
-        if model.next is None or parcel.last >= model.next:
+        model = self.told[parcel.chain_id]
+        if model.next is None or parcel.last_event_number >= model.next:
             # Events whose position has passed do not count as arrived.
             passed = 0 if model.next is None else model.next - 1
             if not model.waits():
                 model.moved_at = self.now
-            model.come.update(range(max(parcel.first, passed + 1), parcel.last + 1))
+            model.come.update(range(max(parcel.first_event_number, passed + 1), parcel.last_event_number + 1))
         self._record_deliveries(self.into.add_batch(parcel, self.now))
         if model.next is None:
-            model.next = self.into.get_position(parcel.chain)
+            model.next = self.into.get_next_event_number(parcel.chain_id)
 
     def _send_heads(self, peer, chain):
         if self.weather.lies and peer == 0:
@@ -176,51 +180,59 @@ class SequencerSimulation:
             kept = self.kept[peer][chain]
             if not kept:
                 return
-            oldest, newest = min(one.first for one in kept), max(one.last for one in kept)
-        self.into.record_claim(chain, oldest, newest, f"peer {peer}", self.now)
+            oldest, newest = (
+                min(one.first_event_number for one in kept),
+                max(one.last_event_number for one in kept),
+            )
+        self.into.record_peer_event_range(chain, oldest, newest, f"peer {peer}", self.now)
 
     def _answer_request(self, want):
         self.asks += 1
-        assert want.first > 0
-        assert 0 < want.last - want.first + 1 <= self.weather.want_items
-        asked = [name for name in sorted(want.holders) if name not in want.absent_peers]
-        if not asked and want.is_proven:
+        assert want.first_event_number > 0
+        assert 0 < want.last_event_number - want.first_event_number + 1 <= self.weather.want_items
+        asked = [name for name in sorted(want.peers_with_events) if name not in want.peers_without_events]
+        if not asked and want.are_events_known_to_exist:
             asked = [
                 name
                 for name in map("peer {}".format, range(self.weather.peers))
-                if name not in want.absent_peers
+                if name not in want.peers_without_events
             ]
         if not asked or self.rng.random() < self.weather.deaf:
             return
         name = self.rng.choice(asked)
-        kept = self.kept[int(name.split()[1])][want.chain]
+        kept = self.kept[int(name.split()[1])][want.chain_id]
         answer_at = self.now + self.rng.uniform(0, 0.2)
-        at = want.first
-        for parcel in sorted(kept, key=lambda one: one.first):
-            if parcel.last >= want.first:
-                if at < parcel.first and at <= want.last:
-                    self._send_absent(name, want.chain, at, parcel.first - 1, answer_at)
-                at = parcel.last + 1
-                if parcel.first <= want.last and self.rng.random() >= self.weather.deaf:
+        at = want.first_event_number
+        for parcel in sorted(kept, key=lambda one: one.first_event_number):
+            if parcel.last_event_number >= want.first_event_number:
+                if at < parcel.first_event_number and at <= want.last_event_number:
+                    self._send_absent(name, want.chain_id, at, parcel.first_event_number - 1, answer_at)
+                at = parcel.last_event_number + 1
+                if (
+                    parcel.first_event_number <= want.last_event_number
+                    and self.rng.random() >= self.weather.deaf
+                ):
                     self._schedule(answer_at, lambda one=parcel: self._receive_batch(one))
-        if at <= want.last:
-            self._send_absent(name, want.chain, at, want.last, answer_at)
+        if at <= want.last_event_number:
+            self._send_absent(name, want.chain_id, at, want.last_event_number, answer_at)
 
     def _send_absent(self, name, chain, first, last, at):
         """Report a range as absent, just after the resent batches."""
         if self.weather.says_absent:
-            self._schedule(at + 0.001, lambda: self.into.record_absent(chain, first, last, name, self.now))
+            self._schedule(
+                at + 0.001, lambda: self.into.record_peer_lacks_events(chain, first, last, name, self.now)
+            )
 
     def _record_deliveries(self, deliveries):
         for each in deliveries:
-            chain = each.chain if isinstance(each, GapMarker) else each.batch.chain
+            chain = each.chain_id if isinstance(each, LostEventsMarker) else each.batch.chain_id
             self.told[chain].take(each, self.now)
 
     def _check_invariants(self):
-        assert self.into.buffered_batches <= self.weather.held_parcels
+        assert self.into.buffered_batch_count <= self.weather.held_parcels
         for model in self.told.values():
             if model.waits():
-                assert self.now - model.moved_at <= self.into.max_gap_wait_s + ROUNDING_S
+                assert self.now - model.moved_at <= self.into.max_wait_for_missing_events_s + ROUNDING_S
 
 
 def check_final_state(world):
@@ -235,7 +247,7 @@ def check_final_state(world):
             if world.weather.begins:
                 assert min(everything) == 1
         assert max(model.come, default=0) <= world.published[chain]
-    assert world.into.buffered_batches == world.into.buffered_bytes == 0
+    assert world.into.buffered_batch_count == world.into.buffered_bytes == 0
     assert world.into.next_deadline() is None
     assert world.into.counters.lost == sum(len(model.marked) for model in world.told.values())
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from support.signed_batches import CHAIN, make_chain_id, placeholder_batch
 
-from triplewire.gates.relay.chains.batch_cache import BatchCache, UnreplicatedEvents
+from triplewire.gates.relay.chains.batch_cache import BatchCache, UnreplicatedEventTracker
 
 KEPT_S, SILENT_S = 60.0, 8.0
 
@@ -17,7 +17,7 @@ def kept():
 
 @pytest.fixture
 def unheard(kept):
-    return UnreplicatedEvents(kept, KEPT_S, SILENT_S)
+    return UnreplicatedEventTracker(kept, KEPT_S, SILENT_S)
 
 
 def publish(kept, first, now):
@@ -26,32 +26,32 @@ def publish(kept, first, now):
 
 
 def test_events_published_without_neighbors_are_handed_over_once(kept, unheard):
-    assert not unheard and unheard.pop_batches(0.0) == []
+    assert not unheard and unheard.pop_unreplicated_batches(0.0) == []
     some = [publish(kept, number, 0.0) for number in range(1, 5)]
     for parcel in some[1:]:
-        unheard.add(parcel)
+        unheard.record_unreplicated_batch(parcel)
     assert unheard
-    assert unheard.pop_batches(1.0) == some[1:]
-    assert not unheard and unheard.pop_batches(1.0) == []
+    assert unheard.pop_unreplicated_batches(1.0) == some[1:]
+    assert not unheard and unheard.pop_unreplicated_batches(1.0) == []
 
 
 def test_expired_events_are_not_handed_over(kept, unheard):
-    unheard.add(publish(kept, 1, 0.0))
-    unheard.add(publish(kept, 2, 50.0))
-    kept.expire(70.0)
-    assert unheard.pop_batches(70.0) == [placeholder_batch(2)]
+    unheard.record_unreplicated_batch(publish(kept, 1, 0.0))
+    unheard.record_unreplicated_batch(publish(kept, 2, 50.0))
+    kept.evict_over_limits(70.0)
+    assert unheard.pop_unreplicated_batches(70.0) == [placeholder_batch(2)]
     unheard.handle_last_neighbor_lost(CHAIN, 70.0)
     assert unheard
-    kept.expire(200.0)
-    assert unheard.pop_batches(200.0) == []
+    kept.evict_over_limits(200.0)
+    assert unheard.pop_unreplicated_batches(200.0) == []
 
 
 def test_events_sent_shortly_before_losing_the_last_neighbor_are_handed_over(kept, unheard):
     some = [publish(kept, number, 10.0 * number) for number in range(1, 4)]
     unheard.handle_last_neighbor_lost(CHAIN, 35.0)
-    assert unheard.pop_batches(35.0) == some[2:]
+    assert unheard.pop_unreplicated_batches(35.0) == some[2:]
     unheard.handle_last_neighbor_lost(CHAIN, 36.0)
-    assert unheard.pop_batches(44.0) == some[2:]
+    assert unheard.pop_unreplicated_batches(44.0) == some[2:]
     unheard.handle_last_neighbor_lost(CHAIN, 44.0 + SILENT_S + 1)
     assert not unheard
 
@@ -60,8 +60,8 @@ def test_removed_or_unrelated_chain_has_nothing_to_hand_over(kept, unheard):
     unheard.handle_last_neighbor_lost(None, 0.0)
     unheard.handle_last_neighbor_lost(make_chain_id(1), 0.0)
     assert not unheard
-    unheard.add(publish(kept, 1, 0.0))
-    unheard.remove_chain(make_chain_id(1))
+    unheard.record_unreplicated_batch(publish(kept, 1, 0.0))
+    unheard.stop_tracking_chain(make_chain_id(1))
     assert unheard
-    unheard.remove_chain(CHAIN)
+    unheard.stop_tracking_chain(CHAIN)
     assert not unheard

@@ -18,9 +18,9 @@ from support.attacker import Attacker
 from support.overlay import STREAM, LocalOverlay, items, tracker, until
 from support.resilience import PublishingFlow
 
-from triplewire.gates.relay.protocol.messages import LINK_LIMITS, CertificateMessage
+from triplewire.gates.relay.protocol.messages import DEFAULT_LINK_FRAME_LIMITS, CertificateMessage
 from triplewire.gates.relay.protocol.signed_batches import derive_chain_id, encode_varint
-from triplewire.gates.relay.protocol.tickets import TrackerKey, encode_base64url
+from triplewire.gates.relay.protocol.tickets import TrackerSigningKey, encode_base64url
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
@@ -53,8 +53,8 @@ async def attacked(overlay, *, publishes=False, ignored=None):
 
 async def wait_for_batch(wire, chain=None):
     """Wait for a batch on the link, of `chain` if that is given, and return it."""
-    await until(lambda: any(chain in {None, batch.chain} for batch in wire.parcels))
-    return next(batch for batch in reversed(wire.parcels) if chain in {None, batch.chain})
+    await until(lambda: any(chain in {None, batch.chain_id} for batch in wire.parcels))
+    return next(batch for batch in reversed(wire.parcels) if chain in {None, batch.chain_id})
 
 
 async def test_forged_certificates_are_refused_and_close_their_link(three):
@@ -65,12 +65,12 @@ async def test_forged_certificates_are_refused_and_close_their_link(three):
         wire = attacker.wires["n00"]
         await wait_for_batch(wire)
         kid = _decode_jwt_part(wire.tokens[0], 0)["kid"]
-        forger = TrackerKey(Ed25519PrivateKey.generate())
+        forger = TrackerSigningKey(Ed25519PrivateKey.generate())
         forger.kid = kid
         key = attacker.public
         later = time.time() + 60
         forged = [
-            forger.sign_certificate(STREAM, key, "", attacker.name, "ws://a", later),
+            forger.sign_publisher_certificate(STREAM, key, "", attacker.name, "ws://a", later),
             _alter_claims(wire.tokens[0], key=encode_base64url(key)),
             _alter_claims(wire.tokens[0], node=attacker.name),
             _strip_signature(wire.tokens[0], key=encode_base64url(key)),
@@ -79,7 +79,7 @@ async def test_forged_certificates_are_refused_and_close_their_link(three):
             await wire.say(*[CertificateMessage(token)] * 40)
             assert await wire.ended() == 1002
             assert node.counters.certificates_refused == count
-            await until(lambda: node._links.get("a00") is None)
+            await until(lambda: node._link_manager.get("a00") is None)
             wire = attacker.wires["n00"] = await attacker.share("n00")
         await wire.say(CertificateMessage(attacker.names["n00"].ticket))
         await until(lambda: node.counters.certificates_refused == len(forged) + 1)
@@ -103,16 +103,16 @@ MALFORMED_FRAMES = {
     "an oversized parcel": b"\x01"
     + bytes(8)
     + b"\x01\x01"
-    + encode_varint(LINK_LIMITS.batch.max_events_bytes + 1),
+    + encode_varint(DEFAULT_LINK_FRAME_LIMITS.batch_limits.max_events_bytes + 1),
     "a parcel with no end": b"\x01" + bytes(8) + b"\x01\x01" + encode_varint(5000) + b"x" * 10,
     "the last of all numbers": b"\x01" + bytes(8) + encode_varint(2**63 - 1) + b"\x05\x00" + bytes(64),
     "a control message over its limit": b"\x03"
-    + encode_varint(LINK_LIMITS.max_control_bytes + 1)
+    + encode_varint(DEFAULT_LINK_FRAME_LIMITS.max_control_message_bytes + 1)
     + b"x" * 70_000,
     "JSON that is deep": b"\x03" + encode_varint(len(_JOIN_BOMB)) + _JOIN_BOMB,
     "a stream's name that is none": b"\x04\x04\xff\xfe/\x00",
     "a thousand messages and one": b"\x04\x04news" * 1001,
-    "an oversized frame": bytes(LINK_LIMITS.max_frame_bytes + 1),
+    "an oversized frame": bytes(DEFAULT_LINK_FRAME_LIMITS.max_frame_bytes + 1),
 }
 
 
@@ -123,7 +123,7 @@ async def test_malformed_frame_closes_only_its_own_link(three):
         codes = {}
         for what, frame in MALFORMED_FRAMES.items():
             await attacker.wires["n00"].close()
-            await until(lambda: node._links.get("a00") is None)
+            await until(lambda: node._link_manager.get("a00") is None)
             wire = attacker.wires["n00"] = await attacker.dial("n00")
             await wire.raw(frame)
             codes[what] = await wire.ended()
@@ -156,11 +156,11 @@ async def test_publisher_of_gaps_does_not_make_nodes_overload_the_tracker(three)
 async def test_flood_of_valid_certificates_is_limited_by_relay_chains():
     async with tracker(improve_s=0) as url, LocalOverlay(url, chains=200) as overlay:
         await overlay.grow(3)
-        key = TrackerKey(Ed25519PrivateKey.generate())
+        key = TrackerSigningKey(Ed25519PrivateKey.generate())
         for node in overlay.nodes.values():
-            node._trackers.keys.add(key.export_jwks(), "http://a-test")
+            node._tracker_sessions.trusted_public_keys.add_tracker_keys(key.export_jwks(), "http://a-test")
         async with attacked(overlay, ignored=("x", "")) as attacker:
-            await until(lambda: len(overlay.nodes["n00"]._memberships_by_chain) == len(PUBLISHERS))
+            await until(lambda: len(overlay.nodes["n00"]._stream_memberships_by_chain_id) == len(PUBLISHERS))
             wire = attacker.wires["n00"]
             later = time.time() + 600
             for _ in range(600):
@@ -171,13 +171,13 @@ async def test_flood_of_valid_certificates_is_limited_by_relay_chains():
                 )
             await until(lambda: overlay.nodes["n00"].counters.certificates_refused >= 300)
             for node in overlay.nodes.values():
-                assert len(node._memberships_by_chain) <= 200
+                assert len(node._stream_memberships_by_chain_id) <= 200
 
 
 def make_certificate(key, signer, expires):
     """Return a certificate for the signer's chain, and the chain's ID."""
     public = signer.public_key().public_bytes_raw()
-    return key.sign_certificate(STREAM, public, "", "x", "ws://x", expires), derive_chain_id(
+    return key.sign_publisher_certificate(STREAM, public, "", "x", "ws://x", expires), derive_chain_id(
         STREAM, "x", public
     )
 

@@ -16,11 +16,11 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import Forbidden, ProtocolError, Unauthorized
-from triplewire.gates.relay.chains.counts import NodeCounts
+from triplewire.gates.relay.chains.counts import RelayNodeCounters
 from triplewire.gates.relay.node import link, links
-from triplewire.gates.relay.node.links import NODE_HEADER, SUBPROTOCOL, LinkManager
-from triplewire.gates.relay.protocol.messages import LeaveMessage, ResendRequest, encode_message
-from triplewire.gates.relay.protocol.statuses import Neighbor
+from triplewire.gates.relay.node.links import NODE_ID_HEADER, WEBSOCKET_SUBPROTOCOL, LinkManager
+from triplewire.gates.relay.protocol.messages import LeaveStreamMessage, ResendRequest, encode_message
+from triplewire.gates.relay.protocol.statuses import NeighborContact
 
 pytestmark = pytest.mark.usefixtures("simulated_time")
 
@@ -33,8 +33,8 @@ class RecordingHandler:
     def __init__(self, name: str, **options):
         settings = {"port": 0, **options.pop("settings", {})}
         self.name = name
-        self.counters = NodeCounts()
-        self.targets: dict[str, Neighbor] = {}
+        self.counters = RelayNodeCounters()
+        self.targets: dict[str, NeighborContact] = {}
         self.got: list[tuple[str, bytes]] = []
         self.ended: list[str] = []
         self.missed: list[str] = []
@@ -46,14 +46,14 @@ class RecordingHandler:
         return f"{self.scheme}://127.0.0.1:{self.links.port}/links"
 
     def reach(self, other, ticket=VALID_TICKET):
-        self.targets[other.name] = Neighbor(other.name, other.at, ticket)
+        self.targets[other.name] = NeighborContact(other.name, other.at, ticket)
         self.links.dial(other.name)
 
-    async def admit(self, _peer, ticket):
+    async def authorize_incoming_link(self, _peer, ticket):
         if ticket != VALID_TICKET:
             raise Unauthorized("the ticket is not good")
 
-    def get_dial_target(self, peer):
+    def get_peer_url_and_ticket(self, peer):
         return self.targets.get(peer)
 
     def on_link_opened(self, link):
@@ -97,7 +97,7 @@ async def pair():
 async def test_messages_arrive_in_order_in_both_directions_and_in_few_frames(pair):
     sent = [encode_message(ResendRequest(bytes(8), number, number)) for number in range(1, 500)]
     for message in sent:
-        pair.a.links.get("b").send(message)
+        pair.a.links.get("b").send_control_message(message)
         pair.b.links.get("a").send_batch(message)
     await until(lambda: sum(len(data) for _, data in pair.a.got) == sum(map(len, sent)))
     await until(lambda: sum(len(data) for _, data in pair.b.got) == sum(map(len, sent)))
@@ -114,7 +114,7 @@ async def test_simultaneous_dials_keep_the_link_of_the_smaller_id(pair):
         await asyncio.sleep(0.05)
     assert pair.a.links.get("b").is_outgoing
     assert not pair.b.links.get("a").is_outgoing
-    pair.a.links.get("b").send(b"still there")
+    pair.a.links.get("b").send_control_message(b"still there")
     await until(lambda: ("a", b"still there") in pair.b.got)
 
 
@@ -137,16 +137,16 @@ async def test_round_trips_are_measured_at_both_ends(pair):
     "headers",
     [
         {},
-        {NODE_HEADER: "a"},
+        {NODE_ID_HEADER: "a"},
         {"Authorization": f"Bearer {VALID_TICKET}"},
-        {NODE_HEADER: "a", "Authorization": "Bearer bad"},
-        {NODE_HEADER: "a", "Authorization": f"Basic {VALID_TICKET}"},
+        {NODE_ID_HEADER: "a", "Authorization": "Bearer bad"},
+        {NODE_ID_HEADER: "a", "Authorization": f"Basic {VALID_TICKET}"},
     ],
 )
 async def test_link_without_a_valid_ticket_is_refused_with_401(pair, headers):
     before = pair.b.counters.links_refused
     with pytest.raises(InvalidStatus) as refused:
-        await connect(pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL])
+        await connect(pair.b.at, additional_headers=headers, subprotocols=[WEBSOCKET_SUBPROTOCOL])
     response = refused.value.response
     assert response.status_code == 401
     assert response.headers["WWW-Authenticate"].startswith("Bearer")
@@ -156,15 +156,15 @@ async def test_link_without_a_valid_ticket_is_refused_with_401(pair, headers):
 
 async def test_links_and_unauthenticated_connections_are_limited():
     async with LinkedPair(settings={"links": 1}) as pair:
-        headers = {NODE_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
+        headers = {NODE_ID_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
         with pytest.raises(InvalidStatus) as refused:
-            await connect(pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL])
+            await connect(pair.b.at, additional_headers=headers, subprotocols=[WEBSOCKET_SUBPROTOCOL])
         assert refused.value.response.status_code == 429
         assert refused.value.response.headers["Retry-After"]
         strangers = [await asyncio.open_connection("127.0.0.1", pair.b.links.port) for _ in range(120)]
-        await until(lambda: len(pair.b.links._unauthenticated) == 100)
+        await until(lambda: len(pair.b.links._unauthenticated_connections) == 100)
         assert await strangers[0][0].read() == b""  # The oldest connections were aborted.
-        pair.a.links.get("b").send(b"still there")
+        pair.a.links.get("b").send_control_message(b"still there")
         await until(lambda: pair.b.got)
         for _, stranger in strangers:
             stranger.close()
@@ -178,14 +178,14 @@ async def test_connection_that_never_finishes_its_request_is_closed(pair):
     with suppress(ConnectionError):
         await asyncio.wait_for(reader.read(), 30)
     writer.close()
-    await until(lambda: not pair.b.links._unauthenticated)
+    await until(lambda: not pair.b.links._unauthenticated_connections)
 
 
 @pytest.mark.parametrize("frame", [b"wrong", "text", 20_000_000])
 async def test_invalid_frame_closes_only_its_own_link(pair, frame):
-    headers = {NODE_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
+    headers = {NODE_ID_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
     async with connect(
-        pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL], max_size=None
+        pair.b.at, additional_headers=headers, subprotocols=[WEBSOCKET_SUBPROTOCOL], max_size=None
     ) as stranger:
         if isinstance(frame, int):  # Send only the header of a masked binary frame of that length.
             stranger.transport.write(b"\x82\xff" + frame.to_bytes(8) + bytes(4))
@@ -194,21 +194,21 @@ async def test_invalid_frame_closes_only_its_own_link(pair, frame):
         with pytest.raises(ConnectionClosed):
             await stranger.recv()
         assert stranger.close_code in {1002, 1009}
-    pair.a.links.get("b").send(b"still there")
+    pair.a.links.get("b").send_control_message(b"still there")
     await until(lambda: ("a", b"still there") in pair.b.got)
 
 
 async def test_data_before_admission_aborts_the_connection(pair):
     port = pair.b.links.port
-    head = f"GET /links HTTP/1.1\r\nHost: x\r\n{NODE_HEADER}: c\r\nAuthorization: Bearer {VALID_TICKET}\r\nConnection: Upgrade\r\n"
-    head += f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: {SUBPROTOCOL}\r\n"
+    head = f"GET /links HTTP/1.1\r\nHost: x\r\n{NODE_ID_HEADER}: c\r\nAuthorization: Bearer {VALID_TICKET}\r\nConnection: Upgrade\r\n"
+    head += f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: {WEBSOCKET_SUBPROTOCOL}\r\n"
     head += "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
     slow = asyncio.Event()
 
     async def admit(_peer, _ticket):
         await slow.wait()
 
-    pair.b.admit = admit
+    pair.b.authorize_incoming_link = admit
     for sent in (b"\x82\x85\0\0\0\0hello", b"\x82\xff" + (10_000_000).to_bytes(8) + bytes(2_000_000)):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(head.encode() + sent)
@@ -218,14 +218,16 @@ async def test_data_before_admission_aborts_the_connection(pair):
         with suppress(ConnectionError):
             await writer.wait_closed()
     slow.set()
-    pair.a.links.get("b").send(b"still there")
+    pair.a.links.get("b").send_control_message(b"still there")
     await until(lambda: ("a", b"still there") in pair.b.got)
 
 
 @pytest.mark.slow
 async def test_pongs_to_a_peer_that_does_not_read_are_bounded(pair):
-    headers = {NODE_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
-    async with connect(pair.b.at, additional_headers=headers, subprotocols=[SUBPROTOCOL]) as stranger:
+    headers = {NODE_ID_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
+    async with connect(
+        pair.b.at, additional_headers=headers, subprotocols=[WEBSOCKET_SUBPROTOCOL]
+    ) as stranger:
         await until(lambda: pair.b.links.get("c"))
         link = pair.b.links.get("c")
         stranger.transport.pause_reading()
@@ -250,11 +252,11 @@ async def test_slow_peer_loses_the_oldest_batches_but_no_control_message():
             link.send_batch(parcel + bytes((number % 256,)))
             await asyncio.sleep(0)
             assert link.queued_bytes <= 400_000
-        link.send(encode_message(LeaveMessage("news")))
+        link.send(encode_message(LeaveStreamMessage("news")))
         assert pair.a.counters.dropped > 100
         reading.resume_reading()
-        await until(lambda: any(encode_message(LeaveMessage("news")) in data for _, data in pair.b.got))
-        assert pair.b.got[-1][1].endswith(bytes((299 % 256,)) + encode_message(LeaveMessage("news")))
+        await until(lambda: any(encode_message(LeaveStreamMessage("news")) in data for _, data in pair.b.got))
+        assert pair.b.got[-1][1].endswith(bytes((299 % 256,)) + encode_message(LeaveStreamMessage("news")))
 
 
 async def test_link_to_a_silent_peer_is_aborted():
@@ -268,7 +270,7 @@ async def test_link_to_a_silent_peer_is_aborted():
 
 
 async def test_messages_sent_right_after_the_handshake_are_not_lost(pair, monkeypatch):
-    monkeypatch.setattr(links, "_STABLE_LINK_S", 0.0)  # These links are short-lived.
+    monkeypatch.setattr(links, "_MIN_UPTIME_FOR_BACKOFF_RESET_S", 0.0)  # These links are short-lived.
     for number in range(20):
         pair.a.targets.clear()
         pair.b.links.get("a").abort()
@@ -295,7 +297,7 @@ async def test_close_does_not_wait_for_unreachable_peers(monkeypatch):
     a, b = RecordingHandler("a"), RecordingHandler("b")
     await a.links.listen()
     for peer in ("b", "c"):
-        a.targets[peer] = Neighbor(peer, "ws://127.0.0.1:9/links", VALID_TICKET)
+        a.targets[peer] = NeighborContact(peer, "ws://127.0.0.1:9/links", VALID_TICKET)
         a.links.dial(peer)
     await until(lambda: sorted(a.missed) == ["b", "c"])
     b.reach(a)
@@ -314,7 +316,7 @@ async def test_process_stall_does_not_move_the_last_received_time_into_the_futur
         pair.a.targets.clear()
         connection = pair.a.links.get("b")._connection
         for _ in range(3):
-            pair.b.links.get("a").send(b"hello")
+            pair.b.links.get("a").send_control_message(b"hello")
             pair.b.links.get("a").flush()
             simulated_time.now += 0.4
             for _ in range(5):
@@ -329,11 +331,11 @@ async def test_slow_admission_does_not_count_as_silence():
         async def admit(_peer, _ticket):
             await slow.wait()
 
-        pair.b.admit = admit
+        pair.b.authorize_incoming_link = admit
         c = RecordingHandler("c", settings={"ping_s": 100, "silent_s": 100})
         await c.links.listen()
         c.reach(pair.b)
-        await until(lambda: pair.b.links._unauthenticated)
+        await until(lambda: pair.b.links._unauthenticated_connections)
         await asyncio.sleep(0.6)
         slow.set()
         await until(lambda: pair.b.links.get("c") and c.links.get("b"))
@@ -347,7 +349,7 @@ async def test_unreachable_peer_is_reported_and_retried():
     await b.links.listen()
     port = b.links.port
     await b.links.close()
-    a.targets["b"] = Neighbor("b", f"ws://127.0.0.1:{port}/links", VALID_TICKET)
+    a.targets["b"] = NeighborContact("b", f"ws://127.0.0.1:{port}/links", VALID_TICKET)
     a.links.dial("b")
     await until(lambda: len(a.missed) >= 2)
     b = RecordingHandler("b", settings={"port": port})
@@ -364,7 +366,7 @@ async def test_tls_link_needs_a_trusted_certificate(tmp_path):
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(authority.certificate, authority.key)
     async with LinkedPair(server_tls=server, client_tls=authority.context()) as pair:
-        pair.a.links.get("b").send(b"hello")
+        pair.a.links.get("b").send_control_message(b"hello")
         await until(lambda: pair.b.got == [("a", b"hello")])
         c = RecordingHandler("c", server_tls=server, client_tls=ssl.create_default_context())
         await c.links.listen()
@@ -420,7 +422,7 @@ async def test_impaired_link_keeps_the_order_under_varying_delays():
 
     async with LinkedPair(create_link=partial(ImpairedLink, JitteryNetwork())) as pair:
         for number in range(50):
-            pair.a.links.get("b").send(b"%02d" % number)
+            pair.a.links.get("b").send_control_message(b"%02d" % number)
         await until(lambda: b"".join(data for _, data in pair.b.got).endswith(b"49"))
         assert b"".join(data for _, data in pair.b.got) == b"".join(b"%02d" % number for number in range(50))
         assert pair.a.links.get("b").rtt_ms >= 0
@@ -453,7 +455,7 @@ async def test_close_waits_for_a_peer_that_reads_slowly(pair, leaving):
 
 
 async def test_close_times_out_if_the_peer_does_not_read(pair, monkeypatch):
-    monkeypatch.setattr(link, "DRAIN_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(link, "SEND_QUEUE_DRAIN_TIMEOUT_S", 0.2)
     pair.b.links.get("a")._connection.transport.pause_reading()
     pair.a.links.get("b").send_batch(bytes(4_000_000))
     _, writer = await asyncio.open_connection("127.0.0.1", pair.a.links.port)

@@ -13,7 +13,7 @@ from support.resilience import soon
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError, Unauthorized
-from triplewire.gates.relay.chains.counts import NodeCounts
+from triplewire.gates.relay.chains.counts import RelayNodeCounters
 from triplewire.gates.relay.node import (
     tracker_client,
 )
@@ -24,16 +24,16 @@ from triplewire.gates.relay.node.tracker_client import TrackerClient
 from triplewire.gates.relay.node.trackers import TrackerSessions
 from triplewire.gates.relay.protocol.statuses import (
     NodeStatus,
+    NodeStreamStatus,
     StreamInstructions,
-    StreamStatus,
     TrackerInstructions,
 )
-from triplewire.gates.relay.protocol.tickets import TrackerKey
+from triplewire.gates.relay.protocol.tickets import TrackerSigningKey
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
 DEAD_TRACKER_URL = "http://127.0.0.1:9"
-_JOINED_STATUS = StreamStatus(consumers=1)
+_JOINED_STATUS = NodeStreamStatus(consumers=1)
 
 
 def make_status(node, instance, streams):
@@ -54,16 +54,16 @@ class RecordingNode:
         self.told: list[tuple[str, str, StreamInstructions]] = []
         self.tracked: TrackerSessions
 
-    def build_status(self, streams):
+    def build_status_report(self, streams):
         return make_status("a", "i", streams)
 
-    def apply_instructions(self, stream, epoch, instructions, _status):
+    def apply_stream_instructions(self, stream, epoch, instructions, _status):
         self.told.append((stream, epoch, instructions))
 
 
 def make_sessions(*trackers, **settings):
     """Return tracker sessions for the given URLs, with their counters and their recording node."""
-    node, counters = RecordingNode(), NodeCounts()
+    node, counters = RecordingNode(), RelayNodeCounters()
     sessions = TrackerSessions("a", RelayConfig(trackers=trackers, **settings), node, counters)
     node.tracked = sessions
     return sessions, counters, node
@@ -94,13 +94,13 @@ async def test_dead_first_tracker_is_skipped():
     async with tracker() as url, LocalOverlay(DEAD_TRACKER_URL, url) as overlay:
         await overlay.grow(3)
         assert overlay.nodes["n00"].health()["tracker"] == url
-        await overlay.nodes["n00"].prepare_publishing(STREAM)
+        await overlay.nodes["n00"].wait_until_allowed_to_publish(STREAM)
 
 
 async def test_stream_fails_over_and_back_without_changing_its_links(monkeypatch):
     monkeypatch.setattr(tracked, "_FAILOVER_AFTER_S", 0.5)
     monkeypatch.setattr(tracked, "_FAILBACK_INTERVAL_S", 0.5)
-    monkeypatch.setattr(tracked, "_OVERLAP_MARGIN_S", 1.0)
+    monkeypatch.setattr(tracked, "_FAILBACK_OVERLAP_MARGIN_S", 1.0)
     async with tracker(improve_s=100.0) as second, LocalOverlay() as overlay:
         async with tracker(improve_s=100.0) as first:
             port = int(first.rpartition(":")[2])
@@ -113,16 +113,16 @@ async def test_stream_fails_over_and_back_without_changing_its_links(monkeypatch
         opened = {name: node.counters.links_opened for name, node in overlay.nodes.items()}
         await overlay.add("n04")
         await overlay.linked()
-        await overlay.nodes["n00"].prepare_publishing(STREAM)
-        await overlay.nodes["n00"].publish(STREAM, items(10))
+        await overlay.nodes["n00"].wait_until_allowed_to_publish(STREAM)
+        await overlay.nodes["n00"].publish_events(STREAM, items(10))
         await until(lambda: len(overlay.sinks["n04"].ids) == 10)
         async with tracker(port=port, improve_s=100.0, collect_s=1.0):
             await wait_for_members(first, ["n00", "n01", "n02", "n03", "n04"])
             await wait_for_members(second, [])
             await asyncio.sleep(1.5)
             await overlay.linked()
-            await overlay.nodes["n04"].prepare_publishing(STREAM)
-            await overlay.nodes["n04"].publish(STREAM, items(10))
+            await overlay.nodes["n04"].wait_until_allowed_to_publish(STREAM)
+            await overlay.nodes["n04"].publish_events(STREAM, items(10))
             await until(lambda: len(overlay.sinks["n00"].ids) == 10)
         for name, count in opened.items():
             assert overlay.nodes[name].counters.links_opened <= count + 1
@@ -134,7 +134,7 @@ async def test_stream_moves_to_the_tracker_that_the_registry_names(monkeypatch):
         async def trackers_of(_, stream):
             return [other] if stream == "special" else []
 
-        monkeypatch.setattr(TrackerClient, "fetch_stream_trackers", trackers_of)
+        monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
         talk, _, told = make_sessions(home)
         talk.start()
         talk.join("special")
@@ -163,8 +163,8 @@ async def test_tracker_lookup_is_retried_until_it_succeeds(monkeypatch):
                 raise httpx.ReadTimeout("busy")
             return [other]
 
-        monkeypatch.setattr(TrackerClient, "fetch_stream_trackers", trackers_of)
-        monkeypatch.setattr(tracked, "_FIRST_LOOKUP_RETRY_S", 0.01)
+        monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
+        monkeypatch.setattr(tracked, "_FIRST_LOOKUP_RETRY_DELAY_S", 0.01)
         talk, _, _ = make_sessions(home)
         talk.start()
         talk.join("special")
@@ -178,13 +178,13 @@ async def test_tracker_lookup_is_retried_until_it_succeeds(monkeypatch):
 
 async def test_stream_follows_changes_of_its_registry_trackers(monkeypatch):
     monkeypatch.setattr(tracked, "_FAILBACK_INTERVAL_S", 0.3)
-    monkeypatch.setattr(tracked, "_OVERLAP_MARGIN_S", 0.3)
+    monkeypatch.setattr(tracked, "_FAILBACK_OVERLAP_MARGIN_S", 0.3)
     registered = []
 
     async def trackers_of(_, stream):
         return list(registered) if stream == STREAM else []
 
-    monkeypatch.setattr(TrackerClient, "fetch_stream_trackers", trackers_of)
+    monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
     async with tracker() as home, tracker() as second, tracker() as third, LocalOverlay(home) as overlay:
         await overlay.grow(3)
         names = sorted(overlay.nodes)
@@ -203,8 +203,8 @@ async def test_stream_follows_changes_of_its_registry_trackers(monkeypatch):
         await wait_for_members(home, names)
         await wait_for_members(second, [])
         assert {name: set(neighbors_of(node)) for name, node in overlay.nodes.items()} == neighbours
-        await overlay.nodes["n00"].prepare_publishing(STREAM)
-        await overlay.nodes["n00"].publish(STREAM, items(1))
+        await overlay.nodes["n00"].wait_until_allowed_to_publish(STREAM)
+        await overlay.nodes["n00"].publish_events(STREAM, items(1))
         await until(lambda: len(overlay.sinks["n02"].ids) == 1)
 
 
@@ -219,13 +219,13 @@ async def test_failed_tracker_lookup_keeps_the_previous_list(monkeypatch):
                 raise ProtocolError("503")
             return [other]
 
-        monkeypatch.setattr(TrackerClient, "fetch_stream_trackers", trackers_of)
+        monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
         talk, _, _ = make_sessions(home)
         talk.start()
         talk.join("special")
         await wait_for_any_member(other, "special")
         await until(lambda: len(asked) > 5)
-        assert talk._current_tracker == {"special": other}
+        assert talk._tracker_url_by_stream == {"special": other}
         await talk.close()
 
 
@@ -240,13 +240,13 @@ async def test_tracker_without_a_registry_does_not_clear_the_list(monkeypatch):
                 asked.append(talk.url)
                 return [other] if talk.url == first else []
 
-            monkeypatch.setattr(TrackerClient, "fetch_stream_trackers", trackers_of)
+            monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
             talk, _, _ = make_sessions(first, second)
             talk.start()
             talk.join("special")
             await wait_for_any_member(other, "special")
         await until(lambda: asked.count(second) > 3)
-        assert talk._current_tracker == {"special": other}
+        assert talk._tracker_url_by_stream == {"special": other}
         await talk.close()
 
 
@@ -257,14 +257,14 @@ async def test_failback_skips_lookups_while_the_default_tracker_is_down(monkeypa
         asked.append(stream)
         return []
 
-    monkeypatch.setattr(TrackerClient, "fetch_stream_trackers", trackers_of)
+    monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
     talk, _, _ = make_sessions(DEAD_TRACKER_URL)
     talk.start()
     for number in range(20):
         talk.join(f"s{number}")
-    await until(lambda: len(talk._registry_urls) == 20)
+    await until(lambda: len(talk._registry_trackers_by_stream) == 20)
     asked.clear()
-    await talk._fail_back()
+    await talk._fail_back_to_preferred_trackers()
     assert not asked
     await talk.close()
 
@@ -277,20 +277,20 @@ async def test_tracker_with_two_urls_gets_only_one_session(monkeypatch):
         async def trackers_of(*_):
             return [f"{alias}/"]
 
-        monkeypatch.setattr(TrackerClient, "fetch_stream_trackers", trackers_of)
+        monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
         talk, counted, told = make_sessions(url)
         talk.start()
         talk.join(STREAM)
-        await until(lambda: alias in talk._clients)
+        await until(lambda: alias in talk._clients_by_url)
         await until(lambda: len(told.told) > 3)
         await wait_for_members(url, ["a"])
-        assert talk._current_tracker == {STREAM: url}
-        assert not talk._clients[alias].is_running
+        assert talk._tracker_url_by_stream == {STREAM: url}
+        assert not talk._clients_by_url[alias].is_running
         assert not counted.instructions_ignored
         # A session that is started under the alias by accident sends no status.
-        talk._move_stream(STREAM, alias)
-        await until(lambda: talk._current_tracker == {STREAM: url})
-        assert talk._clients[alias].answering_since is None
+        talk._move_stream_to_tracker(STREAM, alias)
+        await until(lambda: talk._tracker_url_by_stream == {STREAM: url})
+        assert talk._clients_by_url[alias].answering_since is None
         await talk.close()
         async with httpx.AsyncClient() as http:
             figures = (await http.get(f"{url}/metrics")).text
@@ -304,7 +304,7 @@ async def test_tracker_that_moves_to_another_url_with_its_key_is_followed(monkey
     async def trackers_of(*_):
         return list(registered)
 
-    monkeypatch.setattr(TrackerClient, "fetch_stream_trackers", trackers_of)
+    monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
     async with tracker() as home:
         async with tracker(data=str(tmp_path)) as first:
             registered.append(first)
@@ -315,23 +315,23 @@ async def test_tracker_that_moves_to_another_url_with_its_key_is_followed(monkey
         async with tracker(data=str(tmp_path)) as second:
             registered[:] = [second]
             await wait_for_members(second, ["a"])
-            assert talk.keys.find_aliases(second) == [first]
+            assert talk.trusted_public_keys.find_other_tracker_urls(second) == [first]
             await talk.close()
 
 
 async def test_failure_in_one_stream_does_not_block_instructions_for_others(caplog):
     talk, _, told = make_sessions("http://a")
-    fine = told.apply_instructions
+    fine = told.apply_stream_instructions
 
     def fails(stream, *more):
         if stream == "one":
             raise KeyError("a bug")
         fine(stream, *more)
 
-    told.apply_instructions = fails
-    talk._current_tracker |= dict.fromkeys(("one", "two"), "http://a")
+    told.apply_stream_instructions = fails
+    talk._tracker_url_by_stream |= dict.fromkeys(("one", "two"), "http://a")
     streams = {"one": StreamInstructions(1), "two": StreamInstructions(2)}
-    talk.apply_instructions("http://a", TrackerInstructions("e", 3.0, streams), None)
+    talk.apply_tracker_instructions("http://a", TrackerInstructions("e", 3.0, streams), None)
     assert [stream for stream, _, _ in told.told] == ["two"]
     assert "a bug" in caplog.text
     await talk.close()
@@ -340,11 +340,11 @@ async def test_failure_in_one_stream_does_not_block_instructions_for_others(capl
 async def test_unexpected_error_does_not_end_the_status_loop(caplog):
     async with tracker() as url:
         talk, _, told = make_sessions(url)
-        fine, told.build_status = told.build_status, lambda _: {}["a bug"]
+        fine, told.build_status_report = told.build_status_report, lambda _: {}["a bug"]
         talk.start()
         talk.join(STREAM)
         await until(lambda: "a bug" in talk.get_last_error(STREAM)[0])
-        told.build_status = fine
+        told.build_status_report = fine
         await until(lambda: bool(told.told))
         assert "KeyError" in caplog.text
         await talk.close()
@@ -413,13 +413,13 @@ async def test_leaving_a_stream_is_reported_at_once():
 
 async def test_instructions_of_another_tracker_or_a_past_epoch_are_ignored():
     talk, counted, told = make_sessions("http://a", "http://b")
-    talk._current_tracker[STREAM] = "http://a"
+    talk._tracker_url_by_stream[STREAM] = "http://a"
     one = {STREAM: StreamInstructions(1)}
-    talk.apply_instructions("http://a", TrackerInstructions("e1", 3.0, one), None)
-    talk.apply_instructions("http://b", TrackerInstructions("e2", 3.0, one), None)
+    talk.apply_tracker_instructions("http://a", TrackerInstructions("e1", 3.0, one), None)
+    talk.apply_tracker_instructions("http://b", TrackerInstructions("e2", 3.0, one), None)
     assert (len(told.told), counted.instructions_ignored) == (1, 1)
-    talk.apply_instructions("http://a", TrackerInstructions("e3", 3.0, one), None)
-    talk.apply_instructions("http://a", TrackerInstructions("e1", 3.0, one), None)
+    talk.apply_tracker_instructions("http://a", TrackerInstructions("e3", 3.0, one), None)
+    talk.apply_tracker_instructions("http://a", TrackerInstructions("e1", 3.0, one), None)
     assert (len(told.told), counted.instructions_ignored) == (2, 2)
     await talk.close()
 
@@ -429,24 +429,24 @@ async def test_unknown_signing_key_triggers_one_key_refresh():
         talk, _, _ = make_sessions(DEAD_TRACKER_URL, url)
         async with httpx.AsyncClient() as http:
             jwks = (await http.get(f"{url}/keys")).json()
-        stranger = TrackerKey.load_or_create(None)
-        token = stranger.sign_ticket(STREAM, "a", "b", "e", time.time() + 60)
+        stranger = TrackerSigningKey.load_or_create(None)
+        token = stranger.sign_link_ticket(STREAM, "a", "b", "e", time.time() + 60)
         asked = []
-        original = TrackerClient.fetch_keys
+        original = TrackerClient.fetch_public_keys
 
         async def keys(self):
             asked.append(self.url)
             return await original(self)
 
-        TrackerClient.fetch_keys = keys
+        TrackerClient.fetch_public_keys = keys
         try:
             for _ in range(5):
                 with pytest.raises(Unauthorized):
                     await talk.ticket(token)
         finally:
-            TrackerClient.fetch_keys = original
+            TrackerClient.fetch_public_keys = original
         assert sorted(asked) == sorted([DEAD_TRACKER_URL, url])
-        assert jwks["keys"][0]["kid"] in talk.keys._public_keys
+        assert jwks["keys"][0]["kid"] in talk.trusted_public_keys._public_keys
         await talk.close()
 
 
@@ -466,11 +466,11 @@ async def test_key_refresh_does_not_wait_for_dead_trackers(monkeypatch, simulate
             talk, _, _ = make_sessions(*trackers)
             talk.start()
             talk.join(STREAM)
-            await until(lambda: talk._clients[url].answering_since is not None)  # noqa: B023
-            await talk.refresh_keys()
+            await until(lambda: talk._clients_by_url[url].answering_since is not None)  # noqa: B023
+            await talk.refresh_public_keys()
             began = simulated_time.now
             for _ in range(3):
-                await talk.refresh_keys()
+                await talk.refresh_public_keys()
             assert simulated_time.now - began < tracker_client._HTTP_TIMEOUT_S, trackers
             await talk.close()
     server.close()
@@ -493,7 +493,7 @@ async def test_invalid_tracker_response_is_reported_in_health():
     assert "expected" in talk.get_last_error(STREAM)[0]
     assert not told.told
     with pytest.raises(ProtocolError):
-        await talk._clients[url].fetch_stream_trackers(STREAM)
+        await talk._clients_by_url[url].fetch_tracker_urls_for_stream(STREAM)
     await talk.close()
     server.close()
     await server.wait_closed()
@@ -504,7 +504,7 @@ async def test_node_id_in_use_is_reported_as_a_temporary_error():
         node = await overlay.add("n00")
         await until(lambda: node.counters.instructions)
         talk, _, told = make_sessions(url)
-        told.build_status = lambda streams: make_status("n00", "other", streams)
+        told.build_status_report = lambda streams: make_status("n00", "other", streams)
         talk.start()
         talk.join(STREAM)
         await until(lambda: "409" in talk.get_last_error(STREAM)[0])

@@ -7,13 +7,13 @@ import asyncio
 from support.overlay import until
 
 from triplewire.gates.relay.node.unverified import UnverifiedMessageQueue
-from triplewire.gates.relay.protocol.messages import LeaveMessage
+from triplewire.gates.relay.protocol.messages import LeaveStreamMessage
 
 
 class FakeLink:
     """A link that records whether it was aborted."""
 
-    peer = "x"
+    peer_id = "x"
 
     def __init__(self):
         self.is_cut = False
@@ -21,7 +21,7 @@ class FakeLink:
     def abort(self):
         self.is_cut = True
 
-    def run_guarded(self, what):
+    def run_or_close_on_error(self, what):
         what()
 
 
@@ -37,7 +37,7 @@ async def test_queued_messages_are_replayed_in_order_after_one_key_refresh():
         FakeLink(),
         FakeLink(),
     )
-    some = [(a, LeaveMessage("one")), (b, LeaveMessage("two")), (a, LeaveMessage("three"))]
+    some = [(a, LeaveStreamMessage("one")), (b, LeaveStreamMessage("two")), (a, LeaveStreamMessage("three"))]
     for link, message in some:
         unproven.put(link, message)
     await until(lambda: bool(asked))
@@ -45,7 +45,7 @@ async def test_queued_messages_are_replayed_in_order_after_one_key_refresh():
     may_learn.set()
     await until(lambda: told == some)
     assert len(unproven) == 0
-    unproven.put(b, LeaveMessage("four"))
+    unproven.put(b, LeaveStreamMessage("four"))
     await until(lambda: len(told) == 4)
     assert len(asked) == 2
 
@@ -58,8 +58,8 @@ async def test_messages_are_replayed_even_if_the_key_refresh_fails(caplog):
 
     unproven = UnverifiedMessageQueue(learn, lambda _, message: told.append(message))
     for name in ("one", "two"):
-        unproven.put(FakeLink(), LeaveMessage(name))
-        await until(lambda name=name: told[-1:] == [LeaveMessage(name)])
+        unproven.put(FakeLink(), LeaveStreamMessage(name))
+        await until(lambda name=name: told[-1:] == [LeaveStreamMessage(name)])
     assert "a bug" in caplog.text
 
 
@@ -69,9 +69,9 @@ async def test_full_queue_aborts_the_link_that_overflows_it():
         FakeLink(),
         FakeLink(),
     )
-    unproven.put(good, LeaveMessage("one"))
+    unproven.put(good, LeaveStreamMessage("one"))
     for _ in range(1_000):
-        unproven.put(bad, LeaveMessage("two"))
+        unproven.put(bad, LeaveStreamMessage("two"))
     assert (len(unproven), good.is_cut, bad.is_cut) == (1_000, False, True)
     await unproven.close()
     assert len(unproven) == 0

@@ -9,13 +9,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.gates.relay.overlays import delays as module
-from triplewire.gates.relay.overlays.delays import DelayEstimator
+from triplewire.gates.relay.overlays.delays import NodeDelayEstimator
 
 
 @pytest.fixture
 def delays():
     """Provide an estimator with four nodes in each of two regions, and one node without a region."""
-    estimator = DelayEstimator()
+    estimator = NodeDelayEstimator()
     for number in range(4):
         estimator.set_region(f"eu{number}", "eu")
         estimator.set_region(f"us{number}", "us")
@@ -29,81 +29,81 @@ def report_from_both_ends(delays, a, b, rtt_ms):
 
 
 def test_unmeasured_delay_depends_on_region_labels(delays):
-    assert delays.estimate_ms("eu0", "eu1") == 0.1
-    assert delays.estimate_ms("eu0", "us1") == 70.0
-    assert delays.estimate_ms("eu0", "somewhere") == 70.0
-    assert delays.estimate_ms("somewhere", "nobody") == 70.0
-    assert delays.get_measured_ms("eu0", "eu1") is None
+    assert delays.estimate_delay_ms("eu0", "eu1") == 0.1
+    assert delays.estimate_delay_ms("eu0", "us1") == 70.0
+    assert delays.estimate_delay_ms("eu0", "somewhere") == 70.0
+    assert delays.estimate_delay_ms("somewhere", "nobody") == 70.0
+    assert delays.get_measured_delay_ms("eu0", "eu1") is None
 
 
 def test_two_nodes_without_a_region_are_far_apart(delays):
     delays.set_region("elsewhere", "")
-    assert delays.estimate_ms("elsewhere", "somewhere") == 70.0
+    assert delays.estimate_delay_ms("elsewhere", "somewhere") == 70.0
 
 
 def test_link_delay_is_half_of_the_larger_reported_round_trip(delays):
     delays.report_rtt("eu0", "us0", 80.0)
     delays.report_rtt("us0", "eu0", 90.0)
 
-    assert delays.get_measured_ms("eu0", "us0") == 45.0
-    assert delays.estimate_ms("eu0", "us0") == delays.estimate_ms("us0", "eu0") == 45.0
+    assert delays.get_measured_delay_ms("eu0", "us0") == 45.0
+    assert delays.estimate_delay_ms("eu0", "us0") == delays.estimate_delay_ms("us0", "eu0") == 45.0
 
 
 def test_one_end_cannot_make_a_link_look_shorter(delays):
     delays.report_rtt("us0", "eu0", 0.0)
-    assert delays.get_measured_ms("eu0", "us0") == 0.1
-    assert delays.estimate_ms("eu0", "us0") == 70.0
+    assert delays.get_measured_delay_ms("eu0", "us0") == 0.1
+    assert delays.estimate_delay_ms("eu0", "us0") == 70.0
 
     delays.report_rtt("eu0", "us0", 80.0)
-    assert delays.estimate_ms("eu0", "us0") == 40.0
+    assert delays.estimate_delay_ms("eu0", "us0") == 40.0
 
 
 def test_one_end_can_make_a_link_look_longer(delays):
     delays.report_rtt("eu1", "eu0", 300.0)
-    assert delays.estimate_ms("eu0", "eu1") == 150.0
+    assert delays.estimate_delay_ms("eu0", "eu1") == 150.0
     delays.report_rtt("eu0", "eu1", 0.2)
-    assert delays.estimate_ms("eu0", "eu1") == 150.0
+    assert delays.estimate_delay_ms("eu0", "eu1") == 150.0
 
 
 def test_delay_is_never_less_than_within_a_region(delays):
     report_from_both_ends(delays, "eu0", "us0", 0.0)
-    assert delays.estimate_ms("eu0", "us0") == 0.1
+    assert delays.estimate_delay_ms("eu0", "us0") == 0.1
 
 
 def test_median_of_three_independent_links_sets_the_region_delay(delays):
     report_from_both_ends(delays, "eu0", "us0", 80.0)
     report_from_both_ends(delays, "eu1", "us1", 84.0)
-    assert delays.estimate_ms("eu3", "us3") == 70.0
+    assert delays.estimate_delay_ms("eu3", "us3") == 70.0
 
     report_from_both_ends(delays, "eu2", "us2", 300.0)
     delays.set_region("new", "us")
     assert (
-        delays.estimate_ms("eu3", "us3")
-        == delays.estimate_ms("us3", "eu3")
-        == delays.estimate_ms("new", "eu3")
+        delays.estimate_delay_ms("eu3", "us3")
+        == delays.estimate_delay_ms("us3", "eu3")
+        == delays.estimate_delay_ms("new", "eu3")
         == 42.0
     )
-    assert delays.estimate_ms("eu0", "us0") == 40.0
+    assert delays.estimate_delay_ms("eu0", "us0") == 40.0
 
 
 def test_one_node_cannot_set_the_delay_between_two_regions(delays):
     for number in range(4):
         report_from_both_ends(delays, "eu0", f"us{number}", 1.0)
-    assert delays.estimate_ms("eu1", "us1") == 70.0
+    assert delays.estimate_delay_ms("eu1", "us1") == 70.0
 
 
 def test_one_sided_reports_do_not_affect_region_delays(delays):
     for number in range(4):
         delays.report_rtt(f"eu{number}", f"us{number}", 1.0)
     delays.set_region("new", "eu")
-    assert delays.estimate_ms("new", "us0") == 70.0
+    assert delays.estimate_delay_ms("new", "us0") == 70.0
 
 
 def test_region_delay_follows_new_measurements(delays):
     for rtt_ms in (80.0, 120.0):
         for number in range(3):
             report_from_both_ends(delays, f"eu{number}", f"us{number}", rtt_ms)
-    assert delays.estimate_ms("eu3", "us3") == 60.0
+    assert delays.estimate_delay_ms("eu3", "us3") == 60.0
 
 
 def test_delay_within_a_region_is_measured_too(delays):
@@ -111,7 +111,7 @@ def test_delay_within_a_region_is_measured_too(delays):
         delays.set_region(f"eu{at}", "eu")
     for at in (0, 2, 4):
         report_from_both_ends(delays, f"eu{at}", f"eu{at + 1}", 20.0)
-    assert delays.estimate_ms("eu6", "eu7") == 10.0
+    assert delays.estimate_delay_ms("eu6", "eu7") == 10.0
 
 
 def test_removed_link_keeps_only_a_measurement_from_both_ends(delays):
@@ -120,9 +120,9 @@ def test_removed_link_keeps_only_a_measurement_from_both_ends(delays):
     for number in range(2):
         delays.remove_link(f"eu{number}", f"us{number}")
 
-    assert delays.get_measured_ms("eu0", "us0") is None
-    assert delays.estimate_ms("eu0", "us0") == 40.0
-    assert delays.estimate_ms("eu1", "us1") == 70.0
+    assert delays.get_measured_delay_ms("eu0", "us0") is None
+    assert delays.estimate_delay_ms("eu0", "us0") == 40.0
+    assert delays.estimate_delay_ms("eu1", "us1") == 70.0
     delays.remove_link("eu0", "us0")
     delays.remove_link("eu0", "nobody")
 
@@ -133,19 +133,19 @@ def test_removed_node_loses_its_reports_and_region(delays):
     delays.remove_node("eu0")
     delays.remove_node("eu0")
 
-    assert delays.get_measured_ms("us0", "eu0") is None
-    assert delays.get_measured_ms("us1", "eu0") is None
-    assert delays.estimate_ms("eu0", "us1") == 70.0
+    assert delays.get_measured_delay_ms("us0", "eu0") is None
+    assert delays.get_measured_delay_ms("us1", "eu0") is None
+    assert delays.estimate_delay_ms("eu0", "us1") == 70.0
     delays.set_region("eu0", "us")
-    assert delays.estimate_ms("eu0", "us1") == 0.1
+    assert delays.estimate_delay_ms("eu0", "us1") == 0.1
 
 
 def test_reports_about_unknown_nodes_or_oneself_are_ignored(delays):
     delays.report_rtt("eu0", "nobody", 1.0)
     delays.report_rtt("nobody", "eu0", 1.0)
     delays.report_rtt("eu0", "eu0", 1.0)
-    assert delays.get_measured_ms("eu0", "nobody") is None
-    assert delays.get_measured_ms("eu0", "eu0") is None
+    assert delays.get_measured_delay_ms("eu0", "nobody") is None
+    assert delays.get_measured_delay_ms("eu0", "eu0") is None
 
 
 @pytest.mark.parametrize("rtt_ms", [-0.1, math.nan, math.inf])
@@ -157,19 +157,19 @@ def test_negative_or_infinite_round_trip_is_refused(delays, rtt_ms):
 @pytest.mark.parametrize(("same", "other"), [(0.0, 70.0), (80.0, 70.0), (0.1, math.inf)])
 def test_inconsistent_default_delays_are_refused(same, other):
     with pytest.raises(ValueError, match="same_region_ms"):
-        DelayEstimator(same_region_ms=same, other_region_ms=other)
+        NodeDelayEstimator(same_region_ms=same, other_region_ms=other)
 
 
 def test_number_of_region_pairs_is_bounded(monkeypatch):
     monkeypatch.setattr(module, "MAX_REGION_PAIRS", 10)
-    delays = DelayEstimator()
+    delays = NodeDelayEstimator()
     for number in range(40):
         for node in (f"a{number}", f"b{number}"):
             delays.set_region(node, f"region {node}")
         report_from_both_ends(delays, f"a{number}", f"b{number}", 10.0)
         delays.remove_link(f"a{number}", f"b{number}")
-    assert delays.estimate_ms("a0", "b0") == 70.0
-    assert delays.estimate_ms("a39", "b39") == 5.0
+    assert delays.estimate_delay_ms("a0", "b0") == 70.0
+    assert delays.estimate_delay_ms("a39", "b39") == 5.0
 
 
 node_names = st.sampled_from("abcdef")
@@ -178,23 +178,23 @@ rtt_reports = st.tuples(node_names, node_names, st.sampled_from([0.0, 0.2, 30.0,
 
 def test_only_a_clearly_longer_report_counts_as_inflating(delays):
     delays.report_rtt("eu0", "us0", 60_000.0)
-    assert delays.is_inflating("eu0", "us0")
-    assert not delays.is_inflating("us0", "eu0")
+    assert delays.is_overstating_rtt("eu0", "us0")
+    assert not delays.is_overstating_rtt("us0", "eu0")
     delays.report_rtt("us0", "eu0", 140.0)
-    assert delays.is_inflating("eu0", "us0")
-    assert not delays.is_inflating("us0", "eu0")
+    assert delays.is_overstating_rtt("eu0", "us0")
+    assert not delays.is_overstating_rtt("us0", "eu0")
     for here, there in ((150.0, 140.0), (140.0, 150.0), (0.3, 2.2)):
         delays.report_rtt("eu0", "us0", here)
         delays.report_rtt("us0", "eu0", there)
-        assert not delays.is_inflating("eu0", "us0")
-        assert not delays.is_inflating("us0", "eu0")
+        assert not delays.is_overstating_rtt("eu0", "us0")
+        assert not delays.is_overstating_rtt("us0", "eu0")
     delays.remove_link("eu0", "us0")
-    assert not delays.is_inflating("eu0", "us0")
+    assert not delays.is_overstating_rtt("eu0", "us0")
 
 
 @given(st.dictionaries(node_names, st.sampled_from(["", "eu", "us"])), st.lists(rtt_reports))
 def test_understating_a_round_trip_never_lowers_the_estimate(regions, reports):
-    honest, lying = DelayEstimator(), DelayEstimator()
+    honest, lying = NodeDelayEstimator(), NodeDelayEstimator()
     for delays in (honest, lying):
         for node in "abcdef":
             delays.set_region(node, regions.get(node, ""))
@@ -206,7 +206,7 @@ def test_understating_a_round_trip_never_lowers_the_estimate(regions, reports):
         for node, rtt_ms in true_ms.items():
             delays.report_rtt("a", node, share * rtt_ms)
     for node in true_ms.keys() - {"a"}:
-        assert lying.estimate_ms("a", node) == honest.estimate_ms("a", node)
+        assert lying.estimate_delay_ms("a", node) == honest.estimate_delay_ms("a", node)
 
 
 @given(
@@ -217,7 +217,7 @@ def test_understating_a_round_trip_never_lowers_the_estimate(regions, reports):
     )
 )
 def test_estimates_are_symmetric_and_positive(calls):
-    delays = DelayEstimator()
+    delays = NodeDelayEstimator()
     for call, node, peer, rtt_ms in calls:
         match call:
             case "place":
@@ -228,7 +228,7 @@ def test_estimates_are_symmetric_and_positive(calls):
                 delays.report_rtt(node, peer, rtt_ms)
             case "cut":
                 delays.remove_link(node, peer)
-        assert delays.estimate_ms(node, peer) == delays.estimate_ms(peer, node) >= 0.1
+        assert delays.estimate_delay_ms(node, peer) == delays.estimate_delay_ms(peer, node) >= 0.1
     for node in "abcdef":
         delays.remove_node(node)
-    assert all(delays.get_measured_ms(a, b) is None for a in "abcdef" for b in "abcdef")
+    assert all(delays.get_measured_delay_ms(a, b) is None for a in "abcdef" for b in "abcdef")

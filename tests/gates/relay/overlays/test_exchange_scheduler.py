@@ -6,9 +6,9 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 from triplewire.broker.config.overlay import TrackerConfig
-from triplewire.gates.relay.overlays.exchanges import ExchangeResult
-from triplewire.gates.relay.overlays.overlay import SearchBackoff
-from triplewire.gates.relay.overlays.overlays import ExchangeScheduler
+from triplewire.gates.relay.overlays.exchanges import LinkSwapResult
+from triplewire.gates.relay.overlays.overlay import LinkSwapBackoff
+from triplewire.gates.relay.overlays.overlays import LinkSwapScheduler
 
 CONFIG = TrackerConfig(improve_s=2.0, improve_nodes=100)
 
@@ -19,7 +19,7 @@ def make_overlay(nodes=20, **more):
         "disturbed_at": 0.0,
         "degree": 4,
         "members": dict.fromkeys(range(nodes)),
-        "search_backoff": SearchBackoff(),
+        "search_backoff": LinkSwapBackoff(),
         "is_measuring": lambda _: False,
     }
     return SimpleNamespace(**{**defaults, **more})
@@ -30,24 +30,24 @@ def count_rounds(scheduler, overlays, seconds, *, start=0.0, changes=lambda _: F
     turns = dict.fromkeys(overlays, 0)
     for step in range(int(seconds * 20)):
         now = start + step / 20
-        picked = scheduler.pick_overlay(overlays, now)
+        picked = scheduler.pick_overlay_to_optimize(overlays, now)
         if picked is not None:
             name = next(name for name, one in overlays.items() if one is picked)
             turns[name] += 1
-            tried = min(tries, scheduler.compute_budget(picked)[0])
-            looks = min(len(picked.members), 32) * (tried + 1)
+            tried = min(tries, scheduler.compute_swap_budget(picked)[0])
+            looks = min(len(picked.members_by_node_id), 32) * (tried + 1)
             changed = frozenset("abcd") if changes(turns[name]) else frozenset()
-            scheduler.record_round(picked, ExchangeResult(changed, tried, looks), now)
+            scheduler.record_swap_result(picked, LinkSwapResult(changed, tried, looks), now)
     return turns
 
 
 def test_recently_changed_overlay_gets_no_round():
-    improving = ExchangeScheduler(CONFIG)
+    improving = LinkSwapScheduler(CONFIG)
     streams = {"S": make_overlay(disturbed_at=10.0)}
-    assert improving.pick_overlay(streams, 11.9) is None
-    assert not improving.is_busy
-    assert improving.pick_overlay(streams, 13.0) is streams["S"]
-    assert improving.is_busy
+    assert improving.pick_overlay_to_optimize(streams, 11.9) is None
+    assert not improving.has_pending_work
+    assert improving.pick_overlay_to_optimize(streams, 13.0) is streams["S"]
+    assert improving.has_pending_work
 
 
 def test_tiny_large_and_collecting_overlays_get_no_rounds():
@@ -58,27 +58,27 @@ def test_tiny_large_and_collecting_overlays_get_no_rounds():
         "first": make_overlay(6),
         "last": make_overlay(100),
     }
-    turns = count_rounds(ExchangeScheduler(CONFIG), streams, 10, start=10.0)
+    turns = count_rounds(LinkSwapScheduler(CONFIG), streams, 10, start=10.0)
     assert {name for name, count in turns.items() if count} == {"first", "last"}
     assert not any(
-        count_rounds(ExchangeScheduler(replace(CONFIG, improve_s=0.0)), streams, 10, start=10.0).values()
+        count_rounds(LinkSwapScheduler(replace(CONFIG, improve_s=0.0)), streams, 10, start=10.0).values()
     )
 
 
 def test_streams_get_rounds_in_turn():
     streams = {name: make_overlay(50) for name in "abcd"}
-    turns = count_rounds(ExchangeScheduler(CONFIG), streams, 20, start=10.0)
+    turns = count_rounds(LinkSwapScheduler(CONFIG), streams, 20, start=10.0)
     assert max(turns.values()) - min(turns.values()) <= 1
 
 
 def test_expensive_rounds_are_followed_by_longer_pauses():
-    small = count_rounds(ExchangeScheduler(CONFIG), {"S": make_overlay(10)}, 2, start=10.0)["S"]
+    small = count_rounds(LinkSwapScheduler(CONFIG), {"S": make_overlay(10)}, 2, start=10.0)["S"]
     assert 20 <= small <= 40  # at about every check
     streams = {"S": make_overlay(100)}
     # 64 searches over 100 nodes take about 5 ms, and 224 take more than three times as long.
-    turns = count_rounds(ExchangeScheduler(CONFIG), streams, 30, start=10.0, changes=lambda _: True)["S"]
+    turns = count_rounds(LinkSwapScheduler(CONFIG), streams, 30, start=10.0, changes=lambda _: True)["S"]
     assert 250 <= turns <= 350
-    fewer = count_rounds(ExchangeScheduler(CONFIG), streams, 30, start=50.0, changes=lambda _: True, tries=6)[
+    fewer = count_rounds(LinkSwapScheduler(CONFIG), streams, 30, start=50.0, changes=lambda _: True, tries=6)[
         "S"
     ]
     assert 100 <= fewer <= 180
@@ -86,41 +86,44 @@ def test_expensive_rounds_are_followed_by_longer_pauses():
 
 def test_round_budget_shrinks_with_the_overlay_size():
     for count, tries, looks in ((6, 24, 2083), (16, 64, 781), (64, 64, 195), (256, 64, 64)):
-        most = ExchangeScheduler(CONFIG).compute_budget(make_overlay(count))
+        most = LinkSwapScheduler(CONFIG).compute_swap_budget(make_overlay(count))
         assert (most[0], round(most[1])) == (tries, looks)
 
 
 def test_overlay_that_is_measuring_new_links_gets_no_round():
     measuring = []
     streams = {"S": make_overlay(is_measuring=lambda now: measuring.append(now) or now < 10.5)}
-    assert count_rounds(ExchangeScheduler(CONFIG), streams, 0.5, start=10.0)["S"] == 0
+    assert count_rounds(LinkSwapScheduler(CONFIG), streams, 0.5, start=10.0)["S"] == 0
     assert measuring
-    assert count_rounds(ExchangeScheduler(CONFIG), streams, 0.5, start=10.5)["S"] > 0
+    assert count_rounds(LinkSwapScheduler(CONFIG), streams, 0.5, start=10.5)["S"] > 0
 
 
 def test_round_without_any_attempt_counts_toward_the_pause():
-    improving, streams = ExchangeScheduler(CONFIG), {"S": make_overlay(10)}
+    improving, streams = LinkSwapScheduler(CONFIG), {"S": make_overlay(10)}
     for number in range(40):
-        found = improving.pick_overlay(streams, 10.0 + number)
-        improving.record_round(found, ExchangeResult(frozenset(), 0, 10), 10.0 + number)
-    assert streams["S"].search_backoff.paused_until > 300.0
+        found = improving.pick_overlay_to_optimize(streams, 10.0 + number)
+        improving.record_swap_result(found, LinkSwapResult(frozenset(), 0, 10), 10.0 + number)
+    assert streams["S"].link_swap_backoff.paused_until > 300.0
 
 
 def test_overlay_pauses_after_failed_attempts_until_a_change_or_timeout():
-    improving = ExchangeScheduler(CONFIG)
+    improving = LinkSwapScheduler(CONFIG)
     streams = {"S": make_overlay(10)}
     assert count_rounds(improving, streams, 60, start=10.0)["S"] == 40
-    assert not improving.is_busy
+    assert not improving.has_pending_work
     assert count_rounds(improving, streams, 200, start=70.0)["S"] == 0
-    streams["S"].disturbed_at, streams["S"].search_backoff = 270.0, SearchBackoff()  # as a join does
+    streams["S"].last_non_swap_link_change_at, streams["S"].link_swap_backoff = (
+        270.0,
+        LinkSwapBackoff(),
+    )  # as a join does
     assert count_rounds(improving, streams, 60, start=270.0)["S"] == 40
     assert count_rounds(improving, streams, 400, start=330.0)["S"] == 40
 
 
 def test_stream_that_has_ended_loses_its_queued_round():
-    improving = ExchangeScheduler(CONFIG)
+    improving = LinkSwapScheduler(CONFIG)
     streams = {"a": make_overlay(), "b": make_overlay()}
-    first = improving.pick_overlay(streams, 10.0)
-    improving.record_round(first, ExchangeResult(frozenset(), 1, 40), 10.0)
+    first = improving.pick_overlay_to_optimize(streams, 10.0)
+    improving.record_swap_result(first, LinkSwapResult(frozenset(), 1, 40), 10.0)
     streams.clear()
-    assert improving.pick_overlay(streams, 20.0) is None
+    assert improving.pick_overlay_to_optimize(streams, 20.0) is None

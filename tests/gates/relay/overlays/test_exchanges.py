@@ -8,10 +8,10 @@ import random
 import pytest
 
 from triplewire.gates.relay.overlays.exchanges import (
-    MAX_PROPOSALS,
-    SearchBudget,
-    _sum_delays_ms,
-    try_exchanges,
+    MAX_FAILED_LINK_SWAP_PROPOSALS,
+    LinkSwapBudget,
+    _sum_shortest_path_delays_ms,
+    try_link_swaps,
 )
 from triplewire.gates.relay.overlays.graph import OverlayGraph
 from triplewire.gates.relay.overlays.paths import find_shortest_routes
@@ -23,10 +23,10 @@ def make_ring():
     """Return a ring of four nodes that crosses between two regions, lowercase and uppercase, at every link."""
     graph = OverlayGraph(2)
     for node in "abAB":
-        graph.add(node)
+        graph.add_node(node)
     for a, b in RING:
-        graph.link(a, b)
-    graph.pop_changed_nodes()
+        graph.add_link(a, b)
+    graph.pop_nodes_with_new_neighbors()
     return graph
 
 
@@ -35,70 +35,72 @@ def delay_by_case(a, b):
 
 
 def links(graph):
-    return {frozenset((a, b)) for a in graph.peers for b in graph.peers[a]}
+    return {frozenset((a, b)) for a in graph.neighbors_by_node for b in graph.neighbors_by_node[a]}
 
 
 @pytest.mark.parametrize("judges", [["a", "b", "A", "B"], ["a"]])
 def test_faster_exchange_is_kept(judges):
     graph = make_ring()
-    improved = try_exchanges(graph, delay_by_case, judges, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
+    improved = try_link_swaps(graph, delay_by_case, judges, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
     assert links(graph) == {frozenset(pair) for pair in ("ab", "AB", "Ab", "Ba")}
-    assert improved.changed_nodes == set("abAB")
+    assert improved.nodes_with_new_neighbors == set("abAB")
 
 
 def test_exchange_without_gain_is_undone():
     graph = make_ring()
-    improved = try_exchanges(graph, lambda _a, _b: 1.0, graph.nodes, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
+    improved = try_link_swaps(
+        graph, lambda _a, _b: 1.0, graph.nodes, lambda: ("a", "A", "b", "B"), hop_ms=0.5
+    )
     assert links(graph) == {frozenset(pair) for pair in RING}
-    assert improved.changed_nodes == frozenset()
+    assert improved.nodes_with_new_neighbors == frozenset()
 
 
 def test_exchange_that_disconnects_the_graph_is_undone():
     graph = OverlayGraph(2)
     for node in "abcABC":
-        graph.add(node)
+        graph.add_node(node)
     for pair in ("ab", "bc", "cA", "AB", "BC", "Ca"):
-        graph.link(*pair)
+        graph.add_link(*pair)
     before = links(graph)
-    try_exchanges(graph, delay_by_case, ["a"], lambda: ("a", "C", "c", "A"), hop_ms=0.5)
+    try_link_swaps(graph, delay_by_case, ["a"], lambda: ("a", "C", "c", "A"), hop_ms=0.5)
     assert links(graph) == before
 
 
 def test_search_gives_up_after_repeated_failed_proposals():
     asked = []
     assert (
-        try_exchanges(
-            make_ring(), delay_by_case, ["a"], lambda: asked.append(1), hop_ms=0.5, budget=SearchBudget(9)
-        ).attempts
+        try_link_swaps(
+            make_ring(), delay_by_case, ["a"], lambda: asked.append(1), hop_ms=0.5, budget=LinkSwapBudget(9)
+        ).attempt_count
         == 0
     )
-    assert len(asked) == MAX_PROPOSALS
+    assert len(asked) == MAX_FAILED_LINK_SWAP_PROPOSALS
     proposed = iter([None, None, ("a", "A", "b", "B")])
-    assert try_exchanges(
-        make_ring(), delay_by_case, ["a"], lambda: next(proposed), hop_ms=0.5, budget=SearchBudget(9)
-    ).changed_nodes
+    assert try_link_swaps(
+        make_ring(), delay_by_case, ["a"], lambda: next(proposed), hop_ms=0.5, budget=LinkSwapBudget(9)
+    ).nodes_with_new_neighbors
 
 
 def make_cycle(count=8, degree=2):
     graph = OverlayGraph(degree)
     for number in range(count):
-        graph.add(str(number))
+        graph.add_node(str(number))
     for number in range(count):
-        graph.link(str(number), str((number + 1) % count))
+        graph.add_link(str(number), str((number + 1) % count))
     return graph
 
 
 def count_attempts_and_searches(graph, judges, proposed, *most):
     proposals = iter(proposed)
-    improved = try_exchanges(
+    improved = try_link_swaps(
         graph,
         lambda _a, _b: 1.0,
         judges,
         lambda: next(proposals, None),
         hop_ms=0.5,
-        budget=SearchBudget(*most),
+        budget=LinkSwapBudget(*most),
     )
-    return improved.attempts, improved.searches
+    return improved.attempt_count, improved.shortest_path_search_count
 
 
 def test_attempts_after_the_first_search_from_only_four_nodes():
@@ -132,7 +134,9 @@ def test_round_ends_at_the_first_kept_exchange():
         return ("a", "A", "b", "B")
 
     assert (
-        try_exchanges(make_ring(), delay_by_case, ["a"], propose, hop_ms=0.5, budget=SearchBudget(9)).attempts
+        try_link_swaps(
+            make_ring(), delay_by_case, ["a"], propose, hop_ms=0.5, budget=LinkSwapBudget(9)
+        ).attempt_count
         == 1
     )
     assert asked == [1]
@@ -142,12 +146,20 @@ def test_delay_sum_agrees_with_the_shortest_routes():
     rng = random.Random(1)
     graph = make_cycle(20, degree=4)
     for number in range(0, 20, 3):
-        graph.link(str(number), str((number + 9) % 20))
-    ms = {frozenset((a, b)): rng.uniform(1, 50) for a in graph.peers for b in graph.peers[a]}
-    links = {a: [(b, ms[frozenset((a, b))]) for b in graph.peers[a]] for a in graph.peers}
+        graph.add_link(str(number), str((number + 9) % 20))
+    ms = {
+        frozenset((a, b)): rng.uniform(1, 50)
+        for a in graph.neighbors_by_node
+        for b in graph.neighbors_by_node[a]
+    }
+    links = {
+        a: [(b, ms[frozenset((a, b))]) for b in graph.neighbors_by_node[a]] for a in graph.neighbors_by_node
+    }
     for source in graph.nodes:
-        routes = find_shortest_routes(graph.peers.__getitem__, lambda a, b: ms[frozenset((a, b))], source)
-        assert _sum_delays_ms(links, source) == pytest.approx(
+        routes = find_shortest_routes(
+            graph.neighbors_by_node.__getitem__, lambda a, b: ms[frozenset((a, b))], source
+        )
+        assert _sum_shortest_path_delays_ms(links, source) == pytest.approx(
             sum(route.delay_ms for route in routes.values())
         )
-    assert _sum_delays_ms(links | {"far": []}, "0") == math.inf
+    assert _sum_shortest_path_delays_ms(links | {"far": []}, "0") == math.inf

@@ -16,55 +16,55 @@ def make_graph(*links, degree=4):
     graph = OverlayGraph(degree)
     for link in links:
         for node in link:
-            if node not in graph.peers:
-                graph.add(node)
+            if node not in graph.neighbors_by_node:
+                graph.add_node(node)
         if len(link) == 2:
-            graph.link(*link)
+            graph.add_link(*link)
     return graph
 
 
 def test_node_is_open_while_it_has_a_free_slot():
     graph = make_graph("ab", "ac", degree=2)
-    assert graph.count_free_slots("a") == 0
-    assert list(graph.open_nodes) == ["b", "c"]
-    graph.unlink("a", "b")
-    assert list(graph.open_nodes) == ["b", "c", "a"]
+    assert graph.count_missing_neighbors("a") == 0
+    assert list(graph.nodes_below_max_degree) == ["b", "c"]
+    graph.remove_link("a", "b")
+    assert list(graph.nodes_below_max_degree) == ["b", "c", "a"]
 
 
 def test_changed_nodes_are_reported_once_and_only_for_net_changes():
     graph = make_graph("ab", "cd", "x")
-    graph.pop_changed_nodes()
-    graph.exchange_links("a", "b", "c", "d")
-    graph.link("x", "a")
-    graph.unlink("x", "a")
-    assert graph.remove("x") == []
-    assert graph.pop_changed_nodes() == set("abcd")
-    assert graph.pop_changed_nodes() == frozenset()
+    graph.pop_nodes_with_new_neighbors()
+    graph.swap_link_ends("a", "b", "c", "d")
+    graph.add_link("x", "a")
+    graph.remove_link("x", "a")
+    assert graph.remove_node("x") == []
+    assert graph.pop_nodes_with_new_neighbors() == set("abcd")
+    assert graph.pop_nodes_with_new_neighbors() == frozenset()
 
-    graph.exchange_links("a", "c", "b", "d")
-    graph.exchange_links("a", "b", "c", "d")
-    assert graph.pop_changed_nodes() == frozenset()
+    graph.swap_link_ends("a", "c", "b", "d")
+    graph.swap_link_ends("a", "b", "c", "d")
+    assert graph.pop_nodes_with_new_neighbors() == frozenset()
 
 
 def test_removing_a_node_removes_its_links():
     graph = make_graph("ab", "ac", "d")
-    assert graph.remove("a") == ["b", "c"]
+    assert graph.remove_node("a") == ["b", "c"]
     assert graph.nodes == ["d", "b", "c"]
-    assert graph.peers == {"b": [], "c": [], "d": []}
-    graph.remove("d")
+    assert graph.neighbors_by_node == {"b": [], "c": [], "d": []}
+    graph.remove_node("d")
     assert graph.nodes == ["c", "b"]
 
 
 def test_changes_can_be_measured_against_reported_neighbors():
     graph = make_graph("ab", "cd")
-    graph.set_baseline({"a": ["b"], "c": ["x"]})
-    assert graph.pop_changed_nodes() == set("bcd")
+    graph.set_previous_neighbors({"a": ["b"], "c": ["x"]})
+    assert graph.pop_nodes_with_new_neighbors() == set("bcd")
 
 
 def test_component_search_stops_once_a_small_component_is_complete():
     chain = [f"{at:03}" for at in range(300)]
     graph = make_graph(("x", "y"), *pairwise(chain))
-    small, large = graph.find_components(["x", "000"])
+    small, large = graph.find_connected_components(["x", "000"])
     assert small == ["x", "y"]
     assert len(large) < 10
 
@@ -73,17 +73,17 @@ def test_component_search_stops_once_a_small_component_is_complete():
 def test_components_agree_with_a_plain_breadth_first_search(links, roots):
     graph = OverlayGraph(8)
     for name in "abcdefgh":
-        graph.add(name)
+        graph.add_node(name)
     for a, b in links:
-        if a != b and b not in graph.peers[a]:
-            graph.link(a, b)
+        if a != b and b not in graph.neighbors_by_node[a]:
+            graph.add_link(a, b)
     expected = {}
     for root in roots:
         reached = [root]
         for node in reached:
-            reached += [peer for peer in graph.peers[node] if peer not in reached]
+            reached += [peer for peer in graph.neighbors_by_node[node] if peer not in reached]
         expected[root] = frozenset(reached) & set(roots)
 
-    parts = graph.find_components(roots)
+    parts = graph.find_connected_components(roots)
     assert {frozenset(part) & set(roots) for part in parts} == set(expected.values())
     assert sum(len(part) for part in parts) == len({node for part in parts for node in part})

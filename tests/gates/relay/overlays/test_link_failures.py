@@ -14,7 +14,7 @@ def make_detector():
 def report_mutually_unreachable(detector, one, other, now):
     """Let both nodes report twice that they cannot reach each other, and return whether the pair is blocked."""
     given_up = [
-        detector.handle_status(here, [there], {there: None}, now)
+        detector.block_peers_with_failed_links(here, [there], {there: None}, now)
         for here, there in 2 * [(one, other), (other, one)]
     ]
     return any(given_up)
@@ -22,47 +22,51 @@ def report_mutually_unreachable(detector, one, other, now):
 
 def test_unreachable_pair_is_blocked_after_two_reports():
     found = make_detector()
-    assert found.handle_status("a", ["b"], {"b": None}, 0.0) == []
-    assert found.handle_status("b", ["a"], {}, 0.1) == []
-    assert found.handle_status("a", ["b"], {"b": None}, 0.2) == ["b"]
-    assert found.handle_status("b", ["a"], {}, 0.3) == []  # The reports of both ends were cleared.
+    assert found.block_peers_with_failed_links("a", ["b"], {"b": None}, 0.0) == []
+    assert found.block_peers_with_failed_links("b", ["a"], {}, 0.1) == []
+    assert found.block_peers_with_failed_links("a", ["b"], {"b": None}, 0.2) == ["b"]
+    assert (
+        found.block_peers_with_failed_links("b", ["a"], {}, 0.3) == []
+    )  # The reports of both ends were cleared.
 
 
 def test_broken_link_is_blocked_only_after_the_timeout():
     found = make_detector()
     for now in (0.0, 3.0, 6.0, 9.0):
-        assert found.handle_status("a", ["b"], {}, now) == []
-        assert found.handle_status("b", ["a"], {}, now) == []
-    assert found.handle_status("a", ["b"], {}, 10.0) == ["b"]
+        assert found.block_peers_with_failed_links("a", ["b"], {}, now) == []
+        assert found.block_peers_with_failed_links("b", ["a"], {}, now) == []
+    assert found.block_peers_with_failed_links("a", ["b"], {}, 10.0) == ["b"]
 
 
 def test_recovered_link_resets_the_timeout():
     found = make_detector()
-    found.handle_status("a", ["b"], {}, 0.0)
-    found.handle_status("b", ["a"], {}, 0.0)
-    found.handle_status("a", ["b"], {"b": 1.0}, 9.0)
-    assert found.handle_status("a", ["b"], {}, 11.0) == []
-    assert found.handle_status("a", ["b"], {}, 12.0) == []
+    found.block_peers_with_failed_links("a", ["b"], {}, 0.0)
+    found.block_peers_with_failed_links("b", ["a"], {}, 0.0)
+    found.block_peers_with_failed_links("a", ["b"], {"b": 1.0}, 9.0)
+    assert found.block_peers_with_failed_links("a", ["b"], {}, 11.0) == []
+    assert found.block_peers_with_failed_links("a", ["b"], {}, 12.0) == []
 
 
 def test_one_sided_report_takes_longer_to_block_a_pair():
     found = make_detector()
     for now in (0.0, 5.0, 10.0, 15.0):
-        assert found.handle_status("a", ["b"], {}, now) == []
-    assert found.handle_status("a", ["b"], {}, 20.0) == ["b"]
+        assert found.block_peers_with_failed_links("a", ["b"], {}, now) == []
+    assert found.block_peers_with_failed_links("a", ["b"], {}, 20.0) == ["b"]
     for now in (0.0, 5.0):
-        assert found.handle_status("c", ["b"], {"b": None}, now) == []
-    assert found.handle_status("c", ["b"], {"b": None}, 10.0) == ["b"]
+        assert found.block_peers_with_failed_links("c", ["b"], {"b": None}, now) == []
+    assert found.block_peers_with_failed_links("c", ["b"], {"b": None}, 10.0) == ["b"]
 
 
 def test_one_sided_reports_are_rate_limited():
     found = make_detector()
     peers = ["b", "c", "d", "e"]
     said = dict.fromkeys(peers)
-    assert found.handle_status("a", peers, said, 0.0) == []
-    assert found.handle_status("a", peers, said, AFTER_S) == ["b", "c", "d"]
-    assert found.handle_status("a", ["e", "f"], {"e": None, "f": None}, AFTER_S + 29.0) == []
-    assert found.handle_status("a", ["e", "f"], {"e": None, "f": None}, AFTER_S + 30.0) == ["e"]
+    assert found.block_peers_with_failed_links("a", peers, said, 0.0) == []
+    assert found.block_peers_with_failed_links("a", peers, said, AFTER_S) == ["b", "c", "d"]
+    assert found.block_peers_with_failed_links("a", ["e", "f"], {"e": None, "f": None}, AFTER_S + 29.0) == []
+    assert found.block_peers_with_failed_links("a", ["e", "f"], {"e": None, "f": None}, AFTER_S + 30.0) == [
+        "e"
+    ]
 
 
 def test_mutual_reports_count_against_the_limits_of_both_nodes():
@@ -85,26 +89,26 @@ def test_rejoining_does_not_reset_the_block_limit():
 
 def test_expired_block_is_returned_once():
     found = make_detector()
-    found.handle_status("a", ["b"], {"b": None}, 0.0)
-    found.handle_status("b", ["a"], {"a": None}, 0.0)
-    assert found.handle_status("b", ["a"], {"a": None}, 1.0) == ["a"]
-    assert found.pop_unblocked(60.9) == []
-    assert found.pop_unblocked(61.0) == [("b", "a")]
-    assert found.pop_unblocked(100.0) == []
+    found.block_peers_with_failed_links("a", ["b"], {"b": None}, 0.0)
+    found.block_peers_with_failed_links("b", ["a"], {"a": None}, 0.0)
+    assert found.block_peers_with_failed_links("b", ["a"], {"a": None}, 1.0) == ["a"]
+    assert found.pop_unblocked_node_pairs(60.9) == []
+    assert found.pop_unblocked_node_pairs(61.0) == [("b", "a")]
+    assert found.pop_unblocked_node_pairs(100.0) == []
 
 
 def test_removed_node_loses_its_missing_link_reports():
     found = make_detector()
-    found.handle_status("a", ["b"], {"b": None}, 0.0)
-    found.handle_status("b", ["a"], {"a": None}, 0.0)
+    found.block_peers_with_failed_links("a", ["b"], {"b": None}, 0.0)
+    found.block_peers_with_failed_links("b", ["a"], {"a": None}, 0.0)
     found.remove_node("a")
-    assert found.handle_status("b", ["a"], {"a": None}, 1.0) == []
-    found.handle_status("a", ["b"], {"b": None}, 2.0)
-    assert found.handle_status("a", ["b"], {"b": None}, 3.0) == ["b"]
+    assert found.block_peers_with_failed_links("b", ["a"], {"a": None}, 1.0) == []
+    found.block_peers_with_failed_links("a", ["b"], {"b": None}, 2.0)
+    assert found.block_peers_with_failed_links("a", ["b"], {"b": None}, 3.0) == ["b"]
 
 
 def test_reports_about_former_neighbors_are_dropped():
     found = make_detector()
-    found.handle_status("a", ["b"], {}, 0.0)
-    found.handle_status("a", ["c"], {"c": 1.0}, 5.0)
-    assert found.handle_status("a", ["b"], {}, 30.0) == []
+    found.block_peers_with_failed_links("a", ["b"], {}, 0.0)
+    found.block_peers_with_failed_links("a", ["c"], {"c": 1.0}, 5.0)
+    assert found.block_peers_with_failed_links("a", ["b"], {}, 30.0) == []

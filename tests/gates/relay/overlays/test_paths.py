@@ -17,7 +17,7 @@ from triplewire.gates.relay.overlays.paths import (
     count_hops,
     find_shortest_routes,
     quantile,
-    trace_path,
+    reconstruct_path,
 )
 
 LINE = {"a": ["b"], "b": ["a", "c"], "c": ["b"], "lone": []}
@@ -52,7 +52,7 @@ def test_routes_agree_with_bellman_ford_and_follow_real_links(links, hop_ms):
 
     assert {node: route.delay_ms for node, route in routes.items()} == pytest.approx(expected)
     for node, route in routes.items():
-        nodes = trace_path(routes, node)
+        nodes = reconstruct_path(routes, node)
         assert nodes[0] == "0" and nodes[-1] == node
         taken = sum(links[a][b] + hop_ms for a, b in pairwise(nodes))
         assert taken == pytest.approx(route.delay_ms)
@@ -72,8 +72,8 @@ def test_unreachable_node_has_no_route():
     routes = find_shortest_routes(LINE.__getitem__, unit_delay, "a", 0.5)
 
     assert "lone" not in routes
-    assert trace_path(routes, "lone") == []
-    assert trace_path(routes, "c") == ["a", "b", "c"]
+    assert reconstruct_path(routes, "lone") == []
+    assert reconstruct_path(routes, "c") == ["a", "b", "c"]
     assert count_hops(LINE.__getitem__, "a") == {"a": 0, "b": 1, "c": 2}
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from triplewire.gates.relay.overlays.counts import TrackerCounts
+from triplewire.gates.relay.overlays.counts import TrackerCounters
 from triplewire.gates.relay.overlays.token_issuer import StreamTokenIssuer
-from triplewire.gates.relay.protocol.signed_batches import create_key_proof, derive_chain_id
+from triplewire.gates.relay.protocol.signed_batches import create_key_possession_proof, derive_chain_id
 from triplewire.gates.relay.protocol.tickets import (
     MAX_CLOCK_SKEW_S,
-    TrackerKey,
+    TrackerSigningKey,
     TrustedTrackerKeys,
     decode_base64url,
     encode_base64url,
@@ -30,15 +30,15 @@ class Clock:
 
 def make_issuer():
     clock = Clock()
-    key = TrackerKey.load_or_create(None, clock)
+    key = TrackerSigningKey.load_or_create(None, clock)
     keys = TrustedTrackerKeys()
-    keys.add(key.export_jwks(), "http://t")
-    return StreamTokenIssuer(key, "S", "epoch", LIFE_S, clock, TrackerCounts()), clock, keys
+    keys.add_tracker_keys(key.export_jwks(), "http://t")
+    return StreamTokenIssuer(key, "S", "epoch", LIFE_S, clock, TrackerCounters()), clock, keys
 
 
 def issue_certificate(issuer, key=KEY, publisher="p", node="n", proof=None):
-    proof = proof or encode_base64url(create_key_proof("S", node, PRIVATE[KEYS.index(key)]))
-    return issuer.get_certificate(key, proof, publisher, node, "ws://n/links")
+    proof = proof or encode_base64url(create_key_possession_proof("S", node, PRIVATE[KEYS.index(key)]))
+    return issuer.get_publisher_certificate(key, proof, publisher, node, "ws://n/links")
 
 
 def chain_id_of(key=KEY, node="n"):
@@ -47,37 +47,39 @@ def chain_id_of(key=KEY, node="n"):
 
 def test_both_ends_get_the_same_ticket_signed_once():
     issuer, clock, keys = make_issuer()
-    token = issuer.get_ticket("a", "b")
-    assert issuer.get_ticket("b", "a") == token
-    assert issuer._counts.signed == 1
-    said = keys.verify_ticket(token, clock.now)
-    assert (said.stream, said.nodes) == ("S", {"a", "b"})
-    assert said.expires == clock.now + LIFE_S
+    token = issuer.get_link_ticket("a", "b")
+    assert issuer.get_link_ticket("b", "a") == token
+    assert issuer._counters.signed == 1
+    said = keys.verify_link_ticket(token, clock.now)
+    assert (said.stream_name, said.node_id_pair) == ("S", {"a", "b"})
+    assert said.expires_at == clock.now + LIFE_S
 
 
 def test_ticket_is_always_valid_for_at_least_half_its_lifetime():
     issuer, clock, keys = make_issuer()
     for _ in range(50):
-        said = keys.verify_ticket(issuer.get_ticket("a", "b"), clock.now)
-        assert LIFE_S / 2 <= said.expires - clock.now <= LIFE_S
+        said = keys.verify_link_ticket(issuer.get_link_ticket("a", "b"), clock.now)
+        assert LIFE_S / 2 <= said.expires_at - clock.now <= LIFE_S
         clock.now += 17.0
-    assert issuer._counts.signed == 1 + 50 * 17 // 151
+    assert issuer._counters.signed == 1 + 50 * 17 // 151
 
 
 def test_ticket_is_renewed_after_the_clock_is_set_back():
     issuer, clock, keys = make_issuer()
-    issuer.get_ticket("a", "b")
+    issuer.get_link_ticket("a", "b")
     clock.now -= 3600
-    assert keys.verify_ticket(issuer.get_ticket("a", "b"), clock.now).expires == clock.now + LIFE_S
+    assert (
+        keys.verify_link_ticket(issuer.get_link_ticket("a", "b"), clock.now).expires_at == clock.now + LIFE_S
+    )
 
 
 def test_discarded_ticket_is_signed_again():
     issuer, clock, _ = make_issuer()
-    first = issuer.get_ticket("a", "b")
-    issuer.discard_ticket("b", "a")
+    first = issuer.get_link_ticket("a", "b")
+    issuer.discard_link_ticket("b", "a")
     clock.now += 1
-    assert issuer.get_ticket("a", "b") != first
-    issuer.discard_ticket("x", "y")
+    assert issuer.get_link_ticket("a", "b") != first
+    issuer.discard_link_ticket("x", "y")
 
 
 def test_certificate_is_renewed_at_half_its_lifetime_or_when_its_claims_change():
@@ -86,18 +88,18 @@ def test_certificate_is_renewed_at_half_its_lifetime_or_when_its_claims_change()
     assert issue_certificate(issuer) == first
     clock.now += 100
     other = issue_certificate(issuer, publisher="q")
-    assert keys.verify_certificate(other, clock.now).publisher == "q"
+    assert keys.verify_certificate(other, clock.now).publisher_client_id == "q"
     clock.now += LIFE_S / 2 + 1
     newer = issue_certificate(issuer, publisher="q")
     assert newer != other
-    assert keys.verify_certificate(newer, clock.now).expires == clock.now + LIFE_S
-    assert issuer.find_origin(chain_id_of()) == "n"
+    assert keys.verify_certificate(newer, clock.now).expires_at == clock.now + LIFE_S
+    assert issuer.find_publishing_node_id(chain_id_of()) == "n"
 
 
 def test_chain_id_differs_for_each_node_and_key():
     issuer, clock, keys = make_issuer()
     chains = {
-        keys.verify_certificate(issue_certificate(issuer, key, node=node), clock.now).chain.hex()
+        keys.verify_certificate(issue_certificate(issuer, key, node=node), clock.now).chain_id.hex()
         for key in (KEY, OTHER)
         for node in "nm"
     }
@@ -107,34 +109,37 @@ def test_chain_id_differs_for_each_node_and_key():
 
 def test_wrong_key_proof_gets_no_new_certificate():
     issuer, clock, _ = make_issuer()
-    true, wrong = issue_certificate(issuer), encode_base64url(create_key_proof("S", "n", PRIVATE[1]))
+    true, wrong = (
+        issue_certificate(issuer),
+        encode_base64url(create_key_possession_proof("S", "n", PRIVATE[1])),
+    )
     assert issue_certificate(issuer, proof=wrong) == true  # The existing certificate is public anyway.
     assert issue_certificate(issuer, proof=wrong, publisher="thief") == ""
     clock.now += LIFE_S / 2 + 1
     for proof in (
         wrong,
-        encode_base64url(create_key_proof("T", "n", PRIVATE[0])),
-        encode_base64url(create_key_proof("S", "m", PRIVATE[0])),
+        encode_base64url(create_key_possession_proof("T", "n", PRIVATE[0])),
+        encode_base64url(create_key_possession_proof("S", "m", PRIVATE[0])),
     ):
         assert issue_certificate(issuer, proof=proof) == ""
-    assert issuer._counts.unproven == 4
-    assert issuer.find_origin(chain_id_of()) == "n"
+    assert issuer._counters.unproven == 4
+    assert issuer.find_publishing_node_id(chain_id_of()) == "n"
     assert issue_certificate(issuer) not in {"", true}
 
 
 def test_repeated_wrong_proof_is_verified_only_once(monkeypatch):
-    monkeypatch.setattr("triplewire.gates.relay.overlays.token_issuer._MAX_FAILED_PROOFS", 2)
+    monkeypatch.setattr("triplewire.gates.relay.overlays.token_issuer._MAX_CACHED_REJECTED_KEY_PROOFS", 2)
     issuer, _, _ = make_issuer()
-    wrong = encode_base64url(create_key_proof("S", "n", PRIVATE[1]))
+    wrong = encode_base64url(create_key_possession_proof("S", "n", PRIVATE[1]))
     for _ in range(10):
         assert issue_certificate(issuer, proof=wrong) == ""
-    assert (issuer._counts.proofs, issuer._counts.unproven) == (1, 10)
+    assert (issuer._counters.proofs, issuer._counters.unproven) == (1, 10)
     assert issue_certificate(issuer)
-    assert issuer._counts.proofs == 2
+    assert issuer._counters.proofs == 2
     for node in "mop":
         assert issue_certificate(issuer, node=node, proof=wrong) == ""
-    assert [*issuer._failed_proofs] == ["o", "p"]
-    assert issuer._counts.proofs == 5
+    assert [*issuer._rejected_key_proofs_by_node] == ["o", "p"]
+    assert issuer._counters.proofs == 5
 
 
 def test_chains_per_node_are_limited():
@@ -145,7 +150,7 @@ def test_chains_per_node_are_limited():
     assert issue_certificate(issuer, KEYS[65], node="m")
     clock.now += LIFE_S + MAX_CLOCK_SKEW_S
     assert issue_certificate(issuer, KEYS[64])
-    assert issuer.find_origin(chain_id_of(KEYS[0])) is None
+    assert issuer.find_publishing_node_id(chain_id_of(KEYS[0])) is None
 
 
 def test_certificates_from_a_clock_that_was_ahead_do_not_block_new_ones():
@@ -159,13 +164,13 @@ def test_certificates_from_a_clock_that_was_ahead_do_not_block_new_ones():
 
 
 def test_chains_per_stream_are_limited_by_evicting_the_oldest(monkeypatch):
-    monkeypatch.setattr("triplewire.gates.relay.overlays.token_issuer._MAX_CHAINS_PER_STREAM", 100)
+    monkeypatch.setattr("triplewire.gates.relay.overlays.token_issuer._MAX_CERTIFICATES_PER_STREAM", 100)
     issuer, _, _ = make_issuer()
     assert issue_certificate(issuer)
     for number in range(1, 1000):
         assert issue_certificate(issuer, node=f"n{number}")
         if number % 50 == 0:
             assert issue_certificate(issuer)
-            assert issuer.find_origin(chain_id_of()) == "n"
-    assert len(issuer._certificates) <= 100
-    assert sum(issuer._chain_counts.values()) == len(issuer._certificates)
+            assert issuer.find_publishing_node_id(chain_id_of()) == "n"
+    assert len(issuer._certificates_by_chain_id) <= 100
+    assert sum(issuer._certificate_counts_by_node.values()) == len(issuer._certificates_by_chain_id)

@@ -12,8 +12,8 @@ from itertools import combinations
 import pytest
 from support.overlay_simulation import AwsRegionModel, build_overlay, largest_component_size
 
-from triplewire.gates.relay.overlays.exchanges import SearchBudget
-from triplewire.gates.relay.overlays.topology import MAX_BLOCKED_PEERS, Topology
+from triplewire.gates.relay.overlays.exchanges import LinkSwapBudget
+from triplewire.gates.relay.overlays.topology import MAX_BLOCKED_PEERS_PER_NODE, OverlayTopology
 
 
 def uniform_delay(here, there):
@@ -27,9 +27,9 @@ def delay_by_region(here, there):
 
 
 def make_topology(count, between=uniform_delay, **options):
-    topology = Topology(between, **options)
+    topology = OverlayTopology(between, **options)
     for number in range(count):
-        topology.join(f"n{number}")
+        topology.add_node(f"n{number}")
     return topology
 
 
@@ -73,18 +73,18 @@ def test_small_overlay_is_a_complete_graph(count):
 @pytest.mark.parametrize("choice", ["detour", "uniform"])
 def test_all_slots_stay_filled_while_nodes_join_and_leave(degree, choice):
     rng = random.Random(degree)
-    topology = Topology(delay_by_region, degree=degree, choice=choice, seed=7)
+    topology = OverlayTopology(delay_by_region, degree=degree, choice=choice, seed=7)
     names = [f"{rng.choice('abc')}{number}" for number in range(60)]
     for name in names[:40]:
-        topology.join(name)
+        topology.add_node(name)
         check_invariants(topology, degree)
     for name in names[40:]:
-        topology.leave(rng.choice(list(topology)))
+        topology.remove_node(rng.choice(list(topology)))
         check_invariants(topology, degree)
-        topology.join(name)
+        topology.add_node(name)
         check_invariants(topology, degree)
     while len(topology):
-        topology.leave(rng.choice(list(topology)))
+        topology.remove_node(rng.choice(list(topology)))
         check_invariants(topology, degree)
 
 
@@ -100,7 +100,7 @@ def test_join_or_leave_in_a_large_overlay_changes_few_nodes(choice):
         gone = rng.choice(world.nodes)
         peers = topology.get_neighbors(gone)
         linked = links_of_among(topology, peers)
-        world.take_over(f"new-{number}", gone)
+        world.move_group_to_background(f"new-{number}", gone)
         changed = tracker.leave(gone)
         assert changed == 4 or not has_perfect_matching(sorted(peers), linked)
         assert changed <= 8
@@ -117,36 +117,36 @@ def links_of_among(topology, nodes):
 def test_join_and_leave_return_exactly_the_changed_nodes():
     topology = make_topology(30)
     before = {node: topology.get_neighbors(node) for node in topology}
-    changed = topology.join("new")
+    changed = topology.add_node("new")
     assert changed == {"new"} | {node for node in before if topology.get_neighbors(node) != before[node]}
-    assert topology.join("new") == frozenset()
+    assert topology.add_node("new") == frozenset()
 
     before = {node: topology.get_neighbors(node) for node in topology}
-    changed = topology.leave("new")
+    changed = topology.remove_node("new")
     assert changed == {node for node in topology if topology.get_neighbors(node) != before[node]}
-    assert topology.leave("new") == frozenset()
+    assert topology.remove_node("new") == frozenset()
     assert topology.get_neighbors("new") == frozenset()
 
 
 def test_first_node_is_reported_as_changed():
-    topology = Topology(uniform_delay)
-    assert topology.join("first") == {"first"}
-    assert topology.leave("first") == frozenset()
+    topology = OverlayTopology(uniform_delay)
+    assert topology.add_node("first") == {"first"}
+    assert topology.remove_node("first") == frozenset()
 
 
 PROGRAM = """
-from triplewire.gates.relay.overlays.exchanges import SearchBudget
-from triplewire.gates.relay.overlays.topology import Topology
-t = Topology(lambda a, b: 0.1 if a[0] == b[0] else 70.0, seed=5)
+from triplewire.gates.relay.overlays.exchanges import LinkSwapBudget
+from triplewire.gates.relay.overlays.topology import OverlayTopology
+t = OverlayTopology(lambda a, b: 0.1 if a[0] == b[0] else 70.0, seed=5)
 for n in range(60):
-    t.join(f"{'abcde'[n % 5]}{n}")
+    t.add_node(f"{'abcde'[n % 5]}{n}")
 for n in range(0, 60, 7):
-    t.leave(f"{'abcde'[n % 5]}{n}")
-t.block_pair("b1", sorted(t.get_neighbors("b1"))[0])
-t.adopt("x", ["b1", "c2"])
-t.adopt("y", ["x", "d3"])
-t.repair()
-t.improve(budget=SearchBudget(20))
+    t.remove_node(f"{'abcde'[n % 5]}{n}")
+t.forbid_link("b1", sorted(t.get_neighbors("b1"))[0])
+t.add_node_with_reported_links("x", ["b1", "c2"])
+t.add_node_with_reported_links("y", ["x", "d3"])
+t.repair_links()
+t.swap_links_to_reduce_delay(budget=LinkSwapBudget(20))
 print([(n, sorted(t.get_neighbors(n))) for n in t])
 """
 
@@ -183,9 +183,9 @@ def test_uniform_choice_links_all_pairs_equally_often():
 
 
 def test_most_links_stay_in_their_region_and_every_region_has_outside_links():
-    topology = Topology(delay_by_region)
+    topology = OverlayTopology(delay_by_region)
     for number in range(300):
-        topology.join(f"{'abcdef'[number % 6]}{number}")
+        topology.add_node(f"{'abcdef'[number % 6]}{number}")
     links = links_of(topology)
     crossing = [link for link in links if len({node[0] for node in link}) == 2]
     assert len(crossing) < len(links) / 3
@@ -193,23 +193,23 @@ def test_most_links_stay_in_their_region_and_every_region_has_outside_links():
 
 
 def make_restarted(topology, **how):
-    return Topology(delay_by_region, seed=99, **how)
+    return OverlayTopology(delay_by_region, seed=99, **how)
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_reported_links_survive_a_restart(seed):
-    old = Topology(delay_by_region, seed=seed)
+    old = OverlayTopology(delay_by_region, seed=seed)
     rng = random.Random(seed)
     for number in range(200):
-        old.join(f"{rng.choice('abcdefgh')}{number}")
+        old.add_node(f"{rng.choice('abcdefgh')}{number}")
     new = make_restarted(old)
     nodes = list(old)
     rng.shuffle(nodes)
     for node in nodes[4:]:
-        new.adopt(node, [*sorted(old.get_neighbors(node)), f"gone-{node}"])
+        new.add_node_with_reported_links(node, [*sorted(old.get_neighbors(node)), f"gone-{node}"])
     for node in nodes[:4]:
-        new.adopt(node, [])
-    changed = new.repair()
+        new.add_node_with_reported_links(node, [])
+    changed = new.repair_links()
 
     check_invariants(new)
     kept = links_of(old) & links_of(new)
@@ -222,21 +222,21 @@ def test_restart_with_complete_reports_changes_no_node():
     old = make_topology(50)
     new = make_restarted(old)
     for node in old:
-        new.adopt(node, sorted(old.get_neighbors(node)))
-    assert new.repair() == frozenset()
+        new.add_node_with_reported_links(node, sorted(old.get_neighbors(node)))
+    assert new.repair_links() == frozenset()
     assert links_of(new) == links_of(old)
 
 
 def test_adopted_links_are_created_only_by_repair():
-    topology = Topology(uniform_delay)
-    topology.adopt("a", ["b", "c"])
-    topology.adopt("b", [])
+    topology = OverlayTopology(uniform_delay)
+    topology.add_node_with_reported_links("a", ["b", "c"])
+    topology.add_node_with_reported_links("b", [])
     assert topology.get_neighbors("a") == frozenset()
-    topology.repair()
+    topology.repair_links()
     assert topology.get_neighbors("a") == {"b"}
-    topology.adopt("c", [])
+    topology.add_node_with_reported_links("c", [])
     assert topology.get_neighbors("c") == frozenset()
-    topology.repair()
+    topology.repair_links()
     assert topology.get_neighbors("c") == {"a", "b"}
 
 
@@ -247,9 +247,9 @@ def test_false_report_displaces_no_real_link(is_first):
     reports = [(node, old.get_neighbors(node)) for node in old]
     reports.insert(0 if is_first else len(reports), ("liar", list(old)))
     for node, reported in reports:
-        new.adopt(node, reported)
+        new.add_node_with_reported_links(node, reported)
         assert all(len(new.get_neighbors(peer)) <= 4 for peer in new)
-    new.repair()
+    new.repair_links()
 
     check_invariants(new)
     # The liar joins like any new node, by insertion into two links.
@@ -260,17 +260,17 @@ def test_false_reports_in_a_running_overlay_cannot_target_a_victim():
     beside = 0
     for seed in range(40):
         rng = random.Random(seed)
-        topology = Topology(delay_by_region, seed=seed)
+        topology = OverlayTopology(delay_by_region, seed=seed)
         nodes = [f"{'abc'[number % 3]}{number}" for number in range(24)]
         for node in nodes:
-            topology.join(node)
+            topology.add_node(node)
         before, victim = links_of(topology), nodes[5]
         for number in range(4):
-            topology.adopt(f"liar{number}", [victim])
+            topology.add_node_with_reported_links(f"liar{number}", [victim])
         for node in nodes:
             if rng.random() < 0.4:
-                topology.adopt(node, sorted(topology.get_neighbors(node)))
-        topology.repair()
+                topology.add_node_with_reported_links(node, sorted(topology.get_neighbors(node)))
+        topology.repair_links()
 
         check_invariants(topology)
         # Each liar is inserted into two links that it does not choose.
@@ -281,21 +281,21 @@ def test_false_reports_in_a_running_overlay_cannot_target_a_victim():
 
 
 def test_nodes_that_report_no_links_are_placed_like_new_nodes():
-    topology = Topology(delay_by_region, seed=3)
+    topology = OverlayTopology(delay_by_region, seed=3)
     for number in range(200):
-        topology.adopt(f"{'abcd'[number % 4]}{number}", [])
-    assert topology.repair() == set(topology)
+        topology.add_node_with_reported_links(f"{'abcd'[number % 4]}{number}", [])
+    assert topology.repair_links() == set(topology)
     check_invariants(topology)
     crossing = [link for link in links_of(topology) if len({node[0] for node in link}) == 2]
     assert len(crossing) < len(links_of(topology)) / 3
 
 
 def test_repair_connects_components_without_free_slots():
-    topology = Topology(uniform_delay, degree=2)
+    topology = OverlayTopology(uniform_delay, degree=2)
     for ring in ("abcd", "efgh"):
         for at, node in enumerate(ring):
-            topology.adopt(node, [ring[at - 1], ring[(at + 1) % 4]])
-    assert topology.repair()
+            topology.add_node_with_reported_links(node, [ring[at - 1], ring[(at + 1) % 4]])
+    assert topology.repair_links()
     check_invariants(topology, 2)
     assert len(links_of(topology)) == 8
 
@@ -305,44 +305,44 @@ def test_blocked_pair_gets_other_neighbors_and_stays_apart(degree):
     topology = make_topology(30, degree=degree)
     for node in list(topology):
         peer = min(topology.get_neighbors(node))
-        changed = topology.block_pair(node, peer)
+        changed = topology.forbid_link(node, peer)
         assert len(changed) <= 4
         assert peer not in topology.get_neighbors(node)
-        topology.leave("n29" if node != "n29" else "n28")
+        topology.remove_node("n29" if node != "n29" else "n28")
         assert peer not in topology.get_neighbors(node)
         check_invariants(topology, degree)
-        topology.unblock_pair(peer, node)
-        topology.join("n29")
-        topology.join("n28")
+        topology.allow_link(peer, node)
+        topology.add_node("n29")
+        topology.add_node("n28")
         check_invariants(topology, degree)
 
 
 def test_only_two_nodes_are_linked_again_after_unblocking():
     topology = make_topology(2)
-    assert topology.block_pair("n0", "n1") == {"n0", "n1"}
-    assert topology.repair() == frozenset()
+    assert topology.forbid_link("n0", "n1") == {"n0", "n1"}
+    assert topology.repair_links() == frozenset()
     assert topology.get_neighbors("n0") == frozenset()
-    topology.unblock_pair("n1", "n0")
-    assert topology.repair() == {"n0", "n1"}
+    topology.allow_link("n1", "n0")
+    assert topology.repair_links() == {"n0", "n1"}
 
 
 def test_blocking_oneself_or_an_unknown_node_changes_nothing():
     topology = make_topology(2)
-    assert topology.block_pair("n0", "n0") == frozenset()
-    assert topology.block_pair("n0", "nobody") == frozenset()
-    topology.leave("n1")
-    topology.join("n1")
+    assert topology.forbid_link("n0", "n0") == frozenset()
+    assert topology.forbid_link("n0", "nobody") == frozenset()
+    topology.remove_node("n1")
+    topology.add_node("n1")
     assert topology.get_neighbors("n0") == {"n1"}
 
 
 def test_oldest_blocks_of_a_node_are_lifted_beyond_the_limit():
-    topology = make_topology(MAX_BLOCKED_PEERS + 20, degree=2)
-    for number in range(1, MAX_BLOCKED_PEERS + 20):
-        topology.block_pair("n0", f"n{number}")
-        assert topology.get_neighbors("n0") or number > MAX_BLOCKED_PEERS - 2
+    topology = make_topology(MAX_BLOCKED_PEERS_PER_NODE + 20, degree=2)
+    for number in range(1, MAX_BLOCKED_PEERS_PER_NODE + 20):
+        topology.forbid_link("n0", f"n{number}")
+        assert topology.get_neighbors("n0") or number > MAX_BLOCKED_PEERS_PER_NODE - 2
     for number in range(1, 15):
-        topology.leave(f"n{number + 40}")
-    assert topology.repair() is not None
+        topology.remove_node(f"n{number + 40}")
+    assert topology.repair_links() is not None
     assert topology.get_neighbors("n0") <= {f"n{number}" for number in range(1, 20)}
     assert topology.get_neighbors("n0")
 
@@ -353,7 +353,7 @@ def test_exchanges_keep_the_degree_and_lower_the_mean_delay():
     before = tracker.figures().mean_ms
     for _ in range(100):
         mean_ms = tracker.figures().mean_ms
-        changed = tracker.topology.improve().changed_nodes
+        changed = tracker.topology.swap_links_to_reduce_delay().nodes_with_new_neighbors
         assert len(changed) in {0, 4}
         if changed:
             check_invariants(tracker.topology)
@@ -365,7 +365,10 @@ def test_exchanges_keep_the_degree_and_lower_the_mean_delay():
 
 @pytest.mark.parametrize("count", range(6))
 def test_complete_graph_has_no_exchanges(count):
-    assert make_topology(count).improve(budget=SearchBudget(5)).changed_nodes == frozenset()
+    assert (
+        make_topology(count).swap_links_to_reduce_delay(budget=LinkSwapBudget(5)).nodes_with_new_neighbors
+        == frozenset()
+    )
 
 
 def test_exchanges_evaluated_from_a_sample_improve_a_large_overlay():
@@ -373,7 +376,7 @@ def test_exchanges_evaluated_from_a_sample_improve_a_large_overlay():
     tracker = build_overlay(world, choice="uniform", knows="delays")
     before = tracker.figures().mean_ms
     for _ in range(10):
-        tracker.topology.improve(budget=SearchBudget(2))
+        tracker.topology.swap_links_to_reduce_delay(budget=LinkSwapBudget(2))
     check_invariants(tracker.topology)
     assert tracker.figures().mean_ms < before
 
@@ -381,22 +384,22 @@ def test_exchanges_evaluated_from_a_sample_improve_a_large_overlay():
 @pytest.mark.parametrize("wrong", [{"degree": 1}, {"sample_size": 0}, {"choice": "best"}])
 def test_invalid_topology_options_are_refused(wrong):
     with pytest.raises(ValueError, match="degree"):
-        Topology(uniform_delay, **wrong)
+        OverlayTopology(uniform_delay, **wrong)
 
 
 def test_leave_before_repair_keeps_slots_free_for_later_reports():
     nodes = [f"n{number:02}" for number in range(32)]
-    first = Topology(lambda _, __: 1.0, seed=1)
+    first = OverlayTopology(lambda _, __: 1.0, seed=1)
     for node in nodes:
-        first.join(node)
-    again = Topology(lambda _, __: 1.0, seed=2)
+        first.add_node(node)
+    again = OverlayTopology(lambda _, __: 1.0, seed=2)
     for node in nodes[:16]:
-        again.adopt(node, sorted(first.get_neighbors(node)))
-    again.leave(nodes[3])
+        again.add_node_with_reported_links(node, sorted(first.get_neighbors(node)))
+    again.remove_node(nodes[3])
     assert all(again.get_neighbors(node) <= first.get_neighbors(node) for node in again)
     for node in nodes[16:]:
-        again.adopt(node, sorted(first.get_neighbors(node)))
-    again.repair()
+        again.add_node_with_reported_links(node, sorted(first.get_neighbors(node)))
+    again.repair_links()
     kept = [
         (node, peer) for node in nodes for peer in first.get_neighbors(node) if nodes[3] not in {node, peer}
     ]

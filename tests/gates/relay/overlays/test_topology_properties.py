@@ -8,8 +8,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from support.examples import examples
 from support.overlay_simulation import largest_component_size
 
-from triplewire.gates.relay.overlays.exchanges import SearchBudget
-from triplewire.gates.relay.overlays.topology import Topology
+from triplewire.gates.relay.overlays.exchanges import LinkSwapBudget
+from triplewire.gates.relay.overlays.topology import OverlayTopology
 
 names = st.integers(0, 13).map(lambda number: f"{'abc'[number % 3]}{number}")
 
@@ -29,7 +29,9 @@ class TopologyMachine(RuleBasedStateMachine):
     )
     def begin(self, degree, choice, seed):
         self.degree = degree
-        self.topology = Topology(delay_by_region, degree=degree, choice=choice, seed=seed, sample_size=4)
+        self.topology = OverlayTopology(
+            delay_by_region, degree=degree, choice=choice, seed=seed, sample_size=4
+        )
         self.told = {}
         self.refused = set()
         self.is_adopting = False
@@ -41,7 +43,7 @@ class TopologyMachine(RuleBasedStateMachine):
     @rule(node=names)
     def join(self, node):
         is_new = node not in self.topology
-        changed = self.topology.join(node)
+        changed = self.topology.add_node(node)
         assert (node in changed) == is_new
         if is_new and not self.refused and not self.is_adopting:
             assert len(changed) <= self.degree + 1
@@ -52,7 +54,7 @@ class TopologyMachine(RuleBasedStateMachine):
         self.told.pop(node, None)
         self.refused = {pair for pair in self.refused if node not in pair}
         peers = self.topology.get_neighbors(node)
-        changed = self.topology.leave(node)
+        changed = self.topology.remove_node(node)
         if not self.refused and not self.is_adopting:
             assert peers <= changed | {p for p in peers if self.topology.get_neighbors(p) == self.told[p]}
         self.tell(changed)
@@ -60,7 +62,7 @@ class TopologyMachine(RuleBasedStateMachine):
 
     @rule(node=names, reported=st.lists(names, max_size=9))
     def adopt(self, node, reported):
-        self.topology.adopt(node, reported)
+        self.topology.add_node_with_reported_links(node, reported)
         self.told[node] = frozenset(reported)
         self.is_adopting = True
         assert all(len(self.topology.get_neighbors(peer)) <= self.degree for peer in self.topology)
@@ -68,14 +70,14 @@ class TopologyMachine(RuleBasedStateMachine):
 
     @rule()
     def settle(self):
-        self.tell(self.topology.repair())
+        self.tell(self.topology.repair_links())
         self.is_adopting = False
 
     @rule(node=names, peer=names)
     def refuse(self, node, peer):
         self.settle()
         is_one = node != peer and node in self.topology and peer in self.topology
-        changed = self.topology.block_pair(node, peer)
+        changed = self.topology.forbid_link(node, peer)
         if is_one:
             self.refused.add(frozenset((node, peer)))
         else:
@@ -84,7 +86,7 @@ class TopologyMachine(RuleBasedStateMachine):
 
     @rule(node=names, peer=names)
     def forgive(self, node, peer):
-        self.topology.unblock_pair(node, peer)
+        self.topology.allow_link(node, peer)
         self.refused.discard(frozenset((node, peer)))
         self.settle()
 
@@ -92,7 +94,9 @@ class TopologyMachine(RuleBasedStateMachine):
     def improve(self, tries):
         self.settle()
         before = {node: self.topology.get_neighbors(node) for node in self.topology}
-        changed = self.topology.improve(budget=SearchBudget(tries)).changed_nodes
+        changed = self.topology.swap_links_to_reduce_delay(
+            budget=LinkSwapBudget(tries)
+        ).nodes_with_new_neighbors
         assert len(changed) in {0, 4}
         assert all(len(self.topology.get_neighbors(node)) == len(before[node]) for node in before)
         self.tell(changed)
@@ -119,7 +123,7 @@ TestOverlay.settings = settings(max_examples=examples(100), stateful_step_count=
 
 
 def test_small_overlay_is_complete_even_with_a_small_sample_size():
-    topology = Topology(delay_by_region, degree=6, seed=1, sample_size=4)
+    topology = OverlayTopology(delay_by_region, degree=6, seed=1, sample_size=4)
     for node in ("a6", "a0", "c2", "c5", "b1", "a3", "b4"):
-        topology.join(node)
+        topology.add_node(node)
     assert {len(topology.get_neighbors(node)) for node in topology} == {6}

@@ -12,21 +12,21 @@ from support.signed_batches import CHAIN, make_chain_id, placeholder_batch, sign
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.gates.relay.protocol.messages import (
-    LINK_LIMITS,
+    DEFAULT_LINK_FRAME_LIMITS,
     MAX_CERTIFICATES_PER_REQUEST,
-    AbsentMessage,
+    CachedEventRangesMessage,
     CertificateMessage,
     CertificateRequest,
-    HeadsMessage,
-    JoinMessage,
-    LeaveMessage,
-    LinkLimits,
+    EventsUnavailableReply,
+    JoinStreamMessage,
+    LeaveStreamMessage,
+    LinkFrameLimits,
     ResendRequest,
     ResentBatch,
     coalesce_messages,
     decode_frame,
     encode_message,
-    split_heads,
+    split_cached_ranges_message,
 )
 from triplewire.gates.relay.protocol.signed_batches import MAX_VARINT, BatchLimits, encode_varint
 
@@ -44,14 +44,16 @@ MESSAGES = st.one_of(
     st.builds(ResentBatch, PARCELS),
     st.builds(CertificateMessage, TOKENS, st.booleans()),
     st.builds(CertificateRequest, st.lists(CHAINS, min_size=1, max_size=5).map(tuple)),
-    st.builds(JoinMessage, NAMES, TOKENS),
-    st.builds(LeaveMessage, NAMES),
-    st.builds(HeadsMessage, st.dictionaries(CHAINS, RANGES.map(tuple), max_size=5)),
+    st.builds(JoinStreamMessage, NAMES, TOKENS),
+    st.builds(LeaveStreamMessage, NAMES),
+    st.builds(CachedEventRangesMessage, st.dictionaries(CHAINS, RANGES.map(tuple), max_size=5)),
     st.tuples(CHAINS, st.lists(NUMBERS, min_size=3, max_size=3, unique=True).map(sorted)).map(
-        lambda parts: HeadsMessage({parts[0]: (parts[1][0], parts[1][2])}, {parts[0]: parts[1][1]})
+        lambda parts: CachedEventRangesMessage(
+            {parts[0]: (parts[1][0], parts[1][2])}, {parts[0]: parts[1][1]}
+        )
     ),
     st.tuples(CHAINS, RANGES).map(lambda parts: ResendRequest(parts[0], *parts[1])),
-    st.tuples(CHAINS, RANGES).map(lambda parts: AbsentMessage(parts[0], *parts[1])),
+    st.tuples(CHAINS, RANGES).map(lambda parts: EventsUnavailableReply(parts[0], *parts[1])),
 )
 TOKEN = "aa.bb.cc"
 
@@ -66,7 +68,7 @@ def test_messages_round_trip_alone_and_combined(messages):
 
 
 def test_lone_batch_is_decoded_and_encoded_without_a_copy():
-    frame = signed_batch().data
+    frame = signed_batch().wire_bytes
 
     (parcel,) = decode_frame(frame)
 
@@ -75,7 +77,7 @@ def test_lone_batch_is_decoded_and_encoded_without_a_copy():
 
 
 def test_heads_with_empty_ranges_round_trip():
-    message = HeadsMessage(
+    message = CachedEventRangesMessage(
         {CHAIN: (8, 7), make_chain_id(1): (1, 0), make_chain_id(2): (3, 7)}, {make_chain_id(2): 8}
     )
 
@@ -84,7 +86,9 @@ def test_heads_with_empty_ranges_round_trip():
 
 @given(st.lists(st.binary(min_size=1, max_size=60), max_size=30), st.integers(1, 100), st.integers(1, 8))
 def test_messages_are_coalesced_into_as_few_frames_as_the_limits_allow(encoded, joined, most):
-    found = list(coalesce_messages(encoded, LinkLimits(max_coalesced_bytes=joined, max_messages=most)))
+    found = list(
+        coalesce_messages(encoded, LinkFrameLimits(max_coalesced_bytes=joined, max_messages_per_frame=most))
+    )
 
     assert b"".join(found) == b"".join(encoded)
     rest = list(encoded)
@@ -103,15 +107,19 @@ def test_many_heads_are_split_into_several_messages():
     heads = {make_chain_id(number): (2**60, MAX_VARINT - 1) for number in range(4_500)}
     recent = {make_chain_id(number): 2**62 for number in range(0, 4_500, 2)}
 
-    messages = list(split_heads(HeadsMessage(heads, recent)))
+    messages = list(split_cached_ranges_message(CachedEventRangesMessage(heads, recent)))
 
     assert len(messages) == 3
     assert all(decode_frame(encode_message(message)) == [message] for message in messages)
-    assert {chain: head for message in messages for chain, head in message.cached_ranges.items()} == heads
     assert {
-        chain: number for message in messages for chain, number in message.backfill_starts.items()
+        chain: head for message in messages for chain, head in message.ranges_by_chain_id.items()
+    } == heads
+    assert {
+        chain: number
+        for message in messages
+        for chain, number in message.backfill_start_numbers_by_chain.items()
     } == recent
-    assert list(split_heads(HeadsMessage({}))) == []
+    assert list(split_cached_ranges_message(CachedEventRangesMessage({}))) == []
 
 
 @settings(max_examples=examples(500))
@@ -145,7 +153,7 @@ def _chain_with_numbers(*numbers):
         (b"", "without a message"),
         (b"\x00", r"message 1 at byte 0: .*type 0"),
         (b"\x0b\x00", "type 11"),
-        (encode_message(LeaveMessage("s")) + b"\xff", "message 2 at byte 3: .*type 255"),
+        (encode_message(LeaveStreamMessage("s")) + b"\xff", "message 2 at byte 3: .*type 255"),
         (b"\x04", "length at byte 1: .*truncated"),
         (b"\x04\x05abcd", "length: 1 bytes of 5 are missing"),
         (_control_message(4, b"x" * 201), "length: 201 bytes.* 200"),
@@ -178,17 +186,17 @@ def _chain_with_numbers(*numbers):
         (_control_message(7, _chain_with_numbers(1, 2, 3)), "last: 1 unexpected"),
         (_control_message(7, b""), "chain: 8 bytes"),
         (b"\x08", "starts with the byte 1"),
-        (b"\x08" + signed_batch(1, 2).data, "count: .*not 2"),
-        (signed_batch(1, 2).data, "count: .*not 2"),
-        (encode_message(LeaveMessage("s")) * 6, "byte 15: more than 5 messages"),
+        (b"\x08" + signed_batch(1, 2).wire_bytes, "count: .*not 2"),
+        (signed_batch(1, 2).wire_bytes, "count: .*not 2"),
+        (encode_message(LeaveStreamMessage("s")) * 6, "byte 15: more than 5 messages"),
         (bytes(1_100), "1100 bytes.* 1099"),
     ],
 )
 def test_malformed_frame_error_names_the_problem_and_position(frame, why):
-    limits = LinkLimits(
+    limits = LinkFrameLimits(
         BatchLimits(max_events=1, max_events_bytes=998),
-        max_control_bytes=200,
-        max_messages=5,
+        max_control_message_bytes=200,
+        max_messages_per_frame=5,
         max_coalesced_bytes=300,
     )
 
@@ -210,25 +218,25 @@ def test_too_many_heads_or_certificate_requests_are_refused():
 @pytest.mark.parametrize(
     "message",
     [
-        LeaveMessage("a b"),
-        LeaveMessage("x" * 256),
-        JoinMessage("s", "no token"),
-        JoinMessage("streams", TOKEN),
+        LeaveStreamMessage("a b"),
+        LeaveStreamMessage("x" * 256),
+        JoinStreamMessage("s", "no token"),
+        JoinStreamMessage("streams", TOKEN),
         CertificateMessage("a" * 8_190 + ".b.c"),
         CertificateMessage("a.b.c\n"),
-        HeadsMessage({CHAIN: (0, 1)}),
-        HeadsMessage({CHAIN: (5, 3)}),
-        HeadsMessage({b"short": (1, 1)}),
-        HeadsMessage({CHAIN: (3, 5)}, {CHAIN: 2}),
-        HeadsMessage({CHAIN: (3, 5)}, {CHAIN: 7}),
-        HeadsMessage({make_chain_id(number): (1, 1) for number in range(1_501)}),
+        CachedEventRangesMessage({CHAIN: (0, 1)}),
+        CachedEventRangesMessage({CHAIN: (5, 3)}),
+        CachedEventRangesMessage({b"short": (1, 1)}),
+        CachedEventRangesMessage({CHAIN: (3, 5)}, {CHAIN: 2}),
+        CachedEventRangesMessage({CHAIN: (3, 5)}, {CHAIN: 7}),
+        CachedEventRangesMessage({make_chain_id(number): (1, 1) for number in range(1_501)}),
         CertificateRequest(()),
         CertificateRequest((b"short",)),
         CertificateRequest(tuple(map(make_chain_id, range(MAX_CERTIFICATES_PER_REQUEST + 1)))),
         ResendRequest(CHAIN, 2, 1),
         ResendRequest(CHAIN, 0, 1),
-        AbsentMessage(b"", 1, 1),
-        AbsentMessage(CHAIN, 1, MAX_VARINT + 1),
+        EventsUnavailableReply(b"", 1, 1),
+        EventsUnavailableReply(CHAIN, 1, MAX_VARINT + 1),
     ],
     ids=repr,
 )
@@ -238,15 +246,15 @@ def test_encoding_an_invalid_message_raises_value_error(message):
 
 
 def test_largest_batch_fits_into_a_frame_when_resent():
-    limits = LinkLimits(
-        BatchLimits(max_events=1, max_events_bytes=400), max_control_bytes=10, max_coalesced_bytes=10
+    limits = LinkFrameLimits(
+        BatchLimits(max_events=1, max_events_bytes=400), max_control_message_bytes=10, max_coalesced_bytes=10
     )
     parcel = signed_batch(2**40, 1, body=b"x" * 300)
 
     assert decode_frame(encode_message(ResentBatch(parcel)), limits) == [ResentBatch(parcel)]
-    assert LINK_LIMITS.max_frame_bytes > 16 * 1024 * 1024
+    assert DEFAULT_LINK_FRAME_LIMITS.max_frame_bytes > 16 * 1024 * 1024
 
 
 def test_repr_hides_tokens_and_batch_data():
-    assert TOKEN not in repr([CertificateMessage(TOKEN), JoinMessage("s", TOKEN)])
+    assert TOKEN not in repr([CertificateMessage(TOKEN), JoinStreamMessage("s", TOKEN)])
     assert len(repr(ResentBatch(placeholder_batch(1, size=10_000)))) < 200

@@ -17,10 +17,10 @@ def test_each_key_gets_a_burst_and_then_a_steady_rate():
 
 def test_charge_may_exceed_the_burst():
     paces = KeyedRateLimiter(1.0, 2)
-    paces.charge("a", 10, 0.0)
+    paces.consume_allowance("a", 10, 0.0)
     assert not paces.try_acquire("a", 8.9)
     assert paces.try_acquire("a", 9.0)
-    paces.charge("b", 0, 0.0)
+    paces.consume_allowance("b", 0, 0.0)
     assert len(paces) == 1
 
 
@@ -47,5 +47,5 @@ def test_no_key_exceeds_its_burst_plus_rate_in_any_window(asked, step_s, at_once
         for first, since in enumerate(times):
             for last in range(first, len(times)):
                 assert last - first + 1 <= at_once + (times[last] - since) / step_s + 1e-6
-    paces.evict_idle(now + at_once * step_s + 1.0)
+    paces.evict_idle_keys(now + at_once * step_s + 1.0)
     assert len(paces) == 0

@@ -34,9 +34,14 @@ PUBLIC_KEY = KEY.public_key()
 def test_signed_batch_round_trips(first, count, chain):
     sent = numbered_events(first, count)
 
-    parcel = read_whole_batch(sign_batch(chain, first, sent, KEY).data)
+    parcel = read_whole_batch(sign_batch(chain, first, sent, KEY).wire_bytes)
 
-    assert (parcel.chain, parcel.first, parcel.count, parcel.last) == (chain, first, count, first + count - 1)
+    assert (parcel.chain_id, parcel.first_event_number, parcel.event_count, parcel.last_event_number) == (
+        chain,
+        first,
+        count,
+        first + count - 1,
+    )
     assert verify_batch(parcel, PUBLIC_KEY)
     assert unpack_events(parcel) == sent
     assert parcel.encoded_events == b"".join(map(encode_event, sent))
@@ -48,18 +53,18 @@ def test_batch_of_one_event_adds_80_bytes():
 
     parcel = sign_batch(CHAIN, 2**28 - 1, [sent], KEY)
 
-    assert len(parcel.data) - len(encode_event(sent)) == 80
+    assert len(parcel.wire_bytes) - len(encode_event(sent)) == 80
 
 
 def test_reading_a_lone_batch_does_not_copy_it():
-    data = signed_batch(7, 3).data
+    data = signed_batch(7, 3).wire_bytes
 
-    assert read_whole_batch(data).data is data
+    assert read_whole_batch(data).wire_bytes is data
 
 
 def test_consecutive_batches_are_read_one_by_one():
     first, second = signed_batch(1, 2), signed_batch(3, 1)
-    data = first.data + second.data
+    data = first.wire_bytes + second.wire_bytes
 
     found, at = read_batch(data, 0)
     again, end = read_batch(data, at)
@@ -73,7 +78,7 @@ def test_verification_fails_with_another_key():
 
 @given(st.data())
 def test_any_flipped_bit_is_detected(data):
-    sent = bytearray(signed_batch(300, 2).data)
+    sent = bytearray(signed_batch(300, 2).wire_bytes)
     at = data.draw(st.integers(0, 8 * len(sent) - 1))
     sent[at // 8] ^= 1 << at % 8
 
@@ -87,7 +92,7 @@ def test_any_flipped_bit_is_detected(data):
 
 def test_signature_without_the_batch_prefix_is_invalid():
     parcel = signed_batch()
-    content = parcel.data[:-64]
+    content = parcel.wire_bytes[:-64]
 
     forged = read_whole_batch(content + KEY.sign(content))
 
@@ -126,12 +131,12 @@ def test_malformed_batch_error_names_the_field(data, why):
 def test_arbitrary_bytes_are_a_batch_or_raise_protocol_error(data):
     for some in (data, BATCH_TYPE_BYTE + CHAIN + data):
         with suppress(ProtocolError):
-            assert read_whole_batch(some).data == some
+            assert read_whole_batch(some).wire_bytes == some
 
 
 @pytest.mark.parametrize("count", [1, 3])
 def test_wrong_event_count_is_refused_when_unpacking(count):
-    parcel = replace(signed_batch(1, 2), count=count)
+    parcel = replace(signed_batch(1, 2), event_count=count)
 
     with pytest.raises(ProtocolError, match=f"{count} events"):
         unpack_events(parcel)
@@ -168,10 +173,10 @@ def test_largest_batch_is_within_the_size_limit():
     parcel = sign_batch(CHAIN, MAX_VARINT - 1, numbered_events(1, 1), KEY, limits)
 
     assert len(parcel.encoded_events) == 85
-    assert len(parcel.data) <= limits.max_batch_bytes
+    assert len(parcel.wire_bytes) <= limits.max_batch_bytes
 
 
 def test_batches_compare_by_value_and_have_a_short_repr():
-    assert signed_batch() == read_whole_batch(signed_batch().data)
+    assert signed_batch() == read_whole_batch(signed_batch().wire_bytes)
     assert isinstance(signed_batch(), SignedBatch)
     assert len(repr(signed_batch(1, 50))) < 200

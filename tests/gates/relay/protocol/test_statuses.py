@@ -14,15 +14,15 @@ from support.simulated_nodes import make_node_status
 
 from triplewire.broker.errors import MalformedRequest, ProtocolError
 from triplewire.gates.relay.protocol.statuses import (
-    Neighbor,
+    NeighborContact,
     NodeStatus,
-    StatusLimits,
+    NodeStreamStatus,
     StreamInstructions,
-    StreamStatus,
     TrackerInstructions,
+    TrackerMessageLimits,
 )
 
-LIMITS = StatusLimits(max_streams=8, max_neighbors=8)
+LIMITS = TrackerMessageLimits(max_streams=8, max_neighbors_per_stream=8)
 
 words = st.text("abcXYZ019_-", min_size=1, max_size=12)
 nodes = st.from_regex(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,10}", fullmatch=True)
@@ -31,7 +31,7 @@ stream_names = st.from_regex(r"[A-Za-z0-9_-]{2,10}", fullmatch=True).filter(
     lambda name: name not in {"streams", "secure"}
 )
 stream_statuses = st.builds(
-    StreamStatus,
+    NodeStreamStatus,
     epoch=st.just("") | words,
     counter=counts,
     neighbours=st.dictionaries(nodes.map("peer-".__add__), st.none() | st.floats(0, 60_000), max_size=8),
@@ -63,7 +63,10 @@ def test_status_round_trips(status):
 
 
 neighbours = st.builds(
-    Neighbor, nodes, st.sampled_from(["ws://a:1/links", "wss://[2001:db8::1]/x/links"]), st.text(max_size=40)
+    NeighborContact,
+    nodes,
+    st.sampled_from(["ws://a:1/links", "wss://[2001:db8::1]/x/links"]),
+    st.text(max_size=40),
 )
 instructions = st.builds(
     TrackerInstructions,
@@ -95,22 +98,22 @@ def test_instructions_round_trip_on_one_line(sent):
 
 def test_repr_of_instructions_hides_tickets_and_certificates():
     said = TrackerInstructions(
-        "e", 3.0, {"S": StreamInstructions(1, (Neighbor("n", "ws://h", "tkt"),), "crt")}
+        "e", 3.0, {"S": StreamInstructions(1, (NeighborContact("n", "ws://h", "tkt"),), "crt")}
     )
     assert "tkt" not in repr(said)
     assert "crt" not in repr(said)
 
 
 def test_single_neighbor_round_trips_and_is_validated():
-    neighbour = Neighbor("n", "ws://h:1/links", "t")
-    assert Neighbor.parse(json.dumps(neighbour.to_json())) == neighbour
+    neighbour = NeighborContact("n", "ws://h:1/links", "t")
+    assert NeighborContact.parse(json.dumps(neighbour.to_json())) == neighbour
     with pytest.raises(ProtocolError, match=r"^links_at: expected a URL"):
-        Neighbor.parse(b'{"node": "n", "links_at": "http://h", "ticket": ""}')
+        NeighborContact.parse(b'{"node": "n", "links_at": "http://h", "ticket": ""}')
 
 
 def status_with_field(path, value):
     """Return an encoded status whose field at `path` is set to `value`, or removed if that is `...`."""
-    document = json.loads(make_node_status("n", streams={"S": StreamStatus("e", 1, {"m": 1.0})}).encode())
+    document = json.loads(make_node_status("n", streams={"S": NodeStreamStatus("e", 1, {"m": 1.0})}).encode())
     *parent_path, last = path
     parent = document
     for name in parent_path:
@@ -201,10 +204,10 @@ def test_body_that_is_not_a_small_json_object_is_refused(body, said):
 
 
 def test_too_many_streams_or_neighbors_are_refused():
-    many = {f"s{number}": StreamStatus() for number in range(9)}
+    many = {f"s{number}": NodeStreamStatus() for number in range(9)}
     with pytest.raises(MalformedRequest, match=r"^streams: expected at most 8"):
         NodeStatus.parse("n", make_node_status("n", streams=many).encode(), LIMITS)
-    crowd = {"S": StreamStatus(neighbours={f"m{number}": 1.0 for number in range(9)})}
+    crowd = {"S": NodeStreamStatus(neighbours={f"m{number}": 1.0 for number in range(9)})}
     with pytest.raises(MalformedRequest, match=r"^streams\.S\.neighbours: expected at most 8"):
         NodeStatus.parse("n", make_node_status("n", streams=crowd).encode(), LIMITS)
 
@@ -227,7 +230,7 @@ def test_optional_fields_get_defaults_and_unknown_fields_are_ignored():
     """Older and newer nodes send such statuses. The node ID comes from the URL, never from the body."""
     body = b'{"node":"x","instance":"i","links_at":"ws://h/","capacity":1,"streams":{"S":{"neighbours":{},"new":1}}}'
     expected = NodeStatus(
-        node="n", instance="i", links_at="ws://h", capacity=1, streams={"S": StreamStatus()}
+        node="n", instance="i", links_at="ws://h", capacity=1, streams={"S": NodeStreamStatus()}
     )
     assert NodeStatus.parse("n", body, LIMITS) == expected
 

@@ -18,7 +18,7 @@ from triplewire.gates.relay.protocol.signed_batches import derive_chain_id
 from triplewire.gates.relay.protocol.tickets import (
     MAX_CLOCK_SKEW_S,
     ForgedToken,
-    TrackerKey,
+    TrackerSigningKey,
     TrustedTrackerKeys,
     decode_base64url,
     encode_base64url,
@@ -27,45 +27,50 @@ from triplewire.gates.relay.protocol.tickets import (
 NOW = 1_800_000_000.0
 TRACKER_URL = "http://one:8003"
 PRIVATE = Ed25519PrivateKey.generate()
-TRACKER = TrackerKey(PRIVATE, lambda: NOW)
+TRACKER = TrackerSigningKey(PRIVATE, lambda: NOW)
 NODE_KEY = Ed25519PrivateKey.generate().public_key()
 
 
 def trusted_keys(*trackers, remembered=100):
     keys = TrustedTrackerKeys(remembered)
     for number, tracker in enumerate(trackers or (TRACKER,), 1):
-        keys.add(tracker.export_jwks(), f"http://{number}")
+        keys.add_tracker_keys(tracker.export_jwks(), f"http://{number}")
     return keys
 
 
 def make_ticket(tracker=TRACKER, expires=NOW + 300):
-    return tracker.sign_ticket("S", "b", "a", "epoch", expires)
+    return tracker.sign_link_ticket("S", "b", "a", "epoch", expires)
 
 
 def make_certificate(tracker=TRACKER, expires=NOW + 300):
-    return tracker.sign_certificate(
+    return tracker.sign_publisher_certificate(
         "S", NODE_KEY.public_bytes_raw(), "client", "node", "ws://node:8002/links", expires
     )
 
 
 def test_ticket_names_two_nodes_and_a_stream():
-    ticket = trusted_keys().verify_ticket(make_ticket(), NOW)
-    assert (ticket.stream, ticket.nodes, ticket.expires) == ("S", {"a", "b"}, NOW + 300)
+    ticket = trusted_keys().verify_link_ticket(make_ticket(), NOW)
+    assert (ticket.stream_name, ticket.node_id_pair, ticket.expires_at) == ("S", {"a", "b"}, NOW + 300)
 
 
 def test_certificate_names_the_publisher_node_and_key():
     found = trusted_keys().verify_certificate(make_certificate(), NOW)
     chain = derive_chain_id("S", "node", NODE_KEY.public_bytes_raw())
-    assert (found.stream, found.chain, found.publisher, found.node) == ("S", chain, "client", "node")
-    assert found.links_at == "ws://node:8002/links"
-    assert found.key.public_bytes_raw() == NODE_KEY.public_bytes_raw()
-    assert found.expires == NOW + 300
+    assert (found.stream_name, found.chain_id, found.publisher_client_id, found.node_id) == (
+        "S",
+        chain,
+        "client",
+        "node",
+    )
+    assert found.link_url == "ws://node:8002/links"
+    assert found.public_key.public_bytes_raw() == NODE_KEY.public_bytes_raw()
+    assert found.expires_at == NOW + 300
 
 
 def test_ticket_and_certificate_are_not_interchangeable():
     keys = trusted_keys()
     with pytest.raises(Unauthorized, match="tw-link"):
-        keys.verify_ticket(make_certificate(), NOW)
+        keys.verify_link_ticket(make_certificate(), NOW)
     with pytest.raises(Unauthorized, match="tw-chain"):
         keys.verify_certificate(make_ticket(), NOW)
 
@@ -116,11 +121,11 @@ def altered_ticket(header=None, claims=None, key=PRIVATE, algorithm="EdDSA"):
 )
 def test_signed_ticket_with_an_invalid_header_or_claim_is_refused(header, claims):
     with pytest.raises(Unauthorized):
-        trusted_keys().verify_ticket(altered_ticket(header, claims), NOW)
+        trusted_keys().verify_link_ticket(altered_ticket(header, claims), NOW)
 
 
 def test_unaltered_ticket_is_accepted():
-    assert trusted_keys().verify_ticket(altered_ticket(), NOW).nodes == {"a", "b"}
+    assert trusted_keys().verify_link_ticket(altered_ticket(), NOW).node_id_pair == {"a", "b"}
 
 
 def test_ticket_signed_with_another_algorithm_or_key_is_refused():
@@ -132,7 +137,7 @@ def test_ticket_signed_with_another_algorithm_or_key_is_refused():
     )
     for token in (unsigned, secret, elliptic, large, altered_ticket(key=Ed25519PrivateKey.generate())):
         with pytest.raises(Unauthorized):
-            trusted_keys().verify_ticket(token, NOW)
+            trusted_keys().verify_link_ticket(token, NOW)
 
 
 @given(st.integers(0, 2**32), st.integers(1, 255))
@@ -145,7 +150,7 @@ def test_ticket_with_one_changed_byte_is_refused(at, change):
     if _same_bytes(token, other):
         return  # The last character of a base64 part has unused bits.
     with pytest.raises(Unauthorized):
-        keys.verify_ticket(other, NOW)
+        keys.verify_link_ticket(other, NOW)
 
 
 def _same_bytes(token, other):
@@ -161,27 +166,29 @@ def _same_bytes(token, other):
 @pytest.mark.parametrize("token", ["", "x", "a.b.c", "a." * 5000, "\ud800", "é.é.é"])
 def test_malformed_token_is_refused(token):
     with pytest.raises(Unauthorized):
-        trusted_keys().verify_ticket(token, NOW)
+        trusted_keys().verify_link_ticket(token, NOW)
 
 
 def test_cached_ticket_expires_after_the_allowed_clock_skew():
     keys = trusted_keys()
     token = make_ticket()
-    assert keys.verify_ticket(token, NOW) is keys.verify_ticket(token, NOW + 300 + MAX_CLOCK_SKEW_S - 1)
+    assert keys.verify_link_ticket(token, NOW) is keys.verify_link_ticket(
+        token, NOW + 300 + MAX_CLOCK_SKEW_S - 1
+    )
     with pytest.raises(Unauthorized, match="expired"):
-        keys.verify_ticket(token, NOW + 300 + MAX_CLOCK_SKEW_S)
+        keys.verify_link_ticket(token, NOW + 300 + MAX_CLOCK_SKEW_S)
 
 
 def test_token_cache_evicts_the_least_recently_used(monkeypatch):
     keys = trusted_keys(remembered=2)
     first, second, third = (make_ticket(expires=NOW + life) for life in (10, 20, 30))
-    said = keys.verify_ticket(first, NOW)
-    keys.verify_ticket(second, NOW)
-    assert keys.verify_ticket(first, NOW) is said
-    keys.verify_ticket(third, NOW)  # evicts the second
-    assert keys.verify_ticket(first, NOW) is said
-    found = keys.verify_ticket(second, NOW)
-    assert keys.verify_ticket(second, NOW) is found
+    said = keys.verify_link_ticket(first, NOW)
+    keys.verify_link_ticket(second, NOW)
+    assert keys.verify_link_ticket(first, NOW) is said
+    keys.verify_link_ticket(third, NOW)  # evicts the second
+    assert keys.verify_link_ticket(first, NOW) is said
+    found = keys.verify_link_ticket(second, NOW)
+    assert keys.verify_link_ticket(second, NOW) is found
 
 
 def test_only_a_wrong_signature_for_a_known_key_counts_as_forged():
@@ -190,7 +197,7 @@ def test_only_a_wrong_signature_for_a_known_key_counts_as_forged():
     secret = altered_ticket(key=PRIVATE.public_key().public_bytes_raw().hex(), algorithm="HS256")
     for token in (altered_ticket(key=stranger), secret):
         with pytest.raises(ForgedToken):
-            keys.verify_ticket(token, NOW)
+            keys.verify_link_ticket(token, NOW)
     for token in (
         altered_ticket({"kid": "another"}, key=stranger),
         altered_ticket(
@@ -202,45 +209,47 @@ def test_only_a_wrong_signature_for_a_known_key_counts_as_forged():
         "a.b.c",
     ):
         with pytest.raises(Unauthorized) as refused:
-            keys.verify_ticket(token, NOW)
+            keys.verify_link_ticket(token, NOW)
         assert not isinstance(refused.value, ForgedToken)
 
 
 def test_previous_tracker_key_stays_trusted_for_one_rotation():
-    first, second, third = (TrackerKey.load_or_create(None, lambda: NOW) for _ in range(3))
+    first, second, third = (TrackerSigningKey.load_or_create(None, lambda: NOW) for _ in range(3))
     keys = TrustedTrackerKeys()
-    keys.add(first.export_jwks(), TRACKER_URL)
-    keys.add(second.export_jwks(), TRACKER_URL)
-    keys.add(second.export_jwks(), TRACKER_URL)  # fetched again
-    assert keys.verify_ticket(make_ticket(first), NOW)
-    assert keys.verify_ticket(make_ticket(second), NOW)
-    keys.add(third.export_jwks(), TRACKER_URL)
-    assert not keys.has_key_for(make_ticket(first))
-    assert keys.has_key_for(make_ticket(second))
-    assert keys.has_key_for(make_ticket(third))
+    keys.add_tracker_keys(first.export_jwks(), TRACKER_URL)
+    keys.add_tracker_keys(second.export_jwks(), TRACKER_URL)
+    keys.add_tracker_keys(second.export_jwks(), TRACKER_URL)  # fetched again
+    assert keys.verify_link_ticket(make_ticket(first), NOW)
+    assert keys.verify_link_ticket(make_ticket(second), NOW)
+    keys.add_tracker_keys(third.export_jwks(), TRACKER_URL)
+    assert not keys.has_key_for_token(make_ticket(first))
+    assert keys.has_key_for_token(make_ticket(second))
+    assert keys.has_key_for_token(make_ticket(third))
 
 
 def test_urls_that_share_a_key_are_aliases_and_key_ids_cannot_be_stolen():
-    keys, other = TrustedTrackerKeys(), TrackerKey.load_or_create(None)
-    keys.add(TRACKER.export_jwks(), TRACKER_URL)
-    keys.add(TRACKER.export_jwks(), "http://two")
-    keys.add(other.export_jwks(), "http://three")
-    assert (keys.find_aliases(TRACKER_URL), keys.find_aliases("http://two")) == (
+    keys, other = TrustedTrackerKeys(), TrackerSigningKey.load_or_create(None)
+    keys.add_tracker_keys(TRACKER.export_jwks(), TRACKER_URL)
+    keys.add_tracker_keys(TRACKER.export_jwks(), "http://two")
+    keys.add_tracker_keys(other.export_jwks(), "http://three")
+    assert (keys.find_other_tracker_urls(TRACKER_URL), keys.find_other_tracker_urls("http://two")) == (
         ["http://two"],
         [TRACKER_URL],
     )
-    assert keys.find_aliases("http://three") == keys.find_aliases("http://unknown") == []
+    assert (
+        keys.find_other_tracker_urls("http://three") == keys.find_other_tracker_urls("http://unknown") == []
+    )
     for _ in range(2):
-        keys.add(TrackerKey.load_or_create(None).export_jwks(), TRACKER_URL)
-    assert keys.has_key_for(make_ticket())
-    assert keys.find_aliases("http://two") == []
+        keys.add_tracker_keys(TrackerSigningKey.load_or_create(None).export_jwks(), TRACKER_URL)
+    assert keys.has_key_for_token(make_ticket())
+    assert keys.find_other_tracker_urls("http://two") == []
     for _ in range(2):
-        keys.add(TrackerKey.load_or_create(None).export_jwks(), "http://two")
-    assert not keys.has_key_for(make_ticket())
-    mine = TrackerKey.load_or_create(None).export_jwks()
+        keys.add_tracker_keys(TrackerSigningKey.load_or_create(None).export_jwks(), "http://two")
+    assert not keys.has_key_for_token(make_ticket())
+    mine = TrackerSigningKey.load_or_create(None).export_jwks()
     mine["keys"][0]["kid"] = TRACKER.kid
     with pytest.raises(ProtocolError, match="thumbprint"):
-        keys.add(mine, "http://two")
+        keys.add_tracker_keys(mine, "http://two")
 
 
 @pytest.mark.parametrize(
@@ -260,7 +269,7 @@ def test_urls_that_share_a_key_are_aliases_and_key_ids_cannot_be_stolen():
 )
 def test_invalid_jwk_set_is_refused(jwks):
     with pytest.raises(ProtocolError):
-        TrustedTrackerKeys().add(jwks, TRACKER_URL)
+        TrustedTrackerKeys().add_tracker_keys(jwks, TRACKER_URL)
 
 
 def test_exported_jwk_set_is_standard_and_other_key_types_are_ignored():
@@ -275,21 +284,21 @@ def test_exported_jwk_set_is_standard_and_other_key_types_are_ignored():
     assert claims["nodes"] == ["a", "b"]
     assert set(jwks["keys"][0]) == {"kty", "crv", "x", "use", "alg", "kid"}
     keys = TrustedTrackerKeys()
-    keys.add(json.dumps({"keys": [{"kty": "EC", "crv": "P-256"}, *jwks["keys"]]}), TRACKER_URL)
-    assert keys.has_key_for(make_ticket())
+    keys.add_tracker_keys(json.dumps({"keys": [{"kty": "EC", "crv": "P-256"}, *jwks["keys"]]}), TRACKER_URL)
+    assert keys.has_key_for_token(make_ticket())
 
 
 def test_key_is_stored_in_a_private_file(tmp_path):
     directory = tmp_path / "made" / "here"
-    first = TrackerKey.load_or_create(directory)
+    first = TrackerSigningKey.load_or_create(directory)
     file = directory / "tracker-key.pem"
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert stat.S_IMODE(directory.stat().st_mode) == 0o700
-    assert TrackerKey.load_or_create(directory).kid == first.kid
+    assert TrackerSigningKey.load_or_create(directory).kid == first.kid
     file.chmod(0o644)
-    TrackerKey.load_or_create(directory)
+    TrackerSigningKey.load_or_create(directory)
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
-    assert TrackerKey.load_or_create(None).kid != first.kid
+    assert TrackerSigningKey.load_or_create(None).kid != first.kid
 
 
 @pytest.mark.parametrize(
@@ -299,7 +308,7 @@ def test_invalid_key_file_is_a_config_error_and_stays_untouched(tmp_path, conten
     file = tmp_path / "tracker-key.pem"
     file.write_bytes(content)
     with pytest.raises(ConfigError, match="private key"):
-        TrackerKey.load_or_create(tmp_path)
+        TrackerSigningKey.load_or_create(tmp_path)
     assert file.read_bytes() == content
 
 
@@ -310,13 +319,13 @@ def test_key_file_of_another_type_is_a_config_error(tmp_path):
     pem = other.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     (tmp_path / "tracker-key.pem").write_bytes(pem)
     with pytest.raises(ConfigError, match="Ed25519 key"):
-        TrackerKey.load_or_create(tmp_path)
+        TrackerSigningKey.load_or_create(tmp_path)
 
 
 def test_unusable_key_directory_error_names_the_setting(tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(ConfigError, match=r"^tracker\.data: "):
-        TrackerKey.load_or_create(tmp_path / "file")
+        TrackerSigningKey.load_or_create(tmp_path / "file")
 
 
 @given(st.binary(max_size=40))

@@ -7,10 +7,10 @@ from support.authorities import SecurityHarness
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Forbidden, Unauthorized
-from triplewire.broker.rights import OPEN_ACCESS, Access, Rights, Scope
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Rights, Scope
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.security.permissions import Permissions
-from triplewire.gates.relay.tracker.access import TrackerAccess, create_tracker_security
+from triplewire.gates.relay.tracker.access import TrackerAccessControl, create_tracker_security
 
 PERMISSIONS = """
 [clients.relay]
@@ -63,7 +63,7 @@ def world(tmp_path):
 
 @pytest.fixture
 def access(world, registry):
-    return TrackerAccess(world.guarded, registry)
+    return TrackerAccessControl(world.guarded, registry)
 
 
 async def authenticate_client(world, access, client, life_s=60):
@@ -72,15 +72,15 @@ async def authenticate_client(world, access, client, life_s=60):
 
 
 async def test_without_security_every_client_may_do_everything(registry):
-    access = TrackerAccess(OpenAuthority(), registry)
+    access = TrackerAccessControl(AllowAllAuthority(), registry)
     asks = await access.authenticate(None)
 
-    assert asks is OPEN_ACCESS
+    assert asks is UNRESTRICTED_ACCESS
     access.check_node_owner("n", asks, asks)
-    assert access.get_refusal_reason("news", asks) == ""
-    assert access.get_publisher_name("news", asks) == ""
-    access.check_can_read("news", asks)
-    assert access.filter_visible(["a", "b"], asks) == ["a", "b"]
+    assert access.get_join_refusal_reason("news", asks) == ""
+    assert access.get_publisher_client_id("news", asks) == ""
+    access.check_can_read_stream("news", asks)
+    assert access.filter_visible_streams(["a", "b"], asks) == ["a", "b"]
     access.check_is_admin(asks)
     assert access.is_admin(asks)
 
@@ -89,22 +89,25 @@ async def test_without_security_every_client_may_do_everything(registry):
 async def test_missing_or_malformed_token_is_refused_with_a_challenge(access, header):
     with pytest.raises(Unauthorized) as caught:
         await access.authenticate(header)
-    assert caught.value.challenge.startswith("Bearer")
+    assert caught.value.www_authenticate_challenge.startswith("Bearer")
 
 
 async def test_node_has_the_stream_rights_of_its_client(world, access):
     relay = await authenticate_client(world, access, "relay")
 
     access.check_node_owner("eu-1", relay, None)
-    assert (access.get_refusal_reason("news", relay), access.get_publisher_name("news", relay)) == (
+    assert (access.get_join_refusal_reason("news", relay), access.get_publisher_client_id("news", relay)) == (
         "",
         "relay",
     )
-    assert (access.get_refusal_reason("traffic", relay), access.get_publisher_name("traffic", relay)) == (
+    assert (
+        access.get_join_refusal_reason("traffic", relay),
+        access.get_publisher_client_id("traffic", relay),
+    ) == (
         "",
         None,
     )
-    assert "may not follow" in access.get_refusal_reason("secrets", relay)
+    assert "may not follow" in access.get_join_refusal_reason("secrets", relay)
 
 
 async def test_client_without_the_subscribe_scope_cannot_run_a_node(world, access):
@@ -113,7 +116,7 @@ async def test_client_without_the_subscribe_scope_cannot_run_a_node(world, acces
 
     with pytest.raises(Forbidden, match="subscribe"):
         access.check_node_owner("s", sensor, None)
-    assert access.get_refusal_reason("news", sensor)
+    assert access.get_join_refusal_reason("news", sensor)
 
 
 async def test_live_node_belongs_to_its_client(world, access):
@@ -129,34 +132,34 @@ async def test_live_node_belongs_to_its_client(world, access):
 def test_clients_with_the_same_name_from_different_issuers_differ():
     one, two = (Access("relay", ALL_SCOPES, issuer=issuer) for issuer in ("https://a", "https://b"))
     with pytest.raises(Forbidden):
-        TrackerAccess.check_node_owner("n", one, two)
+        TrackerAccessControl.check_node_owner("n", one, two)
 
 
 async def test_publishing_needs_both_permission_and_a_registry_entry(world, access, registry):
     relay = await authenticate_client(world, access, "relay")
     registry.publishers = {"news": {"sensor"}, "traffic": {"relay"}}
 
-    assert access.get_publisher_name("news", relay) is None
-    assert access.get_publisher_name("traffic", relay) is None
+    assert access.get_publisher_client_id("news", relay) is None
+    assert access.get_publisher_client_id("traffic", relay) is None
     registry.publishers = {"news": {"relay"}}
-    assert access.get_publisher_name("news", relay) == "relay"
+    assert access.get_publisher_client_id("news", relay) == "relay"
 
 
 async def test_stream_that_the_registry_refuses_admits_no_node(world, access, registry):
     relay = await authenticate_client(world, access, "relay")
     registry.streams = {"traffic"}
 
-    assert "registry" in access.get_refusal_reason("news", relay)
-    assert access.get_refusal_reason("traffic", relay) == ""
+    assert "registry" in access.get_join_refusal_reason("news", relay)
+    assert access.get_join_refusal_reason("traffic", relay) == ""
 
 
 async def test_expired_token_loses_all_rights(world, access):
     relay = await authenticate_client(world, access, "relay", life_s=5)
-    assert access.get_refusal_reason("news", relay) == ""
+    assert access.get_join_refusal_reason("news", relay) == ""
     world.clock.now += 5
 
-    assert "expired" in access.get_refusal_reason("news", relay)
-    assert access.get_publisher_name("news", relay) is None
+    assert "expired" in access.get_join_refusal_reason("news", relay)
+    assert access.get_publisher_client_id("news", relay) is None
     with pytest.raises(Unauthorized, match="expired"):
         await authenticate_client(world, access, "relay", life_s=-1)
 
@@ -164,7 +167,9 @@ async def test_expired_token_loses_all_rights(world, access):
 async def test_changed_permissions_apply_at_once_and_notify_listeners(world, access):
     relay = await authenticate_client(world, access, "relay")
     told = []
-    end = access.listen(lambda: told.append(access.get_publisher_name("news", relay)))
+    end = access.add_permission_change_listener(
+        lambda: told.append(access.get_publisher_client_id("news", relay))
+    )
     world.write(PERMISSIONS.replace('publish = ["news"]', "publish = []"))
     assert world.guarded.reload_permissions()
 
@@ -178,14 +183,14 @@ async def test_clients_see_only_their_streams_and_admins_see_all(world, access):
     ]
     streams = ["news", "secrets", "traffic"]
 
-    assert access.filter_visible(streams, relay) == ["news", "traffic"]
-    assert access.filter_visible(streams, admin) == streams
-    access.check_can_read("secrets", admin)
-    access.check_can_read("news", relay)
+    assert access.filter_visible_streams(streams, relay) == ["news", "traffic"]
+    assert access.filter_visible_streams(streams, admin) == streams
+    access.check_can_read_stream("secrets", admin)
+    access.check_can_read_stream("news", relay)
     with pytest.raises(Forbidden, match="secrets"):
-        access.check_can_read("secrets", relay)
+        access.check_can_read_stream("secrets", relay)
     with pytest.raises(Forbidden):
-        access.filter_visible(streams, sensor)
+        access.filter_visible_streams(streams, sensor)
     access.check_is_admin(admin)
     with pytest.raises(Forbidden):
         access.check_is_admin(relay)
@@ -193,8 +198,8 @@ async def test_clients_see_only_their_streams_and_admins_see_all(world, access):
 
 def test_disabled_security_gives_an_open_authority():
     judged = create_tracker_security(SecurityConfig())
-    assert isinstance(judged.authority, OpenAuthority)
-    assert judged.reread()
+    assert isinstance(judged.token_authority, AllowAllAuthority)
+    assert judged.reload_permissions()
 
 
 def test_enabled_security_needs_an_https_issuer():
@@ -206,13 +211,13 @@ def test_enabled_security_needs_an_https_issuer():
 
 async def test_token_of_another_issuer_is_refused(world, tmp_path):
     settings = SecurityConfig(enabled=True, issuer="https://127.0.0.1:1", provider_timeout_s=1)
-    authority = create_tracker_security(settings).authority
+    authority = create_tracker_security(settings).token_authority
     token = world.tokens.issue("relay", ALL_SCOPES, 60).token
     with pytest.raises(Unauthorized, match="another issuer's"):
-        await authority.access(token)
+        await authority.verify_token(token)
 
 
 def test_without_a_permissions_file_clients_get_all_scopes_but_admin():
     judged = create_tracker_security(SecurityConfig(enabled=True, provider="https://provider.example"))
-    granted = judged.authority._permissions.for_client("anybody", provider=True)
+    granted = judged.token_authority._permissions.get_client_scopes_and_rights("anybody", provider=True)
     assert granted == (ALL_SCOPES - {Scope.ADMIN}, Rights())

@@ -20,13 +20,17 @@ from support.simulated_nodes import KEY, make_node_status, publisher_statuses
 from triplewire.broker.config import Config
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import Forbidden, Unauthorized
-from triplewire.broker.rights import OPEN_ACCESS, Access, Rights, Scope
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Rights, Scope
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.protocol.signed_batches import derive_chain_id
-from triplewire.gates.relay.protocol.statuses import StatusLimits, StreamStatus, TrackerInstructions
-from triplewire.gates.relay.protocol.tickets import TrackerKey, TrustedTrackerKeys, decode_base64url
-from triplewire.gates.relay.tracker.access import TrackerAccess
+from triplewire.gates.relay.protocol.statuses import (
+    NodeStreamStatus,
+    TrackerInstructions,
+    TrackerMessageLimits,
+)
+from triplewire.gates.relay.protocol.tickets import TrackerSigningKey, TrustedTrackerKeys, decode_base64url
+from triplewire.gates.relay.tracker.access import TrackerAccessControl
 from triplewire.gates.relay.tracker.app import TrackerApp
 from triplewire.gates.relay.tracker.registry import StreamRegistry
 from triplewire.gates.relay.tracker.state import TrackerState
@@ -40,25 +44,25 @@ class NameAuthority:
     def __init__(self):
         self.accesses = {
             "ann": Access("ann", frozenset({Scope.SUBSCRIBE, Scope.PUBLISH})),
-            "bob": Access("bob", frozenset({Scope.SUBSCRIBE}), Rights(follow=frozenset({"S"}))),
+            "bob": Access("bob", frozenset({Scope.SUBSCRIBE}), Rights(consumable_streams=frozenset({"S"}))),
             "root": Access("root", frozenset({Scope.ADMIN, Scope.SUBSCRIBE})),
         }
-        self.notify_changed = []
+        self.notify_permissions_changed = []
 
-    def cached_access(self, _):
+    def get_cached_token_access(self, _):
         return None
 
-    async def access(self, token):
+    async def verify_token(self, token):
         if token not in self.accesses:
             raise Unauthorized("the token is not good", challenge='Bearer error="invalid_token"')
         return self.accesses[token]
 
-    def revalidate(self, access):
-        return self.accesses.get(access.client)
+    def revalidate_access(self, access):
+        return self.accesses.get(access.client_id)
 
-    def listen(self, changed):
-        self.notify_changed.append(changed)
-        return lambda: self.notify_changed.remove(changed)
+    def add_permission_change_listener(self, changed):
+        self.notify_permissions_changed.append(changed)
+        return lambda: self.notify_permissions_changed.remove(changed)
 
 
 class Clock:
@@ -74,9 +78,9 @@ class TrackerHarness:
     def __init__(self, authority=None, limits=None, **settings):
         config = replace(Config(), tracker=replace(SETTINGS, **settings), limits=limits or Config().limits)
         self.clock = Clock()
-        self.key = TrackerKey.load_or_create(None)
+        self.key = TrackerSigningKey.load_or_create(None)
         self.registry = registry = StreamRegistry(config.tracker, config.paths)
-        access = TrackerAccess(authority or OpenAuthority(), registry)
+        access = TrackerAccessControl(authority or AllowAllAuthority(), registry)
         self.quotas = Quotas(config.limits)
         self.tracking = TrackerState(config.tracker, self.key, now=self.clock.now, policy=access, seed=1)
         self.tracker = TrackerApp(
@@ -128,13 +132,13 @@ async def test_status_is_answered_with_uncacheable_instructions():
         answer = await tracker.put(make_node_status("n0", number=2))
         assert answer.headers["content-type"].startswith("application/json")
         assert answer.headers["cache-control"] == "no-store"
-        said = TrackerInstructions.parse(answer.content, StatusLimits())
+        said = TrackerInstructions.parse(answer.content, TrackerMessageLimits())
         assert said.heartbeat_s == SETTINGS.heartbeat_s
         assert {neighbour.node for neighbour in said.streams["S"].neighbours} == {"n1", "n2", "n3", "n4"}
         keys = TrustedTrackerKeys()
-        keys.add((await tracker.get("/keys")).content, "http://t")
-        ticket = keys.verify_ticket(said.streams["S"].neighbours[0].ticket, time.time())
-        assert "n0" in ticket.nodes
+        keys.add_tracker_keys((await tracker.get("/keys")).content, "http://t")
+        ticket = keys.verify_link_ticket(said.streams["S"].neighbours[0].ticket, time.time())
+        assert "n0" in ticket.node_id_pair
 
 
 @pytest.mark.parametrize(
@@ -261,15 +265,15 @@ async def test_unread_registry_refuses_no_node_and_gives_no_instructions():
             answer = await tracker.put(status)
             assert answer.json()["streams"] == {}
             tracker.clock.now += 20
-            tracker.tracking.tick(tracker.clock.now)
+            tracker.tracking.run_periodic_work(tracker.clock.now)
         described, identifier = NamedNode("urn:s"), NamedNode("http://purl.org/dc/terms/identifier")
         may = NamedNode("urn:triplewire:mayPublish")
         triples = [(described, identifier, Literal("news")), (described, may, Literal("*"))]
-        assert await tracker.registry._apply_triples(triples)
+        assert await tracker.registry._replace_entries_from_triples(triples)
         tracker.tracking.reauthorize_nodes(tracker.clock.now)
         for _ in range(20):
             tracker.clock.now += 0.5
-            tracker.tracking.tick(tracker.clock.now)
+            tracker.tracking.run_periodic_work(tracker.clock.now)
             said = (await tracker.put(status)).json()["streams"]
         assert "registry" in said["other"]["refused"]
         assert said["news"]["refused"] == ""
@@ -344,15 +348,15 @@ async def test_one_client_cannot_make_nodes_look_full_by_requesting_redirects():
         nodes = [tracker.tracking.nodes.get(f"n{number}") for number in range(4)]
         for _ in range(50):
             await attacker.head("/consume/S/stream?avoid=n0")
-        assert not any(node.redirects_since_status for node in nodes)
+        assert not any(node.redirect_count_since_last_status for node in nodes)
         for _ in range(10):
             for _ in range(50):
                 answer = await attacker.get("/consume/S/stream?avoid=n0")
                 assert answer.status_code == 307
             tracker.clock.now += 1
-        assert 100 <= sum(node.redirects_since_status for node in nodes) <= 100 + 10 * 5
+        assert 100 <= sum(node.redirect_count_since_last_status for node in nodes) <= 100 + 10 * 5
         await tracker.get("/consume/S/stream?avoid=n1&avoid=n2&avoid=n3")
-        assert nodes[0].redirects_since_status == 1
+        assert nodes[0].redirect_count_since_last_status == 1
 
 
 def assert_retry_later(response):
@@ -373,7 +377,7 @@ async def test_rate_limited_consumer_gets_503_instead_of_429():
 
 async def test_internal_error_for_a_consumer_has_no_body(monkeypatch):
     async with running_harness() as tracker:
-        monkeypatch.setattr(tracker.tracking.redirector, "choose_node", lambda *_, **__: 1 / 0)
+        monkeypatch.setattr(tracker.tracking.consumer_redirector, "choose_node", lambda *_, **__: 1 / 0)
         answer = await tracker.get("/consume/S/stream")
         assert (answer.status_code, answer.content) == (500, b"")
 
@@ -383,7 +387,7 @@ async def test_topology_and_stream_routes_describe_the_overlays():
         assert (await tracker.get("/streams")).json() == {"streams": []}
         await tracker.crowd(3)
         await tracker.put(
-            make_node_status("n0", streams={"S": StreamStatus(consumers=7), "T": StreamStatus()})
+            make_node_status("n0", streams={"S": NodeStreamStatus(consumers=7), "T": NodeStreamStatus()})
         )
         one = (await tracker.get("/topology/S")).json()
         assert {name: set(node["neighbours"]) for name, node in one["nodes"].items()} == {
@@ -412,7 +416,7 @@ async def test_topology_and_latency_report_the_grace_period():
         figures = (await tracker.get("/latency?stream=S")).json()
         assert (figures["collecting"], figures["pairs"]) == (True, 0)
         tracker.clock.now += 5
-        tracker.tracking.tick(tracker.clock.now)
+        tracker.tracking.run_periodic_work(tracker.clock.now)
         assert (await tracker.get("/topology/S")).json()["collecting"] is False
         figures = (await tracker.get("/latency?stream=S")).json()
         assert (figures["collecting"], figures["pairs"]) == (False, 6)
@@ -421,20 +425,20 @@ async def test_topology_and_latency_report_the_grace_period():
 async def test_stream_that_ends_during_authentication_is_left_out():
     tokens = NameAuthority()
     async with running_harness(tokens) as tracker:
-        access = tokens.access
+        access = tokens.verify_token
         for path, streams in (
             ("/streams", lambda body: [one["stream"] for one in body["streams"]]),
             ("/topology", lambda body: list(body["streams"])),
         ):
             await tracker.put(
-                make_node_status("a", streams={"S": StreamStatus(), "T": StreamStatus()}), "ann"
+                make_node_status("a", streams={"S": NodeStreamStatus(), "T": NodeStreamStatus()}), "ann"
             )
 
             async def ends(token):
-                await tracker.put(make_node_status("a", streams={"T": StreamStatus()}), "ann")
+                await tracker.put(make_node_status("a", streams={"T": NodeStreamStatus()}), "ann")
                 return await access(token)
 
-            tokens.access = lambda token: ends(token) if token == "root" else access(token)
+            tokens.verify_token = lambda token: ends(token) if token == "root" else access(token)
             answer = await tracker.get(path, "root")
             assert streams(answer.json()) == ["T"]
 
@@ -507,7 +511,7 @@ async def test_unknown_path_or_method_gives_an_error_in_sepa_format(method, path
 
 async def test_internal_error_is_logged_but_not_revealed(caplog):
     async with running_harness() as tracker:
-        tracker.tracking.overlays.list_streams = lambda: 1 / 0
+        tracker.tracking.overlay_manager.list_streams = lambda: 1 / 0
         assert assert_error(await tracker.get("/streams"), 500, "internal_error") == "internal error"
     assert "ZeroDivisionError" in caplog.text
 
@@ -560,11 +564,11 @@ async def test_another_client_cannot_act_for_a_live_node():
         assert_error(await tracker.get("/nodes/a/instructions?instance=i", "bob"), 403, "forbidden")
         headers = {"Authorization": "Bearer bob"}
         assert_error(await tracker.http.delete("/nodes/a", headers=headers), 403, "forbidden")
-        assert tracker.tracking.nodes.get("a").access.client == "ann"
+        assert tracker.tracking.nodes.get("a").client_access.client_id == "ann"
 
 
 async def test_clients_see_only_the_streams_that_they_may_consume():
-    both = {"S": StreamStatus(), "T": StreamStatus()}
+    both = {"S": NodeStreamStatus(), "T": NodeStreamStatus()}
     async with running_harness(NameAuthority()) as tracker:
         await tracker.put(make_node_status("a", streams=both), "ann")
         for token, visible in (("bob", {"S"}), ("ann", {"S", "T"}), ("root", {"S", "T"})):
@@ -590,17 +594,19 @@ async def test_client_without_publish_rights_gets_no_certificate():
 
 async def test_revoked_right_removes_the_node_from_the_overlay_at_once():
     tokens = NameAuthority()
-    async with running_harness(tokens) as tracker, tracker.tracker.running():
+    async with running_harness(tokens) as tracker, tracker.tracker.run_background_tasks():
         await tracker.put(make_node_status("a"), "ann")
         await tracker.put(make_node_status("b"), "bob")
         assert set(tracker.tracking.describe_topology("S")["nodes"]) == {"a", "b"}
-        tokens.accesses["bob"] = replace(tokens.accesses["bob"], rights=Rights(follow=frozenset()))
-        for changed in tokens.notify_changed:
+        tokens.accesses["bob"] = replace(
+            tokens.accesses["bob"], rights=Rights(consumable_streams=frozenset())
+        )
+        for changed in tokens.notify_permissions_changed:
             changed()
         assert set(tracker.tracking.describe_topology("S")["nodes"]) == {"a"}
         with pytest.raises(Forbidden):
-            TrackerAccess.check_can_read("S", tokens.accesses["bob"])
-    assert tokens.notify_changed == []
+            TrackerAccessControl.check_can_read_stream("S", tokens.accesses["bob"])
+    assert tokens.notify_permissions_changed == []
 
 
 async def test_slow_status_upload_cannot_take_over_another_clients_node():
@@ -621,7 +627,7 @@ async def test_slow_status_upload_cannot_take_over_another_clients_node():
         )
         go_on.set()
         assert_error(await late, 403, "forbidden")
-        assert tracker.tracking.nodes.get("a").access.client == "ann"
+        assert tracker.tracking.nodes.get("a").client_access.client_id == "ann"
 
 
 async def test_origin_requests_do_not_use_up_the_status_rate_limit():
@@ -642,7 +648,7 @@ async def test_status_body_counts_against_the_memory_and_client_quotas():
             scope["extensions"] = {"triplewire.hold": held.append}
             await app(scope, receive, send)
 
-        tracker.quotas.count_bytes = lambda *what: received.append(what)
+        tracker.quotas.count_received_bytes = lambda *what: received.append(what)
         status = make_node_status("a").encode()
         async with httpx.AsyncClient(transport=httpx.ASGITransport(holding), base_url="http://t") as http:
             assert (await http.put("/nodes/a", content=status)).status_code == 200
@@ -662,9 +668,9 @@ async def test_stream_route_validates_the_name_and_is_rate_limited():
 async def test_topology_lists_a_thousand_streams_also_after_the_cache_expires():
     async with running_harness(streams=2000) as tracker:
         for number in range(1000):
-            tracker.tracking.handle_status(
-                make_node_status(f"n{number}", streams={f"S{number}": StreamStatus()}),
-                OPEN_ACCESS,
+            tracker.tracking.handle_node_status(
+                make_node_status(f"n{number}", streams={f"S{number}": NodeStreamStatus()}),
+                UNRESTRICTED_ACCESS,
                 tracker.clock.now,
             )
         assert len((await tracker.get("/topology")).json()["streams"]) == 1000

@@ -16,7 +16,7 @@ from support.certificates import LocalAuthority
 from support.running_tracker import RunningTracker
 from support.simulated_nodes import make_node_status
 
-from triplewire.gates.relay.protocol.statuses import StatusLimits, TrackerInstructions
+from triplewire.gates.relay.protocol.statuses import TrackerInstructions, TrackerMessageLimits
 
 pytestmark = pytest.mark.slow
 
@@ -52,7 +52,7 @@ async def client(at):
 async def put(http, status):
     answer = await http.put(f"/nodes/{status.node}", content=status.encode())
     assert answer.status_code == 200, answer.text
-    return TrackerInstructions.parse(answer.content, StatusLimits())
+    return TrackerInstructions.parse(answer.content, TrackerMessageLimits())
 
 
 async def put_when_id_is_free(http, status):
@@ -73,7 +73,7 @@ async def instruction_events(http, node, instance="i"):
         async def events():
             async for line in response.aiter_lines():
                 if line.startswith("data: "):
-                    yield TrackerInstructions.parse(line.removeprefix("data: "), StatusLimits())
+                    yield TrackerInstructions.parse(line.removeprefix("data: "), TrackerMessageLimits())
 
         yield events()
 

@@ -11,7 +11,11 @@ import pytest
 from support.simulated_nodes import TrackerSimulation
 
 from triplewire.broker.errors import NotFound, Overloaded
-from triplewire.gates.relay.overlays.paths import compute_delay_statistics, find_shortest_routes, trace_path
+from triplewire.gates.relay.overlays.paths import (
+    compute_delay_statistics,
+    find_shortest_routes,
+    reconstruct_path,
+)
 from triplewire.gates.relay.tracker import estimates
 from triplewire.gates.relay.tracker.estimates import LatencyEstimates
 
@@ -43,12 +47,12 @@ def make_world(count=20):
     for number in range(count):
         world.join(f"n{number}", region=f"r{number % 3}")
     world.settle()
-    return world, LatencyEstimates(world.tracking.overlays, world.config, lambda: world.now)
+    return world, LatencyEstimates(world.tracking.overlay_manager, world.config, lambda: world.now)
 
 
 async def test_statistics_of_a_small_overlay_use_all_nodes():
     world, found = make_world()
-    links = world.tracking.overlays.require("S").get_link_delays()
+    links = world.tracking.overlay_manager.get_overlay_or_raise("S").get_link_delays()
     assert await found.get_statistics("S") == compute_delay_statistics(
         list(links), links.__getitem__, lambda a, b: links[a][b], world.config.hop_ms
     )
@@ -75,83 +79,86 @@ async def test_statistics_are_recomputed_only_when_stale(counting):
 async def test_concurrent_requests_share_one_computation(counting):
     _, found = make_world()
     await asyncio.gather(
-        *(found.get_statistics("S") for _ in range(20)), *(found.get_routes("S", "n3") for _ in range(20))
+        *(found.get_statistics("S") for _ in range(20)),
+        *(found.get_shortest_routes("S", "n3") for _ in range(20)),
     )
     assert (counting.figures, counting.fastest) == (1, 1)
 
 
 async def test_routes_follow_the_links_and_are_none_for_an_unknown_node():
     world, found = make_world()
-    routes = await found.get_routes("S", "n0")
+    routes = await found.get_shortest_routes("S", "n0")
     assert set(routes) == {f"n{number}" for number in range(20)}
-    path = trace_path(routes, "n9")
+    path = reconstruct_path(routes, "n9")
     assert (path[0], path[-1]) == ("n0", "n9")
-    links = world.tracking.overlays.require("S").get_link_delays()
+    links = world.tracking.overlay_manager.get_overlay_or_raise("S").get_link_delays()
     total = sum(links[a][b] + world.config.hop_ms for a, b in itertools.pairwise(path))
     assert routes["n9"].delay_ms == pytest.approx(total)
-    assert await found.get_routes("S", "x") is None
+    assert await found.get_shortest_routes("S", "x") is None
     world.tracking.remove_node("n9", world.now)
     world.now += world.config.figures_s
-    assert "n9" not in await found.get_routes("S", "n0")
+    assert "n9" not in await found.get_shortest_routes("S", "n0")
 
 
 async def test_route_cache_evicts_the_oldest_source(counting):
     _, found = make_world()
     for number in range(17):
-        await found.get_routes("S", f"n{number}")
-    await found.get_routes("S", "n16")
+        await found.get_shortest_routes("S", f"n{number}")
+    await found.get_shortest_routes("S", "n16")
     assert counting.fastest == 17
-    await found.get_routes("S", "n0")
+    await found.get_shortest_routes("S", "n0")
     assert counting.fastest == 18
 
 
 async def test_link_snapshot_is_shared_between_sources(monkeypatch):
     world, found = make_world()
-    overlay = world.tracking.overlays.require("S")
+    overlay = world.tracking.overlay_manager.get_overlay_or_raise("S")
     copies = []
     links = type(overlay).get_link_delays
     monkeypatch.setattr(type(overlay), "get_link_delays", lambda self: copies.append(1) or links(self))
     for number in range(20):
-        await found.get_routes("S", f"n{number}")
-    await found.get_routes("S", "nobody")
+        await found.get_shortest_routes("S", f"n{number}")
+    await found.get_shortest_routes("S", "nobody")
     assert len(copies) == 1
     world.join("new")
-    assert "new" in await found.get_routes("S", "new")
+    assert "new" in await found.get_shortest_routes("S", "new")
     assert len(copies) == 2
     world.now += world.config.figures_s
-    await found.get_routes("S", "n0")
+    await found.get_shortest_routes("S", "n0")
     assert len(copies) == 3
     world.now += world.config.figures_s
     await found.refresh()
-    assert not found._link_snapshots
+    assert not found._link_delay_snapshots_by_stream
     assert not found._route_cache
 
 
 async def test_number_of_link_snapshots_is_bounded():
     world = TrackerSimulation()
     world.join("a", *(f"S{number}" for number in range(9)))
-    found = LatencyEstimates(world.tracking.overlays, world.config, lambda: world.now)
+    found = LatencyEstimates(world.tracking.overlay_manager, world.config, lambda: world.now)
     for number in range(9):
-        await found.get_routes(f"S{number}", "a")
-    assert list(found._link_snapshots) == ["S5", "S6", "S7", "S8"]
+        await found.get_shortest_routes(f"S{number}", "a")
+    assert list(found._link_delay_snapshots_by_stream) == ["S5", "S6", "S7", "S8"]
 
 
 async def test_too_many_waiting_requests_raise_overloaded():
     world, found = make_world()
     await found.get_statistics("S")
-    asked = [asyncio.ensure_future(found.get_routes("S", f"n{number % 20}")) for number in range(200)]
+    asked = [
+        asyncio.ensure_future(found.get_shortest_routes("S", f"n{number % 20}")) for number in range(200)
+    ]
     await asyncio.sleep(0)
     assert (await found.get_statistics("S")).pairs == 380
     answers = await asyncio.gather(*asked, return_exceptions=True)
     assert Counter(type(one) for one in answers) == {dict: 64, Overloaded: 136}
-    assert await found.get_routes("S", "n3") is not None
+    assert await found.get_shortest_routes("S", "n3") is not None
     world.now += world.config.figures_s
     await found.refresh()
 
 
 async def test_refresh_skips_a_stream_that_has_ended(monkeypatch):
     world, found = make_world()
-    monkeypatch.setattr(world.tracking.overlays, "list_streams", lambda: ["gone", "S"])
+    monkeypatch.setattr(world.tracking.overlay_manager, "list_streams", lambda: ["gone", "S"])
     await found.refresh()
     assert set(found._statistics_cache) == {"S"}
 
@@ -161,7 +168,7 @@ async def test_unknown_stream_raises_not_found_and_ended_streams_are_evicted():
     with pytest.raises(NotFound):
         await found.get_statistics("T")
     with pytest.raises(NotFound):
-        await found.get_routes("T", "n0")
+        await found.get_shortest_routes("T", "n0")
     await found.refresh()
     for name in list(world.nodes):
         world.tracking.remove_node(name, world.now)
@@ -173,13 +180,13 @@ async def test_instructions_include_the_estimated_p99_delay():
     world, found = make_world()
     await found.refresh()
     p99_ms = (await found.get_statistics("S")).p99_ms
-    assert world.tracking.get_instructions("n0").streams["S"].p99_ms == round(p99_ms, 3) > 0
+    assert world.tracking.get_instructions_for_node("n0").streams["S"].p99_ms == round(p99_ms, 3) > 0
 
 
 async def test_statistics_of_a_large_overlay_use_a_sample_of_sources():
     world, _ = make_world(80)
     found = LatencyEstimates(
-        world.tracking.overlays, replace(world.config, figures_sources=4), lambda: world.now
+        world.tracking.overlay_manager, replace(world.config, figures_sources=4), lambda: world.now
     )
     assert (await found.get_statistics("S")).pairs == 4 * 79
 
@@ -194,9 +201,9 @@ async def test_recreated_stream_gets_new_statistics():
     world.now += 2 * world.config.figures_s
     for name in names:
         world.join(name, region=name)
-    overlay = world.tracking.overlays.require("S")
+    overlay = world.tracking.overlay_manager.get_overlay_or_raise("S")
     await found.get_statistics("S")
-    assert overlay.p99_ms > 0
+    assert overlay.delivery_delay_p99_ms > 0
 
 
 async def test_p99_delay_in_instructions_is_capped():
@@ -207,4 +214,4 @@ async def test_p99_delay_in_instructions_is_capped():
         for name in world.nodes:
             world.speak(name)
     assert (await found.get_statistics("S")).p99_ms > 10_000
-    assert world.tracking.overlays.require("S").p99_ms == 1000.0
+    assert world.tracking.overlay_manager.get_overlay_or_raise("S").delivery_delay_p99_ms == 1000.0

@@ -9,9 +9,9 @@ import pytest
 from support.simulated_nodes import TrackerSimulation, make_node_status
 
 from triplewire.broker.errors import Conflict, NotFound, ShuttingDown
-from triplewire.broker.rights import OPEN_ACCESS
-from triplewire.gates.relay.protocol.statuses import StatusLimits, TrackerInstructions
-from triplewire.gates.relay.tracker.instruction_streams import InstructionStreams
+from triplewire.broker.rights import UNRESTRICTED_ACCESS
+from triplewire.gates.relay.protocol.statuses import TrackerInstructions, TrackerMessageLimits
+from triplewire.gates.relay.tracker.instruction_streams import NodeInstructionStreams
 
 
 class FakeAsgiClient:
@@ -51,7 +51,7 @@ class FakeAsgiClient:
 
     def instructions(self):
         return [
-            TrackerInstructions.parse(body.removeprefix(b"data: ").strip(), StatusLimits())
+            TrackerInstructions.parse(body.removeprefix(b"data: ").strip(), TrackerMessageLimits())
             for body in self.bodies()
             if body.startswith(b"data: ")
         ]
@@ -61,7 +61,7 @@ class StreamsHarness:
     def __init__(self, **settings):
         self.world = TrackerSimulation()
         self.world.join("a")
-        self.listeners = InstructionStreams(
+        self.listeners = NodeInstructionStreams(
             self.world.tracking,
             lambda: self.world.now,
             **{"keep_alive_s": 60.0, "send_timeout_s": 60.0, **settings},
@@ -69,7 +69,7 @@ class StreamsHarness:
         self.opened = []
 
     def open(self, node="a", instance="1"):
-        self.opened.append(FakeAsgiClient(self.listeners.open(node, instance)))
+        self.opened.append(FakeAsgiClient(self.listeners.open_stream_for_node(node, instance)))
         return self.opened[-1]
 
 
@@ -91,7 +91,7 @@ async def test_stream_sends_the_current_instructions_and_then_changes():
         headers = dict(listening.sent[0]["headers"])
         assert headers[b"content-type"] == b"text/event-stream; charset=utf-8"
         tracker.world.join("b")
-        tracker.listeners.wake(["a", "nobody"])
+        tracker.listeners.wake_streams_of_nodes(["a", "nobody"])
         await listening.until(3)
         found = listening.instructions()
         assert [[one.node for one in each.streams["S"].neighbours] for each in found] == [[], ["b"]]
@@ -105,7 +105,7 @@ async def test_slow_reader_gets_only_the_newest_instructions():
         listening.reads.clear()
         for name in "bcde":
             tracker.world.join(name)
-            tracker.listeners.wake(["a"])
+            tracker.listeners.wake_streams_of_nodes(["a"])
             await asyncio.sleep(0)
         listening.reads.set()
         await listening.until(3)
@@ -125,7 +125,7 @@ async def test_node_that_disconnects_is_removed_after_a_timeout():
         async with asyncio.timeout(30):
             await listening.task
         assert len(tracker.listeners) == 0
-        assert tracker.world.tracking.nodes.get("a").instruction_stream_count == 0
+        assert tracker.world.tracking.nodes.get("a").open_instruction_stream_count == 0
         tracker.world.step()
         for _ in range(4):
             tracker.world.step(tracker.world.config.gone_s / 4)
@@ -143,9 +143,9 @@ async def test_new_stream_replaces_the_old_one_without_removing_the_node():
         assert first.sent[-1] == {"type": "http.response.body", "body": b"", "more_body": False}
         for _ in range(4):
             tracker.world.step(tracker.world.config.gone_s / 4)
-        assert tracker.world.tracking.nodes.get("a").instruction_stream_count == 1
+        assert tracker.world.tracking.nodes.get("a").open_instruction_stream_count == 1
         tracker.world.join("b")
-        tracker.listeners.wake(["a"])
+        tracker.listeners.wake_streams_of_nodes(["a"])
         await second.until(3)
         assert len(tracker.listeners) == 1
 
@@ -155,18 +155,20 @@ async def test_stream_ends_when_its_node_is_removed_or_replaced():
         listening = tracker.open()
         await listening.until(2)
         tracker.world.tracking.remove_node("a", tracker.world.now)
-        tracker.listeners.wake(["a"])
+        tracker.listeners.wake_streams_of_nodes(["a"])
         async with asyncio.timeout(30):
             await listening.task
         tracker.world.join("a")
         listening = tracker.open()
         await listening.until(2)
         tracker.world.tracking.remove_node("a", tracker.world.now)
-        tracker.world.tracking.handle_status(make_node_status("a", "2"), OPEN_ACCESS, tracker.world.now)
-        tracker.listeners.wake(["a"])
+        tracker.world.tracking.handle_node_status(
+            make_node_status("a", "2"), UNRESTRICTED_ACCESS, tracker.world.now
+        )
+        tracker.listeners.wake_streams_of_nodes(["a"])
         async with asyncio.timeout(30):
             await listening.task
-        assert tracker.world.tracking.nodes.get("a").instruction_stream_count == 0
+        assert tracker.world.tracking.nodes.get("a").open_instruction_stream_count == 0
 
 
 async def test_idle_stream_sends_keep_alive_comments():
@@ -182,7 +184,7 @@ async def test_client_that_never_reads_is_aborted():
         listening = tracker.open()
         await listening.until(2)
         listening.reads.clear()
-        tracker.listeners.wake(["a"])
+        tracker.listeners.wake_streams_of_nodes(["a"])
         async with asyncio.timeout(30):
             await listening.task
         assert listening.aborted
@@ -197,15 +199,15 @@ async def test_close_ends_all_streams_and_refuses_new_ones():
         async with asyncio.timeout(30):
             await listening.task
         with pytest.raises(ShuttingDown):
-            tracker.listeners.open("a", "1")
+            tracker.listeners.open_stream_for_node("a", "1")
 
 
 async def test_stream_needs_a_registered_instance():
     async with running_harness() as tracker:
         with pytest.raises(NotFound):
-            tracker.listeners.open("b", "1")
+            tracker.listeners.open_stream_for_node("b", "1")
         with pytest.raises(Conflict):
-            tracker.listeners.open("a", "2")
+            tracker.listeners.open_stream_for_node("a", "2")
         assert len(tracker.listeners) == 0
 
 
@@ -215,13 +217,13 @@ async def test_stream_ends_even_if_its_removed_node_has_registered_again():
         await listening.until(2)
         tracker.world.tracking.remove_node("a", tracker.world.now)
         tracker.world.join("a")
-        tracker.listeners.wake(["a"])
+        tracker.listeners.wake_streams_of_nodes(["a"])
         await asyncio.wait_for(listening.task, 30)
         other = tracker.open()
         await other.until(2)
-        assert tracker.world.tracking.nodes.get("a").instruction_stream_count == 1
+        assert tracker.world.tracking.nodes.get("a").open_instruction_stream_count == 1
         other.hangs_up.set()
         await asyncio.wait_for(other.task, 30)
-        assert tracker.world.tracking.nodes.get("a").instruction_stream_count == 0
+        assert tracker.world.tracking.nodes.get("a").open_instruction_stream_count == 0
         nodes, now = tracker.world.tracking.nodes, tracker.world.now
         assert [nodes.find_dead_nodes(now + past_s) for past_s in (0.0, 0.5, 1.0, 1.5, 2.0)][-1] == ["a"]

@@ -10,9 +10,9 @@ from support.simulated_nodes import make_node_status
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import Conflict, NotFound, TooManyRequests
-from triplewire.broker.rights import OPEN_ACCESS, Access
-from triplewire.gates.relay.overlays.delays import DelayEstimator
-from triplewire.gates.relay.protocol.statuses import StreamStatus
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access
+from triplewire.gates.relay.overlays.delays import NodeDelayEstimator
+from triplewire.gates.relay.protocol.statuses import NodeStreamStatus
 from triplewire.gates.relay.tracker.access import AllowAllPolicy
 from triplewire.gates.relay.tracker.nodes import NodeTable
 
@@ -20,14 +20,14 @@ CONFIG = TrackerConfig(silent_s=8.0, gone_s=2.0, nodes=3, statuses_per_s=10.0)
 
 
 def make_table(**settings):
-    return NodeTable(replace(CONFIG, **settings), DelayEstimator())
+    return NodeTable(replace(CONFIG, **settings), NodeDelayEstimator())
 
 
 def test_node_without_a_status_for_silent_s_is_dead():
     found = make_table()
-    found.store_status(make_node_status("a"), OPEN_ACCESS, 0.0)
-    found.store_status(make_node_status("b"), OPEN_ACCESS, 5.0)
-    found.store_status(make_node_status("a", number=2), OPEN_ACCESS, 6.0)
+    found.store_status(make_node_status("a"), UNRESTRICTED_ACCESS, 0.0)
+    found.store_status(make_node_status("b"), UNRESTRICTED_ACCESS, 5.0)
+    found.store_status(make_node_status("a", number=2), UNRESTRICTED_ACCESS, 6.0)
     for now in (3.0, 6.0, 9.0, 11.0, 12.9):
         assert found.find_dead_nodes(now) == []
     assert found.find_dead_nodes(13.0) == ["b"]
@@ -38,12 +38,12 @@ def test_tracker_stall_does_not_count_as_silence():
     found = make_table()
     assert found.find_dead_nodes(0.0) == []
     for name, now in (("a", 0.0), ("b", 1.0), ("c", 2.0)):
-        found.store_status(make_node_status(name), OPEN_ACCESS, now)
+        found.store_status(make_node_status(name), UNRESTRICTED_ACCESS, now)
     found.open_instruction_stream("c", "i")
     found.close_instruction_stream(found.get("c"), 2.0)
     assert found.find_dead_nodes(3.0) == []
     assert found.find_dead_nodes(60.0) == []
-    found.store_status(make_node_status("a", number=2), OPEN_ACCESS, 60.0)
+    found.store_status(make_node_status("a", number=2), UNRESTRICTED_ACCESS, 60.0)
     assert found.find_dead_nodes(61.0) == ["c"]
     found.remove("c")
     assert found.find_dead_nodes(64.0) == []
@@ -53,7 +53,7 @@ def test_tracker_stall_does_not_count_as_silence():
 def test_node_without_an_instruction_stream_is_dead_after_gone_s():
     found = make_table()
     for name in ("a", "b", "c"):
-        found.store_status(make_node_status(name), OPEN_ACCESS, 0.0)
+        found.store_status(make_node_status(name), UNRESTRICTED_ACCESS, 0.0)
         found.open_instruction_stream(name, "i")
     found.open_instruction_stream("c", "i")
     for name in ("a", "b", "c"):
@@ -65,91 +65,95 @@ def test_node_without_an_instruction_stream_is_dead_after_gone_s():
 
 def test_node_id_belongs_to_one_process_while_that_is_alive():
     found = make_table()
-    found.store_status(make_node_status("a", "1"), OPEN_ACCESS, 0.0)
+    found.store_status(make_node_status("a", "1"), UNRESTRICTED_ACCESS, 0.0)
     with pytest.raises(Conflict, match="another process") as refused:
-        found.must_replace(make_node_status("a", "2"), OPEN_ACCESS)
+        found.must_replace_node_record(make_node_status("a", "2"), UNRESTRICTED_ACCESS)
     assert (refused.value.code, refused.value.status) == ("node_in_use", 409)
     found.open_instruction_stream("a", "1")
     with pytest.raises(Conflict):
-        found.must_replace(make_node_status("a", "2"), OPEN_ACCESS)
+        found.must_replace_node_record(make_node_status("a", "2"), UNRESTRICTED_ACCESS)
     with pytest.raises(Conflict):
         found.open_instruction_stream("a", "2")
     found.close_instruction_stream(found.get("a"), 1.0)
-    assert found.must_replace(make_node_status("a", "2"), OPEN_ACCESS)
-    assert not found.must_replace(make_node_status("a", "1", number=5), OPEN_ACCESS)
-    assert not found.must_replace(make_node_status("b", "2"), OPEN_ACCESS)
+    assert found.must_replace_node_record(make_node_status("a", "2"), UNRESTRICTED_ACCESS)
+    assert not found.must_replace_node_record(make_node_status("a", "1", number=5), UNRESTRICTED_ACCESS)
+    assert not found.must_replace_node_record(make_node_status("b", "2"), UNRESTRICTED_ACCESS)
 
 
 def test_node_with_a_new_link_url_must_be_replaced():
     found = make_table()
-    found.store_status(make_node_status("a"), OPEN_ACCESS, 0.0)
-    assert found.must_replace(make_node_status("a", links_at="ws://elsewhere/links"), OPEN_ACCESS)
+    found.store_status(make_node_status("a"), UNRESTRICTED_ACCESS, 0.0)
+    assert found.must_replace_node_record(
+        make_node_status("a", links_at="ws://elsewhere/links"), UNRESTRICTED_ACCESS
+    )
 
 
 def test_new_nodes_beyond_tracker_nodes_are_refused():
     found = make_table()
     for name in ("a", "b", "c"):
-        assert not found.must_replace(make_node_status(name), OPEN_ACCESS)
-        found.store_status(make_node_status(name), OPEN_ACCESS, 0.0)
+        assert not found.must_replace_node_record(make_node_status(name), UNRESTRICTED_ACCESS)
+        found.store_status(make_node_status(name), UNRESTRICTED_ACCESS, 0.0)
     with pytest.raises(TooManyRequests, match=r"tracker\.nodes"):
-        found.must_replace(make_node_status("d"), OPEN_ACCESS)
-    assert not found.must_replace(make_node_status("a"), OPEN_ACCESS)
+        found.must_replace_node_record(make_node_status("d"), UNRESTRICTED_ACCESS)
+    assert not found.must_replace_node_record(make_node_status("a"), UNRESTRICTED_ACCESS)
     found.remove("b")
-    assert not found.must_replace(make_node_status("d"), OPEN_ACCESS)
+    assert not found.must_replace_node_record(make_node_status("d"), UNRESTRICTED_ACCESS)
 
 
 def test_new_nodes_beyond_tracker_client_nodes_are_refused():
     found = make_table(client_nodes=2, nodes=100)
     ann, bob = Access("ann"), Access("bob")
     for name in ("a", "b"):
-        assert not found.must_replace(make_node_status(name), ann)
+        assert not found.must_replace_node_record(make_node_status(name), ann)
         found.store_status(make_node_status(name), ann, 0.0)
     with pytest.raises(TooManyRequests, match=r"'ann' has 2 nodes.*tracker\.client_nodes"):
-        found.must_replace(make_node_status("c"), ann)
-    assert not found.must_replace(make_node_status("a"), ann)
-    assert not found.must_replace(make_node_status("c"), bob)
-    assert not found.must_replace(make_node_status("c"), Access("ann", issuer="another"))
+        found.must_replace_node_record(make_node_status("c"), ann)
+    assert not found.must_replace_node_record(make_node_status("a"), ann)
+    assert not found.must_replace_node_record(make_node_status("c"), bob)
+    assert not found.must_replace_node_record(make_node_status("c"), Access("ann", issuer="another"))
     found.store_status(make_node_status("b", number=1), ann, 0.0)
     found.remove("b")
-    assert not found.must_replace(make_node_status("c"), ann)
+    assert not found.must_replace_node_record(make_node_status("c"), ann)
     found.remove("a")
     assert not found._node_counts_by_owner
     for number in range(10):
-        for who in (OPEN_ACCESS, Access(f"client-{number}")):
-            assert not found.must_replace(make_node_status(f"n{number}{who.client}"), who)
-            found.store_status(make_node_status(f"n{number}{who.client}"), who, 0.0)
+        for who in (UNRESTRICTED_ACCESS, Access(f"client-{number}")):
+            assert not found.must_replace_node_record(make_node_status(f"n{number}{who.client_id}"), who)
+            found.store_status(make_node_status(f"n{number}{who.client_id}"), who, 0.0)
     free = make_table(client_nodes=0, nodes=100)
     for number in range(50):
-        assert not free.must_replace(make_node_status(f"n{number}"), ann)
+        assert not free.must_replace_node_record(make_node_status(f"n{number}"), ann)
         free.store_status(make_node_status(f"n{number}"), ann, 0.0)
 
 
 def test_late_status_is_ignored():
     found = make_table()
-    found.store_status(make_node_status("a", number=7, region="eu"), OPEN_ACCESS, 0.0)
+    found.store_status(make_node_status("a", number=7, region="eu"), UNRESTRICTED_ACCESS, 0.0)
     for number in (6, 7):
-        node, is_new = found.store_status(make_node_status("a", number=number, region="us"), OPEN_ACCESS, 1.0)
+        node, is_new = found.store_status(
+            make_node_status("a", number=number, region="us"), UNRESTRICTED_ACCESS, 1.0
+        )
         assert not is_new
-        assert (node.status.region, node.last_seen_at) == ("eu", 0.0)
-    node, is_new = found.store_status(make_node_status("a", number=8, region="us"), OPEN_ACCESS, 1.0)
+        assert (node.last_reported_status.region, node.last_seen_at) == ("eu", 0.0)
+    node, is_new = found.store_status(make_node_status("a", number=8, region="us"), UNRESTRICTED_ACCESS, 1.0)
     assert is_new
-    assert (node.status.region, node.last_seen_at) == ("us", 1.0)
-    assert found.store_status(make_node_status("a", number=0), OPEN_ACCESS, 2.0)[1]
+    assert (node.last_reported_status.region, node.last_seen_at) == ("us", 1.0)
+    assert found.store_status(make_node_status("a", number=0), UNRESTRICTED_ACCESS, 2.0)[1]
 
 
 def test_status_rate_is_limited_per_node_even_after_removal():
     found = make_table()
     for _ in range(10):
-        found.limit_status_rate("a", OPEN_ACCESS, 0.0)
+        found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0)
     with pytest.raises(TooManyRequests, match=r"10 times a second \(tracker\.statuses_per_s\)"):
-        found.limit_status_rate("a", OPEN_ACCESS, 0.0)
-    found.limit_status_rate("b", OPEN_ACCESS, 0.0)
-    found.limit_status_rate("a", OPEN_ACCESS, 0.1)
+        found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0)
+    found.enforce_status_rate_limit("b", UNRESTRICTED_ACCESS, 0.0)
+    found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.1)
     found.remove("a")
     with pytest.raises(TooManyRequests):
-        found.limit_status_rate("a", OPEN_ACCESS, 0.1)
+        found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.1)
     for step in range(2, 100):
-        found.limit_status_rate("a", OPEN_ACCESS, step / 10)
+        found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, step / 10)
 
 
 def test_client_status_rate_grows_only_with_its_live_nodes():
@@ -158,18 +162,18 @@ def test_client_status_rate_grows_only_with_its_live_nodes():
     taken = 0
     for number in range(1000):
         with contextlib.suppress(TooManyRequests):
-            found.limit_status_rate(f"made-up-{number}", ann, number / 1000)
+            found.enforce_status_rate_limit(f"made-up-{number}", ann, number / 1000)
             taken += 1
     assert 18 <= taken <= 21  # a burst of ten, and ten more in this second
     with pytest.raises(TooManyRequests, match=r"client 'ann'.*tracker\.statuses_per_s"):
-        found.limit_status_rate("a", ann, 0.999)
-    found.limit_status_rate("b", bob, 1.0)
+        found.enforce_status_rate_limit("a", ann, 0.999)
+    found.enforce_status_rate_limit("b", bob, 1.0)
 
     waiting, now = [f"n{number}" for number in range(100)], 100.0
     while waiting:
         for name in waiting[:]:
             try:
-                found.limit_status_rate(name, bob, now)
+                found.enforce_status_rate_limit(name, bob, now)
             except TooManyRequests:
                 continue
             found.store_status(make_node_status(name), bob, now)
@@ -178,72 +182,72 @@ def test_client_status_rate_grows_only_with_its_live_nodes():
     assert now < 105.0
     for _ in range(5):
         for number in range(100):
-            found.limit_status_rate(f"n{number}", bob, now)
+            found.enforce_status_rate_limit(f"n{number}", bob, now)
         now += 0.5
-    found.charge_statuses("n0", bob, 200_000, now)
+    found.charge_status_rate_limit("n0", bob, 200_000, now)
     with pytest.raises(TooManyRequests, match="client"):
-        found.limit_status_rate("n1", bob, now)
+        found.enforce_status_rate_limit("n1", bob, now)
 
 
 def test_rate_limits_are_separate_for_each_site():
     found = make_table()
     for _ in range(10):
-        found.limit_status_rate("a", OPEN_ACCESS, 0.0, "192.0.2.1")
-        found.limit_request_rate("a", 0.0, "192.0.2.1")
-    found.charge_statuses("a", OPEN_ACCESS, 1000, 0.0, "192.0.2.1")
+        found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0, "192.0.2.1")
+        found.enforce_request_rate_limit("a", 0.0, "192.0.2.1")
+    found.charge_status_rate_limit("a", UNRESTRICTED_ACCESS, 1000, 0.0, "192.0.2.1")
     for does in (
-        lambda: found.limit_status_rate("a", OPEN_ACCESS, 0.0, "192.0.2.1"),
-        lambda: found.limit_request_rate("a", 0.0, "192.0.2.1"),
+        lambda: found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0, "192.0.2.1"),
+        lambda: found.enforce_request_rate_limit("a", 0.0, "192.0.2.1"),
     ):
         with pytest.raises(TooManyRequests):
             does()
-    found.limit_status_rate("a", OPEN_ACCESS, 0.0, "198.51.100.7")
-    found.limit_request_rate("a", 0.0, "198.51.100.7")
+    found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0, "198.51.100.7")
+    found.enforce_request_rate_limit("a", 0.0, "198.51.100.7")
 
 
 def test_rate_limiter_forgets_idle_nodes():
     found = make_table(statuses_per_s=1.0)
     for number in range(1000):
-        found.limit_status_rate(f"n{number}", OPEN_ACCESS, number / 100)
-    assert len(found._status_limiter) <= 101
+        found.enforce_status_rate_limit(f"n{number}", UNRESTRICTED_ACCESS, number / 100)
+    assert len(found._node_status_rate_limiter) <= 101
 
 
 def test_status_rate_may_be_below_one_per_second():
     found = make_table(statuses_per_s=0.1)
-    found.limit_status_rate("a", OPEN_ACCESS, 0.0)
+    found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0)
     with pytest.raises(TooManyRequests):
-        found.limit_status_rate("a", OPEN_ACCESS, 9.0)
-    found.limit_status_rate("a", OPEN_ACCESS, 10.0)
+        found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 9.0)
+    found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 10.0)
 
 
 def test_require_instance_raises_for_an_unknown_node_or_another_process():
     found = make_table()
     with pytest.raises(NotFound, match="status first"):
-        found.require_instance("a", "i")
-    found.store_status(make_node_status("a"), OPEN_ACCESS, 0.0)
-    assert found.require_instance("a", "i").status.node == "a"
+        found.require_node_instance("a", "i")
+    found.store_status(make_node_status("a"), UNRESTRICTED_ACCESS, 0.0)
+    assert found.require_node_instance("a", "i").last_reported_status.node == "a"
     with pytest.raises(Conflict):
-        found.require_instance("a", "j")
+        found.require_node_instance("a", "j")
 
 
 def test_offered_streams_follow_the_newest_status():
     found = make_table()
-    found.store_status(make_node_status("a", carries=("S", "T")), OPEN_ACCESS, 0.0)
-    found.store_status(make_node_status("b", carries=("S",)), OPEN_ACCESS, 0.0)
+    found.store_status(make_node_status("a", carries=("S", "T")), UNRESTRICTED_ACCESS, 0.0)
+    found.store_status(make_node_status("b", carries=("S",)), UNRESTRICTED_ACCESS, 0.0)
     assert (
-        found.list_offering_nodes("S"),
-        found.list_offering_nodes("T"),
-        found.list_offering_nodes("U"),
+        found.list_nodes_offering_stream("S"),
+        found.list_nodes_offering_stream("T"),
+        found.list_nodes_offering_stream("U"),
     ) == (["a", "b"], ["a"], [])
-    found.store_status(make_node_status("a", number=1, carries=("U",)), OPEN_ACCESS, 1.0)
+    found.store_status(make_node_status("a", number=1, carries=("U",)), UNRESTRICTED_ACCESS, 1.0)
     assert (
-        found.list_offering_nodes("S"),
-        found.list_offering_nodes("T"),
-        found.list_offering_nodes("U"),
+        found.list_nodes_offering_stream("S"),
+        found.list_nodes_offering_stream("T"),
+        found.list_nodes_offering_stream("U"),
     ) == (["b"], [], ["a"])
     found.remove("b")
     found.remove("a")
-    assert not found._offers_by_stream
+    assert not found._offering_nodes_by_stream
 
 
 def test_stream_that_a_node_may_not_join_is_not_recorded_as_offered():
@@ -251,142 +255,161 @@ def test_stream_that_a_node_may_not_join_is_not_recorded_as_offered():
     class Judge(AllowAllPolicy):
         may = frozenset("ST")
 
-        def get_refusal_reason(self, stream, _):
+        def get_join_refusal_reason(self, stream, _):
             return "" if stream in self.may else "no"
 
     judge = Judge()
-    found = NodeTable(replace(CONFIG, streams=1), DelayEstimator(), judge)
+    found = NodeTable(replace(CONFIG, streams=1), NodeDelayEstimator(), judge)
     found.store_status(
-        make_node_status("a", carries=tuple(f"made-up-{number}" for number in range(40))), OPEN_ACCESS, 0.0
+        make_node_status("a", carries=tuple(f"made-up-{number}" for number in range(40))),
+        UNRESTRICTED_ACCESS,
+        0.0,
     )
-    assert not found._offers_by_stream
-    found.store_status(make_node_status("b", carries=("S", "U")), OPEN_ACCESS, 0.0)
-    assert (found.list_offering_nodes("S"), found.list_offering_nodes("U")) == (["b"], [])
+    assert not found._offering_nodes_by_stream
+    found.store_status(make_node_status("b", carries=("S", "U")), UNRESTRICTED_ACCESS, 0.0)
+    assert (found.list_nodes_offering_stream("S"), found.list_nodes_offering_stream("U")) == (["b"], [])
     judge.may = frozenset("U")
-    found.store_status(make_node_status("b", carries=("S", "U"), number=1), OPEN_ACCESS, 1.0)
-    assert (found.list_offering_nodes("S"), found.list_offering_nodes("U")) == ([], ["b"])
+    found.store_status(make_node_status("b", carries=("S", "U"), number=1), UNRESTRICTED_ACCESS, 1.0)
+    assert (found.list_nodes_offering_stream("S"), found.list_nodes_offering_stream("U")) == ([], ["b"])
 
 
 def test_consumer_delay_depends_on_the_region():
     found = make_table()
-    found.store_status(make_node_status("a", region="eu"), OPEN_ACCESS, 0.0)
-    found.store_status(make_node_status("b", region="us"), OPEN_ACCESS, 0.0)
+    found.store_status(make_node_status("a", region="eu"), UNRESTRICTED_ACCESS, 0.0)
+    found.store_status(make_node_status("b", region="us"), UNRESTRICTED_ACCESS, 0.0)
     assert found.estimate_delay_ms("eu", "a") < found.estimate_delay_ms("eu", "b")
     assert found.estimate_delay_ms("", "a") == found.estimate_delay_ms("", "b") == 0.0
     assert found.estimate_delay_ms("mars", "a") == found.estimate_delay_ms("mars", "b")
-    found.store_status(make_node_status("a", number=1, region="us"), OPEN_ACCESS, 1.0)
+    found.store_status(make_node_status("a", number=1, region="us"), UNRESTRICTED_ACCESS, 1.0)
     assert found.estimate_delay_ms("us", "a") == found.estimate_delay_ms("us", "b")
 
 
 def test_load_counts_all_streams_and_recent_redirects():
     found = make_table()
-    streams = {"S": StreamStatus(consumers=30), "T": StreamStatus(consumers=10)}
-    node, _ = found.store_status(make_node_status("a", capacity=100, streams=streams), OPEN_ACCESS, 0.0)
-    assert node.load == 0.4
-    node.redirects_since_status += 10
-    assert node.load == 0.5
-    found.store_status(make_node_status("a", capacity=100, streams=streams, number=1), OPEN_ACCESS, 1.0)
-    assert node.load == 0.4
-    assert found.store_status(make_node_status("b", capacity=0), OPEN_ACCESS, 0.0)[0].load >= 1.0
+    streams = {"S": NodeStreamStatus(consumers=30), "T": NodeStreamStatus(consumers=10)}
+    node, _ = found.store_status(
+        make_node_status("a", capacity=100, streams=streams), UNRESTRICTED_ACCESS, 0.0
+    )
+    assert node.consumer_load_fraction == 0.4
+    node.redirect_count_since_last_status += 10
+    assert node.consumer_load_fraction == 0.5
+    found.store_status(
+        make_node_status("a", capacity=100, streams=streams, number=1), UNRESTRICTED_ACCESS, 1.0
+    )
+    assert node.consumer_load_fraction == 0.4
+    assert (
+        found.store_status(make_node_status("b", capacity=0), UNRESTRICTED_ACCESS, 0.0)[
+            0
+        ].consumer_load_fraction
+        >= 1.0
+    )
 
 
 def test_redirects_count_as_load_even_if_the_node_reports_none():
     found = make_table(capacity=1000)
-    node, _ = found.store_status(make_node_status("a", capacity=2**53 - 1), OPEN_ACCESS, 0.0)
+    node, _ = found.store_status(make_node_status("a", capacity=2**53 - 1), UNRESTRICTED_ACCESS, 0.0)
     for number in range(100):
-        node.redirects_since_status += 1
+        node.redirect_count_since_last_status += 1
         found.store_status(
-            make_node_status("a", capacity=2**53 - 1, number=number + 1), OPEN_ACCESS, number / 100
+            make_node_status("a", capacity=2**53 - 1, number=number + 1), UNRESTRICTED_ACCESS, number / 100
         )
-    assert node.load == pytest.approx(0.1, rel=0.02)
-    found.store_status(make_node_status("a", capacity=2**53 - 1, number=200), OPEN_ACCESS, 30.99)
-    assert node.load == pytest.approx(0.05, rel=0.03)
-    full = {"S": StreamStatus(consumers=40)}
-    found.store_status(make_node_status("a", capacity=100, streams=full, number=201), OPEN_ACCESS, 31.0)
-    assert node.load == pytest.approx(0.5, rel=0.03)
-    found.store_status(make_node_status("a", capacity=100, streams=full, number=202), OPEN_ACCESS, 90.0)
-    assert node.load == 0.4
+    assert node.consumer_load_fraction == pytest.approx(0.1, rel=0.02)
+    found.store_status(make_node_status("a", capacity=2**53 - 1, number=200), UNRESTRICTED_ACCESS, 30.99)
+    assert node.consumer_load_fraction == pytest.approx(0.05, rel=0.03)
+    full = {"S": NodeStreamStatus(consumers=40)}
+    found.store_status(
+        make_node_status("a", capacity=100, streams=full, number=201), UNRESTRICTED_ACCESS, 31.0
+    )
+    assert node.consumer_load_fraction == pytest.approx(0.5, rel=0.03)
+    found.store_status(
+        make_node_status("a", capacity=100, streams=full, number=202), UNRESTRICTED_ACCESS, 90.0
+    )
+    assert node.consumer_load_fraction == 0.4
 
 
 def test_other_requests_do_not_use_up_the_status_rate_limit():
     found = make_table()
     for _ in range(10):
-        found.limit_request_rate("a", 0.0)
+        found.enforce_request_rate_limit("a", 0.0)
     with pytest.raises(TooManyRequests, match=r"request.*tracker\.statuses_per_s"):
-        found.limit_request_rate("a", 0.0)
-    found.limit_status_rate("a", OPEN_ACCESS, 0.0)
+        found.enforce_request_rate_limit("a", 0.0)
+    found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0)
 
 
 def test_expensive_status_delays_the_next_one():
     found = make_table()
-    found.limit_status_rate("a", OPEN_ACCESS, 0.0)
-    found.charge_statuses("a", OPEN_ACCESS, 0, 0.0)
-    found.limit_status_rate("b", OPEN_ACCESS, 0.0)
-    found.charge_statuses("b", OPEN_ACCESS, 20, 0.0)
-    found.limit_status_rate("a", OPEN_ACCESS, 0.1)
+    found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0)
+    found.charge_status_rate_limit("a", UNRESTRICTED_ACCESS, 0, 0.0)
+    found.enforce_status_rate_limit("b", UNRESTRICTED_ACCESS, 0.0)
+    found.charge_status_rate_limit("b", UNRESTRICTED_ACCESS, 20, 0.0)
+    found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.1)
     with pytest.raises(TooManyRequests):
-        found.limit_status_rate("b", OPEN_ACCESS, 1.0)
-    found.limit_status_rate("b", OPEN_ACCESS, 2.1)
+        found.enforce_status_rate_limit("b", UNRESTRICTED_ACCESS, 1.0)
+    found.enforce_status_rate_limit("b", UNRESTRICTED_ACCESS, 2.1)
 
 
 def test_offered_streams_are_limited_per_node_and_in_total():
     found = make_table(node_streams=2, streams=3, nodes=100)
-    found.store_status(make_node_status("a", carries=("A", "B", "C")), OPEN_ACCESS, 0.0)
-    assert [bool(found.list_offering_nodes(stream)) for stream in "ABC"] == [True, True, False]
+    found.store_status(make_node_status("a", carries=("A", "B", "C")), UNRESTRICTED_ACCESS, 0.0)
+    assert [bool(found.list_nodes_offering_stream(stream)) for stream in "ABC"] == [True, True, False]
     for number in range(50):
-        found.store_status(make_node_status(f"n{number}", carries=(f"S{number}", "A")), OPEN_ACCESS, 0.0)
-    assert len(found._offers_by_stream) == 10 * 3
-    assert len(found.list_offering_nodes("A")) == 51
+        found.store_status(
+            make_node_status(f"n{number}", carries=(f"S{number}", "A")), UNRESTRICTED_ACCESS, 0.0
+        )
+    assert len(found._offering_nodes_by_stream) == 10 * 3
+    assert len(found.list_nodes_offering_stream("A")) == 51
     for name in list(found):
         found.remove(name)
-    assert not found._offers_by_stream
+    assert not found._offering_nodes_by_stream
 
 
 def test_streams_that_one_client_invents_leave_room_for_other_clients():
 
     class Judge(AllowAllPolicy):
         @staticmethod
-        def is_registered(stream):
+        def is_stream_registered(stream):
             return stream == "registered"
 
     found = NodeTable(
-        replace(CONFIG, nodes=100, node_streams=8, streams=4, client_streams=1), DelayEstimator(), Judge()
+        replace(CONFIG, nodes=100, node_streams=8, streams=4, client_streams=1), NodeDelayEstimator(), Judge()
     )
     ann, bob = Access("ann"), Access("bob")
     for number in range(5):
         made_up = tuple(f"{number}.{one}" for one in range(8))
         found.store_status(make_node_status(f"a{number}", carries=made_up), ann, 0.0)
-    assert len(found._offers_by_stream) == 10
+    assert len(found._offering_nodes_by_stream) == 10
     found.store_status(make_node_status("b", carries=("news",)), bob, 0.0)
-    assert found.list_offering_nodes("news") == ["b"]
+    assert found.list_nodes_offering_stream("news") == ["b"]
     found.store_status(make_node_status("a4", carries=("news", "registered", "4.0"), number=1), ann, 0.0)
-    assert [found.list_offering_nodes(name) for name in ("news", "registered", "4.0")] == [
+    assert [found.list_nodes_offering_stream(name) for name in ("news", "registered", "4.0")] == [
         ["b", "a4"],
         ["a4"],
         [],
     ]
     for name in list(found):
         found.remove(name)
-    assert not found._offers_by_stream
-    assert not found._offered_stream_quota._holders
+    assert not found._offering_nodes_by_stream
+    assert not found._offered_stream_quota._holders_by_stream_name
     found.store_status(
-        make_node_status("open", carries=tuple(f"s{number}" for number in range(8))), OPEN_ACCESS, 0.0
+        make_node_status("open", carries=tuple(f"s{number}" for number in range(8))), UNRESTRICTED_ACCESS, 0.0
     )
     found.store_status(
-        make_node_status("open-too", carries=tuple(f"t{number}" for number in range(8))), OPEN_ACCESS, 0.0
+        make_node_status("open-too", carries=tuple(f"t{number}" for number in range(8))),
+        UNRESTRICTED_ACCESS,
+        0.0,
     )
-    assert len(found._offers_by_stream) == 16
+    assert len(found._offering_nodes_by_stream) == 16
 
 
 def test_end_of_an_old_instruction_stream_does_not_affect_the_new_record():
     found = make_table()
-    found.store_status(make_node_status("a"), OPEN_ACCESS, 0.0)
+    found.store_status(make_node_status("a"), UNRESTRICTED_ACCESS, 0.0)
     before = found.open_instruction_stream("a", "i")
     found.remove("a")
-    found.store_status(make_node_status("a", links_at="ws://elsewhere/links"), OPEN_ACCESS, 0.0)
+    found.store_status(make_node_status("a", links_at="ws://elsewhere/links"), UNRESTRICTED_ACCESS, 0.0)
     again = found.open_instruction_stream("a", "i")
     found.close_instruction_stream(before, 1.0)
-    assert (before.instruction_stream_count, again.instruction_stream_count) == (0, 1)
+    assert (before.open_instruction_stream_count, again.open_instruction_stream_count) == (0, 1)
     assert found.find_dead_nodes(5.0) == []
     found.close_instruction_stream(again, 5.0)
     assert found.find_dead_nodes(7.0) == ["a"]

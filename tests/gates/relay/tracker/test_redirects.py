@@ -7,22 +7,24 @@ from collections import Counter
 
 from support.simulated_nodes import make_node_status
 
-from triplewire.broker.rights import OPEN_ACCESS
+from triplewire.broker.rights import UNRESTRICTED_ACCESS
 from triplewire.gates.relay.tracker.nodes import NodeRecord
-from triplewire.gates.relay.tracker.redirects import rank_nodes
+from triplewire.gates.relay.tracker.redirects import rank_nodes_by_delay_and_load
 
 RNG = random.Random(1)
 DELAY_MS_BY_REGION = {"eu": 1.0, "us": 70.0}
 
 
 def make_node(name, region="eu", capacity=100, consumers=0):
-    node = NodeRecord(make_node_status(name, region=region, capacity=capacity), OPEN_ACCESS, 0.0)
-    node.capacity, node.consumers = capacity, consumers
+    node = NodeRecord(make_node_status(name, region=region, capacity=capacity), UNRESTRICTED_ACCESS, 0.0)
+    node.consumer_capacity, node.consumer_count = capacity, consumers
     return name, node
 
 
 def best_node(*nodes):
-    ranking = rank_nodes(nodes, lambda name: DELAY_MS_BY_REGION[dict(nodes)[name].status.region], RNG)
+    ranking = rank_nodes_by_delay_and_load(
+        nodes, lambda name: DELAY_MS_BY_REGION[dict(nodes)[name].last_reported_status.region], RNG
+    )
     assert sorted(name for name, _ in ranking) == sorted(name for name, _ in nodes)
     return ranking[0][0] if ranking else None
 
@@ -47,8 +49,8 @@ def test_crowd_of_consumers_is_spread_evenly():
         nodes = [make_node(f"n{number}", capacity=capacity) for number in range(7)]
         sent = Counter()
         for _ in range(700):
-            name, node = rank_nodes(nodes, lambda _: 0.0, RNG)[0]
-            node.redirects_since_status += 1
+            name, node = rank_nodes_by_delay_and_load(nodes, lambda _: 0.0, RNG)[0]
+            node.redirect_count_since_last_status += 1
             sent[name] += 1
         assert all(abs(count - 100) <= apart for count in sent.values())
 
@@ -56,7 +58,9 @@ def test_crowd_of_consumers_is_spread_evenly():
 def test_marginally_better_node_does_not_get_all_consumers():
     honest = [make_node(f"n{number}", consumers=1) for number in range(3)]
     liar = make_node("liar", capacity=20_000)
-    sent = Counter(rank_nodes([*honest, liar], lambda _: 0.0, RNG)[0][0] for _ in range(400))
+    sent = Counter(
+        rank_nodes_by_delay_and_load([*honest, liar], lambda _: 0.0, RNG)[0][0] for _ in range(400)
+    )
     assert 100 <= sent["liar"] <= 320
     assert all(sent[name] > 10 for name, _ in honest)
 
@@ -64,5 +68,5 @@ def test_marginally_better_node_does_not_get_all_consumers():
 def test_consumers_are_spread_in_proportion_to_capacity():
     nodes = [make_node("large", capacity=3000), make_node("small", capacity=1000)]
     for _ in range(400):
-        rank_nodes(nodes, lambda _: 0.0, RNG)[0][1].redirects_since_status += 1
-    assert 270 <= nodes[0][1].redirects_since_status <= 330
+        rank_nodes_by_delay_and_load(nodes, lambda _: 0.0, RNG)[0][1].redirect_count_since_last_status += 1
+    assert 270 <= nodes[0][1].redirect_count_since_last_status <= 330

@@ -65,12 +65,12 @@ def stream(name, *publishers):
 
 async def test_without_a_registry_everything_is_allowed():
     registry = StreamRegistry(TrackerConfig(), PathsConfig())
-    async with registry.subscribed():
+    async with registry.keep_subscribed():
         assert registry.is_loaded
         assert registry.get_entry("s") is None
         assert registry.allows_stream("s")
         assert registry.may_publish("s", "anybody")
-        assert (registry.get_trackers("s"), registry.get_degree("s")) == ((), 0)
+        assert (registry.get_tracker_urls("s"), registry.get_neighbors_per_node("s")) == ((), 0)
 
 
 @pytest.mark.parametrize("url", ["broker.example", "ftp://broker.example", "http://"])
@@ -91,24 +91,24 @@ async def test_example_registry_parses_without_problems(fresh_broker):
         answer = await http.post(url, content=EXAMPLE.read_bytes(), headers=headers)
         assert answer.status_code == 201, answer.text
     registry = make_registry(fresh_broker.http + "/")
-    async with registry.subscribed():
+    async with registry.keep_subscribed():
         bridges = frozenset({"bridge-north", "bridge-south"})
         at = ("http://tracker-1.example.org:8003", "http://tracker-2.example.org:8003")
         assert registry.get_entry("traffic") == RegisteredStream(
             "traffic", "Traffic over the bridges", bridges, at, 4
         )
         assert registry.get_entry("news") == RegisteredStream("news", "News", None)
-        assert (registry.get_trackers("traffic"), registry.get_degree("traffic")) == (at, 4)
-        assert registry.problems == []
+        assert (registry.get_tracker_urls("traffic"), registry.get_neighbors_per_node("traffic")) == (at, 4)
+        assert registry.validation_problems == []
         assert registry.health()["streams"] == 2
 
 
 async def test_registry_changes_apply_at_once_and_notify_listeners(fresh_broker):
     registry = make_registry(fresh_broker.http, unregistered="refuse")
     told = []
-    async with registry.subscribed():
+    async with registry.keep_subscribed():
         assert registry.is_loaded
-        end = registry.listen(lambda: told.append(registry.may_publish("s", "a")))
+        end = registry.add_change_listener(lambda: told.append(registry.may_publish("s", "a")))
         assert not registry.allows_stream("s")
         assert not registry.may_publish("s", "a")
         await run_update(fresh_broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a', 'b')} }} }}")
@@ -128,8 +128,8 @@ async def test_registry_changes_apply_at_once_and_notify_listeners(fresh_broker)
 async def test_tracker_list_is_replaced_atomically(fresh_broker):
     registry = make_registry(fresh_broker.http)
     seen = []
-    async with registry.subscribed():
-        registry.listen(lambda: seen.append(registry.get_trackers("s")))
+    async with registry.keep_subscribed():
+        registry.add_change_listener(lambda: seen.append(registry.get_tracker_urls("s")))
         given = f"{stream('s', '*')} <urn:s:s> tw:tracker (<http://a> <http://b>)"
         await run_update(fresh_broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {given} }} }}")
         await until(lambda: seen)
@@ -143,7 +143,7 @@ async def test_tracker_list_is_replaced_atomically(fresh_broker):
         )
         await until(lambda: len(seen) > 1)
         assert seen == [("http://a", "http://b"), ("http://b", "http://a", "http://c")]
-        assert registry.problems == []
+        assert registry.validation_problems == []
 
 
 @pytest.mark.slow
@@ -153,7 +153,7 @@ async def test_last_version_stays_in_force_while_the_broker_is_down(tmp_path):
     broker = RunningBroker.start(*arguments, memory=False)
     registry = make_registry(f"http://127.0.0.1:{port}", unregistered="refuse")
     await run_update(broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a')} }} }}")
-    async with registry.subscribed():
+    async with registry.keep_subscribed():
         assert registry.may_publish("s", "a")
         await asyncio.to_thread(broker.stop)
         await until(lambda: registry.last_error)
@@ -174,7 +174,7 @@ async def test_no_client_may_publish_before_the_registry_is_read(monkeypatch):
     monkeypatch.setattr("triplewire.gates.relay.tracker.registry._FIRST_READ_TIMEOUT_S", 0.05)
     port = free_port()
     registry = make_registry(f"http://127.0.0.1:{port}")
-    async with registry.subscribed():
+    async with registry.keep_subscribed():
         assert not registry.is_loaded
         assert registry.allows_stream("s")
         assert not registry.may_publish("s", "a")
@@ -195,16 +195,16 @@ async def test_stored_registry_is_used_after_a_restart_without_the_broker(tmp_pa
     try:
         await run_update(broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a')} }} }}")
         first = make_registry(f"http://127.0.0.1:{port}", **settings)
-        async with first.subscribed():
-            assert first.read_count == 1
+        async with first.keep_subscribed():
+            assert first.received_version_count == 1
             await run_update(broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ <urn:s:s> tw:mayPublish 'b' }} }}")
             await until(lambda: '"b"' in (tmp_path / "tracker" / REGISTRY_FILE_NAME).read_text())
     finally:
         await asyncio.to_thread(broker.stop)
     monkeypatch.setattr("triplewire.gates.relay.tracker.registry._FIRST_READ_TIMEOUT_S", 0.05)
     again = make_registry(f"http://127.0.0.1:{port}", **settings)
-    async with again.subscribed():
-        assert (again.is_loaded, again.read_count) == (True, 0)
+    async with again.keep_subscribed():
+        assert (again.is_loaded, again.received_version_count) == (True, 0)
         assert again.may_publish("s", "b")
         assert not again.may_publish("s", "c")
         assert not again.allows_stream("other")
@@ -222,7 +222,7 @@ async def test_only_clients_with_write_access_can_change_the_registry(tmp_path):
             ca=str(broker.authority.ca),
             unregistered="refuse",
         )
-        async with registry.subscribed():
+        async with registry.keep_subscribed():
             assert registry.may_publish("s", "sensor")
             assert not registry.may_publish("s", "writer")
             attack = insert.replace("sensor", "writer")
@@ -234,7 +234,7 @@ async def test_only_clients_with_write_access_can_change_the_registry(tmp_path):
             remove = insert.replace("INSERT", "DELETE")
             assert broker.update(remove, broker.headers("keeper")).status_code == 200
             await until(lambda: not registry.may_publish("s", "sensor") and registry.get_entry("s") is None)
-            readings = registry.read_count
+            readings = registry.received_version_count
         assert readings == 2
 
 
@@ -245,7 +245,7 @@ async def test_registry_that_the_tracker_may_not_read_looks_empty(tmp_path):
         assert broker.update(insert, broker.headers("keeper")).status_code == 200
         settings = {"credentials": str(tmp_path / "credentials.json"), "ca": str(broker.authority.ca)}
         registry = make_registry(broker.running.https, identity="stranger", unregistered="refuse", **settings)
-        async with registry.subscribed():
+        async with registry.keep_subscribed():
             assert registry.get_entry("s") is None
             assert not registry.allows_stream("s")
 
@@ -263,7 +263,7 @@ async def test_unexpected_error_is_logged_and_the_subscription_restarts(fresh_br
 
     monkeypatch.setattr(registry_module, "parse_registry", read)
     await run_update(fresh_broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a')} }} }}")
-    async with registry.subscribed():
+    async with registry.keep_subscribed():
         await until(lambda: registry.may_publish("s", "a"))
     assert len(fails) == 2
     assert "ZeroDivisionError" in fails[1]

@@ -11,7 +11,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat
 from triplewire.gates.relay.tracker.registry_entries import (
     RDF_NIL,
     REGISTRY_PREDICATES,
-    TW_TRACKER,
+    TW_TRACKER_PREDICATE,
     RegisteredStream,
     parse_registry,
     rows_to_triples,
@@ -45,8 +45,8 @@ def test_stream_without_publishers_is_closed_and_a_star_opens_it():
         '<urn:a> dct:identifier "closed" . <urn:b> dct:identifier "open" ; tw:mayPublish "*", "a" .'
     )
 
-    assert streams["closed"].publishers == frozenset()
-    assert streams["open"].publishers is None
+    assert streams["closed"].allowed_publisher_ids == frozenset()
+    assert streams["open"].allowed_publisher_ids is None
 
 
 def test_resource_without_an_identifier_is_ignored():
@@ -77,7 +77,7 @@ def test_resource_without_an_identifier_is_ignored():
 def test_invalid_tracker_list_or_degree_is_reported_and_ignored(line):
     streams, problems = parse_turtle(f'<urn:s> dct:identifier "s" ; tw:mayPublish "a" ; {line} .')
 
-    assert streams == {"s": RegisteredStream("s", publishers=frozenset("a"))}
+    assert streams == {"s": RegisteredStream("s", allowed_publisher_ids=frozenset("a"))}
     assert len(problems) == 1
     assert "'s'" in problems[0]
 
@@ -109,7 +109,7 @@ def test_resource_with_two_identifiers_is_ignored():
 def test_repeated_tracker_is_listed_once():
     streams, _ = parse_turtle(f'<urn:a> dct:identifier "s" ; tw:tracker ( <{ONE}> <{TWO}> <{ONE}/> ) .')
 
-    assert streams["s"].trackers == (ONE, TWO)
+    assert streams["s"].tracker_urls == (ONE, TWO)
 
 
 def test_rows_that_are_not_triples_are_dropped():
@@ -138,11 +138,11 @@ def test_arbitrary_triples_parse_the_same_in_any_order(triples, rng):
     names = {o.value for _, p, o in triples if p == REGISTRY_PREDICATES[0] and isinstance(o, Literal)}
     assert streams.keys() <= names
     for stream in streams.values():
-        assert len(set(stream.trackers)) == len(stream.trackers) <= 16
+        assert len(set(stream.tracker_urls)) == len(stream.tracker_urls) <= 16
 
 
 def test_two_tracker_lists_are_a_problem_even_if_one_is_empty():
     stream = NamedNode("urn:s")
-    lists = [(stream, TW_TRACKER, head) for head in (RDF_NIL, BlankNode("a"))]
+    lists = [(stream, TW_TRACKER_PREDICATE, head) for head in (RDF_NIL, BlankNode("a"))]
     _, (problem,) = parse_registry([(stream, REGISTRY_PREDICATES[0], Literal("s")), *lists])
     assert "must be one list" in problem

@@ -11,13 +11,13 @@ from triplewire.gates.relay.tracker.registry_entries import (
     RDF_FIRST,
     RDF_NIL,
     RDF_REST,
-    TW_TRACKER,
+    TW_TRACKER_PREDICATE,
 )
 
 NODE = NamedNode("urn:s")
 TRIPLES = [
     (NODE, DCT_IDENTIFIER, Literal('a "name"\nof lines', language="en")),
-    (NODE, TW_TRACKER, BlankNode("a")),
+    (NODE, TW_TRACKER_PREDICATE, BlankNode("a")),
     (BlankNode("a"), RDF_FIRST, NamedNode("http://one.example")),
     (BlankNode("a"), RDF_REST, RDF_NIL),
 ]

@@ -8,10 +8,10 @@ import pytest
 from triplewire.broker.config import Config
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Access, Rights, Scope
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.relay.protocol.tickets import TrackerKey
-from triplewire.gates.relay.tracker.access import TrackerAccess
+from triplewire.gates.relay.protocol.tickets import TrackerSigningKey
+from triplewire.gates.relay.tracker.access import TrackerAccessControl
 from triplewire.gates.relay.tracker.app import TrackerApp
 from triplewire.gates.relay.tracker.registry_entries import RegisteredStream
 from triplewire.gates.relay.tracker.state import TrackerState
@@ -27,23 +27,23 @@ class FakeRegistry:
     def get_entry(self, stream):
         return RegisteredStream("traffic", "Traffic", None, TRACKER_URLS, 6) if stream == "traffic" else None
 
-    def get_trackers(self, stream):
+    def get_tracker_urls(self, stream):
         return TRACKER_URLS if stream == "traffic" else ()
 
-    def get_degree(self, stream):
+    def get_neighbors_per_node(self, stream):
         return 6 if stream == "traffic" else 0
 
 
 class SingleTokenAuthority:
     """An authority that accepts only the token `follower`."""
 
-    def cached_access(self, _):
+    def get_cached_token_access(self, _):
         return None
 
-    async def access(self, token):
+    async def verify_token(self, token):
         if token != "follower":
             raise Unauthorized("no", challenge="Bearer")
-        return Access("a", frozenset({Scope.SUBSCRIBE}), Rights(follow=frozenset({"traffic"})))
+        return Access("a", frozenset({Scope.SUBSCRIBE}), Rights(consumable_streams=frozenset({"traffic"})))
 
 
 @pytest.fixture
@@ -53,8 +53,8 @@ def client():
     def make_client(authority):
         config, key, access = (
             Config(),
-            TrackerKey.load_or_create(None),
-            TrackerAccess(authority, FakeRegistry()),
+            TrackerSigningKey.load_or_create(None),
+            TrackerAccessControl(authority, FakeRegistry()),
         )
         tracker = TrackerApp(
             config,
@@ -70,7 +70,7 @@ def client():
 
 
 async def test_stream_route_returns_the_registry_entry(client):
-    async with client(OpenAuthority()) as http:
+    async with client(AllowAllAuthority()) as http:
         assert (await http.get("/streams/traffic")).json() == {
             "stream": "traffic",
             "registered": True,
@@ -86,7 +86,7 @@ async def test_stream_route_returns_the_registry_entry(client):
 
 async def test_stream_route_gives_503_until_the_registry_is_read(client, monkeypatch):
     monkeypatch.setattr(FakeRegistry, "is_loaded", False)
-    async with client(OpenAuthority()) as http:
+    async with client(AllowAllAuthority()) as http:
         answer = await http.get("/streams/traffic")
         assert (answer.status_code, answer.json()["error"]) == (503, "overloaded")
         assert answer.headers["retry-after"]

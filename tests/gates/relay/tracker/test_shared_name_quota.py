@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from triplewire.gates.relay.tracker.nodes import SharedNameQuota
+from triplewire.gates.relay.tracker.nodes import StreamNameQuota
 
 
 def counts(holders):
-    return [holders.count(who) for who in "ab"]
+    return [holders.count_names_charged_to(who) for who in "ab"]
 
 
 def test_name_is_charged_to_its_earliest_current_holder():
-    holders = SharedNameQuota()
+    holders = StreamNameQuota()
     holders.acquire("n", "a")
     holders.acquire("n", "b")
     holders.acquire("n", "a")
@@ -26,5 +26,5 @@ def test_name_is_charged_to_its_earliest_current_holder():
     holders.release("n", "b")
     holders.release("m", "b")
     assert counts(holders) == [0, 0]
-    assert not holders._holders
-    assert not holders._charged_counts
+    assert not holders._holders_by_stream_name
+    assert not holders._name_counts_by_holder

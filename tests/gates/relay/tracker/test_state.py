@@ -17,9 +17,9 @@ from support.simulated_nodes import (
 )
 
 from triplewire.broker.errors import Conflict, Forbidden, NotFound, TooManyRequests
-from triplewire.broker.rights import OPEN_ACCESS, Access
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access
 from triplewire.gates.relay.protocol.signed_batches import derive_chain_id
-from triplewire.gates.relay.protocol.statuses import StreamStatus
+from triplewire.gates.relay.protocol.statuses import NodeStreamStatus
 from triplewire.gates.relay.protocol.tickets import TrustedTrackerKeys, decode_base64url
 from triplewire.gates.relay.tracker.access import AllowAllPolicy
 
@@ -39,12 +39,12 @@ def make_overlay(count, *, regions=4, **settings):
 
 def trusted_keys(world):
     keys = TrustedTrackerKeys()
-    keys.add(world.key.export_jwks(), "http://t")
+    keys.add_tracker_keys(world.key.export_jwks(), "http://t")
     return keys
 
 
 def stream_instructions(world, name, stream="S"):
-    return world.tracking.get_instructions(name).streams[stream]
+    return world.tracking.get_instructions_for_node(name).streams[stream]
 
 
 def test_first_two_nodes_become_neighbors():
@@ -73,12 +73,12 @@ def test_both_ends_of_a_link_get_the_same_valid_ticket():
     found = {}
     for name in world.nodes:
         for neighbour in stream_instructions(world, name).neighbours:
-            ticket = keys.verify_ticket(neighbour.ticket, WALL_CLOCK_START + world.now)
-            assert ticket.nodes == {name, neighbour.node}
-            assert ticket.stream == "S"
-            assert ticket.expires - (WALL_CLOCK_START + world.now) >= world.config.ticket_s / 2
+            ticket = keys.verify_link_ticket(neighbour.ticket, WALL_CLOCK_START + world.now)
+            assert ticket.node_id_pair == {name, neighbour.node}
+            assert ticket.stream_name == "S"
+            assert ticket.expires_at - (WALL_CLOCK_START + world.now) >= world.config.ticket_s / 2
             assert neighbour.links_at == f"ws://{neighbour.node}.example:8002/links"
-            assert found.setdefault(ticket.nodes, neighbour.ticket) == neighbour.ticket
+            assert found.setdefault(ticket.node_id_pair, neighbour.ticket) == neighbour.ticket
 
 
 def test_tickets_are_renewed_without_a_new_counter():
@@ -101,12 +101,12 @@ def test_join_notifies_at_most_five_other_nodes():
     told = Counter()
     for number in range(512):
         node = SimulatedNode(f"n{number}", f"r{number % 16}", links={"S": set()})
-        world.tracking.handle_status(node.build_status(), OPEN_ACCESS, world.now)
+        world.tracking.handle_node_status(node.build_status_report(), UNRESTRICTED_ACCESS, world.now)
         world.now += 0.001
         # No heartbeats are sent, so the clock must not advance enough for a timeout.
-        due = world.tracking.pop_due_nodes(world.now + world.config.debounce_s)
+        due = world.tracking.pop_nodes_due_for_instructions(world.now + world.config.debounce_s)
         for name in due:
-            world.tracking.get_instructions(name)
+            world.tracking.get_instructions_for_node(name)
         told[1 + len(due)] += 1
     assert max(told) <= 6
     topology = world.tracking.describe_topology("S")["nodes"]
@@ -134,17 +134,17 @@ def test_notifications_are_debounced_up_to_a_maximum_delay():
     for number in range(10):
         world.join(f"m{number}")
         world.now += 0.01
-    assert world.tracking.pop_due_nodes(world.now) == []
-    told = world.tracking.pop_due_nodes(world.now + world.config.debounce_s)
+    assert world.tracking.pop_nodes_due_for_instructions(world.now) == []
+    told = world.tracking.pop_nodes_due_for_instructions(world.now + world.config.debounce_s)
     assert len(told) == len(set(told)) > 0
     world.settle()
     for number in range(10, 60):  # Nodes keep joining.
         world.join(f"m{number}")
         world.now += 0.05
-        world.tracking.tick(world.now)
-        for name in world.tracking.pop_due_nodes(world.now):
-            world.nodes[name].take(world.tracking.get_instructions(name))
-    waiting = world.tracking._pending_notifications.values()
+        world.tracking.run_periodic_work(world.now)
+        for name in world.tracking.pop_nodes_due_for_instructions(world.now):
+            world.nodes[name].take(world.tracking.get_instructions_for_node(name))
+    waiting = world.tracking._unsent_change_times_by_node.values()
     assert all(world.now - first <= world.config.debounce_most_s + 0.05 for first, _ in waiting)
 
 
@@ -158,7 +158,7 @@ def test_node_leaves_a_stream_by_omitting_it_from_its_status():
     del node.links["S"]
     world.speak("n5")
     world.settle()
-    assert set(world.tracking.get_instructions("n5").streams) == {"T"}
+    assert set(world.tracking.get_instructions_for_node("n5").streams) == {"T"}
     assert stream_instructions(world, "n5", "T").counter == counter
     assert set(world.degrees("S").values()) == {DEGREE}
     assert "n5" not in world.degrees("S")
@@ -190,10 +190,13 @@ def test_no_state_remains_after_the_last_node_is_gone():
     tracking = world.tracking
     state = tracking.collect_metrics()
     assert (state["nodes"], state["streams"], state["members"], state["links"]) == (0, 0, 0, 0)
-    assert tracking.overlays.list_streams() == []
-    assert not tracking.has_pending_notifications
-    assert tracking.redirector.choose_node("T") is None
-    assert (tracking.overlays.delays._reported_rtts, tracking.overlays.delays._regions) == ({}, {})
+    assert tracking.overlay_manager.list_streams() == []
+    assert not tracking.has_unsent_instructions
+    assert tracking.consumer_redirector.choose_node("T") is None
+    assert (
+        tracking.overlay_manager.delay_estimator._reported_rtts,
+        tracking.overlay_manager.delay_estimator._region_by_node,
+    ) == ({}, {})
     with pytest.raises(NotFound):
         tracking.describe_topology("T")
 
@@ -203,13 +206,13 @@ def test_new_process_gets_a_node_id_only_after_the_old_one_has_ended():
     world.tracking.nodes.open_instruction_stream("n003", "1")
     again = SimulatedNode("n003", instance="2", links={"S": set()})
     with pytest.raises(Conflict):
-        world.tracking.handle_status(again.build_status(), OPEN_ACCESS, world.now)
-    assert world.tracking.nodes.get("n003").status.instance == "1"
+        world.tracking.handle_node_status(again.build_status_report(), UNRESTRICTED_ACCESS, world.now)
+    assert world.tracking.nodes.get("n003").last_reported_status.instance == "1"
     world.tracking.nodes.close_instruction_stream(world.tracking.nodes.get("n003"), world.now)
     before = stream_instructions(world, "n003").counter
     world.nodes["n003"] = again
     world.speak("n003")
-    assert world.tracking.nodes.get("n003").status.instance == "2"
+    assert world.tracking.nodes.get("n003").last_reported_status.instance == "2"
     assert stream_instructions(world, "n003").counter > before
     world.settle()
     assert set(world.degrees().values()) == {DEGREE}
@@ -217,8 +220,8 @@ def test_new_process_gets_a_node_id_only_after_the_old_one_has_ended():
 
 def test_neighbors_learn_of_a_changed_link_url():
     world = make_overlay(6)
-    moved = replace(world.nodes["n000"].build_status(), links_at="ws://moved:1/links")
-    world.tracking.handle_status(moved, OPEN_ACCESS, world.now)
+    moved = replace(world.nodes["n000"].build_status_report(), links_at="ws://moved:1/links")
+    world.tracking.handle_node_status(moved, UNRESTRICTED_ACCESS, world.now)
     world.settle()
     for name in ("n001", "n002", "n003", "n004", "n005"):
         for neighbour in stream_instructions(world, name).neighbours:
@@ -262,7 +265,7 @@ def test_new_nodes_wait_for_the_end_of_the_grace_period():
     world.run(5)
     world.started(seed=3)
     world.join("new")
-    assert "S" not in world.tracking.get_instructions("new").streams
+    assert "S" not in world.tracking.get_instructions_for_node("new").streams
     for name in list(world.nodes):
         world.speak(name)
     world.run(5)
@@ -347,8 +350,8 @@ def test_false_reports_cannot_start_grace_periods_repeatedly():
     world = make_overlay(10, return_s=5.0)
 
     def lie(name):
-        status = make_node_status(name, streams={"S": StreamStatus("elsewhere", 1, {"nobody": 1.0})})
-        world.tracking.handle_status(status, OPEN_ACCESS, world.now)
+        status = make_node_status(name, streams={"S": NodeStreamStatus("elsewhere", 1, {"nobody": 1.0})})
+        world.tracking.handle_node_status(status, UNRESTRICTED_ACCESS, world.now)
         return world.tracking.collect_metrics()["collecting"]
 
     assert lie("liar0") == 1
@@ -363,8 +366,8 @@ def isolate_tracker(world, seconds):
     """Let time pass without any contact between the tracker and its nodes."""
     for _ in range(int(seconds * 4)):
         world.now += 0.25
-        world.tracking.tick(world.now)
-        world.tracking.pop_due_nodes(world.now)
+        world.tracking.run_periodic_work(world.now)
+        world.tracking.pop_nodes_due_for_instructions(world.now)
 
 
 @pytest.mark.parametrize("count", [2, 64])
@@ -402,7 +405,7 @@ def test_tracker_stall_removes_no_node_and_changes_no_link():
     before = world.links()
     changes = world.tracking.counters.changes
     world.now += 60.0
-    world.tracking.tick(world.now)
+    world.tracking.run_periodic_work(world.now)
     assert len(world.tracking.nodes) == 40
     world.run(10.0)
     assert world.links() == before
@@ -453,8 +456,8 @@ def test_arrivals_extend_the_grace_period_up_to_return_s():
 
 def lie(world, name="liar"):
     """Add a node that reports a link to an unknown node, and return whether the stream is in a grace period."""
-    status = make_node_status(name, streams={"S": StreamStatus("elsewhere", 1, {"nobody": 1.0})})
-    world.tracking.handle_status(status, OPEN_ACCESS, world.now)
+    status = make_node_status(name, streams={"S": NodeStreamStatus("elsewhere", 1, {"nobody": 1.0})})
+    world.tracking.handle_node_status(status, UNRESTRICTED_ACCESS, world.now)
     return world.tracking.collect_metrics()["collecting"] == 1
 
 
@@ -473,7 +476,7 @@ def test_existing_members_keep_their_instructions_during_a_grace_period():
         world.speak(name)
         assert stream_instructions(world, name) == replace(before[name], nodes=17)
     world.join("new")
-    assert "S" not in world.tracking.get_instructions("new").streams
+    assert "S" not in world.tracking.get_instructions_for_node("new").streams
     gone = next(name for name in before if name not in world.nodes["n003"].links["S"] | {"n003"})
     bereaved = world.nodes[gone].links["S"]
     world.tracking.remove_node(gone, world.now)
@@ -644,8 +647,8 @@ def test_links_in_a_status_for_other_instructions_are_ignored():
     for said in ((epoch, counter - 1), ("another", counter), (epoch, counter + 1)):
         for _ in range(5):
             nothing = dict.fromkeys(world.nodes[name].links["S"])
-            status = make_node_status(name, "1", "r3", streams={"S": StreamStatus(*said, nothing)})
-            answered = world.tracking.handle_status(status, OPEN_ACCESS, world.now)
+            status = make_node_status(name, "1", "r3", streams={"S": NodeStreamStatus(*said, nothing)})
+            answered = world.tracking.handle_node_status(status, UNRESTRICTED_ACCESS, world.now)
             assert answered.streams["S"].counter == counter
             world.now += 0.5
     assert world.tracking.counters.refused_pairs == 0
@@ -653,10 +656,10 @@ def test_links_in_a_status_for_other_instructions_are_ignored():
 
 def test_late_status_changes_nothing_and_gets_the_current_instructions():
     world = make_overlay(10)
-    old = replace(world.nodes["n003"].build_status(), number=1, streams={})
-    new = replace(world.nodes["n003"].build_status(), number=2)
-    world.tracking.handle_status(new, OPEN_ACCESS, world.now)
-    answered = world.tracking.handle_status(old, OPEN_ACCESS, world.now)
+    old = replace(world.nodes["n003"].build_status_report(), number=1, streams={})
+    new = replace(world.nodes["n003"].build_status_report(), number=2)
+    world.tracking.handle_node_status(new, UNRESTRICTED_ACCESS, world.now)
+    answered = world.tracking.handle_node_status(old, UNRESTRICTED_ACCESS, world.now)
     assert set(answered.streams) == {"S"}
     assert world.tracking.counters.late == 1
     assert "n003" in world.tracking.describe_topology("S")["nodes"]
@@ -665,14 +668,16 @@ def test_late_status_changes_nothing_and_gets_the_current_instructions():
 def test_nodes_and_streams_beyond_the_limits_are_refused():
     world = TrackerSimulation(nodes=3, streams=2)
     world.join("a", "S", "T")
-    refused = world.tracking.handle_status(
-        make_node_status("b", streams={"U": StreamStatus(), "S": StreamStatus()}), OPEN_ACCESS, 1000.0
+    refused = world.tracking.handle_node_status(
+        make_node_status("b", streams={"U": NodeStreamStatus(), "S": NodeStreamStatus()}),
+        UNRESTRICTED_ACCESS,
+        1000.0,
     )
     assert "tracker.streams" in refused.streams["U"].refused
     assert refused.streams["S"].refused == ""
     world.join("c")
     with pytest.raises(TooManyRequests):
-        world.tracking.handle_status(make_node_status("d"), OPEN_ACCESS, world.now)
+        world.tracking.handle_node_status(make_node_status("d"), UNRESTRICTED_ACCESS, world.now)
     world.speak("a")
 
 
@@ -684,11 +689,11 @@ class OnlyAnnPolicy(AllowAllPolicy):
 
     allowed = frozenset({"ann"})
 
-    def get_refusal_reason(self, stream, who):
-        return "not for you" if stream == "T" and who.client not in self.allowed else ""
+    def get_join_refusal_reason(self, stream, who):
+        return "not for you" if stream == "T" and who.client_id not in self.allowed else ""
 
-    def get_publisher_name(self, _, who):
-        return who.client if who.client in self.allowed else None
+    def get_publisher_client_id(self, _, who):
+        return who.client_id if who.client_id in self.allowed else None
 
 
 def publisher_status(name, client="ann", streams=("S",)):
@@ -698,40 +703,40 @@ def publisher_status(name, client="ann", streams=("S",)):
 def test_refused_stream_does_not_affect_the_nodes_other_streams():
     world = TrackerSimulation(judge=OnlyAnnPolicy())
     status, who = publisher_status("a", "bob", streams=("S", "T"))
-    found = world.tracking.handle_status(status, who, world.now).streams
+    found = world.tracking.handle_node_status(status, who, world.now).streams
     assert found["T"].refused == "not for you"
     assert (found["S"].refused, found["S"].certificate) == ("", "")
-    assert world.tracking.overlays.list_streams() == ["S"]
+    assert world.tracking.overlay_manager.list_streams() == ["S"]
 
 
 def test_publisher_gets_a_certificate_that_is_renewed_at_half_its_lifetime():
     world = TrackerSimulation(judge=OnlyAnnPolicy())
     status, who = publisher_status("a")
-    certificate = world.tracking.handle_status(status, who, world.now).streams["S"].certificate
+    certificate = world.tracking.handle_node_status(status, who, world.now).streams["S"].certificate
     said = trusted_keys(world).certificate(certificate, WALL_CLOCK_START + world.now)
-    assert (said.publisher, said.node, said.chain, said.links_at) == (
+    assert (said.publisher_client_id, said.node, said.chain_id, said.link_url) == (
         "ann",
         "a",
         derive_chain_id("S", "a", decode_base64url(KEY)),
         status.links_at,
     )
-    assert world.tracking.handle_status(status, who, world.now).streams["S"].certificate == certificate
+    assert world.tracking.handle_node_status(status, who, world.now).streams["S"].certificate == certificate
     world.now += world.config.ticket_s / 2 + 1
-    assert world.tracking.handle_status(status, who, world.now).streams["S"].certificate != certificate
+    assert world.tracking.handle_node_status(status, who, world.now).streams["S"].certificate != certificate
 
 
 def test_revoked_rights_are_pushed_without_waiting_for_a_status():
     judge = OnlyAnnPolicy()
     world = TrackerSimulation(judge=judge)
     status, who = publisher_status("a", streams=("S", "T"))
-    world.tracking.handle_status(status, who, world.now)
+    world.tracking.handle_node_status(status, who, world.now)
     assert stream_instructions(world, "a", "T").certificate
     judge.allowed = frozenset()
     world.tracking.reauthorize_nodes(world.now)
-    assert world.tracking.pop_due_nodes(world.now + 1) == ["a"]
+    assert world.tracking.pop_nodes_due_for_instructions(world.now + 1) == ["a"]
     assert stream_instructions(world, "a", "T").refused == "not for you"
     assert stream_instructions(world, "a", "S").certificate == ""
-    assert world.tracking.overlays.list_streams() == ["S"]
+    assert world.tracking.overlay_manager.list_streams() == ["S"]
 
 
 def test_stolen_public_key_gets_no_certificate_without_a_valid_proof():
@@ -742,9 +747,9 @@ def test_stolen_public_key_gets_no_certificate_without_a_valid_proof():
     of_another = publisher_statuses("mallory", "S")["S"].proof
     for proof in ("A" * 86, of_another, publisher_statuses("n05", "T")["T"].proof):
         stolen = make_node_status("n05", streams={"S": replace(said, proof=proof)})
-        assert world.tracking.handle_status(stolen, thief, world.now).streams["S"].certificate == ""
+        assert world.tracking.handle_node_status(stolen, thief, world.now).streams["S"].certificate == ""
     assert world.tracking.collect_metrics()["unproven"] == 3
-    assert world.tracking.handle_status(status, thief, world.now).streams["S"].certificate
+    assert world.tracking.handle_node_status(status, thief, world.now).streams["S"].certificate
 
 
 def test_refusals_and_admissions_are_numbered_in_one_sequence():
@@ -755,7 +760,7 @@ def test_refusals_and_admissions_are_numbered_in_one_sequence():
     for allowed in ({"ann"}, (), {"ann"}, ()):
         judge.allowed = allowed
         for _ in range(2):
-            told = world.tracking.handle_status(status, who, world.now).streams["T"]
+            told = world.tracking.handle_node_status(status, who, world.now).streams["T"]
             assert bool(told.refused) != bool(allowed)
             numbers.append(told.counter)
     admitted, refused = numbers[:2] + numbers[4:6], numbers[2:4] + numbers[6:]
@@ -780,22 +785,22 @@ def test_nothing_changes_until_the_registry_is_read():
     world.settle()
     before = world.links()
     assert set(world.degrees().values()) == {6}
-    counters = {name: node.apply_instructions for name, node in world.nodes.items()}
+    counters = {name: node.apply_stream_instructions for name, node in world.nodes.items()}
 
     judge.is_registry_loaded, degrees["S"] = False, 0
     world.started(seed=2)
     world.run(60)
     status, who = publisher_status("p")
-    assert not world.tracking.handle_status(status, who, world.now).streams
+    assert not world.tracking.handle_node_status(status, who, world.now).streams
     world.tracking.remove_node("p", world.now)
     refused, who = publisher_status("b", "bob", streams=("T",))
-    assert world.tracking.handle_status(refused, who, world.now).streams["T"].refused
+    assert world.tracking.handle_node_status(refused, who, world.now).streams["T"].refused
     assert world.links() == before
-    assert counters == {name: node.apply_instructions for name, node in world.nodes.items()}
+    assert counters == {name: node.apply_stream_instructions for name, node in world.nodes.items()}
 
     judge.is_registry_loaded, degrees["S"] = True, 6
     world.tracking.reauthorize_nodes(world.now)
-    assert not world.tracking.handle_status(
+    assert not world.tracking.handle_node_status(
         replace(status, instance="2"), who, world.now
     ).streams  # still in the grace period
     world.tracking.remove_node("p", world.now)
@@ -816,9 +821,9 @@ def test_same_key_gives_a_different_chain_for_each_node_and_stream():
     world = TrackerSimulation()
     keys = trusted_keys(world)
     chains = {
-        keys.verify_certificate(one.certificate, WALL_CLOCK_START + world.now).chain
+        keys.verify_certificate(one.certificate, WALL_CLOCK_START + world.now).chain_id
         for name in "ab"
-        for one in world.tracking.handle_status(
+        for one in world.tracking.handle_node_status(
             *publisher_status(name, streams="ST"), world.now
         ).streams.values()
     }
@@ -827,12 +832,12 @@ def test_same_key_gives_a_different_chain_for_each_node_and_stream():
 
 def test_only_members_get_a_ticket_to_the_origin_of_a_chain():
     world = make_overlay(12)
-    world.tracking.handle_status(*publisher_status("p"), world.now)
+    world.tracking.handle_node_status(*publisher_status("p"), world.now)
     chain = derive_chain_id("S", "p", decode_base64url(KEY)).hex()
-    found = world.tracking.find_origin("n002", "S", chain)
-    ticket = trusted_keys(world).verify_ticket(found.ticket, WALL_CLOCK_START + world.now)
-    assert (found.node, found.links_at) == ("p", "ws://p.example:8002/links")
-    assert (ticket.stream, ticket.nodes) == ("S", {"n002", "p"})
+    found = world.tracking.find_publishing_node("n002", "S", chain)
+    ticket = trusted_keys(world).verify_link_ticket(found.ticket, WALL_CLOCK_START + world.now)
+    assert (found.node_id, found.link_url) == ("p", "ws://p.example:8002/links")
+    assert (ticket.stream_name, ticket.node_id_pair) == ("S", {"n002", "p"})
     for name, stream, asked, error in (
         ("stranger", "S", chain, Forbidden),
         ("n002", "T", chain, Forbidden),
@@ -840,10 +845,10 @@ def test_only_members_get_a_ticket_to_the_origin_of_a_chain():
         ("p", "S", chain, Forbidden),
     ):
         with pytest.raises(error):
-            world.tracking.find_origin(name, stream, asked)
+            world.tracking.find_publishing_node(name, stream, asked)
     world.tracking.remove_node("p", world.now)
     with pytest.raises(NotFound):
-        world.tracking.find_origin("n002", "S", "ab" * 8)
+        world.tracking.find_publishing_node("n002", "S", "ab" * 8)
 
 
 # Redirects of consumers.
@@ -851,17 +856,19 @@ def test_only_members_get_a_ticket_to_the_origin_of_a_chain():
 
 def test_consumers_go_to_members_and_otherwise_to_offering_nodes():
     world = TrackerSimulation()
-    assert world.tracking.redirector.choose_node("S") is None
+    assert world.tracking.consumer_redirector.choose_node("S") is None
     carrier = make_node_status("carrier", streams={}, carries=("S",))
-    world.tracking.handle_status(carrier, OPEN_ACCESS, world.now)
-    assert world.tracking.redirector.choose_node("S") == ("carrier", "http://carrier.example:8001")
-    assert world.tracking.redirector.choose_node("S", avoid=["carrier"]) is None
-    world.tracking.handle_status(make_node_status("silent", streams_at=""), OPEN_ACCESS, world.now)
-    assert world.tracking.redirector.choose_node("S") == ("carrier", "http://carrier.example:8001")
-    world.tracking.handle_status(make_node_status("member"), OPEN_ACCESS, world.now)
-    assert world.tracking.redirector.choose_node("S") == ("member", "http://member.example:8001")
+    world.tracking.handle_node_status(carrier, UNRESTRICTED_ACCESS, world.now)
+    assert world.tracking.consumer_redirector.choose_node("S") == ("carrier", "http://carrier.example:8001")
+    assert world.tracking.consumer_redirector.choose_node("S", avoid=["carrier"]) is None
+    world.tracking.handle_node_status(
+        make_node_status("silent", streams_at=""), UNRESTRICTED_ACCESS, world.now
+    )
+    assert world.tracking.consumer_redirector.choose_node("S") == ("carrier", "http://carrier.example:8001")
+    world.tracking.handle_node_status(make_node_status("member"), UNRESTRICTED_ACCESS, world.now)
+    assert world.tracking.consumer_redirector.choose_node("S") == ("member", "http://member.example:8001")
     for avoided in ("member", "http://member.example:8001"):
-        assert world.tracking.redirector.choose_node("S", avoid=[avoided]) == (
+        assert world.tracking.consumer_redirector.choose_node("S", avoid=[avoided]) == (
             "carrier",
             "http://carrier.example:8001",
         )
@@ -874,43 +881,43 @@ def test_node_without_links_is_chosen_last():
         world.join(f"n{number:03}", reaches=lambda *pair: "bad" not in pair, more={"consumers": 500})
     world.join("bad", reaches=lambda *pair: "bad" not in pair)
     world.run(10)
-    best = world.tracking.redirector.choose_node
+    best = world.tracking.consumer_redirector.choose_node
     assert "bad" not in {best("S")[0] for _ in range(300)}
     honest = [name for name in world.nodes if name != "bad"]
     assert best("S", avoid=honest)[0] == "bad"
-    world.tracking.handle_status(
-        make_node_status("carrier", streams={}, carries=("S",)), OPEN_ACCESS, world.now
+    world.tracking.handle_node_status(
+        make_node_status("carrier", streams={}, carries=("S",)), UNRESTRICTED_ACCESS, world.now
     )
     assert best("S", avoid=honest)[0] == "carrier"
     for name in honest:
-        world.tracking.nodes.get(name).consumers = 10_000
+        world.tracking.nodes.get(name).consumer_count = 10_000
     assert best("S", avoid=["carrier"])[0] != "bad"
 
 
 def test_members_are_chosen_even_if_none_has_links_yet():
     world = TrackerSimulation()
     for name in "ab":
-        world.tracking.handle_status(make_node_status(name), OPEN_ACCESS, world.now)
-    world.tracking.handle_status(
-        make_node_status("carrier", streams={}, carries=("S",)), OPEN_ACCESS, world.now
+        world.tracking.handle_node_status(make_node_status(name), UNRESTRICTED_ACCESS, world.now)
+    world.tracking.handle_node_status(
+        make_node_status("carrier", streams={}, carries=("S",)), UNRESTRICTED_ACCESS, world.now
     )
-    assert {world.tracking.redirector.choose_node("S")[0] for _ in range(40)} == {"a", "b"}
+    assert {world.tracking.consumer_redirector.choose_node("S")[0] for _ in range(40)} == {"a", "b"}
 
 
 def test_offering_node_is_preferred_to_a_full_member():
     world = TrackerSimulation()
-    world.tracking.handle_status(make_node_status("member", capacity=2), OPEN_ACCESS, world.now)
-    world.tracking.handle_status(
-        make_node_status("carrier", streams={}, carries=("S",), capacity=3), OPEN_ACCESS, world.now
+    world.tracking.handle_node_status(make_node_status("member", capacity=2), UNRESTRICTED_ACCESS, world.now)
+    world.tracking.handle_node_status(
+        make_node_status("carrier", streams={}, carries=("S",), capacity=3), UNRESTRICTED_ACCESS, world.now
     )
-    sent = [world.tracking.redirector.choose_node("S")[0] for _ in range(10)]
+    sent = [world.tracking.consumer_redirector.choose_node("S")[0] for _ in range(10)]
     assert sent[:5] == ["member", "member", "carrier", "carrier", "carrier"]
     assert Counter(sent[5:]) == {"member": 2, "carrier": 3}
 
 
 def test_consumers_are_spread_over_near_nodes_in_a_large_overlay():
     world = make_overlay(400, regions=4, silent_s=1000.0)
-    sent = Counter(world.tracking.redirector.choose_node("S", "r1")[0] for _ in range(1000))
+    sent = Counter(world.tracking.consumer_redirector.choose_node("S", "r1")[0] for _ in range(1000))
     near = {f"n{number:03}" for number in range(400) if number % 4 == 1}
     assert set(sent) <= near
     assert len(sent) >= 90
@@ -930,7 +937,7 @@ def test_topology_lists_each_link_at_both_ends_with_the_same_delay():
         assert node["streams_at"] == f"http://{name}.example:8001"
         for peer, delay_ms in node["neighbours"].items():
             assert nodes[peer]["neighbours"][name] == delay_ms > 0
-    assert world.tracking.overlays.require("S").summarize() == {
+    assert world.tracking.overlay_manager.get_overlay_or_raise("S").summarize_member_counts() == {
         "nodes": 10,
         "consumers": 0,
         "publishers": 0,
@@ -990,38 +997,38 @@ def test_round_trip_counts_once_both_ends_report_or_after_a_timeout():
         world.join("a", region="eu", rtt_ms=lambda _, __: 0.001)
         world.join("b", region="us", rtt_ms=lambda _, __: 300.0)
         world.settle()
-        delays = world.tracking.overlays.delays
+        delays = world.tracking.overlay_manager.delay_estimator
         world.speak(first)
-        assert delays.estimate_ms("a", "b") == 70.0
+        assert delays.estimate_delay_ms("a", "b") == 70.0
         world.speak(other)
-        assert delays.estimate_ms("a", "b") == 150.0
+        assert delays.estimate_delay_ms("a", "b") == 150.0
     world = TrackerSimulation()
     for name in ("a", "b"):
         world.join(name, region="eu", rtt_ms=lambda _, __: 300.0)
     world.settle()
     world.nodes["b"].rtt_ms = lambda _, __: 0.0  # not measured yet
     for _ in range(5):
-        assert world.tracking.overlays.delays.estimate_ms("a", "b") == 0.1
+        assert world.tracking.overlay_manager.delay_estimator.estimate_delay_ms("a", "b") == 0.1
         world.run(1.0)
         world.speak("a")
     world.run(10.0)
-    assert world.tracking.overlays.delays.estimate_ms("a", "b") == 150.0
+    assert world.tracking.overlay_manager.delay_estimator.estimate_delay_ms("a", "b") == 150.0
 
 
 def record_exchanges(world, seconds):
     """Let time pass, and return the time and the nodes of each link exchange."""
-    overlay = world.tracking.overlays.require("S")
-    exchanged, improve = [], type(overlay).improve
+    overlay = world.tracking.overlay_manager.get_overlay_or_raise("S")
+    exchanged, improve = [], type(overlay).swap_links_to_reduce_delay
 
     def improving(most, now):
         improved = improve(overlay, most, now)
-        if improved.changed_nodes:
-            exchanged.append((now, improved.changed_nodes))
+        if improved.nodes_with_new_neighbors:
+            exchanged.append((now, improved.nodes_with_new_neighbors))
         return improved
 
-    world.tracking.overlays._overlays["S"] = OverlayProxy(overlay, improving)
+    world.tracking.overlay_manager._overlays_by_stream["S"] = OverlayProxy(overlay, improving)
     world.run(seconds, step_s=0.05)
-    world.tracking.overlays._overlays["S"] = overlay
+    world.tracking.overlay_manager._overlays_by_stream["S"] = overlay
     return exchanged
 
 
@@ -1029,7 +1036,7 @@ class OverlayProxy:
     """A proxy for an overlay that replaces its `improve` method."""
 
     def __init__(self, overlay, improve):
-        self._overlay, self.improve = overlay, improve
+        self._overlay, self.swap_links_to_reduce_delay = overlay, improve
 
     def __getattr__(self, name):
         return getattr(self._overlay, name)
@@ -1054,7 +1061,9 @@ def test_exchange_costs_a_node_more_if_only_it_reports_the_link_as_slow():
     for name in world.nodes:
         world.speak(name)
     found = Counter(name for _, nodes in record_exchanges(world, 20) for name in nodes)
-    spent = world.tracking.overlays.require("S")._exchange_limiter._used_until
+    spent = world.tracking.overlay_manager.get_overlay_or_raise(
+        "S"
+    )._link_swap_rate_limiter._allowance_used_until_by_key
     step_s = 300 / (4 * DEGREE)
     assert found["n007"] > 3
     assert spent["n007"] - world.now > (found["n007"] - 2.5) * step_s
@@ -1066,7 +1075,7 @@ def test_exchange_costs_a_node_more_if_only_it_reports_the_link_as_slow():
 def test_instructions_carry_the_p99_delay_once_it_is_estimated():
     world = make_overlay(6)
     assert stream_instructions(world, "n000").p99_ms == 0.0
-    world.tracking.overlays.require("S").p99_ms = 123.457
+    world.tracking.overlay_manager.get_overlay_or_raise("S").delivery_delay_p99_ms = 123.457
     assert stream_instructions(world, "n000").p99_ms == 123.457
 
 
@@ -1124,42 +1133,42 @@ def test_node_that_keeps_rejoining_is_rate_limited():
     for _ in range(2):
         world.tracking.remove_node("x", world.now)
         world.join("x")
-    assert "S" not in world.tracking.get_instructions("x").streams  # so that it keeps its links
+    assert "S" not in world.tracking.get_instructions_for_node("x").streams  # so that it keeps its links
     world.join("y")
-    assert "S" in world.tracking.get_instructions("y").streams
+    assert "S" in world.tracking.get_instructions_for_node("y").streams
     world.run(6.0)
     assert len(stream_instructions(world, "x").neighbours) == DEGREE
     world.run(60.0)
-    assert not len(world.tracking._node_join_limiter)
+    assert not len(world.tracking._node_join_rate_limiter)
 
 
 def test_client_that_rejoins_under_new_node_ids_is_rate_limited():
     world = make_overlay(20, rejoin_s=5.0, client_nodes=10)
     ann, bob = Access("ann"), Access("bob")
     for number in range(6):
-        world.tracking.handle_status(make_node_status(f"idle{number}", streams={}), ann, world.now)
+        world.tracking.handle_node_status(make_node_status(f"idle{number}", streams={}), ann, world.now)
     before = world.tracking.counters.joins
     for number in range(30):
         name = f"x{number}"
-        world.tracking.handle_status(make_node_status(name), ann, world.now)
+        world.tracking.handle_node_status(make_node_status(name), ann, world.now)
         world.tracking.remove_node(name, world.now)
         world.run(0.1, step_s=0.1)
     joins = world.tracking.counters.joins - before
     assert 10 + 5 <= joins <= 10 + 5 + 3 + 3
     assert world.tracking.counters.put_off == 30 - joins
-    while "S" in world.tracking.handle_status(make_node_status("y"), ann, world.now).streams:
+    while "S" in world.tracking.handle_node_status(make_node_status("y"), ann, world.now).streams:
         world.tracking.remove_node("y", world.now)
-    assert "S" in world.tracking.handle_status(make_node_status("b"), bob, world.now).streams
-    streams = {"S": StreamStatus(), "T": StreamStatus()}
+    assert "S" in world.tracking.handle_node_status(make_node_status("b"), bob, world.now).streams
+    streams = {"S": NodeStreamStatus(), "T": NodeStreamStatus()}
     assert set(
-        world.tracking.handle_status(make_node_status("a", streams=streams), ann, world.now).streams
+        world.tracking.handle_node_status(make_node_status("a", streams=streams), ann, world.now).streams
     ) == {"T"}
     world.run(2.0)
     assert set(
-        world.tracking.handle_status(make_node_status("a", streams=streams), ann, world.now).streams
+        world.tracking.handle_node_status(make_node_status("a", streams=streams), ann, world.now).streams
     ) == {"S", "T"}
     world.run(25.0)
-    assert not len(world.tracking._client_join_limiter)
+    assert not len(world.tracking._client_join_rate_limiter)
 
 
 def test_nodes_that_return_together_with_their_links_are_not_rate_limited():
@@ -1169,16 +1178,16 @@ def test_nodes_that_return_together_with_their_links_are_not_rate_limited():
     told = {}
     for again in range(4):
         for name in names:
-            said = StreamStatus()
+            said = NodeStreamStatus()
             if again:
                 one = told[name].streams["S"]
-                said = StreamStatus(
+                said = NodeStreamStatus(
                     told[name].epoch, one.counter, {peer.node: 1.0 for peer in one.neighbours}
                 )
-            world.tracking.handle_status(make_node_status(name, streams={"S": said}), ann, world.now)
+            world.tracking.handle_node_status(make_node_status(name, streams={"S": said}), ann, world.now)
         for _ in range(6):
             world.step(0.25)
-        told = {name: world.tracking.get_instructions(name) for name in names}
+        told = {name: world.tracking.get_instructions_for_node(name) for name in names}
         assert all(len(one.streams["S"].neighbours) == DEGREE for one in told.values())
         isolate_tracker(world, 9.0)
         assert not len(world.tracking.nodes)
@@ -1204,25 +1213,27 @@ def test_rejoining_one_stream_is_rate_limited_without_affecting_others():
 def test_streams_per_node_are_limited():
     world = TrackerSimulation(node_streams=3, streams=5)
     names = [f"S{number}" for number in range(10)]
-    said = world.tracking.handle_status(
-        make_node_status("a", streams={name: StreamStatus() for name in names}), OPEN_ACCESS, world.now
+    said = world.tracking.handle_node_status(
+        make_node_status("a", streams={name: NodeStreamStatus() for name in names}),
+        UNRESTRICTED_ACCESS,
+        world.now,
     ).streams
     assert [bool(said[name].refused) for name in names] == 3 * [False] + 7 * [True]
     assert "tracker.node_streams" in said["S9"].refused
     world.join("b", "T", "U")
-    assert sorted(world.tracking.overlays.list_streams()) == ["S0", "S1", "S2", "T", "U"]
+    assert sorted(world.tracking.overlay_manager.list_streams()) == ["S0", "S1", "S2", "T", "U"]
 
 
 def test_unregistered_streams_per_client_are_limited():
 
     class Judge(AllowAllPolicy):
         @staticmethod
-        def is_registered(stream):
+        def is_stream_registered(stream):
             return stream.startswith("registered")
 
     def said(name, who, *streams):
-        return world.tracking.handle_status(
-            make_node_status(name, streams={stream: StreamStatus() for stream in streams}),
+        return world.tracking.handle_node_status(
+            make_node_status(name, streams={stream: NodeStreamStatus() for stream in streams}),
             Access(who),
             world.now,
         ).streams
@@ -1241,7 +1252,7 @@ def test_unregistered_streams_per_client_are_limited():
     assert not said("z", "zoe", "registered-2")["registered-2"].refused
     for name in ("a", "b", "c", "z", "e0", "e1", "e2", "e3"):
         world.tracking.remove_node(name, world.now)
-    assert not world.tracking._started_stream_quota._holders
+    assert not world.tracking._streams_per_client_quota._holders_by_stream_name
     assert not any(one.refused for one in said("e", "evil", "u", "v").values())
     assert not any(one.refused for one in said("o", "", *"abcdef").values())
 
@@ -1250,24 +1261,24 @@ def test_redirect_checks_the_permission_of_only_the_chosen_node():
     asked = []
 
     class Asked(OnlyAnnPolicy):
-        def get_refusal_reason(self, stream, who):
+        def get_join_refusal_reason(self, stream, who):
             asked.append(who)
-            return super().get_refusal_reason(stream, who)
+            return super().get_join_refusal_reason(stream, who)
 
     world = TrackerSimulation(judge=Asked())
     for number in range(40):
         who = Access("ann" if number % 4 else "bob")
-        world.tracking.handle_status(
+        world.tracking.handle_node_status(
             make_node_status(f"n{number}", streams={}, carries=("T",), capacity=1000), who, world.now
         )
     asked.clear()
-    sent = {world.tracking.redirector.choose_node("T")[0] for _ in range(20)}
+    sent = {world.tracking.consumer_redirector.choose_node("T")[0] for _ in range(20)}
     assert all(int(name[1:]) % 4 for name in sent)
     assert len(asked) == 20
     asked.clear()
     world.judge.allowed = frozenset()  # The offering nodes lose their permission.
     assert (
-        world.tracking.redirector.choose_node(
+        world.tracking.consumer_redirector.choose_node(
             "T", avoid=[f"n{number}" for number in range(40) if number != 5]
         )
         is None
@@ -1277,12 +1288,12 @@ def test_redirect_checks_the_permission_of_only_the_chosen_node():
 
 def test_expired_blocks_trigger_a_repair_at_most_twice_a_second():
     world = make_overlay(30, forgive_s=5.0, refusals=100, unlinked_s=0.1)
-    overlay = world.tracking.overlays.require("S")
+    overlay = world.tracking.overlay_manager.get_overlay_or_raise("S")
     settled = []
-    settle = overlay._topology.repair
-    overlay._topology.repair = lambda: settled.append(world.now) or settle()
+    settle = overlay._topology.repair_links
+    overlay._topology.repair_links = lambda: settled.append(world.now) or settle()
     for number in range(100):
-        overlay._link_failures._blocked_pairs.append((world.now + number / 100, "n000", "n001"))
+        overlay._link_failure_detector._blocked_node_pairs.append((world.now + number / 100, "n000", "n001"))
     for _ in range(100):
         world.step(0.02)
     assert 1 <= len(settled) <= 5
@@ -1304,15 +1315,15 @@ def test_redirect_checks_each_forbidden_node_about_once():
     asked = []
 
     class Asked(OnlyAnnPolicy):
-        def get_refusal_reason(self, stream, who):
+        def get_join_refusal_reason(self, stream, who):
             asked.append(who)
-            return super().get_refusal_reason(stream, who)
+            return super().get_join_refusal_reason(stream, who)
 
     world = TrackerSimulation(judge=Asked(), client_nodes=0)
     for number in range(1000):
         status = make_node_status(f"n{number}", streams={}, carries=("T",))
-        world.tracking.handle_status(status, Access("ann"), world.now)
+        world.tracking.handle_node_status(status, Access("ann"), world.now)
     asked.clear()
     world.judge.allowed = frozenset()
-    assert world.tracking.redirector.choose_node("T") is None
+    assert world.tracking.consumer_redirector.choose_node("T") is None
     assert len(asked) <= 1000 + 256

@@ -10,8 +10,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from support.examples import examples
 from support.simulated_nodes import TrackerSimulation, make_node_status
 
-from triplewire.broker.rights import OPEN_ACCESS
-from triplewire.gates.relay.protocol.statuses import StreamStatus
+from triplewire.broker.rights import UNRESTRICTED_ACCESS
+from triplewire.gates.relay.protocol.statuses import NodeStreamStatus
 
 NAMES = [f"n{number}" for number in range(14)]
 STREAMS = ["S", "T", "U"]
@@ -86,10 +86,10 @@ class TrackerMachine(RuleBasedStateMachine):
                     st.none() | st.floats(0, 200),
                 )
             )
-            true = self.world.nodes[name].build_status()
-            one = StreamStatus(self.world.tracking.epoch if epoch else "other", counter, said)
+            true = self.world.nodes[name].build_status_report()
+            one = NodeStreamStatus(self.world.tracking.epoch if epoch else "other", counter, said)
             status = make_node_status(name, "1", true.region, streams={**true.streams, stream: one})
-            self.world.tracking.handle_status(status, OPEN_ACCESS, self.world.now)
+            self.world.tracking.handle_node_status(status, UNRESTRICTED_ACCESS, self.world.now)
             self.world.speak(name)
 
     @rule(seed=st.integers(0, 1000))
@@ -105,7 +105,7 @@ class TrackerMachine(RuleBasedStateMachine):
             return
         tracking = self.world.tracking
         pairs = set()
-        for stream in tracking.overlays.list_streams():
+        for stream in tracking.overlay_manager.list_streams():
             nodes = tracking.describe_topology(stream)["nodes"]
             assert nodes, "a stream without nodes is removed"
             for name, node in nodes.items():
@@ -114,7 +114,7 @@ class TrackerMachine(RuleBasedStateMachine):
                     assert name in nodes[peer]["neighbours"]
                     pairs.add(frozenset((name, peer)))
         assert tracking.collect_metrics()["links"] == len(pairs)
-        assert set(tracking._pending_notifications) <= set(tracking.nodes)
+        assert set(tracking._unsent_change_times_by_node) <= set(tracking.nodes)
 
     @invariant()
     def counters_only_grow(self):
@@ -122,7 +122,7 @@ class TrackerMachine(RuleBasedStateMachine):
         if not hasattr(self, "world"):
             return
         for name in self.world.tracking.nodes:
-            for stream, one in self.world.tracking.get_instructions(name).streams.items():
+            for stream, one in self.world.tracking.get_instructions_for_node(name).streams.items():
                 told = frozenset(neighbour.node for neighbour in one.neighbours)
                 counter, before = self.counters.get((name, stream), (0, None))
                 assert one.counter >= counter
@@ -143,7 +143,7 @@ class TrackerMachine(RuleBasedStateMachine):
         assert set(tracking.nodes) == set(world.nodes)
         for stream in STREAMS:
             members = {name for name, node in world.nodes.items() if stream in node.links}
-            assert (stream in tracking.overlays.list_streams()) == bool(members)
+            assert (stream in tracking.overlay_manager.list_streams()) == bool(members)
             if members:
                 shown = tracking.describe_topology(stream)["nodes"]
                 assert set(shown) == members
@@ -161,8 +161,8 @@ class TrackerMachine(RuleBasedStateMachine):
             == tracking.collect_metrics()["links"]
             == 0
         )
-        assert not tracking._pending_notifications
-        assert not tracking.overlays.delays._reported_rtts
+        assert not tracking._unsent_change_times_by_node
+        assert not tracking.overlay_manager.delay_estimator._reported_rtts
 
 
 TestNodes = TrackerMachine.TestCase

@@ -9,7 +9,7 @@ import httpx
 import pytest
 from fastapi import FastAPI
 
-from triplewire.gates.relay.tracker.routes import build_page_router, get_page_assets
+from triplewire.gates.relay.tracker.routes import build_web_page_router, get_web_page_assets
 from triplewire.gates.web.assets import load_page_assets
 
 
@@ -17,7 +17,7 @@ from triplewire.gates.web.assets import load_page_assets
 async def http():
     """Provide a client of an application with the page's routes."""
     app = FastAPI()
-    app.include_router(build_page_router())
+    app.include_router(build_web_page_router())
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://tracker") as client:
         yield client
 
@@ -44,21 +44,27 @@ async def test_every_referenced_file_is_served_and_no_other(http):
     while named - seen:
         path = (named - seen).pop()
         seen.add(path)
-        assert path.startswith(f"{get_page_assets().base}/")
+        assert path.startswith(f"{get_web_page_assets().base_url_path}/")
         answer = await http.get(path)
         assert answer.status_code == 200, path
         assert answer.headers["cache-control"] == "public, max-age=31536000, immutable"
         if path.endswith(".js"):
             imported = re.findall(r'^import .*?"(.*?)";', answer.text, re.MULTILINE)
             assert all(name.startswith("./") for name in imported)
-            named |= {f"{get_page_assets().base}/{name[2:]}" for name in imported}
+            named |= {f"{get_web_page_assets().base_url_path}/{name[2:]}" for name in imported}
 
-    assert seen == get_page_assets().by_path.keys()
+    assert seen == get_web_page_assets().assets_by_url_path.keys()
 
 
 def test_shared_files_are_identical_to_those_of_the_brokers_page():
-    theirs = {path.rpartition("/")[2]: asset.content for path, asset in load_page_assets().by_path.items()}
-    ours = {path.rpartition("/")[2]: asset.content for path, asset in get_page_assets().by_path.items()}
+    theirs = {
+        path.rpartition("/")[2]: asset.content
+        for path, asset in load_page_assets().assets_by_url_path.items()
+    }
+    ours = {
+        path.rpartition("/")[2]: asset.content
+        for path, asset in get_web_page_assets().assets_by_url_path.items()
+    }
     own = {entry.name for entry in files("triplewire.gates.relay.tracker").joinpath("page").iterdir()}
 
     assert not own & theirs.keys()

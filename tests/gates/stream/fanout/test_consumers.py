@@ -6,7 +6,7 @@ import random
 import socket
 import sys
 
-from triplewire.gates.stream.fanout.consumers import Audience, HttpConsumer
+from triplewire.gates.stream.fanout.consumers import ConsumerBroadcastSet, HttpConsumer
 
 
 class FakeTransport:
@@ -57,7 +57,7 @@ class SocketTransport(FakeTransport):
 
 
 def test_direct_writes_bypass_transport_and_handle_full_or_broken_sockets():
-    audience = Audience()
+    audience = ConsumerBroadcastSet()
     pairs = [socket.socketpair() for _ in range(3)]
     consumers = []
     for here, _ in pairs:
@@ -78,14 +78,14 @@ def test_direct_writes_bypass_transport_and_handle_full_or_broken_sockets():
     assert broken.transport.aborted
     narrow.transport.waiting = 0
     narrow.resume_writing()
-    assert list(audience.direct_by_descriptor.values()) == [fine, broken, narrow]
+    assert list(audience.fast_consumers_by_descriptor.values()) == [fine, broken, narrow]
     for pair in pairs:
         for opened in pair:
             opened.close()
 
 
 def test_all_consumers_receive_the_same_bytes_object():
-    audience = Audience()
+    audience = ConsumerBroadcastSet()
     some = [consumer(audience) for _ in range(3)]
     data = bytes(100)
     assert audience.write(data, 10) == []
@@ -93,7 +93,7 @@ def test_all_consumers_receive_the_same_bytes_object():
 
 
 def test_consumer_that_becomes_slow_gets_each_batch_once():
-    audience = Audience()
+    audience = ConsumerBroadcastSet()
     slow, other = consumer(audience, room=150), consumer(audience)
     for _ in range(3):
         assert audience.write(bytes(100), 120) == []
@@ -105,7 +105,7 @@ def test_consumer_that_becomes_slow_gets_each_batch_once():
 
 
 def test_slow_consumer_becomes_fast_when_buffer_drains():
-    audience = Audience()
+    audience = ConsumerBroadcastSet()
     slow = consumer(audience, room=50)
     audience.write(bytes(100), 120)
     slow.transport.waiting = 0
@@ -114,14 +114,14 @@ def test_slow_consumer_becomes_fast_when_buffer_drains():
 
 
 def test_merged_audience_keeps_fast_and_slow_consumers():
-    audience, others = Audience(), Audience()
+    audience, others = ConsumerBroadcastSet(), ConsumerBroadcastSet()
     slow, ready = consumer(others, room=50), consumer(others)
     others.write(bytes(100), 120)
-    audience.absorb(others)
+    audience.move_consumers_from(others)
     assert (len(audience), len(others)) == (2, 0)
     assert (slow in audience.slow_consumers, ready in audience.tls_consumers) == (True, True)
     for each in (slow, ready):
-        each.audience.remove(each)
+        each.broadcast_set.remove(each)
     assert len(audience) == 0
 
 

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from support.examples import examples
 
 from triplewire.gates.stream.fanout.deflate import (
-    MAX_GROUPS,
-    WINDOW_BYTES,
+    DEFLATE_WINDOW_BYTES,
+    MAX_COMPRESSION_GROUPS,
     ZLIB_HEADER,
-    CompressionGroups,
-    compress_standalone,
+    SharedCompressorPool,
+    compress_self_contained_blocks,
 )
 
 
@@ -36,7 +36,7 @@ class DecompressingConsumer:
 class ConsumerSet(set):
     """The members of a compression group."""
 
-    def absorb(self, others):
+    def move_consumers_from(self, others):
         self |= others
         others.clear()
 
@@ -45,21 +45,21 @@ class CompressedStream:
     """A compressed stream and its consumers."""
 
     def __init__(self, level=6):
-        self.groups = CompressionGroups(level, ConsumerSet)
+        self.groups = SharedCompressorPool(level, ConsumerSet)
         self.followers = []
 
     def join(self, history=b""):
         consumer = DecompressingConsumer()
         if history:
-            consumer.read(compress_standalone(history, 6))
+            consumer.read(compress_self_contained_blocks(history, 6))
             consumer.expected += history
-        self.groups.members_for_new_consumer().add(consumer)
+        self.groups.choose_set_for_new_consumer().add(consumer)
         self.followers.append(consumer)
         return consumer
 
     def leave(self, index):
         consumer = self.followers.pop(index % len(self.followers))
-        for members in self.groups.member_sets():
+        for members in self.groups.list_consumer_sets():
             members.discard(consumer)
 
     def send(self, plain):
@@ -106,8 +106,8 @@ def test_each_consumer_decodes_everything_sent_since_it_joined(walk, level, star
             place = (place + number) % 100_000
     for consumer in world.followers:
         assert consumer.text == consumer.expected
-    assert len(world.groups) <= MAX_GROUPS
-    assert sum(map(len, world.groups.member_sets())) == len(world.followers)
+    assert len(world.groups) <= MAX_COMPRESSION_GROUPS
+    assert sum(map(len, world.groups.list_consumer_sets())) == len(world.followers)
 
 
 def test_group_merges_into_main_group_after_one_window():
@@ -116,12 +116,12 @@ def test_group_merges_into_main_group_after_one_window():
     for index in range(30):
         world.send(CORPUS[index * 2000 : index * 2000 + 2000])
     second = world.join()
-    for index in range(30, 30 + WINDOW_BYTES // 2000 + 1):
+    for index in range(30, 30 + DEFLATE_WINDOW_BYTES // 2000 + 1):
         assert len(world.groups) == 2
         world.send(CORPUS[index * 2000 : index * 2000 + 2000])
         assert first.blocks[-1] is not second.blocks[-1]
     world.send(CORPUS[100_000:102_000])
-    assert len(world.groups) == world.groups.merge_count == 1
+    assert len(world.groups) == world.groups.group_merge_count == 1
     assert first.blocks[-1] is second.blocks[-1]
     assert first.text == first.expected
     assert second.text == second.expected
@@ -142,9 +142,9 @@ def test_number_of_compressors_is_bounded():
     for index in range(200):
         world.join()
         world.send(CORPUS[index * 700 : index * 700 + 700])
-        assert len(world.groups) <= MAX_GROUPS
-    assert world.groups.restart_count > 0
-    assert world.groups.merge_count > 0
+        assert len(world.groups) <= MAX_COMPRESSION_GROUPS
+    assert world.groups.compressor_restart_count > 0
+    assert world.groups.group_merge_count > 0
     assert all(consumer.text == consumer.expected for consumer in world.followers)
 
 
@@ -173,4 +173,6 @@ def test_shared_window_halves_size_of_small_batches():
     batches = [item % tuple(range(n * 10, n * 10 + 10)) for n in range(100)]
     for batch in batches:
         world.send(batch)
-    assert sum(map(len, consumer.blocks)) * 2 < sum(len(compress_standalone(batch, 6)) for batch in batches)
+    assert sum(map(len, consumer.blocks)) * 2 < sum(
+        len(compress_self_contained_blocks(batch, 6)) for batch in batches
+    )

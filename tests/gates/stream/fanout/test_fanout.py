@@ -11,14 +11,14 @@ from support.stepped import SteppedLoop, stream_of
 
 from triplewire.broker.config import StreamConfig, StreamGateConfig
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.gates.stream.fanout.fanout import Fanout, OutputKey
-from triplewire.gates.stream.formats import NATIVE_FORMAT
+from triplewire.gates.stream.fanout.fanout import ResponseEncoding, StreamFanout
+from triplewire.gates.stream.formats import ZTREAMY_WIRE_FORMAT
 from triplewire.gates.stream.requests import ReplayParameters
 from triplewire.gates.stream.stream import open_stream
 
 from ..serving import item
 
-BARE = OutputKey(NATIVE_FORMAT, deflate=False, is_chunked=False)
+BARE = ResponseEncoding(ZTREAMY_WIRE_FORMAT, uses_deflate=False, uses_chunked_encoding=False)
 
 
 class RecordingTransport(asyncio.Transport):
@@ -79,7 +79,7 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
         stream = open_stream("events", StreamConfig(window_s=window_s, window_most_s=window_s), loop)
         gate = StreamGateConfig(unread_bytes=400)
         left = []
-        fanout = Fanout(stream, gate, lambda _, consumer: left.append(consumer), unbatched=now)
+        fanout = StreamFanout(stream, gate, lambda _, consumer: left.append(consumer), unbatched=now)
         readers, gone, number = [], 0, 0
         for what, value in walk:
             if what == "publish":
@@ -93,7 +93,7 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
                 transport = RecordingTransport(narrow=what == "narrow")
                 if seen is None:
                     await asyncio.sleep(0)
-                since = fanout.last_sent_number if seen is None else seen + 1
+                since = fanout.last_sent_event_number if seen is None else seen + 1
                 fanout.add_consumer(
                     transport, BARE, ReplayParameters(None if seen is None else str(seen), None)
                 )
@@ -103,7 +103,7 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
             elif what == "leave" and readers:
                 readers.pop(value % len(readers))[0].protocol.connection_lost(None)
                 gone += 1
-        stream._send_unbatched()
+        stream._notify_event_listeners()
         stream._send_batch()
         for transport, since in readers:
             for _ in range(number + 1):
@@ -111,7 +111,7 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
             assert transport.ids() == [str(n) for n in range(since, number)]
         assert len(fanout) == len(readers)
         assert len(left) == gone
-        fanout.stop()
+        fanout.stop_listening_to_feed()
         stream.close()
 
     asyncio.run(run())
@@ -120,21 +120,21 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
 async def test_closed_stream_ends_consumers_and_stopped_fanout_unregisters():
     loop = asyncio.get_running_loop()
     stream = open_stream("events", StreamConfig(), loop)
-    fanout = Fanout(stream, StreamGateConfig(), lambda *_: None)
+    fanout = StreamFanout(stream, StreamGateConfig(), lambda *_: None)
     transport = RecordingTransport()
     closed = []
     transport.close = lambda: closed.append(True)
     fanout.add_consumer(transport, BARE, ReplayParameters(None, None))
     stream.close()
     assert closed == [True]
-    fanout.stop()
+    fanout.stop_listening_to_feed()
     assert not len(stream._batch_listeners)
 
 
 def test_slow_consumer_is_closed_when_missed_events_expire():
     loop = SteppedLoop()
     stream = stream_of(loop, history_s=10.0, window_s=0.0, window_most_s=0.0)
-    fanout = Fanout(stream, StreamGateConfig(unread_bytes=10), lambda *_: None)
+    fanout = StreamFanout(stream, StreamGateConfig(unread_bytes=10), lambda *_: None)
     slow, fast = RecordingTransport(narrow=True), RecordingTransport()
     closed = []
     slow.close = lambda: closed.append(True)
@@ -142,12 +142,12 @@ def test_slow_consumer_is_closed_when_missed_events_expire():
         fanout.add_consumer(transport, BARE, ReplayParameters(None, None))
     slow.read()
     for number in range(3):
-        stream.accept([item(number)], "us")
+        stream.accept_events([item(number)], "us")
         loop.settle()
     assert (slow.ids(), fast.ids()) == (["0"], ["0", "1", "2"])
     loop.advance(20)
     slow.read()
     assert (slow.ids(), closed) == (["0"], [True])
-    stream.accept([item(3)], "us")
+    stream.accept_events([item(3)], "us")
     loop.settle()
     assert (slow.ids(), fast.ids()) == (["0"], ["0", "1", "2", "3"])

@@ -12,7 +12,7 @@ from support.loop_control import advance_loop_clock
 from support.streams import until
 
 from triplewire.gates.stream.fanout import fanout as outputs
-from triplewire.gates.stream.fanout.deflate import compress_standalone
+from triplewire.gates.stream.fanout.deflate import compress_self_contained_blocks
 
 from ..serving import on_uvloop, serving
 
@@ -29,11 +29,11 @@ async def slow_consumer(port, path, *headers):
 async def fill(port, numbers):
     for number in numbers:
         await port.publish(number, body=b"%d" % number + BODY)
-        await until(lambda: port.stream.last_sent_number == port.stream.history.last_number)
+        await until(lambda: port.stream.last_sent_event_number == port.stream.history.last_event_number)
 
 
 def fanouts(port):
-    return list(port.server._consumers.values())
+    return list(port.server._consumers.list_consumer_groups())
 
 
 def max_unread_bytes(port):
@@ -41,10 +41,10 @@ def max_unread_bytes(port):
     return max(
         each.transport.get_write_buffer_size()
         for fanout in fanouts(port)
-        for output in fanout._outputs.values()
+        for output in fanout._broadcasters_by_encoding.values()
         for each in [
-            *output._catching_up,
-            *(some for audience in output._audiences() for some in audience.list_consumers()),
+            *output._catching_up_consumers,
+            *(some for audience in output._list_broadcast_sets() for some in audience.list_consumers()),
         ]
     )
 
@@ -67,16 +67,20 @@ async def test_slow_consumer_is_skipped_and_catches_up_without_loss(path, header
         rng = random.Random(1)  # Repeated bytes would compress to almost nothing.
         for number in range(120):
             await port.publish(number, body=rng.randbytes(40_000).hex().encode())
-            await until(lambda: port.stream.last_sent_number == port.stream.history.last_number)
+            await until(lambda: port.stream.last_sent_event_number == port.stream.history.last_event_number)
             assert max_unread_bytes(port) < 300_000 + 120_000
         assert await reading == [str(number) for number in range(120)]
-        assert sum(fanout.skipped_count for fanout in fanouts(port)) > 0
-        assert port.server.skipped_count > 0
+        assert sum(fanout.slow_consumer_skip_count for fanout in fanouts(port)) > 0
+        assert port.server.slow_consumer_skip_count > 0
         consumer.reader._transport.resume_reading()
         assert await _ids(consumer, 120, lines="ldjson" in header) == [str(n) for n in range(120)]
         await port.publish("live")
         assert await _ids(consumer, 1, lines="ldjson" in header) == ["live"]
-        assert not any(output._catching_up for fanout in fanouts(port) for output in fanout._outputs.values())
+        assert not any(
+            output._catching_up_consumers
+            for fanout in fanouts(port)
+            for output in fanout._broadcasters_by_encoding.values()
+        )
 
 
 async def _ids(consumer, count, *, lines=False):
@@ -99,7 +103,7 @@ async def test_slow_consumer_is_closed_before_evicted_events():
         ids = await _ids_to_the_end(consumer)
         assert ids == list(range(len(ids)))
         assert 0 < len(ids) < 195
-        assert port.server.skipped_count == 1
+        assert port.server.slow_consumer_skip_count == 1
         again = await port.follow(f"/events/stream?last-seen={ids[-1]}")
         assert await again.ids(5) == ["195", "196", "197", "198", "199"]
         await port.publish("live")
@@ -122,7 +126,7 @@ async def test_replay_ends_cleanly_when_history_evicts_unsent_events(path, heade
 
         async def publish(number):
             await port.publish(number, body=rng.randbytes(200_000).hex().encode())
-            await until(lambda: port.stream.last_sent_number == port.stream.history.last_number)
+            await until(lambda: port.stream.last_sent_event_number == port.stream.history.last_event_number)
 
         for number in range(60):
             await publish(number)
@@ -142,7 +146,7 @@ async def test_event_larger_than_history_is_still_sent_with_its_batch():
     settings = {"history_bytes": 1_000, "window_s": 60, "window_most_s": 60}
     async with serving(settings) as port:
         await port.publish("e1")
-        await until(lambda: port.stream.last_sent_number == 1)
+        await until(lambda: port.stream.last_sent_event_number == 1)
         await port.publish("large", body=b"x" * 2_000)
         consumer = await port.follow("/events/stream?last-seen=e1")
         await advance_loop_clock(60)
@@ -188,19 +192,19 @@ async def test_long_history_is_replayed_with_bounded_buffer():
 async def test_consumers_at_same_position_share_replay_chunks():
     async with serving() as port:
         await port.publish(*range(50))
-        await until(lambda: port.stream.last_sent_number == 50)
+        await until(lambda: port.stream.last_sent_event_number == 50)
         for _ in range(20):
             await port.follow("/events/compressed?last-seen=9")
         (fanout,) = fanouts(port)
-        (output,) = fanout._outputs.values()
-        assert len(output._transient_chunks) == 2  # the missed events, and the empty final chunk
-        assert len(output._compression_groups) == 1
+        (output,) = fanout._broadcasters_by_encoding.values()
+        assert len(output._temporary_replay_chunks) == 2  # the missed events, and the empty final chunk
+        assert len(output._shared_compressors) == 1
 
 
 async def publish_small(port, numbers):
     """Publish small events in one request, and wait until they are sent."""
     await port.publish(*numbers)
-    await until(lambda: port.stream.last_sent_number == port.stream.history.last_number)
+    await until(lambda: port.stream.last_sent_event_number == port.stream.history.last_event_number)
 
 
 @on_uvloop
@@ -209,8 +213,8 @@ async def test_full_replays_reuse_compressed_chunks(monkeypatch):
     compressed = []
     monkeypatch.setattr(
         outputs,
-        "compress_standalone",
-        lambda plain, level: compressed.append(len(plain)) or compress_standalone(plain, level),
+        "compress_self_contained_blocks",
+        lambda plain, level: compressed.append(len(plain)) or compress_self_contained_blocks(plain, level),
     )
     async with serving({"history_items": 2000}) as port:
         await port.follow("/events/compressed")
@@ -229,17 +233,19 @@ async def test_compressed_chunk_cache_is_bounded_by_history(monkeypatch):
         await port.follow("/events/compressed")
         await publish_small(port, range(600))
         (fanout,) = fanouts(port)
-        (output,) = fanout._outputs.values()
+        (output,) = fanout._broadcasters_by_encoding.values()
         await (await port.follow("/events/compressed?last-seen=unknown")).ids(600)
-        assert [*output._cached_chunks] == [0, 256]
-        assert output._cached_bytes == sum(len(piece.data) for piece in output._cached_chunks.values())
+        assert [*output._cached_replay_chunks] == [0, 256]
+        assert output._replay_cache_bytes == sum(
+            len(piece.data) for piece in output._cached_replay_chunks.values()
+        )
         await publish_small(port, range(600, 700))
-        assert [*output._cached_chunks] == [256]
+        assert [*output._cached_replay_chunks] == [256]
         await publish_small(port, range(700, 1300))
-        assert (output._cached_chunks, output._cached_bytes) == ({}, 0)
+        assert (output._cached_replay_chunks, output._replay_cache_bytes) == ({}, 0)
         monkeypatch.setattr(fanout.feed, "config", replace(fanout.feed.config, history_bytes=1))
         await (await port.follow("/events/compressed?last-seen=unknown")).ids(600)
-        assert len(output._cached_chunks) == 1
+        assert len(output._cached_replay_chunks) == 1
 
 
 @on_uvloop
@@ -248,10 +254,10 @@ async def test_no_events_are_written_after_response_has_ended():
         consumer = await slow_consumer(port, "/events/stream")
         await fill(port, range(80))
         (fanout,) = fanouts(port)
-        (output,) = fanout._outputs.values()
-        (served,) = (each for audience in output._audiences() for each in audience.list_consumers())
-        assert served.paused
-        served.end_unauthorized()
+        (output,) = fanout._broadcasters_by_encoding.values()
+        (served,) = (each for audience in output._list_broadcast_sets() for each in audience.list_consumers())
+        assert served.is_writing_paused
+        served.end_for_invalid_token()
         await fill(port, range(80, 90))
         consumer.reader._transport.resume_reading()
         assert await consumer.ids(80) == [str(number) for number in range(80)]

@@ -106,7 +106,7 @@ async def test_priority_websocket_has_no_batching_delay():
         await port.publish("a")
         results = await receive_events(now, 2)
         assert [each.event_id for each in results] == ["first", "a"]
-        assert port.stream.last_sent_number == 1, "the second event is still in the window"
+        assert port.stream.last_sent_event_number == 1, "the second event is still in the window"
 
 
 bodies = st.lists(st.binary(max_size=3000), min_size=1, max_size=6)
@@ -228,7 +228,7 @@ async def test_no_data_follows_close_frame():
         client = await raw_websocket(port, "/events/stream?access_token=good")
         await until(lambda: port.server.consumer_count == 1)
         del judge.good["good"]
-        judge.notify_changed()
+        judge.notify_permissions_changed()
         frame = await asyncio.wait_for(client.reader.readexactly(2), 30)
         assert frame[0] == 0x88
         await asyncio.wait_for(client.reader.readexactly(frame[1]), 30)
@@ -270,7 +270,7 @@ async def test_expired_or_revoked_token_closes_with_1008():
         assert await one.recv()
         assert (await wait_for_close(other))[0] == 1008
         del judge.good["good"]
-        judge.notify_changed()
+        judge.notify_permissions_changed()
         assert (await wait_for_close(one))[0] == 1008
 
 
@@ -320,7 +320,7 @@ async def test_handshake_over_consumer_limit_gets_503():
 @on_uvloop
 @pytest.mark.parametrize("reads_again", [True, False])
 async def test_slow_consumer_is_closed_with_1013_if_unread_is_close(monkeypatch, reads_again):
-    monkeypatch.setattr(consumers, "_CLOSE_TIMEOUT_S", 3600 if reads_again else 0.05)
+    monkeypatch.setattr(consumers, "_WEBSOCKET_CLOSE_TIMEOUT_S", 3600 if reads_again else 0.05)
     async with serving(gate={"unread": "close", "unread_bytes": 1000}) as port:
         client = await raw_websocket(port)
         client.writer.transport.pause_reading()

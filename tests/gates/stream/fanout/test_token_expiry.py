@@ -8,8 +8,8 @@ import time
 from support.streams import until
 
 from triplewire.broker.errors import Overloaded, Unauthorized
-from triplewire.broker.rights import OPEN_ACCESS, Access, Rights, Scope
-from triplewire.gates.stream.port.consumer_registry import TokenExpiry
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Rights, Scope
+from triplewire.gates.stream.port.consumer_registry import ConsumerTokenExpiryMonitor
 
 from ..serving import serving
 
@@ -20,20 +20,20 @@ class FakeAuthority:
     def __init__(self, **good):
         self.good = good
         self.asked = 0
-        self.notify_changed = None
+        self.notify_permissions_changed = None
 
-    def cached_access(self, token):  # noqa: ARG002 - signature of `Authority`
+    def get_cached_token_access(self, token):  # noqa: ARG002 - signature of `Authority`
         return None
 
-    async def access(self, token):
+    async def verify_token(self, token):
         self.asked += 1
         results = self.good.get(token, Unauthorized("no"))
         if isinstance(results, Exception):
             raise results
         return results
 
-    def listen(self, changed):
-        self.notify_changed = changed
+    def add_permission_change_listener(self, changed):
+        self.notify_permissions_changed = changed
         return lambda: None
 
 
@@ -42,22 +42,22 @@ class FakeConsumer:
 
     ended = 0
 
-    def end_unauthorized(self):
+    def end_for_invalid_token(self):
         self.ended += 1
 
 
 async def test_consumer_is_ended_when_its_token_expires():
     now = 100.0
-    expiry = TokenExpiry(FakeAuthority(), lambda: now)
+    expiry = ConsumerTokenExpiryMonitor(FakeAuthority(), lambda: now)
     soon, later, free = FakeConsumer(), FakeConsumer(), FakeConsumer()
-    expiry.track(soon, "a", Access("ann", expires_at=110), "e")
-    expiry.track(later, "b", Access("bob", expires_at=120), "e")
-    expiry.track(free, None, OPEN_ACCESS, "e")
-    expiry.end_expired()
+    expiry.track_consumer(soon, "a", Access("ann", expires_at=110), "e")
+    expiry.track_consumer(later, "b", Access("bob", expires_at=120), "e")
+    expiry.track_consumer(free, None, UNRESTRICTED_ACCESS, "e")
+    expiry.disconnect_expired_consumers()
     now = 110.0
-    expiry.end_expired()
+    expiry.disconnect_expired_consumers()
     assert [each.ended for each in (soon, later, free)] == [1, 0, 0]
-    expiry.untrack(later)
+    expiry.untrack_consumer(later)
     assert not len(expiry)
 
 
@@ -65,32 +65,32 @@ async def test_revalidation_checks_each_token_once_and_ends_invalid_consumers():
     judge = FakeAuthority(
         good=Access("ann"),
         scope=Access("bob", scopes=frozenset({Scope.QUERY})),
-        right=Access("cyd", rights=Rights(follow=frozenset({"other"}))),
+        right=Access("cyd", rights=Rights(consumable_streams=frozenset({"other"}))),
         away=Overloaded("the provider is away"),
     )
-    expiry = TokenExpiry(judge)
+    expiry = ConsumerTokenExpiryMonitor(judge)
     tokens = ["good", "good", "scope", "right", "away", "revoked"]
     followers = [FakeConsumer() for _ in tokens]
     for consumer, token in zip(followers, tokens, strict=True):
-        expiry.track(consumer, token, Access("x"), "e")
-    await expiry.revalidate()
+        expiry.track_consumer(consumer, token, Access("x"), "e")
+    await expiry.revalidate_tokens()
     assert [each.ended for each in followers] == [0, 0, 1, 1, 0, 1]
     assert judge.asked == 5
 
 
 async def test_consumer_that_leaves_during_revalidation_is_not_ended():
-    expiry, judge = TokenExpiry(FakeAuthority()), FakeAuthority()
+    expiry, judge = ConsumerTokenExpiryMonitor(FakeAuthority()), FakeAuthority()
     gone, there = FakeConsumer(), FakeConsumer()
 
     class Leaving(FakeAuthority):
-        async def access(self, token):
-            expiry.untrack(gone)
-            return await judge.access(token)
+        async def verify_token(self, token):
+            expiry.untrack_consumer(gone)
+            return await judge.verify_token(token)
 
-    expiry = TokenExpiry(Leaving())
+    expiry = ConsumerTokenExpiryMonitor(Leaving())
     for consumer in (gone, there):
-        expiry.track(consumer, "revoked", Access("x"), "e")
-    await expiry.revalidate()
+        expiry.track_consumer(consumer, "revoked", Access("x"), "e")
+    await expiry.revalidate_tokens()
     assert [each.ended for each in (gone, there)] == [0, 1]
 
 
@@ -103,7 +103,7 @@ async def test_response_ends_cleanly_on_expiry_and_revocation():
         await port.publish(1)
         assert await long.ids(1) == ["1"]
         judge.good.clear()
-        judge.notify_changed()
+        judge.notify_permissions_changed()
         assert await long.chunk() == b""
         await until(lambda: not port.server.consumer_count)
         await asyncio.sleep(0)

@@ -40,11 +40,13 @@ READING = b"""
     ],
 )
 def test_ask_filter_evaluates_against_event_graph(text, passes):
-    assert parse_ask_filter(text, LIMITS).passes(ParsedEvent(item("e", READING))) is passes
+    assert parse_ask_filter(text, LIMITS).accepts_event(ParsedEvent(item("e", READING))) is passes
 
 
 def test_event_without_rdf_fails_ask_filter():
-    assert not parse_ask_filter("ASK { }", LIMITS).passes(ParsedEvent(item("e", b"", syntax="text/plain")))
+    assert not parse_ask_filter("ASK { }", LIMITS).accepts_event(
+        ParsedEvent(item("e", b"", syntax="text/plain"))
+    )
 
 
 @pytest.mark.parametrize(
@@ -99,7 +101,7 @@ def test_invalid_or_unbounded_query_is_rejected(text):
     ],
 )
 def test_pattern_count_is_a_close_upper_bound(text, least):
-    counted = parse_ask_filter(text, LIMITS).pattern_count
+    counted = parse_ask_filter(text, LIMITS).triple_pattern_count
     assert least <= counted <= least + 1
 
 
@@ -109,17 +111,17 @@ def test_event_too_large_for_query_does_not_pass():
     )
     body = b"".join(b"<urn:s%d> <urn:p> %d .\n" % (n, n) for n in range(100))
     ask_filter = parse_ask_filter(product, LIMITS)
-    assert not ask_filter.passes(ParsedEvent(item("e", body)))
-    assert 100**ask_filter.pattern_count > MAX_EVALUATION_STEPS
+    assert not ask_filter.accepts_event(ParsedEvent(item("e", body)))
+    assert 100**ask_filter.triple_pattern_count > MAX_EVALUATION_STEPS
     # A query with one pattern is still evaluated for the same event.
-    assert parse_ask_filter("ASK { ?s ?p 7 }", LIMITS).passes(ParsedEvent(item("e", body)))
+    assert parse_ask_filter("ASK { ?s ?p 7 }", LIMITS).accepts_event(ParsedEvent(item("e", body)))
 
 
 def test_oversized_regular_expression_does_not_pass():
     ask_filter = parse_ask_filter(
         "ASK { ?s ?p ?o FILTER(REGEX(STR(?o), '(((a{100}){100}){100}){100}')) }", LIMITS
     )
-    assert not ask_filter.passes(ParsedEvent(item("e", READING)))
+    assert not ask_filter.accepts_event(ParsedEvent(item("e", READING)))
 
 
 TERMS = st.sampled_from(["?x", "<urn:a>", "ex:b", '"text"', "7", "true", "[ ex:p ?z ]"])
@@ -164,7 +166,7 @@ def groups(draw, depth=2):
 @given(groups())
 def test_pattern_count_never_underestimates(group):
     text, count = group
-    assert parse_ask_filter(f"PREFIX ex: <urn:> ASK {text}", LIMITS).pattern_count >= max(count, 1)
+    assert parse_ask_filter(f"PREFIX ex: <urn:> ASK {text}", LIMITS).triple_pattern_count >= max(count, 1)
 
 
 @given(st.text(max_size=80) | st.text("ASK{}()[]<>?spo.;,*+/|^'\"\\#@:_ 1", max_size=60).map("ASK {".__add__))
@@ -173,4 +175,4 @@ def test_arbitrary_text_gives_filter_or_request_error(text):
         ask_filter = parse_ask_filter(text, LIMITS)
     except RequestError:
         return
-    assert ask_filter.passes(ParsedEvent(item("e", READING))) in {True, False}
+    assert ask_filter.accepts_event(ParsedEvent(item("e", READING))) in {True, False}

@@ -18,9 +18,9 @@ def configured_filter(**settings):
 
 def test_plugin_exception_rejects_event_and_is_logged(caplog):
     chosen = configured_filter(only=("source=src-1",))
-    chosen._plugin = lambda _: 1 / 0
-    assert chosen.passes(item("e1")) is False
-    assert chosen.passes(item("e1", source_id="other")) is False
+    chosen._plugin_predicate = lambda _: 1 / 0
+    assert chosen.accepts_event(item("e1")) is False
+    assert chosen.accepts_event(item("e1", source_id="other")) is False
     assert [record.exc_info[0] for record in caplog.records] == [ZeroDivisionError]
 
 
@@ -44,4 +44,4 @@ def test_invalid_filter_setting_raises_config_error_with_its_path(settings, told
 
 
 def test_repeated_condition_is_accepted():
-    assert configured_filter(only=("source=a", "source=a")).passes(item("e", source_id="a"))
+    assert configured_filter(only=("source=a", "source=a")).accepts_event(item("e", source_id="a"))

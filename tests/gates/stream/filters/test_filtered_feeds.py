@@ -13,7 +13,7 @@ from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import MalformedRequest, Overloaded
 from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker
 from triplewire.gates.stream.filters import filtered_feeds, filters, parsed_event
-from triplewire.gates.stream.filters.filtered_feeds import LINGER_S, FilteredFeedCache
+from triplewire.gates.stream.filters.filtered_feeds import FILTER_RETENTION_S, FilteredFeedCache
 
 ALARM = [("event-type", "alarm")]
 
@@ -40,19 +40,19 @@ def test_matching_events_are_sent_with_their_batch_and_numbers(loop):
     stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     reader, whole = BatchRecorder(filtered, loop), BatchRecorder(stream, loop)
-    stream.accept([item("e0")], "us")
+    stream.accept_events([item("e0")], "us")
     loop.settle()
-    stream.accept([item("e1"), alarm("e2"), item("e3"), alarm("e4")], "us")
+    stream.accept_events([item("e1"), alarm("e2"), item("e3"), alarm("e4")], "us")
     loop.settle()
     assert reader.heard_now == ["e2", "e4"]
     assert reader.heard == []
     loop.advance(1.0)
-    stream.accept([alarm("e5")], "us")
+    stream.accept_events([alarm("e5")], "us")
     loop.advance(1.0)
     assert [ids(batch) for batch in reader.batches] == [["e2", "e4"], ["e5"]]
-    assert [entry.number for entry in reader.batches[0].entries] == [3, 5]
+    assert [entry.event_number for entry in reader.batches[0].entries] == [3, 5]
     assert reader.batches[1] is whole.batches[2]
-    assert (filtered.name, filtered.source_id, filtered.last_sent_number) == ("events", "stream-1", 6)
+    assert (filtered.name, filtered.source_id, filtered.last_sent_event_number) == ("events", "stream-1", 6)
 
 
 def test_equal_filters_share_one_feed(loop):
@@ -70,14 +70,14 @@ def test_rdf_is_parsed_once_for_all_filters(loop, monkeypatch):
     stream, cache = stream_of(loop), filtered_feed_cache(loop)
     for prefix in ("urn:a", "urn:b", "urn:c"):
         BatchRecorder(cache.get_feed(stream, [("vocabulary", prefix)]), loop)
-    stream.accept([item("e1"), item("e2")], "us")
+    stream.accept_events([item("e1"), item("e2")], "us")
     loop.settle()
     assert parsed == ["e1", "e2"]
 
 
 def test_new_filtered_feed_is_backfilled_from_history(loop):
     stream = stream_of(loop)
-    stream.accept([alarm("e1"), item("e2"), alarm("e3"), alarm("e4")], "us")
+    stream.accept_events([alarm("e1"), item("e2"), alarm("e3"), alarm("e4")], "us")
     loop.settle()
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     batch, position = join(filtered, "e3", None)
@@ -89,9 +89,9 @@ def test_new_filtered_feed_is_backfilled_from_history(loop):
 
 def test_new_filtered_feed_includes_pending_events(loop):
     stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
-    stream.accept([item("e0")], "us")
+    stream.accept_events([item("e0")], "us")
     loop.settle()
-    stream.accept([alarm("e1"), item("e2")], "us")
+    stream.accept_events([alarm("e1"), item("e2")], "us")
     loop.step()
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     reader = BatchRecorder(filtered, loop)
@@ -115,7 +115,7 @@ def test_each_consumer_gets_matching_events_once_and_in_order(steps, window_s):
     for kind, step in steps:
         if step == "take":
             taken.append((f"e{len(taken)}", kind))
-            stream.accept([item(taken[-1][0], event_type=kind)], "us")
+            stream.accept_events([item(taken[-1][0], event_type=kind)], "us")
         elif step == "settle":
             loop.settle()
         elif step == "advance":
@@ -125,7 +125,9 @@ def test_each_consumer_gets_matching_events_once_and_in_order(steps, window_s):
             first, position = join(filtered, None, 1000)
             got = ids(first)
             filtered.add_batch_listener(
-                lambda batch, got=got, position=position: got.extend(ids(batch.after(position)))
+                lambda batch, got=got, position=position: got.extend(
+                    ids(batch.slice_after_event_number(position))
+                )
             )
             readers.append((kind, got))
     loop.advance(5.0)
@@ -147,19 +149,19 @@ def test_heartbeat_is_sent_if_no_event_matches(loop):
     reader = BatchRecorder(filtered, loop)
     for number in range(1, 8):
         loop.advance(3)
-        stream.accept([item(f"e{number}")], "us")
+        stream.accept_events([item(f"e{number}")], "us")
         loop.settle()
     (batch,) = reader.batches
     assert reader.now == [batch]
     (heartbeat,) = batch.entries
-    assert (heartbeat.event.command, heartbeat.number) == ("Test-Connection", 4)
-    stream.accept([alarm("e8")], "us")
+    assert (heartbeat.event.command, heartbeat.event_number) == ("Test-Connection", 4)
+    stream.accept_events([alarm("e8")], "us")
     loop.settle()
     assert [ids(each) for each in reader.batches[1:]] == [["e8"]]
     assert ids(join(filtered, heartbeat.event.event_id, None)[0]) == ["e8"]
     for number in range(9, 12):
         loop.advance(3)
-        stream.accept([item(f"e{number}")], "us")
+        stream.accept_events([item(f"e{number}")], "us")
         loop.settle()
     assert len(reader.batches) == 2, "something has passed since"
 
@@ -170,11 +172,11 @@ def test_no_heartbeat_is_created_without_listeners(loop):
     stream.add_batch_listener(lambda _: None)
     for number in range(10):
         loop.advance(3)
-        stream.accept([item(f"e{number}")], "us")
+        stream.accept_events([item(f"e{number}")], "us")
         loop.settle()
-    assert filtered.history.last_number == 0
+    assert filtered.history.last_event_number == 0
     reader = BatchRecorder(filtered, loop)
-    stream.accept([item("e10")], "us")
+    stream.accept_events([item("e10")], "us")
     loop.settle()
     assert [entry.event.command for batch in reader.batches for entry in batch.entries] == ["Test-Connection"]
 
@@ -182,11 +184,11 @@ def test_no_heartbeat_is_created_without_listeners(loop):
 def test_gap_marker_passes_every_filter(loop):
     stream = stream_of(loop)
     markers = [create_gap_marker(MissingEvents("ab", "", first, first), "s") for first in (1, 2)]
-    stream.accept([item("e1"), markers[0]], "us")
+    stream.accept_events([item("e1"), markers[0]], "us")
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     assert ids(filtered.history) == [markers[0].event_id]
     reader = BatchRecorder(filtered, loop)
-    stream.accept([item("e2"), markers[1]], "us")
+    stream.accept_events([item("e2"), markers[1]], "us")
     loop.settle()
     assert reader.heard_now == [markers[1].event_id]
     assert reader.heard == [marker.event_id for marker in markers]
@@ -196,17 +198,17 @@ def test_unused_filtered_feed_is_evicted_after_linger_time(loop):
     stream, cache = stream_of(loop), filtered_feed_cache(loop)
     one = cache.get_feed(stream, ALARM)
     end = one.add_batch_listener(lambda _: None)
-    loop.advance(2 * LINGER_S)
-    stream.accept([item("e1")], "us")
+    loop.advance(2 * FILTER_RETENTION_S)
+    stream.accept_events([item("e1")], "us")
     loop.settle()
     assert len(cache) == 1
     end()
-    loop.advance(LINGER_S - 1)
-    stream.accept([item("e2")], "us")
+    loop.advance(FILTER_RETENTION_S - 1)
+    stream.accept_events([item("e2")], "us")
     loop.settle()
     assert cache.get_feed(stream, ALARM) is one
     loop.advance(2)
-    stream.accept([item("e3")], "us")
+    stream.accept_events([item("e3")], "us")
     loop.settle()
     assert len(cache) == 0
     assert cache.get_feed(stream, ALARM) is not one
@@ -227,34 +229,34 @@ def test_filter_beyond_limit_gets_503_unless_one_is_idle(loop):
 def test_slow_filter_is_closed_and_refused_for_a_while(loop, monkeypatch):
 
     class Slow:
-        def passes(self, _):
+        def accepts_event(self, _):
             loop.now += 0.3
             return True
 
     stream, cache = stream_of(loop), filtered_feed_cache(loop)
-    condition = filters._build_condition
+    condition = filters._build_event_condition
     monkeypatch.setattr(
         filters,
-        "_build_condition",
-        lambda kind, *rest: Slow().passes if kind == "ask" else condition(kind, *rest),
+        "_build_event_condition",
+        lambda kind, *rest: Slow().accepts_event if kind == "ask" else condition(kind, *rest),
     )
     slow, other = cache.get_feed(stream, [("ask", "x")]), cache.get_feed(stream, ALARM)
     reader, fine = BatchRecorder(slow, loop), BatchRecorder(other, loop)
     for number in range(5):
-        stream.accept([alarm(f"e{number}")], "us")
+        stream.accept_events([alarm(f"e{number}")], "us")
         loop.settle()
     assert (reader.closed, fine.closed) == (1, 0)
     assert slow.closed
     assert fine.heard == ["e0", "e1", "e2", "e3", "e4"]
     with pytest.raises(Overloaded, match="too long"):
         cache.get_feed(stream, [("ask", "x")])
-    loop.advance(LINGER_S + 1)
+    loop.advance(FILTER_RETENTION_S + 1)
     assert cache.get_feed(stream, [("ask", "x")]).closed is False
 
 
 def test_backfill_stops_at_time_limit_with_newest_events(loop, monkeypatch):
     stream = stream_of(loop)
-    stream.accept([alarm(f"e{number}") for number in range(100)], "us")
+    stream.accept_events([alarm(f"e{number}") for number in range(100)], "us")
     loop.settle()
 
     def passes(self, _):
@@ -262,15 +264,15 @@ def test_backfill_stops_at_time_limit_with_newest_events(loop, monkeypatch):
         return True
 
     monkeypatch.setattr(
-        filtered_feeds.parse_filter([("event-type", "x")], LimitsConfig()).__class__, "passes", passes
+        filtered_feeds.parse_filter([("event-type", "x")], LimitsConfig()).__class__, "accepts_event", passes
     )
-    kept = ids(filtered_feed_cache(loop).get_feed(stream, ALARM).history.replay("?").entries)
+    kept = ids(filtered_feed_cache(loop).get_feed(stream, ALARM).history.select_events_to_replay("?").entries)
     assert kept == [f"e{number}" for number in range(94, 100)]
 
 
 def test_creating_filtered_feeds_is_rate_limited(loop, monkeypatch):
     stream = stream_of(loop)
-    stream.accept([alarm(f"e{number}") for number in range(10)], "us")
+    stream.accept_events([alarm(f"e{number}") for number in range(10)], "us")
     loop.settle()
     cache = filtered_feed_cache(loop)
     shared = cache.get_feed(stream, ALARM)
@@ -280,7 +282,7 @@ def test_creating_filtered_feeds_is_rate_limited(loop, monkeypatch):
         return True
 
     monkeypatch.setattr(
-        filtered_feeds.parse_filter([("event-type", "x")], LimitsConfig()).__class__, "passes", passes
+        filtered_feeds.parse_filter([("event-type", "x")], LimitsConfig()).__class__, "accepts_event", passes
     )
     for number in range(3):
         cache.get_feed(stream, [("source", str(number))])
@@ -295,7 +297,7 @@ def test_filtered_feed_closes_with_its_stream(loop):
     stream, cache = stream_of(loop), filtered_feed_cache(loop)
     filtered = cache.get_feed(stream, ALARM)
     reader = BatchRecorder(filtered, loop)
-    stream.accept([alarm("e1")], "us")
+    stream.accept_events([alarm("e1")], "us")
     stream.close()
     assert (reader.heard, reader.closed, filtered.closed) == (["e1"], 1, True)
     other = stream_of(loop)
@@ -307,9 +309,9 @@ def test_filtered_feed_forwards_publish_and_send_time(loop):
     stream = stream_of(loop)
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     asyncio.run(filtered.publish([item("e1")], "us"))
-    filtered.record_send_time(0.1)
-    assert stream.counts.taken == 1
-    assert stream.window.period_s > 0
+    filtered.record_batch_send_duration(0.1)
+    assert stream.event_counters.taken == 1
+    assert stream.batching_window.batch_period_s > 0
 
 
 def test_invalid_filter_raises_malformed_request(loop):
@@ -321,7 +323,7 @@ def test_heartbeat_naming_rejected_event_is_a_valid_position(loop):
     stream, other = stream_of(loop, silence_s=10.0), stream_of(loop)
     reader = BatchRecorder(filtered_feed_cache(loop).get_feed(stream, ALARM), loop)
     for each in (stream, other):
-        each.accept([alarm("e1"), alarm("e2"), item("e3")], "us")
+        each.accept_events([alarm("e1"), alarm("e2"), item("e3")], "us")
     loop.advance(11)
     heartbeat = reader.heard[-1]
     assert heartbeat.startswith("alive:")
@@ -329,54 +331,54 @@ def test_heartbeat_naming_rejected_event_is_a_valid_position(loop):
     for each in (stream, other):
         filtered = filtered_feed_cache(loop).get_feed(each, ALARM)
         assert ids(join(filtered, heartbeat, None)[0]) == []
-        assert ids(filtered.history.replay(heartbeat, overlap_s=60.0)) == ["e1", "e2"]
-        assert filtered.history.available_overlap_s(heartbeat, 60.0) == each.history.available_overlap_s(
+        assert ids(filtered.history.select_events_to_replay(heartbeat, overlap_s=60.0)) == ["e1", "e2"]
+        assert filtered.history.seconds_retained_before_event(
             heartbeat, 60.0
-        )
-        each.accept([alarm("e4"), item("e5")], "us")
+        ) == each.history.seconds_retained_before_event(heartbeat, 60.0)
+        each.accept_events([alarm("e4"), item("e5")], "us")
         loop.settle()
         assert ids(join(filtered, heartbeat, None)[0]) == ["e4"]
 
 
 def slow_down(monkeypatch, loop, seconds):
     """Make every filter evaluation take `seconds` on the loop's clock."""
-    asked = filters.ParameterFilter.passes
+    asked = filters.UrlParameterFilter.accepts_event
 
     def passes(self, each):
         loop.now += seconds
         return asked(self, each)
 
-    monkeypatch.setattr(filters.ParameterFilter, "passes", passes)
+    monkeypatch.setattr(filters.UrlParameterFilter, "accepts_event", passes)
 
 
 def test_event_before_incomplete_backfill_is_unknown_position(loop, monkeypatch):
     slow_down(monkeypatch, loop, 0.3)
     stream = stream_of(loop)
-    stream.accept([alarm("e1"), alarm("e2"), item("e3"), alarm("e4")], "us")
+    stream.accept_events([alarm("e1"), alarm("e2"), item("e3"), alarm("e4")], "us")
     loop.settle()
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     assert ids(filtered.history) == ["e4"]
     assert ids(join(filtered, "e3", None)[0]) == ["e4"]
-    assert filtered.history.find_last_seen_number("e1") is None
+    assert filtered.history.find_last_seen_event_number("e1") is None
 
 
 async def test_backfill_yields_to_event_loop_and_includes_new_events(monkeypatch):
-    monkeypatch.setattr(filtered_feeds, "_BACKFILL_STEP_S", 0.0)  # one event per step
+    monkeypatch.setattr(filtered_feeds, "_HISTORY_BACKFILL_STEP_S", 0.0)  # one event per step
     loop = SteppedLoop()
     slow_down(monkeypatch, loop, 0.001)
     stream, cache = stream_of(loop, window_s=1.0, window_most_s=1.0), filtered_feed_cache(loop)
-    stream.accept([alarm("e0"), item("e1"), alarm("e2")], "us")
+    stream.accept_events([alarm("e0"), item("e1"), alarm("e2")], "us")
     loop.settle()
     ticks = 0
-    preparing = [asyncio.create_task(cache.prepare(stream, ALARM)) for _ in range(2)]
+    preparing = [asyncio.create_task(cache.create_and_backfill_feed(stream, ALARM)) for _ in range(2)]
     while not all(task.done() for task in preparing):
         await asyncio.sleep(0)
         ticks += 1
         if ticks == 1:
-            stream.accept([item("e3"), alarm("e4")], "us")
+            stream.accept_events([item("e3"), alarm("e4")], "us")
             loop.settle()
     assert ticks > 2
-    monkeypatch.setattr(filters.ParameterFilter, "passes", None)  # must not be called again
+    monkeypatch.setattr(filters.UrlParameterFilter, "accepts_event", None)  # must not be called again
     filtered = cache.get_feed(stream, ALARM)
     assert ids(filtered.history) == ["e0", "e2", "e4"]
     reader = BatchRecorder(filtered, loop)

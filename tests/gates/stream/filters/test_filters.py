@@ -9,7 +9,7 @@ from support.stepped import item
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
-from triplewire.gates.stream.filters.filters import FILTER_NAMES, parse_filter
+from triplewire.gates.stream.filters.filters import FILTER_PARAMETER_NAMES, parse_filter
 from triplewire.gates.stream.filters.parsed_event import ParsedEvent
 
 LIMITS = LimitsConfig()
@@ -18,7 +18,7 @@ ITEM = item("e", BODY, source_id="s1", application_id="app", event_type="alarm")
 
 
 def passes(*pairs, of=ITEM):
-    return parse_filter(pairs, LIMITS).passes(ParsedEvent(of))
+    return parse_filter(pairs, LIMITS).accepts_event(ParsedEvent(of))
 
 
 @pytest.mark.parametrize(
@@ -69,12 +69,15 @@ def test_empty_filter_passes_every_event():
 def test_filter_key_ignores_order_and_repetition(pairs, random):
     other = [*pairs, *pairs]
     random.shuffle(other)
-    assert parse_filter(pairs, LIMITS).key == parse_filter(other, LIMITS).key
+    assert (
+        parse_filter(pairs, LIMITS).canonical_query_string
+        == parse_filter(other, LIMITS).canonical_query_string
+    )
 
 
 def test_different_filters_have_different_keys():
     keys = {
-        parse_filter(pairs, LIMITS).key
+        parse_filter(pairs, LIMITS).canonical_query_string
         for pairs in (
             [("source", "a&event-type=b")],
             [("source", "a"), ("event-type", "b")],
@@ -102,4 +105,4 @@ def test_invalid_or_oversized_filter_is_rejected(pairs):
 def test_module_docstring_lists_every_filter():
     from triplewire.gates.stream.filters import filters
 
-    assert all(f"{name}=" in filters.__doc__ for name in FILTER_NAMES)
+    assert all(f"{name}=" in filters.__doc__ for name in FILTER_PARAMETER_NAMES)

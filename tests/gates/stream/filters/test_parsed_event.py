@@ -32,7 +32,7 @@ def test_every_rdf_syntax_gives_same_quads_iris_and_store(syntax, body):
     event = ParsedEvent(item("e", body, syntax=syntax))
     assert [quad.predicate for quad in event.quads] == [NamedNode("urn:b")]
     assert event.iris == {"urn:a", "urn:b", "urn:c"}
-    assert bool(event.store.query("ASK { <urn:a> <urn:b> <urn:c> }"))
+    assert bool(event.body_as_rdf_store.query("ASK { <urn:a> <urn:b> <urn:c> }"))
 
 
 def test_iris_include_datatypes():
@@ -62,7 +62,7 @@ def test_body_is_parsed_lazily_and_once(monkeypatch):
     monkeypatch.setattr(parsed_event, "_parse_body", lambda each: parsed.append(each) or [])
     event = ParsedEvent(item("e"))
     assert parsed == []
-    assert (event.quads, event.iris, len(event.store)) == ((), frozenset(), 0)
+    assert (event.quads, event.iris, len(event.body_as_rdf_store)) == ((), frozenset(), 0)
     assert len(parsed) == 1
 
 

@@ -40,11 +40,11 @@ _:x <urn:p> <urn:c> .
     ],
 )
 def test_event_passes_if_any_triple_matches_pattern(pattern, passes):
-    assert parse_triple_filter(pattern).passes(ParsedEvent(item("e", BODY))) is passes
+    assert parse_triple_filter(pattern).accepts_event(ParsedEvent(item("e", BODY))) is passes
 
 
 def test_event_without_rdf_fails_triple_filter():
-    assert not parse_triple_filter("* * *").passes(ParsedEvent(item("e", b"x", syntax="text/plain")))
+    assert not parse_triple_filter("* * *").accepts_event(ParsedEvent(item("e", b"x", syntax="text/plain")))
 
 
 @pytest.mark.parametrize(
@@ -75,4 +75,4 @@ def test_arbitrary_text_gives_pattern_or_malformed_request(text):
         pattern = parse_triple_filter(text)
     except MalformedRequest:
         return
-    assert pattern.passes(ParsedEvent(item("e", BODY))) in {True, False}
+    assert pattern.accepts_event(ParsedEvent(item("e", BODY))) in {True, False}

@@ -15,7 +15,7 @@ from support.stepped import ids, item
 from triplewire.broker.errors import StoreError
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history import file as history_file
-from triplewire.gates.stream.history.file import HEADER_BYTES, HistoryContents, HistoryFile
+from triplewire.gates.stream.history.file import RECORD_HEADER_BYTES, HistoryContents, HistoryFile
 
 
 def entry(number, body=b"body"):
@@ -79,7 +79,7 @@ def test_corrupt_file_is_backed_up_and_logged(tmp_path, caplog):
     path = tmp_path / "events.items"
     one = len(write_entries(path, 1))
     bytes_ = bytearray(write_entries(path, 2, 3))
-    bytes_[one + HEADER_BYTES + 3] ^= 1
+    bytes_[one + RECORD_HEADER_BYTES + 3] ^= 1
     path.write_bytes(bytes_)
     with caplog.at_level(logging.ERROR, logger="triplewire.gates.stream"):
         assert ids(read(path).entries) == ["e1"]
@@ -153,11 +153,11 @@ def test_rewrite_keeps_retained_and_newly_appended_entries(tmp_path):
     file, _ = HistoryFile.open(path, "source-1")
     for number in range(1, 101):
         file.append([entry(number)])
-    offset, large = file.size, path.stat().st_size
+    offset, large = file.size_bytes, path.stat().st_size
     file.append([entry(101)])
     file.rewrite(HistoryContents("source-1", [entry(99), entry(100)], 100), offset)
     file.append([entry(102)])
-    assert file.size == path.stat().st_size < large / 10
+    assert file.size_bytes == path.stat().st_size < large / 10
     file.sync()
     file.close()
     assert read(path) == HistoryContents("source-1", [entry(99), entry(100), entry(101), entry(102)], 102)
@@ -167,7 +167,7 @@ def test_last_number_survives_rewrite_to_empty_file(tmp_path):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(1000)])
-    file.rewrite(HistoryContents("source-1", [], 1000), file.size)
+    file.rewrite(HistoryContents("source-1", [], 1000), file.size_bytes)
     file.close()
     assert read(path) == HistoryContents("source-1", [], 1000)
 
@@ -176,9 +176,9 @@ def test_last_number_includes_unwritten_heartbeats(tmp_path):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(4)])
-    file.rewrite(HistoryContents("source-1", [entry(4)], 6), file.size)
+    file.rewrite(HistoryContents("source-1", [entry(4)], 6), file.size_bytes)
     file.close()
-    assert read(path).last_number == 6
+    assert read(path).last_event_number == 6
 
 
 def test_append_is_a_single_write_call(tmp_path, monkeypatch):
@@ -187,12 +187,12 @@ def test_append_is_a_single_write_call(tmp_path, monkeypatch):
     real = os.write
     monkeypatch.setattr(history_file.os, "write", lambda fd, data: calls.append(len(data)) or real(fd, data))
     monkeypatch.setattr(history_file.os, "ftruncate", lambda *_: calls.append("cut"))
-    before = file.size
+    before = file.size_bytes
     file.append([entry(1), entry(2)])
-    first = file.size
+    first = file.size_bytes
     file.append([entry(3)])
     file.close()
-    assert calls == [first - before, file.size - first]
+    assert calls == [first - before, file.size_bytes - first]
 
 
 def test_failed_rewrite_leaves_file_unchanged_and_no_draft(tmp_path, monkeypatch):
@@ -206,7 +206,7 @@ def test_failed_rewrite_leaves_file_unchanged_and_no_draft(tmp_path, monkeypatch
     with monkeypatch.context() as patched:
         patched.setattr(history_file.os, "fsync", full)
         with pytest.raises(StoreError):
-            file.rewrite(HistoryContents("source-1", [entry(2)], 2), file.size)
+            file.rewrite(HistoryContents("source-1", [entry(2)], 2), file.size_bytes)
         with pytest.raises(StoreError):
             file.sync()
     file.append([entry(3)])

@@ -7,7 +7,7 @@ from support.stepped import ids, item
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker
-from triplewire.broker.wire.items import TEST_CONNECTION, create_command, encode_event
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND, create_command_event, encode_event
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history.history import StreamHistory
 
@@ -49,35 +49,35 @@ def history_of(count, clock=None, *, each_s=0.0, **settings):
 )
 def test_replay_returns_events_after_id_up_to_limit(event_id, limit, expected):
     """As in Ztreamy, an unknown ID returns the whole history."""
-    assert ids(history_of(5).replay(event_id, limit).entries) == expected
+    assert ids(history_of(5).select_events_to_replay(event_id, limit).entries) == expected
 
 
 def test_replay_stops_at_given_number():
     history = history_of(5)
-    assert ids(history.replay("e1", up_to=3).entries) == ["e2", "e3"]
-    assert ids(history.replay(None, 1, up_to=3).entries) == ["e3"]
-    assert ids(history.replay("e4", up_to=3).entries) == []
+    assert ids(history.select_events_to_replay("e1", up_to=3).entries) == ["e2", "e3"]
+    assert ids(history.select_events_to_replay(None, 1, up_to=3).entries) == ["e3"]
+    assert ids(history.select_events_to_replay("e4", up_to=3).entries) == []
 
 
 def test_overlap_starts_replay_before_the_event():
     clock = Clock()
     history = history_of(5, clock, each_s=10.0)
-    assert ids(history.replay("e4", overlap_s=0.0)) == ["e5"]
-    assert ids(history.replay("e4", overlap_s=9.0)) == ["e4", "e5"]
-    assert ids(history.replay("e4", overlap_s=10.0)) == ["e3", "e4", "e5"]
-    assert ids(history.replay("e4", overlap_s=1e9)) == ["e1", "e2", "e3", "e4", "e5"]
-    assert ids(history.replay("e4", 1, overlap_s=20.0)) == ["e5"]
-    assert ids(history.replay("e4", overlap_s=20.0, up_to=4)) == ["e2", "e3", "e4"]
-    assert len(history.replay("none", overlap_s=1.0)) == 5
+    assert ids(history.select_events_to_replay("e4", overlap_s=0.0)) == ["e5"]
+    assert ids(history.select_events_to_replay("e4", overlap_s=9.0)) == ["e4", "e5"]
+    assert ids(history.select_events_to_replay("e4", overlap_s=10.0)) == ["e3", "e4", "e5"]
+    assert ids(history.select_events_to_replay("e4", overlap_s=1e9)) == ["e1", "e2", "e3", "e4", "e5"]
+    assert ids(history.select_events_to_replay("e4", 1, overlap_s=20.0)) == ["e5"]
+    assert ids(history.select_events_to_replay("e4", overlap_s=20.0, up_to=4)) == ["e2", "e3", "e4"]
+    assert len(history.select_events_to_replay("none", overlap_s=1.0)) == 5
 
 
 def test_available_overlap_is_limited_by_oldest_event():
     clock = Clock()
     history = history_of(5, clock, each_s=10.0, history_items=3)
-    assert history.available_overlap_s("e4", 5.0) == 5.0
-    assert history.available_overlap_s("e5", 60.0) == 20.0
-    assert history.available_overlap_s("e3", 60.0) == 0.0
-    assert history.available_overlap_s("e1", 60.0) is None
+    assert history.seconds_retained_before_event("e4", 5.0) == 5.0
+    assert history.seconds_retained_before_event("e5", 60.0) == 20.0
+    assert history.seconds_retained_before_event("e3", 60.0) == 0.0
+    assert history.seconds_retained_before_event("e1", 60.0) is None
 
 
 def test_overlap_can_be_relative_to_a_heartbeat():
@@ -86,30 +86,30 @@ def test_overlap_can_be_relative_to_a_heartbeat():
     clock.now += 5.0
     history.add(
         [
-            StreamEntry(3, create_command(TEST_CONNECTION, "t"), clock.now),
+            StreamEntry(3, create_command_event(HEARTBEAT_COMMAND, "t"), clock.now),
             StreamEntry(4, item("e4"), clock.now),
         ]
     )
-    assert ids(history.replay("t", overlap_s=4.0)) == ["e4"]
-    assert ids(history.replay("t", overlap_s=5.0)) == ["e1", "e2", "e4"]
-    assert history.available_overlap_s("t", 4.0) == 4.0
+    assert ids(history.select_events_to_replay("t", overlap_s=4.0)) == ["e4"]
+    assert ids(history.select_events_to_replay("t", overlap_s=5.0)) == ["e1", "e2", "e4"]
+    assert history.seconds_retained_before_event("t", 4.0) == 4.0
 
 
 def test_entries_after_number_omit_evicted_events():
     history = history_of(5, history_items=3)
-    assert ids(history.entries_after(4)) == ["e5"]
-    assert ids(history.entries_after(0)) == ["e3", "e4", "e5"]
-    assert ids(history.entries_after(2, up_to=4)) == ["e3", "e4"]
-    assert (history.first_number, history.last_number) == (3, 5)
+    assert ids(history.entries_after_event_number(4)) == ["e5"]
+    assert ids(history.entries_after_event_number(0)) == ["e3", "e4", "e5"]
+    assert ids(history.entries_after_event_number(2, up_to=4)) == ["e3", "e4"]
+    assert (history.first_event_number, history.last_event_number) == (3, 5)
 
 
 def test_oldest_events_are_evicted_beyond_count_limit():
     history = history_of(10, history_items=4)
     assert ids(history) == ["e7", "e8", "e9", "e10"]
-    assert history.find_entry("e6") is None
-    assert history.find_entry("e7")
-    assert history.find_last_seen_number("e7") == 7
-    assert ids(history.replay("e6").entries) == ids(history)
+    assert history.find_entry_by_event_id("e6") is None
+    assert history.find_entry_by_event_id("e7")
+    assert history.find_last_seen_event_number("e7") == 7
+    assert ids(history.select_events_to_replay("e6").entries) == ids(history)
 
 
 def test_oldest_events_are_evicted_beyond_byte_limit():
@@ -124,7 +124,7 @@ def test_event_larger_than_byte_limit_is_not_retained():
     history.add([StreamEntry(4, item("large", b"x" * 1000), 0.0)])
     assert len(history) == 0
     assert history.size_bytes == 0
-    assert (history.first_number, history.last_number) == (5, 4)
+    assert (history.first_event_number, history.last_event_number) == (5, 4)
 
 
 def test_events_are_evicted_beyond_age_limit():
@@ -132,86 +132,93 @@ def test_events_are_evicted_beyond_age_limit():
     history = history_of(2, clock, history_s=60.0)
     clock.now += 59.0
     history.add([StreamEntry(3, item("e3"), clock.now)])
-    assert ids(history.replay("e0").entries) == ["e1", "e2", "e3"]
+    assert ids(history.select_events_to_replay("e0").entries) == ["e1", "e2", "e3"]
     clock.now += 2.0
-    assert ids(history.replay("e0").entries) == ["e3"]
-    assert history.first_number == 3
+    assert ids(history.select_events_to_replay("e0").entries) == ["e3"]
+    assert history.first_event_number == 3
 
 
 def test_history_has_no_age_limit_by_default():
     clock = Clock()
     history = history_of(2, clock)
     clock.now += 1e9
-    assert ids(history.replay("e0").entries) == ["e1", "e2"]
+    assert ids(history.select_events_to_replay("e0").entries) == ["e1", "e2"]
 
 
 def test_heartbeats_are_numbered_but_not_retained():
     history = history_of(2)
-    history.add([StreamEntry(3, create_command(TEST_CONNECTION, "t"), 0.0), StreamEntry(4, item("e4"), 0.0)])
-    assert history.find_entry("t") is None
-    assert ids(history.replay("e2").entries) == ["e4"]
-    assert ids(history.entries_after(3)) == ["e4"]
-    assert history.last_number == 4
+    history.add(
+        [StreamEntry(3, create_command_event(HEARTBEAT_COMMAND, "t"), 0.0), StreamEntry(4, item("e4"), 0.0)]
+    )
+    assert history.find_entry_by_event_id("t") is None
+    assert ids(history.select_events_to_replay("e2").entries) == ["e4"]
+    assert ids(history.entries_after_event_number(3)) == ["e4"]
+    assert history.last_event_number == 4
 
 
 def test_recent_heartbeat_id_works_as_last_seen():
     history = history_of(2)
-    history.add([StreamEntry(3, create_command(TEST_CONNECTION, "t3"), 0.0), StreamEntry(4, item("e4"), 0.0)])
-    assert ids(history.replay("t3").entries) == ["e4"]
+    history.add(
+        [StreamEntry(3, create_command_event(HEARTBEAT_COMMAND, "t3"), 0.0), StreamEntry(4, item("e4"), 0.0)]
+    )
+    assert ids(history.select_events_to_replay("t3").entries) == ["e4"]
     for number in range(5, 1005):
-        history.add([StreamEntry(number, create_command(TEST_CONNECTION, f"t{number}"), 0.0)])
-    assert ids(history.replay("t1004").entries) == []
-    assert ids(history.replay("t604").entries) == []
-    assert ids(history.replay("t3").entries) == ["e1", "e2", "e4"]
-    assert len(history._heartbeats) < 600
+        history.add([StreamEntry(number, create_command_event(HEARTBEAT_COMMAND, f"t{number}"), 0.0)])
+    assert ids(history.select_events_to_replay("t1004").entries) == []
+    assert ids(history.select_events_to_replay("t604").entries) == []
+    assert ids(history.select_events_to_replay("t3").entries) == ["e1", "e2", "e4"]
+    assert len(history._heartbeats_by_event_id) < 600
 
 
 def test_identical_replays_share_one_encoded_batch():
     history = history_of(2000)
-    replays = {id(history.replay(f"gone-{number}")) for number in range(1000)}
+    replays = {id(history.select_events_to_replay(f"gone-{number}")) for number in range(1000)}
     assert len(replays) == 1
-    assert history.replay("gone").native_bytes is history.replay("lost").native_bytes
+    assert (
+        history.select_events_to_replay("gone").ztreamy_format_bytes
+        is history.select_events_to_replay("lost").ztreamy_format_bytes
+    )
     history.add([StreamEntry(2001, item("e2001"), 0.0)])
-    assert history.replay("gone").last_number == 2001
+    assert history.select_events_to_replay("gone").last_event_number == 2001
 
 
 def test_replay_cache_evicts_oldest_replay():
     history = history_of(100)
-    first = history.replay("e1")
+    first = history.select_events_to_replay("e1")
     for number in range(2, 50):
-        history.replay(f"e{number}")
-    assert history.replay("e1") is not first
-    assert history.replay("e1") is history.replay("e1")
+        history.select_events_to_replay(f"e{number}")
+    assert history.select_events_to_replay("e1") is not first
+    assert history.select_events_to_replay("e1") is history.select_events_to_replay("e1")
 
 
 def test_replay_cache_is_cleared_when_history_changes():
     clock = Clock()
     history = history_of(3, clock, history_s=10.0)
-    history.replay("e1")
+    history.select_events_to_replay("e1")
     history.add([StreamEntry(4, item("e4"), clock.now + 5)])
-    assert history._replay_cache == {}
-    history.replay("e1")
+    assert history._replay_batch_cache == {}
+    history.select_events_to_replay("e1")
     clock.now += 11
-    history.expire()
-    assert history._replay_cache == {}
+    history.evict_entries_over_limits()
+    assert history._replay_batch_cache == {}
 
 
 def test_reused_id_refers_to_newer_event():
     history = history_of(2, history_items=2)
     history.add([StreamEntry(3, item("e1"), 0.0)])
     history.add([StreamEntry(4, item("e4"), 0.0)])
-    assert history.find_last_seen_number("e1") == 3
-    assert ids(history.replay("e1").entries) == ["e4"]
+    assert history.find_last_seen_event_number("e1") == 3
+    assert ids(history.select_events_to_replay("e1").entries) == ["e4"]
 
 
 def test_restored_history_continues_numbering_within_limits():
     copy = StreamHistory("events", StreamConfig(history_items=3))
-    copy.restore([*history_of(5)], 7)
-    assert ids(copy.replay("none").entries) == ids(copy) == ["e3", "e4", "e5"]
-    assert copy.last_number == 7
+    copy.restore_entries([*history_of(5)], 7)
+    assert ids(copy.select_events_to_replay("none").entries) == ids(copy) == ["e3", "e4", "e5"]
+    assert copy.last_event_number == 7
     empty = StreamHistory("events", StreamConfig())
-    empty.restore([], 9)
-    assert (empty.first_number, empty.last_number) == (10, 9)
+    empty.restore_entries([], 9)
+    assert (empty.first_event_number, empty.last_event_number) == (10, 9)
 
 
 def test_default_history_size_is_larger_for_overlay_streams():
@@ -227,30 +234,35 @@ def test_protected_entries_are_retained_beyond_limits():
     for bound in ({"history_items": 2}, {"history_bytes": 2 * size}, {"history_s": 1.0}):
         for restored in (False, True):
             history, free = StreamHistory("events", StreamConfig(**bound), clock), [1]
-            history.max_evictable_number = lambda free=free: free[0]
+            history.get_last_evictable_event_number = lambda free=free: free[0]
             entries = [StreamEntry(number, item(f"e{number}"), clock.now - 10) for number in range(1, 6)]
-            history.restore(entries, 5) if restored else history.add(entries)
-            assert ids(history.replay("none").entries) == ["e2", "e3", "e4", "e5"]
-            assert (history.last_evicted_number, history.exceeds_limits) == (1, "history_s" not in bound)
+            history.restore_entries(entries, 5) if restored else history.add(entries)
+            assert ids(history.select_events_to_replay("none").entries) == ["e2", "e3", "e4", "e5"]
+            assert (history.last_evicted_event_number, history.exceeds_size_limits) == (
+                1,
+                "history_s" not in bound,
+            )
             free[0] = 5
-            assert ids(history.replay("none").entries) == ([] if "history_s" in bound else ["e4", "e5"])
-            assert not history.exceeds_limits
+            assert ids(history.select_events_to_replay("none").entries) == (
+                [] if "history_s" in bound else ["e4", "e5"]
+            )
+            assert not history.exceeds_size_limits
 
 
 def test_last_evicted_number_ignores_gaps_in_numbering():
     history = history_of(0, history_items=2)
     history.add([StreamEntry(3, item("e3"), 0.0), StreamEntry(7, item("e7"), 0.0)])
-    assert history.last_evicted_number == 0
+    assert history.last_evicted_event_number == 0
     history.add([StreamEntry(8, item("e8"), 0.0)])
-    assert (history.last_evicted_number, history.first_number) == (3, 7)
+    assert (history.last_evicted_event_number, history.first_event_number) == (3, 7)
 
 
 def test_lookup_by_id_returns_newest_entry():
     history = history_of(5, history_items=3)
     history.add([StreamEntry(9, item("e4", b"other"), 0.0)])
-    results = history.find_entry("e4")
-    assert (results.number, results.event.body) == (9, b"other")
-    assert history.find_entry("e1") is None
+    results = history.find_entry_by_event_id("e4")
+    assert (results.event_number, results.event.body) == (9, b"other")
+    assert history.find_entry_by_event_id("e1") is None
 
 
 def test_newest_entries_and_recent_count_cover_retained_events():
@@ -258,7 +270,13 @@ def test_newest_entries_and_recent_count_cover_retained_events():
     history = history_of(6, clock, each_s=10.0, history_items=4)
     assert ids(history.newest_entries(2)) == ["e5", "e6"]
     assert ids(history.newest_entries(100)) == ["e3", "e4", "e5", "e6"]
-    assert [history.count_since(clock.now - past_s) for past_s in (5, 10, 11, 25, 1000)] == [0, 0, 1, 2, 4]
+    assert [history.count_events_since(clock.now - past_s) for past_s in (5, 10, 11, 25, 1000)] == [
+        0,
+        0,
+        1,
+        2,
+        4,
+    ]
 
 
 def test_heartbeat_id_of_another_relay_resolves_to_named_event():
@@ -266,16 +284,16 @@ def test_heartbeat_id_of_another_relay_resolves_to_named_event():
     there.add([StreamEntry(4, create_gap_marker(MissingEvents("ab", "", 1, 2), "s"), 0.0)])
     sign = there.new_heartbeat_id()
     assert sign != there.new_heartbeat_id()
-    assert (there.find_last_seen_number(sign), here.find_last_seen_number(sign)) == (3, 3)
+    assert (there.find_last_seen_event_number(sign), here.find_last_seen_event_number(sign)) == (3, 3)
     here.add([StreamEntry(4, item("alive:e9:x"), 0.0), StreamEntry(5, item("e5"), 0.0)])
-    assert ids(here.replay(sign).entries) == ["alive:e9:x", "e5"]
-    assert here.available_overlap_s(sign, 5.0) == 0.0, "it is known"
+    assert ids(here.select_events_to_replay(sign).entries) == ["alive:e9:x", "e5"]
+    assert here.seconds_retained_before_event(sign, 5.0) == 0.0, "it is known"
     there.add([StreamEntry(5, item("alive:e9:x"), 0.0)])
-    assert ids(here.replay(there.new_heartbeat_id()).entries) == ["e5"]
+    assert ids(here.select_events_to_replay(there.new_heartbeat_id()).entries) == ["e5"]
     assert (
-        here.find_last_seen_number(history_of(0).new_heartbeat_id())
-        is here.find_last_seen_number("alive:e3")
-        is here.find_last_seen_number("alive:")
+        here.find_last_seen_event_number(history_of(0).new_heartbeat_id())
+        is here.find_last_seen_event_number("alive:e3")
+        is here.find_last_seen_event_number("alive:")
         is None
     )
 
@@ -283,14 +301,14 @@ def test_heartbeat_id_of_another_relay_resolves_to_named_event():
 def test_away_omits_older_events_if_id_is_unknown():
     clock = Clock()
     history = history_of(5, clock, each_s=10.0)
-    assert ids(history.replay("x", away_s=20.0)) == ["e4", "e5"]
-    assert ids(history.replay("x", away_s=20.0, overlap_s=10.0)) == ["e3", "e4", "e5"]
-    assert ids(history.replay("x", 1, away_s=20.0)) == ["e5"]
-    assert ids(history.replay("x", away_s=20.0, up_to=4)) == ["e4"]
-    assert ids(history.replay("x", away_s=1e9)) == ["e1", "e2", "e3", "e4", "e5"]
-    assert ids(history.replay("x", away_s=9.0)) == []
-    assert ids(history.replay("e2", away_s=9.0)) == ["e3", "e4", "e5"]
-    assert ids(history.replay(None, 3, away_s=9.0)) == ["e3", "e4", "e5"]
+    assert ids(history.select_events_to_replay("x", away_s=20.0)) == ["e4", "e5"]
+    assert ids(history.select_events_to_replay("x", away_s=20.0, overlap_s=10.0)) == ["e3", "e4", "e5"]
+    assert ids(history.select_events_to_replay("x", 1, away_s=20.0)) == ["e5"]
+    assert ids(history.select_events_to_replay("x", away_s=20.0, up_to=4)) == ["e4"]
+    assert ids(history.select_events_to_replay("x", away_s=1e9)) == ["e1", "e2", "e3", "e4", "e5"]
+    assert ids(history.select_events_to_replay("x", away_s=9.0)) == []
+    assert ids(history.select_events_to_replay("e2", away_s=9.0)) == ["e3", "e4", "e5"]
+    assert ids(history.select_events_to_replay(None, 3, away_s=9.0)) == ["e3", "e4", "e5"]
 
 
 def test_evicted_entries_are_freed():
@@ -303,12 +321,20 @@ def test_evicted_entries_are_freed():
 def test_paged_replay_returns_oldest_first_and_does_not_count_overlap():
     clock = Clock()
     history = history_of(7, clock, each_s=1.0)
-    assert ids(history.replay("x", max_events=3)) == ["e1", "e2", "e3"]
-    assert history.replay("x", max_events=3) is history.replay("x", max_events=3)
-    assert ids(history.replay("e3", max_events=3)) == ["e4", "e5", "e6"]
-    assert ids(history.replay("e6", max_events=3)) == ["e7"]
-    assert ids(history.replay("e7", max_events=3)) == []
-    assert ids(history.replay("e3", max_events=2, overlap_s=2.0)) == ["e1", "e2", "e3", "e4", "e5"]
-    assert ids(history.replay("x", max_events=2, away_s=3.0)) == ["e5", "e6"]
-    assert ids(history.replay("e3", max_events=3, up_to=5)) == ["e4", "e5"]
-    assert ids(history_of(0).replay("x", max_events=3)) == []
+    assert ids(history.select_events_to_replay("x", max_events=3)) == ["e1", "e2", "e3"]
+    assert history.select_events_to_replay("x", max_events=3) is history.select_events_to_replay(
+        "x", max_events=3
+    )
+    assert ids(history.select_events_to_replay("e3", max_events=3)) == ["e4", "e5", "e6"]
+    assert ids(history.select_events_to_replay("e6", max_events=3)) == ["e7"]
+    assert ids(history.select_events_to_replay("e7", max_events=3)) == []
+    assert ids(history.select_events_to_replay("e3", max_events=2, overlap_s=2.0)) == [
+        "e1",
+        "e2",
+        "e3",
+        "e4",
+        "e5",
+    ]
+    assert ids(history.select_events_to_replay("x", max_events=2, away_s=3.0)) == ["e5", "e6"]
+    assert ids(history.select_events_to_replay("e3", max_events=3, up_to=5)) == ["e4", "e5"]
+    assert ids(history_of(0).select_events_to_replay("x", max_events=3)) == []

@@ -17,11 +17,11 @@ from support.stepped import ids, item
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import StoreError
-from triplewire.broker.wire.items import TEST_CONNECTION, create_command
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND, create_command_event
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history import file as history_file
-from triplewire.gates.stream.history.file import HEADER_BYTES, HistoryContents, HistoryFile
-from triplewire.gates.stream.history.persistent import MIN_REWRITE_SAVINGS_BYTES, PersistentHistory
+from triplewire.gates.stream.history.file import RECORD_HEADER_BYTES, HistoryContents, HistoryFile
+from triplewire.gates.stream.history.persistent import MIN_FILE_REWRITE_SAVINGS_BYTES, PersistentHistory
 
 TESTS = Path(__file__).parents[3]
 # Adds events of 300 bytes forever, and prints the number of each accepted event.
@@ -34,8 +34,8 @@ from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history.persistent import PersistentHistory
 history = PersistentHistory("events", StreamConfig(history_items=300), Path(sys.argv[1]), sync_interval_s=0.01)
 while True:
-    number = history.last_number + 1
-    history.add([StreamEntry(number, item(f"e{number}", b"x" * 300), history.clock())])
+    number = history.last_event_number + 1
+    history.add([StreamEntry(number, item(f"e{number}", b"x" * 300), history.wall_clock())])
     print(number, flush=True)
 """
 
@@ -62,8 +62,8 @@ def test_restart_restores_events_source_id_and_numbering(path):
     reopened = open_history(path)
     assert ids(reopened) == ["e1", "e2", "e3"]
     assert reopened.source_id == history.source_id
-    assert reopened.last_number == 3
-    assert ids(reopened.replay("e1").entries) == ["e2", "e3"]
+    assert reopened.last_event_number == 3
+    assert ids(reopened.select_events_to_replay("e1").entries) == ["e2", "e3"]
     reopened.close()
 
 
@@ -79,20 +79,20 @@ def test_current_limits_apply_after_restart(path):
     add(history, 1, 2, 3)
     history.close()
     smaller = open_history(path, clock=lambda: 1000.0, history_items=2)
-    assert ids(smaller.replay("none").entries) == ["e2", "e3"]
+    assert ids(smaller.select_events_to_replay("none").entries) == ["e2", "e3"]
     smaller.close()
     older = open_history(path, clock=lambda: 2000.0, history_s=60.0)
-    older.expire()
-    assert (len(older), older.last_number) == (0, 3)
+    older.evict_entries_over_limits()
+    assert (len(older), older.last_event_number) == (0, 3)
     older.close()
 
 
 def test_numbering_continues_after_all_events_expired(path):
     file, _ = HistoryFile.open(path, "source-1")
-    file.rewrite(HistoryContents("source-1", [], 1000), file.size)
+    file.rewrite(HistoryContents("source-1", [], 1000), file.size_bytes)
     file.close()
     history = open_history(path)
-    assert (history.first_number, history.last_number) == (1001, 1000)
+    assert (history.first_event_number, history.last_event_number) == (1001, 1000)
     history.close()
 
 
@@ -100,20 +100,22 @@ def test_file_is_rewritten_at_twice_the_retained_size(path):
     history = open_history(path, history_items=100)
 
     def is_small():
-        add(history, history.last_number + 1)
+        add(history, history.last_event_number + 1)
         return (
             path.stat().st_size
-            < 2 * (len(history) * HEADER_BYTES + history.size_bytes) + MIN_REWRITE_SAVINGS_BYTES
+            < 2 * (len(history) * RECORD_HEADER_BYTES + history.size_bytes) + MIN_FILE_REWRITE_SAVINGS_BYTES
         )
 
     for _ in range(3):
-        add(history, *range(history.last_number + 1, history.last_number + 1001))
+        add(history, *range(history.last_event_number + 1, history.last_event_number + 1001))
         until(is_small)
-    until(lambda: history._pending_rewrite is None)
-    last = history.last_number
+    until(lambda: history._pending_rewrite_snapshot is None)
+    last = history.last_event_number
     history.close()
     reopened = open_history(path, history_items=100)
-    assert ids(reopened.replay("none").entries) == [f"e{number}" for number in range(last - 99, last + 1)]
+    assert ids(reopened.select_events_to_replay("none").entries) == [
+        f"e{number}" for number in range(last - 99, last + 1)
+    ]
     assert reopened.source_id == history.source_id
     reopened.close()
 
@@ -122,9 +124,9 @@ def test_heartbeats_are_not_written_to_file(path):
     history = open_history(path)
     add(history, 1)
     size = path.stat().st_size
-    history.add([StreamEntry(2, create_command(TEST_CONNECTION, "t"), 1.0)])
+    history.add([StreamEntry(2, create_command_event(HEARTBEAT_COMMAND, "t"), 1.0)])
     assert path.stat().st_size == size
-    assert history.last_number == 2
+    assert history.last_event_number == 2
     history.close()
 
 
@@ -139,12 +141,12 @@ def test_event_is_rejected_if_write_fails(path, monkeypatch):
         patched.setattr(history_file.os, "write", full)
         with pytest.raises(StoreError):
             add(history, 2)
-    assert history.find_entry("e2") is None
-    assert history.last_number == 1
-    assert "No space left" in history.last_error
+    assert history.find_entry_by_event_id("e2") is None
+    assert history.last_event_number == 1
+    assert "No space left" in history.last_persistence_error
     add(history, 2)
     assert ids(history) == ["e1", "e2"]
-    assert history.last_error == ""
+    assert history.last_persistence_error == ""
     history.close()
 
 
@@ -157,16 +159,16 @@ def test_events_are_rejected_after_failed_sync_until_file_is_rewritten(path, mon
     with monkeypatch.context() as patched:
         patched.setattr(history_file.os, "fsync", broken)
         add(history, 1)
-        until(lambda: history.last_error)
+        until(lambda: history.last_persistence_error)
         for _ in range(3):
             with pytest.raises(StoreError, match="Input/output error"):
                 add(history, 2)
-            until(lambda: history._pending_rewrite is None)
-        history.add([StreamEntry(2, create_command(TEST_CONNECTION, "t"), 1.0)])
+            until(lambda: history._pending_rewrite_snapshot is None)
+        history.add([StreamEntry(2, create_command_event(HEARTBEAT_COMMAND, "t"), 1.0)])
         inode = path.stat().st_ino
     with pytest.raises(StoreError, match="Input/output error"):
         add(history, 3)
-    until(lambda: not history.last_error)
+    until(lambda: not history.last_persistence_error)
     assert path.stat().st_ino != inode
     add(history, 3)
     assert ids(history) == ["e1", "e3"]
@@ -186,7 +188,7 @@ def test_failed_rewrite_is_retried_with_next_event(path, monkeypatch, caplog):
     with monkeypatch.context() as patched:
         patched.setattr(history_file, "_write_records", full)
         add(history, *range(1, 1001))
-        until(lambda: "No space left on device" in caplog.text and history._pending_rewrite is None)
+        until(lambda: "No space left on device" in caplog.text and history._pending_rewrite_snapshot is None)
     large = path.stat().st_size
     add(history, 1001)
     until(lambda: path.stat().st_size < large)
@@ -223,9 +225,9 @@ def test_accepted_events_survive_sigkill(path):
         assert value == list(range(first, value[-1] + 1))
         history = open_history(path, history_items=300)
         # The file may have one event more than the writer printed.
-        assert value[-1] <= history.last_number <= value[-1] + 1
-        taken = history.last_number
-        kept = ids(history.replay("none").entries)
+        assert value[-1] <= history.last_event_number <= value[-1] + 1
+        taken = history.last_event_number
+        kept = ids(history.select_events_to_replay("none").entries)
         assert kept == [f"e{number}" for number in range(max(1, taken - 299), taken + 1)]
         history.close()
     assert taken > 1000

@@ -8,7 +8,7 @@ import pytest
 
 from triplewire.broker.errors import TooManyRequests
 from triplewire.gates.stream.port import publishing as module
-from triplewire.gates.stream.port.publishing import RequestByteMeter
+from triplewire.gates.stream.port.publishing import RequestBodyQuotaMeter
 
 
 class FakeAccounts:
@@ -21,7 +21,7 @@ class FakeAccounts:
     def has_limits_for(self, client, address):
         return bool(client or address)
 
-    def charge_bytes(self, _client, _address, size):
+    def charge_received_bytes(self, _client, _address, size):
         self.bytes += size
 
     def charge_request(self, _client, _address):
@@ -36,7 +36,7 @@ class FakeConnection:
     is_disconnected = False
 
     def __init__(self, address="127.0.0.1"):
-        self.address = address
+        self.client_address = address
 
 
 class FakeBody:
@@ -47,11 +47,11 @@ class FakeBody:
 
 async def test_each_byte_is_charged_once():
     accounts, body = FakeAccounts(), FakeBody()
-    meter = RequestByteMeter(accounts, "c", FakeConnection(), body)
+    meter = RequestBodyQuotaMeter(accounts, "c", FakeConnection(), body)
     body.received_bytes = 100
     await meter.charge_and_throttle(100)
     body.received_bytes = 130
-    meter.charge_remainder()
+    meter.charge_remaining_bytes()
     assert accounts.bytes == 130
 
 
@@ -63,18 +63,18 @@ async def test_publisher_over_quota_waits_unless_disconnected(monkeypatch):
 
     monkeypatch.setattr(module.asyncio, "sleep", sleep)
     accounts, connection = FakeAccounts(refusals=2), FakeConnection()
-    await RequestByteMeter(accounts, "c", connection, FakeBody()).charge_and_throttle(10)
+    await RequestBodyQuotaMeter(accounts, "c", connection, FakeBody()).charge_and_throttle(10)
     assert slept == [1, 1]
     accounts.refusals = 1000
     connection.is_disconnected = True
-    await RequestByteMeter(accounts, "c", connection, FakeBody()).charge_and_throttle(10)
+    await RequestBodyQuotaMeter(accounts, "c", connection, FakeBody()).charge_and_throttle(10)
     assert slept == [1, 1]
 
 
 async def test_client_without_limits_is_not_charged():
     accounts = FakeAccounts(refusals=1000)
     async with asyncio.timeout(30):
-        await RequestByteMeter(accounts, "", FakeConnection(None), FakeBody()).charge_and_throttle(10)
+        await RequestBodyQuotaMeter(accounts, "", FakeConnection(None), FakeBody()).charge_and_throttle(10)
     assert accounts.bytes == 0
 
 

@@ -27,9 +27,9 @@ class Transport:
 class FakeConnection:
     """A connection that records whether it was aborted."""
 
-    quota_slot = None
-    address = None
-    deadline = math.inf
+    quota_reservation = None
+    client_address = None
+    abort_deadline = math.inf
     was_cut = False
 
     def __init__(self, opened=None, peer=("127.0.0.1", 1)):
@@ -51,7 +51,7 @@ def test_connection_beyond_total_limit_is_rejected():
     registry.add(second)
     with pytest.raises(Overloaded):
         registry.add(third)
-    assert (len(registry), registry.rejected_count) == (3, 1)
+    assert (len(registry), registry.rejected_consumer_count) == (3, 1)
     registry.remove(third)
     registry.remove(first)
     registry.remove(first)
@@ -75,12 +75,12 @@ def test_socket_limit_applies_per_address():
 def test_only_connections_past_their_deadline_are_aborted():
     registry = connections_of()
     late, early = FakeConnection(), FakeConnection()
-    late.deadline = 10.0
+    late.abort_deadline = 10.0
     registry.add(late)
     registry.add(early)
-    registry.abort_expired(10.0)
+    registry.abort_connections_past_deadline(10.0)
     assert not late.was_cut
-    registry.abort_expired(10.1)
+    registry.abort_connections_past_deadline(10.1)
     assert (late.was_cut, early.was_cut) == (True, False)
     registry.abort_all()
     assert early.was_cut

@@ -10,7 +10,7 @@ from tests.gates.stream.serving import serving
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import Overloaded
 from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
-from triplewire.gates.stream.port.consumer_registry import ConsumerRegistry, TokenExpiry
+from triplewire.gates.stream.port.consumer_registry import ConsumerRegistry, ConsumerTokenExpiryMonitor
 
 
 async def test_groups_exist_only_while_they_have_clients():
@@ -19,7 +19,7 @@ async def test_groups_exist_only_while_they_have_clients():
         one, other = await port.follow(), await port.follow("/events/compressed")
         await until(lambda: registry.consumer_count == 2)
         assert len(registry) == 1
-        assert (registry.output_count, registry.skipped_count) == (2, 0)
+        assert (registry.active_format_count, registry.slow_consumer_skip_count) == (2, 0)
         now = await port.follow("/events/priority")
         poll = await port.connect()
         await poll.ask("GET", "/events/long-polling")
@@ -29,7 +29,7 @@ async def test_groups_exist_only_while_they_have_clients():
         await until(lambda: registry.consumer_count == 1 and len(registry) == 1)
         await other.close()
         await until(lambda: not len(registry))
-        assert registry.output_count == 0
+        assert registry.active_format_count == 0
         assert registry.consumer_count == 0
 
 
@@ -54,9 +54,9 @@ async def test_feed_is_notified_of_its_consumer_count():
 
 
 def test_consumer_beyond_limit_is_rejected_and_counted():
-    registry = ConsumerRegistry(StreamGateConfig(consumers=1), TokenExpiry(FakeAuthority()))
-    registry.check_capacity()
+    registry = ConsumerRegistry(StreamGateConfig(consumers=1), ConsumerTokenExpiryMonitor(FakeAuthority()))
+    registry.check_consumer_limit()
     registry.consumer_count = 1
     with pytest.raises(Overloaded, match=r"stream\.consumers"):
-        registry.check_capacity()
-    assert registry.rejected_count == 1
+        registry.check_consumer_limit()
+    assert registry.rejected_consumer_count == 1

@@ -7,12 +7,12 @@ from functools import partial
 import pytest
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.gates.stream.fanout.fanout import OutputKey
+from triplewire.gates.stream.fanout.fanout import ResponseEncoding
 from triplewire.gates.stream.formats import (
     LDJSON_FORMAT,
-    NATIVE_FORMAT,
     SSE_FORMAT,
     WEBSOCKET_TEXT_FORMAT,
+    ZTREAMY_WIRE_FORMAT,
 )
 from triplewire.gates.stream.port.delivery_mode import choose_delivery_mode
 from triplewire.gates.stream.requests import StreamRequest
@@ -28,41 +28,50 @@ def http_request(access, version="1.1", **headers):
 @pytest.mark.parametrize(
     ("make", "key"),
     [
-        (partial(http_request, "stream"), OutputKey(NATIVE_FORMAT, deflate=False, is_chunked=True)),
+        (
+            partial(http_request, "stream"),
+            ResponseEncoding(ZTREAMY_WIRE_FORMAT, uses_deflate=False, uses_chunked_encoding=True),
+        ),
         (
             partial(http_request, "stream", accept_encoding="deflate"),
-            OutputKey(NATIVE_FORMAT, deflate=True, is_chunked=True),
+            ResponseEncoding(ZTREAMY_WIRE_FORMAT, uses_deflate=True, uses_chunked_encoding=True),
         ),
-        (partial(http_request, "compressed"), OutputKey(NATIVE_FORMAT, deflate=True, is_chunked=True)),
+        (
+            partial(http_request, "compressed"),
+            ResponseEncoding(ZTREAMY_WIRE_FORMAT, uses_deflate=True, uses_chunked_encoding=True),
+        ),
         (
             partial(http_request, "priority", accept_encoding="deflate"),
-            OutputKey(NATIVE_FORMAT, deflate=False, is_chunked=True),
+            ResponseEncoding(ZTREAMY_WIRE_FORMAT, uses_deflate=False, uses_chunked_encoding=True),
         ),
-        (partial(http_request, "stream", "1.0"), OutputKey(NATIVE_FORMAT, deflate=False, is_chunked=False)),
+        (
+            partial(http_request, "stream", "1.0"),
+            ResponseEncoding(ZTREAMY_WIRE_FORMAT, uses_deflate=False, uses_chunked_encoding=False),
+        ),
         (
             partial(http_request, "stream", accept="application/x-ldjson"),
-            OutputKey(LDJSON_FORMAT, deflate=False, is_chunked=True),
+            ResponseEncoding(LDJSON_FORMAT, uses_deflate=False, uses_chunked_encoding=True),
         ),
         (
             partial(http_request, "stream", accept="text/event-stream", accept_encoding="deflate"),
-            OutputKey(SSE_FORMAT, deflate=False, is_chunked=True),
+            ResponseEncoding(SSE_FORMAT, uses_deflate=False, uses_chunked_encoding=True),
         ),
         (
             partial(http_request, "compressed", accept="text/event-stream"),
-            OutputKey(SSE_FORMAT, deflate=True, is_chunked=True),
+            ResponseEncoding(SSE_FORMAT, uses_deflate=True, uses_chunked_encoding=True),
         ),
         (
             partial(request, accept_encoding="deflate"),
-            OutputKey(WEBSOCKET_TEXT_FORMAT, deflate=False, is_chunked=False),
+            ResponseEncoding(WEBSOCKET_TEXT_FORMAT, uses_deflate=False, uses_chunked_encoding=False),
         ),
     ],
 )
 def test_request_selects_expected_output_and_matching_head(make, key):
     mode = choose_delivery_mode(make())
-    assert mode.key == key
-    assert (b"Content-Encoding: deflate" in mode.head) is key.deflate
-    assert (b"Transfer-Encoding: chunked" in mode.head) is key.is_chunked
-    assert mode.head.endswith(b"\r\n\r\n")
+    assert mode.response_encoding == key
+    assert (b"Content-Encoding: deflate" in mode.response_head) is key.uses_deflate
+    assert (b"Transfer-Encoding: chunked" in mode.response_head) is key.uses_chunked_encoding
+    assert mode.response_head.endswith(b"\r\n\r\n")
 
 
 @pytest.mark.parametrize("access", ["compressed", "long-polling"])

@@ -14,10 +14,10 @@ from websockets.protocol import Protocol, Side, State
 
 from triplewire.broker.wire.event_json import JsonLinesReader
 from triplewire.broker.wire.event_reader import EventReader
-from triplewire.broker.wire.items import TEST_CONNECTION, create_command
-from triplewire.gates.stream.entry import EntryBatch, StreamEntry
+from triplewire.broker.wire.items import HEARTBEAT_COMMAND, create_command_event
+from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 from triplewire.gates.stream.formats import (
-    MAX_MESSAGE_BYTES,
+    MAX_WEBSOCKET_MESSAGE_BYTES,
     WEBSOCKET_BINARY_FORMAT,
     WEBSOCKET_TEXT_FORMAT,
 )
@@ -26,7 +26,9 @@ from ..serving import item
 
 
 def batch_of(items):
-    return EntryBatch("events", tuple(StreamEntry(number, each, 0.0) for number, each in enumerate(items, 1)))
+    return StreamEntryBatch(
+        "events", tuple(StreamEntry(number, each, 0.0) for number, each in enumerate(items, 1))
+    )
 
 
 def messages(data):
@@ -38,7 +40,9 @@ def messages(data):
 
 
 sizes = st.lists(
-    st.sampled_from([0, 1, 100, 60_000, MAX_MESSAGE_BYTES, MAX_MESSAGE_BYTES + 1]), min_size=1, max_size=12
+    st.sampled_from([0, 1, 100, 60_000, MAX_WEBSOCKET_MESSAGE_BYTES, MAX_WEBSOCKET_MESSAGE_BYTES + 1]),
+    min_size=1,
+    max_size=12,
 )
 
 
@@ -50,21 +54,21 @@ def test_batch_is_packed_into_fewest_messages_of_whole_events(sizes):
         (WEBSOCKET_TEXT_FORMAT, Opcode.TEXT, JsonLinesReader),
         (WEBSOCKET_BINARY_FORMAT, Opcode.BINARY, EventReader),
     ):
-        results = messages(form.encode(batch_of(items)))
+        results = messages(form.encode_batch(batch_of(items)))
         assert {kind for kind, _ in results} == {opcode}
         read = [reader().feed(data) for _, data in results]
         assert [each for some in read for each in some] == items
         assert all(
-            len(data) <= MAX_MESSAGE_BYTES or len(some) == 1
+            len(data) <= MAX_WEBSOCKET_MESSAGE_BYTES or len(some) == 1
             for (_, data), some in zip(results, read, strict=True)
         )
         lengths = [len(data) for _, data in results]
-        assert all(one + other > MAX_MESSAGE_BYTES for one, other in pairwise(lengths))
+        assert all(one + other > MAX_WEBSOCKET_MESSAGE_BYTES for one, other in pairwise(lengths))
 
 
 def test_text_message_has_one_json_object_per_line():
     ((_, data),) = messages(
-        WEBSOCKET_TEXT_FORMAT.encode(batch_of([item(1, b"one"), item(2, "zwölf".encode())]))
+        WEBSOCKET_TEXT_FORMAT.encode_batch(batch_of([item(1, b"one"), item(2, "zwölf".encode())]))
     )
     results = [json.loads(line) for line in data.decode().splitlines()]
     assert [each["Event-Id"] for each in results] == ["1", "2"]
@@ -72,7 +76,7 @@ def test_text_message_has_one_json_object_per_line():
 
 @pytest.mark.parametrize("form", [WEBSOCKET_TEXT_FORMAT, WEBSOCKET_BINARY_FORMAT])
 def test_heartbeat_is_encoded_as_pong(form):
-    sign = create_command(TEST_CONNECTION, "sign")
-    assert messages(form.encode(batch_of([sign]))) == [(Opcode.PONG, b"")]
-    kinds = [kind for kind, _ in messages(form.encode(batch_of([item(1), sign])))]
+    sign = create_command_event(HEARTBEAT_COMMAND, "sign")
+    assert messages(form.encode_batch(batch_of([sign]))) == [(Opcode.PONG, b"")]
+    kinds = [kind for kind, _ in messages(form.encode_batch(batch_of([item(1), sign])))]
     assert kinds == [Opcode.TEXT if form is WEBSOCKET_TEXT_FORMAT else Opcode.BINARY, Opcode.PONG]

@@ -7,7 +7,7 @@ import gzip
 import json
 
 from triplewire.broker.config import StreamConfig
-from triplewire.gates.stream.entry import EntryBatch, StreamEntry
+from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 from triplewire.gates.stream.port import polls
 from triplewire.gates.stream.port.polls import LongPoll, LongPollGroup, build_poll_response
 from triplewire.gates.stream.stream import open_stream
@@ -79,16 +79,18 @@ async def test_disconnected_poll_is_removed_and_expired_poll_gets_empty_response
 
 
 def test_empty_json_poll_returns_array_and_head_omits_body():
-    assert build_poll_response(EntryBatch("e", ()), json=True, gzip=False).endswith(b"\r\n\r\n[]")
-    batch = EntryBatch("e", (StreamEntry(1, item(1), 0.0),))
+    assert build_poll_response(StreamEntryBatch("e", ()), json=True, gzip=False).endswith(b"\r\n\r\n[]")
+    batch = StreamEntryBatch("e", (StreamEntry(1, item(1), 0.0),))
     assert build_poll_response(batch, json=False, gzip=False, head_only=True).endswith(b"\r\n\r\n")
 
 
 def test_poll_body_is_encoded_once_per_format(monkeypatch):
     created = []
-    monkeypatch.setattr(polls, "encode_array", lambda items: created.append(len(list(items))) or b"[]")
+    monkeypatch.setattr(
+        polls, "encode_events_as_json_array", lambda items: created.append(len(list(items))) or b"[]"
+    )
     monkeypatch.setattr(polls, "gzip_body", lambda body: created.append("gzip") or body)
-    batch = EntryBatch("e", (StreamEntry(1, item(1), 0.0),))
+    batch = StreamEntryBatch("e", (StreamEntry(1, item(1), 0.0),))
     for keep_alive in (True, False, True):
         build_poll_response(batch, json=True, gzip=False, keep_alive=keep_alive)
         build_poll_response(batch, json=True, gzip=True, keep_alive=keep_alive)

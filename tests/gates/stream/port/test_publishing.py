@@ -13,7 +13,7 @@ from support.streams import until
 
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.wire.items import encode_event
-from triplewire.gates.stream.port.publishing import BodyBudget
+from triplewire.gates.stream.port.publishing import PublishBodyMemoryBudget
 
 from ..serving import item, serving
 
@@ -127,7 +127,7 @@ async def test_continuous_publish_accepts_events_as_they_arrive(media_type, wire
             for part in (data[:9], data[9:]):
                 client.writer.write(b"%x\r\n%b\r\n" % (len(part), part))
                 await run_ready_tasks()
-            await until(lambda number=number: port.stream.history.last_number == number + 1)
+            await until(lambda number=number: port.stream.history.last_event_number == number + 1)
         client.writer.write(b"0\r\n\r\n")
         assert await client.head() == 200
         assert [entry.event.event_id for entry in port.stream.history] == ["0", "1", "2"]
@@ -154,7 +154,7 @@ async def test_disconnect_during_event_keeps_only_complete_events():
         await client.ask("POST", "/events/publish-cont", *headers)
         part = encode_event(item(1)) + encode_event(item(2))[:-4]
         client.writer.write(b"%x\r\n%b\r\n" % (len(part), part))
-        await until(lambda: port.stream.history.last_number == 1)
+        await until(lambda: port.stream.history.last_event_number == 1)
         client.writer.transport.abort()
         assert await consumer.ids(1) == ["1"]
         assert await port.post([item(3)]) == 200
@@ -168,7 +168,7 @@ async def test_publishing_to_closed_stream_gets_404():
 
 
 def test_body_budget_admits_one_oversized_body_and_rejects_more():
-    budget = BodyBudget(100)
+    budget = PublishBodyMemoryBudget(100)
     budget.reserve(150)
     with pytest.raises(Overloaded):
         budget.reserve(1)
@@ -183,7 +183,7 @@ async def test_refused_request_does_not_release_the_budget_of_others():
         pending = await port.connect()
         await pending.ask("POST", "/events/publish", f"Content-Type: {JSON}", "Content-Length: 2000")
         pending.writer.write(b" " * 900)
-        await until(lambda: port.server._publish_handler._body_budget.reserved_bytes == 900)
+        await until(lambda: port.server._publish_handler._body_memory_budget.reserved_bytes == 900)
 
         event = item(1, b"x" * 500)
         assert [await port.post([event]) for _ in range(3)] == [503, 503, 503]

@@ -77,7 +77,7 @@ async def test_compressed_consumers_joining_at_any_time_decode_all_events():
                 consumers.append(await port.follow(f"/events/compressed{seen}"))
                 expected.append([str(n) for n in range(number - 1 if seen else number, 60)])
             await port.publish(number, body=b"%d " % number * 400)
-            await until(lambda: port.stream.last_sent_number == port.stream.history.last_number)
+            await until(lambda: port.stream.last_sent_event_number == port.stream.history.last_event_number)
         for consumer, ids in zip(consumers, expected, strict=True):
             assert await consumer.ids(len(ids)) == ids
             assert consumer.nothing_more()
@@ -87,7 +87,7 @@ async def test_compressed_consumers_joining_at_any_time_decode_all_events():
 async def test_reconnecting_consumer_gets_missed_events_then_live_events(access):
     async with serving({"window_s": 60, "window_most_s": 60}) as port:
         await port.publish(1, 2, 3)
-        await until(lambda: port.stream.last_sent_number)
+        await until(lambda: port.stream.last_sent_event_number)
         await port.publish(4)  # waits in the window
         back = await port.follow(f"/events/{access}?last-seen=2")
         lost = await port.follow(f"/events/{access}?last-seen=never-heard-of")
@@ -108,7 +108,7 @@ async def test_reconnecting_consumer_gets_missed_events_then_live_events(access)
 async def test_pending_event_seen_on_priority_is_not_sent_again():
     async with serving({"window_s": 60, "window_most_s": 60}) as port:
         await port.publish(1)
-        await until(lambda: port.stream.last_sent_number)
+        await until(lambda: port.stream.last_sent_event_number)
         await port.publish(2, 3)
         consumer = await port.follow("/events/stream?last-seen=2")
         compressed = await port.follow("/events/compressed?last-seen=2")
@@ -123,11 +123,11 @@ async def test_pending_event_seen_on_priority_is_not_sent_again():
 async def test_priority_endpoint_has_no_batching_delay():
     async with serving({"window_s": 600, "window_most_s": 600}) as port:
         await port.publish(1)
-        await until(lambda: port.stream.last_sent_number)
+        await until(lambda: port.stream.last_sent_event_number)
         relay = await port.follow("/events/priority")
         await port.publish(2)
         assert await relay.ids(1) == ["2"]
-        assert port.stream.last_sent_number == 1
+        assert port.stream.last_sent_event_number == 1
 
 
 async def test_ldjson_is_served_plain_and_compressed():
@@ -163,7 +163,7 @@ async def test_http_1_0_response_is_not_chunked():
         assert "transfer-encoding" not in plain.headers
         assert plain.headers["connection"] == "close"
         await port.publish(1)
-        wire = encode_event(port.stream.history.entries_after(0).entries[0].event)
+        wire = encode_event(port.stream.history.entries_after_event_number(0).entries[0].event)
         assert await plain.reader.readexactly(len(wire)) == wire
         assert await compressed.reader.readexactly(2) == b"\x78\x9c"
 
@@ -358,7 +358,9 @@ async def test_closing_stream_ends_its_consumers():
 
 ACCESS_BY_TOKEN = {
     "all": Access("ann"),
-    "other": Access("bob", rights=Rights(follow=frozenset({"x"}), publish=frozenset({"x"}))),
+    "other": Access(
+        "bob", rights=Rights(consumable_streams=frozenset({"x"}), publishable_streams=frozenset({"x"}))
+    ),
     "query": Access("cyd", scopes=frozenset({Scope.QUERY})),
 }
 
@@ -366,15 +368,15 @@ ACCESS_BY_TOKEN = {
 class FixedTokenAuthority:
     """An authority that knows three tokens."""
 
-    def cached_access(self, token):  # noqa: ARG002 - signature of `Authority`
+    def get_cached_token_access(self, token):  # noqa: ARG002 - signature of `Authority`
         return None
 
-    async def access(self, token):
+    async def verify_token(self, token):
         if token not in ACCESS_BY_TOKEN:
             raise Unauthorized("no token")
         return ACCESS_BY_TOKEN[token]
 
-    def listen(self, changed):  # noqa: ARG002 - signature of `Authority`
+    def add_permission_change_listener(self, changed):  # noqa: ARG002 - signature of `Authority`
         return lambda: None
 
 
@@ -423,7 +425,7 @@ async def test_fast_and_slow_tls_consumers_receive_all_events(tmp_path):
         reading = [asyncio.create_task(consumer.ids(150)) for consumer in (*consumers, plain)]
         for event_id in ids:
             await port.publish(event_id, body=bytes(100_000))
-            await until(lambda: port.stream.last_sent_number == port.stream.history.last_number)
+            await until(lambda: port.stream.last_sent_event_number == port.stream.history.last_event_number)
         assert await asyncio.gather(*reading) == [ids, ids, ids]
         slow.writer.transport.resume_reading()
         assert await slow.ids(150) == ids

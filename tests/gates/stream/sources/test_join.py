@@ -12,9 +12,14 @@ from support.stepped import item
 from support.streams import history_ids, open_memory_stream, run_background_task, until
 
 from triplewire.broker.config import LimitsConfig, StreamConfig
-from triplewire.broker.wire.gap_markers import ANY_CHAIN, MissingEvents, create_gap_marker, parse_gap_marker
+from triplewire.broker.wire.gap_markers import (
+    ANY_PUBLISHER_CHAIN_ID,
+    MissingEvents,
+    create_gap_marker,
+    parse_gap_marker,
+)
 from triplewire.gates.stream.filters.configured import build_configured_filter
-from triplewire.gates.stream.sources.join import JoinSource
+from triplewire.gates.stream.sources.join import MergedStreamsSource
 
 LIMITS = LimitsConfig()
 
@@ -26,25 +31,25 @@ def configured_filter(**settings):
 async def test_join_forwards_new_events_of_all_inputs_in_order():
     one, other = (open_memory_stream(name, window_s=30.0, window_most_s=30.0) for name in "ab")
     joined = open_memory_stream("both")
-    one.accept([item("old")], "us")
-    async with run_background_task(JoinSource(joined, [one, other], configured_filter()).run()):
-        one.accept([item("a1"), item("a2")], "us")
-        other.accept([item("b1")], "us")
+    one.accept_events([item("old")], "us")
+    async with run_background_task(MergedStreamsSource(joined, [one, other], configured_filter()).run()):
+        one.accept_events([item("a1"), item("a2")], "us")
+        other.accept_events([item("b1")], "us")
         await until(lambda: len(joined.history) == 3)
-        one.accept([item("a3")], "us")
+        one.accept_events([item("a3")], "us")
         await until(lambda: len(joined.history) == 4)
     ids = history_ids(joined)
     assert [each for each in ids if each[0] == "a"] == ["a1", "a2", "a3"]
-    last = joined.history.replay("a2").entries[-1].event
+    last = joined.history.select_events_to_replay("a2").entries[-1].event
     assert last.aggregator_ids == (one.source_id, joined.source_id)
 
 
 async def test_event_in_two_inputs_is_forwarded_once():
     one, other, joined = open_memory_stream("a"), open_memory_stream("b"), open_memory_stream("both")
-    async with run_background_task(JoinSource(joined, [one, other], configured_filter()).run()):
-        one.accept([item("same")], "us")
-        other.accept([item("same")], "us")
-        other.accept([item("end")], "us")
+    async with run_background_task(MergedStreamsSource(joined, [one, other], configured_filter()).run()):
+        one.accept_events([item("same")], "us")
+        other.accept_events([item("same")], "us")
+        other.accept_events([item("end")], "us")
         await until(lambda: "end" in history_ids(joined) and "same" in history_ids(joined))
     assert sorted(history_ids(joined)) == ["end", "same"]
 
@@ -52,15 +57,15 @@ async def test_event_in_two_inputs_is_forwarded_once():
 async def test_cyclic_joins_do_not_loop_events():
     one, other = open_memory_stream("a", history_items=1), open_memory_stream("b", history_items=1)
     there, back = (
-        JoinSource(other, [one], configured_filter()),
-        JoinSource(one, [other], configured_filter()),
+        MergedStreamsSource(other, [one], configured_filter()),
+        MergedStreamsSource(one, [other], configured_filter()),
     )
     async with run_background_task(there.run()), run_background_task(back.run()):
         for number in range(3):
-            one.accept([item(f"e{number}")], "us")
+            one.accept_events([item(f"e{number}")], "us")
             await until(lambda number=number: f"e{number}" in history_ids(other))
             await run_ready_tasks()
-    assert (one.counts.taken, other.counts.taken) == (3, 3)
+    assert (one.event_counters.taken, other.event_counters.taken) == (3, 3)
 
 
 async def test_filter_stream_applies_conditions_and_stateful_plugin():
@@ -84,8 +89,8 @@ async def test_filter_stream_applies_conditions_and_stateful_plugin():
     finally:
         del sys.modules[module.__name__]
     events, alarms = open_memory_stream(), open_memory_stream("alarms")
-    async with run_background_task(JoinSource(alarms, [events], chosen).run()):
-        events.accept(
+    async with run_background_task(MergedStreamsSource(alarms, [events], chosen).run()):
+        events.accept_events(
             [
                 item("e1", source_id="a"),
                 item("e2", source_id="a", event_type="alarm"),
@@ -100,17 +105,17 @@ async def test_filter_stream_applies_conditions_and_stateful_plugin():
 
 async def test_evicted_events_are_counted_and_replaced_by_gap_marker():
     one, joined = open_memory_stream("a", history_items=2), open_memory_stream("b")
-    source = JoinSource(joined, [one], configured_filter(only=("event-type=none", "source=src-1")))
+    source = MergedStreamsSource(joined, [one], configured_filter(only=("event-type=none", "source=src-1")))
     before = time.time()
-    one.accept([item(f"e{number}", event_type="none") for number in range(5)], "us")
+    one.accept_events([item(f"e{number}", event_type="none") for number in range(5)], "us")
     async with run_background_task(source.run()):
         await until(lambda: len(joined.history) == 3)
-        one.accept([item("e5", event_type="none")], "us")
+        one.accept_events([item("e5", event_type="none")], "us")
         await until(lambda: len(joined.history) == 4)
     marker, *others = (entry.event for entry in joined.history)
-    assert ([each.event_id for each in others], source.missed_count) == (["e3", "e4", "e5"], 3)
+    assert ([each.event_id for each in others], source.missed_event_count) == (["e3", "e4", "e5"], 3)
     missing = parse_gap_marker(marker)
-    assert missing.chain == ANY_CHAIN
+    assert missing.chain == ANY_PUBLISHER_CHAIN_ID
     assert missing.first <= before <= missing.last + 1
     assert marker.source_id == joined.source_id
 
@@ -118,17 +123,19 @@ async def test_evicted_events_are_counted_and_replaced_by_gap_marker():
 async def test_gap_marker_passes_filter_stream():
     news, some = open_memory_stream("a"), open_memory_stream("b")
     marker = create_gap_marker(MissingEvents("ab", "them", 1, 2), news.source_id)
-    async with run_background_task(JoinSource(some, [news], configured_filter(only=("source=other",))).run()):
-        news.accept([item("e1"), marker, item("e2", source_id="other")], "us")
+    async with run_background_task(
+        MergedStreamsSource(some, [news], configured_filter(only=("source=other",))).run()
+    ):
+        news.accept_events([item("e1"), marker, item("e2", source_id="other")], "us")
         await until(lambda: "e2" in history_ids(some))
     assert history_ids(some) == [marker.event_id, "e2"]
 
 
 async def test_join_ends_after_forwarding_last_events_of_inputs():
     one, joined = open_memory_stream("a"), open_memory_stream("b")
-    source = asyncio.create_task(JoinSource(joined, [one], configured_filter()).run())
+    source = asyncio.create_task(MergedStreamsSource(joined, [one], configured_filter()).run())
     await asyncio.sleep(0)
-    one.accept([item("e1")], "us")
+    one.accept_events([item("e1")], "us")
     one.close()
     await asyncio.wait_for(source, 30)
     assert history_ids(joined) == ["e1"]

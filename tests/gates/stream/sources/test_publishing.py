@@ -28,7 +28,7 @@ async def test_overloaded_stream_is_retried_and_rejected_event_is_skipped():
             if busy[0]:
                 busy[0] -= 1
                 raise Overloaded("later")
-            return target.accept(items, publisher)
+            return target.accept_events(items, publisher)
 
     finished = item("e2", b"Stream-Finished", syntax="ztreamy-command")
     await asyncio.wait_for(publish_with_retry(Behind(), [item("e1"), finished, item("e3")], "us"), 30)
@@ -49,7 +49,7 @@ async def test_full_disk_is_retried_and_logged_once(tmp_path, monkeypatch, caplo
     target = open_stream("events", config, asyncio.get_running_loop(), folder=tmp_path, heartbeat_after_s=0.0)
     monkeypatch.setattr(file.os, "write", full)
     await asyncio.wait_for(publish_with_retry(target, [item("e1"), item("e2")], "us"), 30)
-    assert (history_ids(target), target.counts.taken, left) == (["e1", "e2"], 2, [0])
+    assert (history_ids(target), target.event_counters.taken, left) == (["e1", "e2"], 2, [0])
     assert caplog.text.count("events from us") == 1
     target.close()
 

@@ -15,12 +15,12 @@ from support.streams import history_ids, open_memory_stream, run_background_task
 
 from triplewire.broker.config import LimitsConfig, PathsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker, parse_gap_marker
-from triplewire.broker.wire.items import create_command
+from triplewire.broker.wire.items import create_command_event
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.port.server import StreamServer
-from triplewire.gates.stream.sources.relay import RelaySource, upstream_url
+from triplewire.gates.stream.sources.relay import RemoteStreamSource, upstream_url
 from triplewire.gates.stream.stream import format_timestamp
 
 
@@ -29,7 +29,7 @@ async def served(*streams, port=0):
     """Serve the given streams, and yield the base URL and the server."""
     server = StreamServer(
         {stream.name: stream for stream in streams},
-        OpenAuthority(),
+        AllowAllAuthority(),
         LimitsConfig(),
         StreamGateConfig(port=port),
     )
@@ -42,7 +42,7 @@ async def served(*streams, port=0):
 
 def relay_of(url, **settings):
     stream = open_memory_stream("relay", kind="relay", url=url, **settings)
-    return stream, RelaySource(stream, PathsConfig())
+    return stream, RemoteStreamSource(stream, PathsConfig())
 
 
 async def test_relay_mirrors_events_and_commands_with_their_ids():
@@ -51,14 +51,16 @@ async def test_relay_mirrors_events_and_commands_with_their_ids():
         local, relay = relay_of(f"{url}/events")
         async with run_background_task(relay.run()):
             await until(lambda: server.consumer_count)
-            upstream.accept([item("e1", event_type="T")], "us")
-            upstream.accept([create_command("Event-Source-Started", "c1"), item("e2")], "us")
+            upstream.accept_events([item("e1", event_type="T")], "us")
+            upstream.accept_events([create_command_event("Event-Source-Started", "c1"), item("e2")], "us")
             await until(lambda: len(local.history) == 3)
-    entries = local.history.replay("?").entries
+    entries = local.history.select_events_to_replay("?").entries
     assert [entry.event.event_id for entry in entries] == ["e1", "c1", "e2"]
     assert entries[0].event.aggregator_ids == (upstream.source_id, local.source_id)
     assert (entries[0].event.event_type, entries[0].event.body) == ("T", b"<a> <b> <c> .")
-    assert entries[0].event.timestamp == upstream.history.replay("?").entries[0].event.timestamp
+    assert (
+        entries[0].event.timestamp == upstream.history.select_events_to_replay("?").entries[0].event.timestamp
+    )
 
 
 async def test_relay_loses_no_events_when_upstream_restarts():
@@ -67,27 +69,27 @@ async def test_relay_loses_no_events_when_upstream_restarts():
         local, relay = relay_of(f"{url}/events")
         task = asyncio.create_task(relay.run())
         await until(lambda: server.consumer_count)
-        upstream.accept([item("e1"), item("e2")], "us")
+        upstream.accept_events([item("e1"), item("e2")], "us")
         await until(lambda: len(local.history) == 2)
-    upstream.accept([item("e3")], "us")
+    upstream.accept_events([item("e3")], "us")
     async with served(upstream, port=int(url.rpartition(":")[2])) as (_, server):
         await until(lambda: len(local.history) == 3)
-        upstream.accept([item("e4")], "us")
+        upstream.accept_events([item("e4")], "us")
         await until(lambda: len(local.history) == 4)
         task.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await task
     assert history_ids(local) == ["e1", "e2", "e3", "e4"]
-    assert (relay.gap_count, local.counts.duplicates) == (0, 0)
+    assert (relay.upstream_gap_count, local.event_counters.duplicates) == (0, 0)
     assert relay.connection_count == 2
 
 
 async def test_relay_resumes_after_last_event_in_its_history():
     upstream = open_memory_stream("events")
-    upstream.accept([item("e1"), item("e2"), item("e3")], "us")
+    upstream.accept_events([item("e1"), item("e2"), item("e3")], "us")
     async with served(upstream) as (url, _):
         local, relay = relay_of(f"{url}/events")
-        local.accept([item("e1")], "us")
+        local.accept_events([item("e1")], "us")
         async with run_background_task(relay.run()):
             await until(lambda: len(local.history) == 3)
     assert history_ids(local) == ["e1", "e2", "e3"]
@@ -99,29 +101,29 @@ async def test_upstream_gap_marker_is_forwarded_and_logged(caplog):
         local, relay = relay_of(f"{url}/events")
         async with run_background_task(relay.run()):
             await until(lambda: server.consumer_count)
-            upstream.accept(
+            upstream.accept_events(
                 [item("e1"), create_gap_marker(MissingEvents("00ff", "us", 3, 4), "there"), item("e2")], "us"
             )
             await until(lambda: len(local.history) == 3)
     assert history_ids(local) == ["e1", "gap-00ff-3-4", "e2"]
-    assert relay.gap_count == 1
+    assert relay.upstream_gap_count == 1
     assert "(chain='00ff', publisher='us', first=3, last=4)" in caplog.text
 
 
 async def test_relay_behind_tracker_requests_overlap():
     upstream = open_memory_stream("events")
-    upstream.accept([item("e0"), item("other"), item("e1")], "us")
+    upstream.accept_events([item("e0"), item("other"), item("e1")], "us")
     async with served(upstream) as (url, _):
         with FakeTracker({"r1": url}) as tracker:
             local, relay = relay_of(f"{tracker.url}?source=src-1")
-            local.accept(
+            local.accept_events(
                 [item("e0"), item("e1"), create_gap_marker(MissingEvents("00ff", "us", 3, 4), "there")], "us"
             )
             async with run_background_task(relay.run()):
                 await until(lambda: len(local.history) == 4)
             assert tracker.asked[0] == {"source": "src-1", "overlap": "10", "last-seen": "e0"}
     assert history_ids(local)[-1] == "other"
-    assert (relay.gap_count, local.counts.duplicates) == (0, 0), (
+    assert (relay.upstream_gap_count, local.event_counters.duplicates) == (0, 0), (
         "the consumer itself drops the last two events"
     )
 
@@ -130,7 +132,7 @@ async def test_overlap_is_limited_to_span_of_local_history():
     now = time.time()
     entries = [StreamEntry(n + 1, item(f"e{n}"), now - 10.0 + n / 100) for n in range(1000)]
     upstream = open_memory_stream("events")
-    upstream.history.restore(entries, 1000)
+    upstream.history.restore_entries(entries, 1000)
     async with served(upstream) as (url, _):
         with FakeTracker({"r1": url}) as tracker:
             local, relay = relay_of(tracker.url, history_items=400)
@@ -139,7 +141,7 @@ async def test_overlap_is_limited_to_span_of_local_history():
                 await until(lambda: "e999" in history_ids(local))
             assert tracker.asked[0] == {"overlap": "2.99", "last-seen": "e996"}
     assert history_ids(local)[-4:] == ["e996", "e997", "e998", "e999"]
-    assert local.counts.taken == 2
+    assert local.event_counters.taken == 2
 
 
 async def test_cyclic_relays_do_not_loop_events():
@@ -151,14 +153,16 @@ async def test_cyclic_relays_do_not_loop_events():
         url_two, server_two = await stack.enter_async_context(served(two))
         object.__setattr__(one.config, "url", f"{url_two}/two")
         for stream in (one, two):
-            await stack.enter_async_context(run_background_task(RelaySource(stream, PathsConfig()).run()))
+            await stack.enter_async_context(
+                run_background_task(RemoteStreamSource(stream, PathsConfig()).run())
+            )
         await until(lambda: server_one.consumer_count and server_two.consumer_count)
         for number in range(5):
-            one.accept([item(f"e{number}")], "us")
+            one.accept_events([item(f"e{number}")], "us")
         await until(lambda: history_ids(two) == ["e4"])
-        await until(lambda: one.counts.loops >= 5)
-        assert (one.counts.taken, two.counts.taken) == (5, 5)
-        assert one.counts.loops == 5
+        await until(lambda: one.event_counters.loops >= 5)
+        assert (one.event_counters.taken, two.event_counters.taken) == (5, 5)
+        assert one.event_counters.loops == 5
 
 
 async def test_relay_hops_add_no_batching_delay():
@@ -169,11 +173,11 @@ async def test_relay_hops_add_no_batching_delay():
             third, two = relay_of(f"{next_url}/relay")
             async with run_background_task(two.run()):
                 await until(lambda: at_first.consumer_count and at_second.consumer_count)
-                first.accept([item("warm")], "us")
+                first.accept_events([item("warm")], "us")
                 await until(lambda: history_ids(third) == ["warm"])
-                first.accept([item("e1")], "us")
+                first.accept_events([item("e1")], "us")
                 await until(lambda: "e1" in history_ids(third))
-                assert len(third.history.replay("?").entries[1].event.aggregator_ids) == 3
+                assert len(third.history.select_events_to_replay("?").entries[1].event.aggregator_ids) == 3
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:9/events", "{}/none"])
@@ -192,14 +196,14 @@ async def test_gap_marker_is_inserted_if_upstream_evicted_events():
         local, relay = relay_of(f"{url}/events")
         async with run_background_task(relay.run()):
             await until(lambda: server.consumer_count)
-            upstream.accept([item("e1"), item("e2")], "us")
+            upstream.accept_events([item("e1"), item("e2")], "us")
             await until(lambda: len(local.history) == 2)
-            for connection in tuple(server._consumers.values()):
-                connection.abort_all()
-            upstream.accept([item(f"x{number}") for number in range(9)], "us")
+            for connection in tuple(server._consumers.list_consumer_groups()):
+                connection.abort_all_connections()
+            upstream.accept_events([item(f"x{number}") for number in range(9)], "us")
             await until(lambda: len(local.history) == 5)
-            assert relay.gap_count == 1
-    marker = local.history.replay("e2").entries[0].event
+            assert relay.upstream_gap_count == 1
+    marker = local.history.select_events_to_replay("e2").entries[0].event
     assert history_ids(local) == ["e1", "e2", marker.event_id, "x7", "x8"]
     missing = parse_gap_marker(marker)
     assert (missing.chain, missing.publisher) == ("*", "")
@@ -211,14 +215,14 @@ async def test_gap_marker_is_inserted_if_upstream_evicted_events():
 async def test_gap_marker_after_restart_starts_at_last_publication_time(waited_s):
     started_at = time.time()
     upstream = open_memory_stream("events", history_items=2)
-    upstream.accept([item(f"x{number}") for number in range(9)], "us")
+    upstream.accept_events([item(f"x{number}") for number in range(9)], "us")
     async with served(upstream) as (url, _):
         local, relay = relay_of(f"{url}/events")
         published_at = time.time() - waited_s
-        local.accept([item("e1"), replace(item("e2"), timestamp=format_timestamp(published_at))], "us")
+        local.accept_events([item("e1"), replace(item("e2"), timestamp=format_timestamp(published_at))], "us")
         async with run_background_task(relay.run()):
             await until(lambda: "x8" in history_ids(local))
-    assert relay.gap_count == 1
+    assert relay.upstream_gap_count == 1
     assert history_ids(local)[3:] == ["x7", "x8"]
     missing = parse_gap_marker([*local.history][2].event)
     assert missing.first == math.floor(published_at)

@@ -13,7 +13,7 @@ from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Failure, Notification, Query, Update
 from triplewire.broker.wire.subscribe import decode_broker_message
-from triplewire.gates.stream.sources.sparql import SparqlSource
+from triplewire.gates.stream.sources.sparql import SparqlSubscriptionSource
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 VALUES = "SELECT ?v { ?s <urn:v> ?v }"
@@ -41,7 +41,7 @@ def items(stream):
 
 async def test_each_notification_becomes_one_event(broker):
     stream = open_memory_stream("answers")
-    source = SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
+    source = SparqlSubscriptionSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
     await broker.scheduler.submit(put(1))
     async with run_background_task(source.run()):
         await until(lambda: len(stream.history) == 1)
@@ -64,7 +64,7 @@ async def test_each_notification_becomes_one_event(broker):
 
 async def test_construct_changes_become_removed_and_added_turtle_events(broker):
     stream = open_memory_stream("graph")
-    source = SparqlSource(stream, Query(GRAPH), broker.scheduler, LimitsConfig())
+    source = SparqlSubscriptionSource(stream, Query(GRAPH), broker.scheduler, LimitsConfig())
     async with run_background_task(source.run()):
         await until(lambda: len(stream.history) == 1)
         await broker.scheduler.submit(put(1))
@@ -84,14 +84,16 @@ async def test_construct_changes_become_removed_and_added_turtle_events(broker):
 async def test_select_with_triple_variable_names_is_not_treated_as_graph(broker):
     stream = open_memory_stream("rows")
     query = Query("SELECT ?subject ?predicate ?object { ?subject ?predicate ?object }")
-    async with run_background_task(SparqlSource(stream, query, broker.scheduler, LimitsConfig()).run()):
+    async with run_background_task(
+        SparqlSubscriptionSource(stream, query, broker.scheduler, LimitsConfig()).run()
+    ):
         await until(lambda: len(stream.history) == 1)
     assert items(stream)[0].syntax == "application/sparql-results+json"
 
 
 async def test_failing_subscription_is_retried_and_reported(broker):
     stream = open_memory_stream("wrong")
-    source = SparqlSource(
+    source = SparqlSubscriptionSource(
         stream,
         Query("SELECT * { SERVICE <http://localhost/> { ?s ?p ?o } }"),
         broker.scheduler,
@@ -100,26 +102,26 @@ async def test_failing_subscription_is_retried_and_reported(broker):
     async with run_background_task(source.run()) as task:
         await until(lambda: source.last_error)
         assert not task.done()
-    assert source.subscribe_count == 0
+    assert source.successful_subscribe_count == 0
 
 
 async def test_ended_subscription_is_recreated_with_initial_results(broker):
     stream = open_memory_stream("answers")
-    source = SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
+    source = SparqlSubscriptionSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
     async with run_background_task(source.run()):
         await until(lambda: len(stream.history) == 1)
-        (inbox,) = broker.scheduler._send_queues._open_queues.values()
+        (inbox,) = broker.scheduler._send_queues._queues_by_subscriber.values()
         spuid = history_ids(stream)[0].partition("#")[0]
         inbox.put(Failure("subscription_failed", 500, "it failed", spuid=spuid))
         await until(lambda: len(stream.history) == 2)
-    assert source.subscribe_count == 2
+    assert source.successful_subscribe_count == 2
     assert [each.event_type for each in items(stream)] == ["first", "first"]
 
 
 async def test_canceling_source_unsubscribes(broker):
     stream = open_memory_stream("answers")
     async with run_background_task(
-        SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig()).run()
+        SparqlSubscriptionSource(stream, Query(VALUES), broker.scheduler, LimitsConfig()).run()
     ):
         await until(lambda: len(stream.history) == 1)
         assert broker.scheduler.subscriber_count == 1

@@ -22,8 +22,8 @@ from triplewire.broker.model import UpdateResult
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.sources.store_sink import (
-    MAX_BACKLOG_EVENTS,
-    StoreCheckpoint,
+    MAX_UNSTORED_EVENTS,
+    StoredEventsCheckpoint,
     StoreSink,
 )
 from triplewire.gates.stream.stream import open_stream
@@ -67,11 +67,11 @@ async def test_rdf_events_are_stored_in_graph_and_others_are_skipped():
                 ],
                 "us",
             )
-            await until(lambda: feed.stored_count == 3 and not feed.backlog)
+            await until(lambda: feed.stored_event_count == 3 and not feed.unstored_event_count)
         rows = await broker.whole(f"SELECT ?s ?o {{ GRAPH <{GRAPH}> {{ ?s <urn:p> ?o }} }}")
         assert len(rows) == 4
         assert len({row[0] for row in rows}) == 4
-        assert (feed.failed_count, len(feed.history)) == (1, 5)
+        assert (feed.failed_event_count, len(feed.history)) == (1, 5)
     finally:
         await broker.scheduler.close()
 
@@ -81,10 +81,10 @@ async def test_events_are_stored_in_batched_updates():
     feed = store_sink(writes)
     await feed.publish([item(f"e{n}", b"<urn:a> <urn:p> %d ." % n) for n in range(150)], "us")
     async with run_background_task(feed.run()):
-        await until(lambda: not feed.backlog)
-    assert (len(writes.texts), feed.stored_count) == (2, 150)
+        await until(lambda: not feed.unstored_event_count)
+    assert (len(writes.texts), feed.stored_event_count) == (2, 150)
     assert [line.split()[2][:3] for line in writes.texts[1].triples.splitlines()][:2] == ['"10', '"10']
-    assert {(write.graph, write.edit.name) for write in writes.texts} == {(GRAPH, "MERGE")}
+    assert {(write.graph, write.operation.name) for write in writes.texts} == {(GRAPH, "MERGE")}
 
 
 async def test_publisher_gets_503_while_backlog_is_full():
@@ -92,15 +92,15 @@ async def test_publisher_gets_503_while_backlog_is_full():
     writes.gate.clear()
     feed = store_sink(writes, history_items=3000)
     async with run_background_task(feed.run()):
-        await feed.publish([item(f"e{n}") for n in range(MAX_BACKLOG_EVENTS)], "us")
+        await feed.publish([item(f"e{n}") for n in range(MAX_UNSTORED_EVENTS)], "us")
         with pytest.raises(Overloaded, match="wait to be stored") as refused:
             await feed.publish([item("late")], "us")
         assert refused.value.status == 503
-        assert feed.history.find_entry("late") is None
+        assert feed.history.find_entry_by_event_id("late") is None
         writes.gate.set()
-        await until(lambda: not feed.backlog)
+        await until(lambda: not feed.unstored_event_count)
         await feed.publish([item("late")], "us")
-        await until(lambda: feed.stored_count == MAX_BACKLOG_EVENTS + 1)
+        await until(lambda: feed.stored_event_count == MAX_UNSTORED_EVENTS + 1)
 
 
 async def test_backlog_limit_is_half_of_small_history():
@@ -127,12 +127,12 @@ async def test_unstored_events_are_not_evicted(bounds):
         await run_ready_tasks()
         assert len(feed.history) == 500
         writes.gate.set()
-        await until(lambda: not feed.backlog)
+        await until(lambda: not feed.unstored_event_count)
     reported = [int(line.split('"')[1]) for write in writes.texts for line in write.triples.splitlines()]
     assert reported == list(range(500))
-    assert (feed.stored_count, feed.missed_count) == (500, 0)
+    assert (feed.stored_event_count, feed.missed_event_count) == (500, 0)
     assert len(feed.history) <= 50
-    assert not feed.history.exceeds_limits
+    assert not feed.history.exceeds_size_limits
 
 
 async def test_publisher_is_refused_while_history_exceeds_byte_limit():
@@ -146,19 +146,19 @@ async def test_publisher_is_refused_while_history_exceeds_byte_limit():
         with pytest.raises(Overloaded, match=r"2 events .* wait to be stored"):
             await feed.publish([item("e2", large)], "us")
         writes.gate.set()
-        await until(lambda: not feed.backlog)
+        await until(lambda: not feed.unstored_event_count)
         await feed.publish([item("e2", large)], "us")
-        await until(lambda: feed.stored_count == 3)
+        await until(lambda: feed.stored_event_count == 3)
 
 
 async def test_events_evicted_before_storing_are_counted_as_missed():
     writes = FakeWriter()
     feed = store_sink(writes, history_items=2)
-    feed.history.max_evictable_number = lambda: math.inf
+    feed.history.get_last_evictable_event_number = lambda: math.inf
     await feed.publish([item(f"e{n}", b"<urn:a> <urn:p> %d ." % n) for n in range(5)], "us")
     async with run_background_task(feed.run()):
-        await until(lambda: not feed.backlog)
-    assert (feed.missed_count, feed.stored_count) == (3, 2)
+        await until(lambda: not feed.unstored_event_count)
+    assert (feed.missed_event_count, feed.stored_event_count) == (3, 2)
 
 
 async def test_overloaded_store_is_retried_and_rejected_event_is_skipped():
@@ -167,8 +167,8 @@ async def test_overloaded_store_is_retried_and_rejected_event_is_skipped():
     writes.failures = [Overloaded("later"), EngineError("no"), EngineError("not the first")]
     await feed.publish([item("e1", b"<urn:a> <urn:p> 1 ."), item("e2", b"<urn:a> <urn:p> 2 .")], "us")
     async with run_background_task(feed.run()):
-        await until(lambda: not feed.backlog)
-    assert (feed.stored_count, feed.failed_count, len(writes.texts)) == (1, 1, 1)
+        await until(lambda: not feed.unstored_event_count)
+    assert (feed.stored_event_count, feed.failed_event_count, len(writes.texts)) == (1, 1, 1)
     assert history_ids(feed) == ["e1", "e2"]
 
 
@@ -178,7 +178,7 @@ async def test_large_event_is_stored_completely():
     body = b"".join(b"<urn:a> <urn:p> %d .\n" % number for number in range(2000))
     await feed.publish([item("e1", body)], "us")
     async with run_background_task(feed.run()):
-        await until(lambda: feed.stored_count == 1)
+        await until(lambda: feed.stored_event_count == 1)
     assert writes.texts[0].triples.count("\n") == 2000
 
 
@@ -187,9 +187,9 @@ async def test_sink_ends_after_storing_last_event():
     feed = store_sink(writes)
     task = asyncio.create_task(feed.run())
     await feed.publish([item("e1")], "us")
-    feed._feed.close()
+    feed._wrapped_feed.close()
     await asyncio.wait_for(task, 30)
-    assert feed.stored_count == 1
+    assert feed.stored_event_count == 1
 
 
 class PersistentSink:
@@ -200,14 +200,14 @@ class PersistentSink:
         self.stream = open_stream(
             "events", config, asyncio.get_running_loop(), folder=folder, heartbeat_after_s=0
         )
-        last = self.stream.history.last_number
-        self.mark = StoreCheckpoint(folder / "events.stored", f"{self.stream.source_id} {GRAPH}", last)
+        last = self.stream.history.last_event_number
+        self.mark = StoredEventsCheckpoint(folder / "events.stored", f"{self.stream.source_id} {GRAPH}", last)
         self.feed = StoreSink(self.stream, GRAPH, writes, 100, self.mark)
 
     async def stores(self, count):
         """Run the sink until it has stored `count` events and has no backlog."""
         async with run_background_task(self.feed.run()):
-            await until(lambda: self.feed.stored_count == count and not self.feed.backlog)
+            await until(lambda: self.feed.stored_event_count == count and not self.feed.unstored_event_count)
 
     def die(self):
         """Simulate a crash by closing the files without storing anything more."""
@@ -233,7 +233,7 @@ async def test_backlog_is_stored_once_after_restart(tmp_path):
     for stored_then in (2, 0):
         after = PersistentSink(tmp_path, writes)
         writes.gate.set()
-        assert after.feed.backlog == stored_then
+        assert after.feed.unstored_event_count == stored_then
         await after.stores(stored_then)
         after.die()
     assert [write.triples.count("<urn:p>") for write in writes.texts] == [1, 2]
@@ -247,9 +247,9 @@ async def test_backlog_beyond_history_limit_is_stored_after_restart(tmp_path):
     await before.feed.publish([item(f"e{n}", body(n)) for n in range(1, 100)], "us")
     before.die()
     after = PersistentSink(tmp_path, writes, history_items=10)
-    assert after.feed.backlog == 99
+    assert after.feed.unstored_event_count == 99
     await after.stores(99)
-    assert (after.feed.missed_count, len(after.stream.history)) == (0, 10)
+    assert (after.feed.missed_event_count, len(after.stream.history)) == (0, 10)
     after.die()
 
 
@@ -258,7 +258,7 @@ async def test_storing_events_again_does_not_duplicate_blank_nodes(tmp_path):
     try:
         for _ in range(3):
             kept_one = PersistentSink(tmp_path, broker.scheduler)
-            if not kept_one.stream.history.last_number:
+            if not kept_one.stream.history.last_event_number:
                 await kept_one.feed.publish([item(f"e{n}", body(n)) for n in range(5)], "us")
             await kept_one.stores(5)
             kept_one.die()
@@ -278,7 +278,7 @@ async def test_checkpoint_does_not_advance_if_store_is_overloaded_at_shutdown(tm
     await run_ready_tasks()
     before.stream.close()
     await asyncio.wait_for(task, 30)
-    assert (before.feed.stored_count, before.feed.backlog) == (0, 1)
+    assert (before.feed.stored_event_count, before.feed.unstored_event_count) == (0, 1)
     writes.failures = []
     after = PersistentSink(tmp_path, writes)
     await after.stores(1)

@@ -7,7 +7,7 @@ import asyncio
 from triplewire.broker.config import LimitsConfig
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import WorkerQuotaLedger
-from triplewire.gates.stream.channel import SendTimeReport, WorkerReady, WorkerStats
+from triplewire.gates.stream.channel import BatchSendTimeReport, WorkerReady, WorkerStats
 from triplewire.gates.stream.workers.process import UNRESPONSIVE_TIMEOUT_S, WorkerProcess
 
 
@@ -17,7 +17,7 @@ class FakeSupervisor:
     def __init__(self):
         self.told = []
 
-    def on_send_time(self, took):
+    def on_batch_send_time_report(self, took):
         self.told.append(took)
 
     def on_worker_lost(self, worker):
@@ -28,7 +28,7 @@ class FakeChannel:
     """A channel with only the state of its write buffer."""
 
     write_paused_at = None
-    unread_bytes = 0
+    write_buffer_bytes = 0
 
 
 async def test_worker_is_healthy_during_startup_and_while_it_reports():
@@ -38,7 +38,7 @@ async def test_worker_is_healthy_during_startup_and_while_it_reports():
     assert worker.check_health(now + 60) is not None
     worker._on_message(WorkerReady())
     worker._on_message(WorkerStats(1, 2, 3))
-    assert worker.ready.done()
+    assert worker.ready_future.done()
     assert worker.stats == WorkerStats(1, 2, 3)
     assert worker.check_health(now + 1) is None
 
@@ -54,14 +54,14 @@ async def test_silent_stalled_or_backlogged_worker_is_unhealthy():
     assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S).startswith("read nothing")
     worker.channel.write_paused_at = now + UNRESPONSIVE_TIMEOUT_S - 1
     assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S) is None
-    worker.channel.unread_bytes = 1 << 30
+    worker.channel.write_buffer_bytes = 1 << 30
     assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S) is not None
 
 
 async def test_send_time_and_channel_loss_reach_supervisor():
     owner = FakeSupervisor()
     worker = WorkerProcess(owner, 0, WorkerQuotaLedger(Quotas(LimitsConfig())))
-    worker._on_message(SendTimeReport("e", 0.1))
-    worker._on_lost()
-    assert owner.told == [SendTimeReport("e", 0.1), worker]
-    assert worker.ready.exception() is not None
+    worker._on_message(BatchSendTimeReport("e", 0.1))
+    worker._on_channel_closed()
+    assert owner.told == [BatchSendTimeReport("e", 0.1), worker]
+    assert worker.ready_future.exception() is not None

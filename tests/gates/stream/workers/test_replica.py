@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 from support.examples import examples
 
 from triplewire.broker.config import StreamConfig
-from triplewire.gates.stream.channel import PublishCall, SendTimeReport
-from triplewire.gates.stream.feed import PublishReceipt
+from triplewire.gates.stream.channel import BatchSendTimeReport, PublishCall
+from triplewire.gates.stream.feed import PublishEventsResult
 from triplewire.gates.stream.stream import open_stream
 from triplewire.gates.stream.workers.worker import WorkerFeed
-from triplewire.gates.stream.workers.workers import build_stream_opened
+from triplewire.gates.stream.workers.workers import build_stream_opened_message
 
 from ..serving import item
 
@@ -29,7 +29,7 @@ class FakeMainProcess:
 
     async def call(self, what):
         self.sent.append(what)
-        return PublishReceipt(1, 0, 0, 1)
+        return PublishEventsResult(1, 0, 0, 1)
 
 
 def ids(batches):
@@ -58,7 +58,7 @@ def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  #
         def left(batch):
             reported["batches"].append(batch)
             for copy in copies:
-                copy.send_batch(batch.last_number)
+                copy.send_batch(batch.last_event_number)
 
         stream.add_event_listener(came)
         stream.add_batch_listener(left)
@@ -68,18 +68,22 @@ def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  #
                 await stream.publish([item(number), item(number + 1)], "")
                 number += 2
             elif what == "now":
-                stream._send_unbatched()
+                stream._notify_event_listeners()
             elif what == "leave":
-                stream._send_unbatched()
+                stream._notify_event_listeners()
                 stream._send_batch()
             else:
-                copy = WorkerFeed(build_stream_opened("events", stream), FakeMainProcess(), FakeMainProcess())
+                copy = WorkerFeed(
+                    build_stream_opened_message("events", stream), FakeMainProcess(), FakeMainProcess()
+                )
                 received = {"batches": [], "now": []}
                 copy.add_batch_listener(received["batches"].append)
                 copy.add_event_listener(received["now"].append)
-                pairs.append((copy, received, stream.last_sent_number, stream.history.last_number))
+                pairs.append(
+                    (copy, received, stream.last_sent_event_number, stream.history.last_event_number)
+                )
                 copies.append(copy)
-        stream._send_unbatched()
+        stream._notify_event_listeners()
         stream._send_batch()
         for copy, received, sent, last in pairs:
             # Events that were evicted before the copy was made cannot be in it.
@@ -88,9 +92,9 @@ def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  #
             assert flat[0:1] <= [max(sent, 0) + max(0, last - sent - kept - 3)]
             at_once = [int(each) for batch in ids(received["now"]) for each in batch]
             assert at_once == list(range(last, number))
-            assert copy.last_sent_number == stream.last_sent_number
+            assert copy.last_sent_event_number == stream.last_sent_event_number
             assert list(copy.history) == list(stream.history)[-len(copy.history) or number :]
-            assert copy.history.last_number == stream.history.last_number
+            assert copy.history.last_event_number == stream.history.last_event_number
         stream.close()
 
     asyncio.run(run())
@@ -99,10 +103,10 @@ def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  #
 async def test_copy_forwards_publish_and_send_time_to_main_process():
     stream = open_stream("events", StreamConfig(), asyncio.get_running_loop())
     main = FakeMainProcess()
-    copy = WorkerFeed(build_stream_opened("events", stream), main, main)
-    assert (await copy.publish([item(1)], "ann")).accepted_count == 1
-    copy.record_send_time(0.5)
-    assert main.sent == [PublishCall("events", (item(1),), "ann"), SendTimeReport("events", 0.5)]
+    copy = WorkerFeed(build_stream_opened_message("events", stream), main, main)
+    assert (await copy.publish([item(1)], "ann")).accepted_event_count == 1
+    copy.record_batch_send_duration(0.5)
+    assert main.sent == [PublishCall("events", (item(1),), "ann"), BatchSendTimeReport("events", 0.5)]
     closed = []
     copy.add_close_listener(lambda: closed.append(True))
     copy.close()

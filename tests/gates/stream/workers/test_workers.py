@@ -16,7 +16,7 @@ from support.streams import until
 from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Access
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.gates.stream.stream import open_stream
 from triplewire.gates.stream.workers.workers import StreamWorkerPool
 
@@ -33,7 +33,7 @@ async def working(count=2, *, stream=None, authority=None, gate=None, limits=Non
     feeds = {"events": events}
     config = StreamGateConfig(**({"port": 0, "workers": count} | (gate or {})))
     workers = StreamWorkerPool(
-        feeds, authority or OpenAuthority(), LimitsConfig(**(limits or {})), config, "WARNING", **more
+        feeds, authority or AllowAllAuthority(), LimitsConfig(**(limits or {})), config, "WARNING", **more
     )
     port = Port(workers, events, (await workers.start())[0])
     port.feeds = feeds
@@ -104,9 +104,9 @@ async def test_killed_worker_is_replaced_without_losing_events():
             assert seen[index] == [str(number) for number in range(8)]
         assert 0 < came_back < 24
         await until(lambda: len(port.server._workers) == 2)
-        await asyncio.gather(*(worker.ready for worker in port.server._workers.values()))
+        await asyncio.gather(*(worker.ready_future for worker in port.server._workers.values()))
         assert victim not in port.server.pids
-        assert port.server.replaced_count == 1
+        assert port.server.replaced_worker_count == 1
 
 
 class ReconnectingConsumer:
@@ -189,7 +189,7 @@ async def test_workers_serve_added_streams_and_end_closed_ones():
     async with working(1) as port:
         other = open_stream("other", StreamConfig(), asyncio.get_running_loop())
         port.feeds["other"] = other
-        port.server.sync_streams()
+        port.server.sync_stream_list_to_workers()
         consumer = await port.follow("/other/stream")
         assert await port.post([item(1)], "/other/publish") == 200
         assert await consumer.ids(1) == ["1"]
@@ -204,23 +204,23 @@ class RevocableAuthority:
     def __init__(self):
         self.good = {"t1", "t2"}
         self.asked = 0
-        self.notify_changed = []
+        self.notify_permissions_changed = []
 
-    def cached_access(self, token):  # noqa: ARG002 - signature of `Authority`
+    def get_cached_token_access(self, token):  # noqa: ARG002 - signature of `Authority`
         return None
 
-    async def access(self, token):
+    async def verify_token(self, token):
         self.asked += 1
         if token not in self.good:
             raise Unauthorized("the token was revoked", code="invalid_token")
         return Access(token)
 
-    def revalidate(self, access):
+    def revalidate_access(self, access):
         return access
 
-    def listen(self, changed):
-        self.notify_changed.append(changed)
-        return lambda: self.notify_changed.remove(changed)
+    def add_permission_change_listener(self, changed):
+        self.notify_permissions_changed.append(changed)
+        return lambda: self.notify_permissions_changed.remove(changed)
 
 
 async def test_workers_validate_tokens_once_and_again_after_revocation():
@@ -234,7 +234,7 @@ async def test_workers_validate_tokens_once_and_again_after_revocation():
         assert refused.status == 401
         assert "www-authenticate" in refused.headers
         office.good.discard("t1")
-        for changed in office.notify_changed:
+        for changed in office.notify_permissions_changed:
             changed()
         assert await first.chunk() == b""
         await port.publish(1)
@@ -253,11 +253,11 @@ async def test_worker_enforces_its_share_of_consumer_limit():
 MAIN = """
 import asyncio, sys
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.gates.stream.workers.workers import StreamWorkerPool
 
 async def main():
-    workers = StreamWorkerPool({}, OpenAuthority(), LimitsConfig(), StreamGateConfig(port=0, workers=2), "WARNING")
+    workers = StreamWorkerPool({}, AllowAllAuthority(), LimitsConfig(), StreamGateConfig(port=0, workers=2), "WARNING")
     await workers.start()
     print(*workers.pids, flush=True)
     await asyncio.sleep(600)
