@@ -193,8 +193,8 @@ class BackgroundQueryGroup(QueryGroup):
 
     def initial_results(
         self,
-        query: Query,
-        instance: QueryTemplateInstance,
+        query: Query,  # noqa: ARG002
+        instance: QueryTemplateInstance,  # noqa: ARG002
         dataset: DatasetView,  # noqa: ARG002 - overrides
     ) -> Bindings:
         """Raise OverBudget, so that the new subscription waits for a background evaluation."""

@@ -46,8 +46,8 @@ class ConstructQuerySpu(QueryTemplateSpu):
 
     def load_initial_state(
         self,
-        query: Query,
-        instance: QueryTemplateInstance,
+        query: Query,  # noqa: ARG002
+        instance: QueryTemplateInstance,  # noqa: ARG002
         dataset: DatasetView,
     ) -> ConstructQueryState:
         """Evaluate the solutions and count the triples that they produce, unless the SPU already has those counts."""
@@ -68,7 +68,7 @@ class ConstructQuerySpu(QueryTemplateSpu):
 
     def install_initial_state(
         self,
-        instance: QueryTemplateInstance,
+        instance: QueryTemplateInstance,  # noqa: ARG002
         state: ConstructQueryState,
         dataset: DatasetView,  # noqa: ARG002 - there is one instance
     ) -> Bindings:

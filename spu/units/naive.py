@@ -47,8 +47,8 @@ class NaiveSpu(Spu):
 
     def initial_results(
         self,
-        query: Query,
-        instance: QueryTemplateInstance,
+        query: Query,  # noqa: ARG002
+        instance: QueryTemplateInstance,  # noqa: ARG002
         dataset: DatasetView,
     ) -> Bindings:
         """Return the stored results for a new subscriber."""

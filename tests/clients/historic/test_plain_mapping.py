@@ -225,7 +225,10 @@ def test_rejected_row_produces_no_quads_and_lists_each_reason_once():
 
 def test_rule_is_skipped_if_a_precondition_is_null():
     bad = TermMap(ConstantTerm("no IRI"), TermType.IRI)
-    assert evaluate_object_map({"v": None}, bad, skip_if_null_fields=(SourceFieldReference("v"),)) == (set(), [])
+    assert evaluate_object_map({"v": None}, bad, skip_if_null_fields=(SourceFieldReference("v"),)) == (
+        set(),
+        [],
+    )
     assert evaluate_object_map({"v": "1"}, bad, skip_if_null_fields=(SourceFieldReference("v"),)) == (
         set(),
         [RowRejectionReason.BAD_IRI],

@@ -85,7 +85,7 @@ def test_non_numeric_rows_show_message_until_removed(fake, live):
     live_chart = chart(live, x="room", y="t")
     fake.update(insert("a", '"hot"'))
     live.wait(timeout_s=30)
-    assert live_chart.draw().texts[0].get_property_text() == "t is not a number everywhere: 'hot'"
+    assert live_chart.draw().texts[0].get_text() == "t is not a number everywhere: 'hot'"
 
     fake.update('DELETE DATA { <urn:a> <urn:t> "hot" } ; INSERT DATA { <urn:a> <urn:t> 1 }')
     live.wait(timeout_s=30)

@@ -32,7 +32,7 @@ def test_numeric_series_are_lines_with_legend():
     _, axes = plot(series("a"), series("b", y=(5.0, 6.0)))
 
     assert [line.get_ydata().tolist() for line in axes.lines] == [[3, 4], [5, 6]]
-    assert [text.get_property_text() for text in axes.get_legend().get_texts()] == ["a", "b"]
+    assert [text.get_text() for text in axes.get_legend().get_texts()] == ["a", "b"]
     assert (axes.get_title(), axes.get_xlabel(), axes.get_ylabel()) == ("title", "x", "y")
     assert plot(series("y"))[1].get_legend() is None, "the axis has that name already"
     assert plot(series("a"))[1].get_legend() is not None
@@ -45,14 +45,14 @@ def test_timestamp_series_use_date_axis():
     (line,) = axes.lines
     first, last = axes.convert_xunits(line.get_xdata())
     assert last - first == 1
-    assert axes.xaxis.get_offset_text().get_property_text().startswith("2026-May")
+    assert axes.xaxis.get_offset_text().get_text().startswith("2026-May")
 
 
 def test_text_series_are_grouped_bars():
     a = series("a", x=("hall", "attic"), dtype=object)
     _, axes = plot(a, series("b", x=("attic",), y=(1.0,), dtype=object))
 
-    assert [label.get_property_text() for label in axes.get_xticklabels()] == ["hall", "attic"]
+    assert [label.get_text() for label in axes.get_xticklabels()] == ["hall", "attic"]
     assert [bar.get_height() for bar in axes.patches] == [3, 4, 1]
     assert axes.patches[1].get_x() + axes.patches[1].get_width() <= axes.patches[2].get_x() + 1e-9
 
@@ -67,7 +67,7 @@ def test_note_mentions_hidden_series():
 def test_empty_series_show_placeholder():
     _, axes = plot(series(x=(), y=()))
 
-    assert [text.get_property_text() for text in axes.texts] == ["no points yet"]
+    assert [text.get_text() for text in axes.texts] == ["no points yet"]
 
 
 def test_png_has_figure_size_and_message_replaces_plot():
@@ -76,7 +76,7 @@ def test_png_has_figure_size_and_message_replaces_plot():
 
     draw_message_instead_of_plot(figure, "no number")
     assert figure.axes == []
-    assert figure.texts[0].get_property_text() == "no number"
+    assert figure.texts[0].get_text() == "no number"
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_common_namespace_is_stripped_from_iris_only(names, short):
 
 def test_legend_and_bar_labels_show_shortened_iris():
     _, lines = plot(series("urn:a"), series("urn:b"))
-    assert [text.get_property_text() for text in lines.get_legend().get_texts()] == ["a", "b"]
+    assert [text.get_text() for text in lines.get_legend().get_texts()] == ["a", "b"]
 
     _, bars = plot(series(x=("urn:hall", "urn:attic"), dtype=object))
-    assert [label.get_property_text() for label in bars.get_xticklabels()] == ["hall", "attic"]
+    assert [label.get_text() for label in bars.get_xticklabels()] == ["hall", "attic"]

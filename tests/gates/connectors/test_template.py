@@ -67,7 +67,10 @@ def test_body_topic_and_time_of_a_non_json_message_can_be_bound(template):
     assert '"kitchen"' in text
     assert (
         "2026-05-04T12:00:00"
-        in template(room="$key", t="$body", by="$time").convert(message("1", kafka_record_key="urn:a")).updates[0].sparql
+        in template(room="$key", t="$body", by="$time")
+        .convert(message("1", kafka_record_key="urn:a"))
+        .updates[0]
+        .sparql
     )
 
 

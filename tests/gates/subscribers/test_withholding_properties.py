@@ -40,7 +40,9 @@ class WithholdingMachine(OutboxMachine):
         fresh = names - self.withheld
         self.withheld |= fresh
         spuids = [self.spuid(name) for name in fresh]
-        self.outbox.withhold({spuid: Failure("invalid_grant", 401, "no", spuid=spuid) for spuid in spuids})
+        self.outbox.withhold_notifications(
+            {spuid: Failure("invalid_grant", 401, "no", spuid=spuid) for spuid in spuids}
+        )
 
     @precondition(lambda self: self.away is None)
     @rule()

@@ -15,12 +15,12 @@ CONFIG = TrackerConfig(improve_s=2.0, improve_nodes=100)
 
 def make_overlay(nodes=20, **more):
     defaults = {
-        "grace_period": None,
-        "disturbed_at": 0.0,
+        "link_reporting_grace_period": None,
+        "last_non_swap_link_change_at": 0.0,
         "degree": 4,
         "members": dict.fromkeys(range(nodes)),
-        "search_backoff": LinkSwapBackoff(),
-        "is_measuring": lambda _: False,
+        "link_swap_backoff": LinkSwapBackoff(),
+        "is_awaiting_rtt_measurements": lambda _: False,
     }
     return SimpleNamespace(**{**defaults, **more})
 
@@ -43,7 +43,7 @@ def count_rounds(scheduler, overlays, seconds, *, start=0.0, changes=lambda _: F
 
 def test_recently_changed_overlay_gets_no_round():
     improving = LinkSwapScheduler(CONFIG)
-    streams = {"S": make_overlay(disturbed_at=10.0)}
+    streams = {"S": make_overlay(last_non_swap_link_change_at=10.0)}
     assert improving.pick_overlay_to_optimize(streams, 11.9) is None
     assert not improving.has_pending_work
     assert improving.pick_overlay_to_optimize(streams, 13.0) is streams["S"]
@@ -52,7 +52,7 @@ def test_recently_changed_overlay_gets_no_round():
 
 def test_tiny_large_and_collecting_overlays_get_no_rounds():
     streams = {
-        "collects": make_overlay(grace_period=True),
+        "collects": make_overlay(link_reporting_grace_period=True),
         "small": make_overlay(5),
         "large": make_overlay(101),
         "first": make_overlay(6),
