@@ -111,7 +111,7 @@ def test_subscription_restarted_by_a_failed_resume_still_gets_changes(broker, qu
     broker.check()
     apply_updates(broker, "INSERT DATA { :b :p 5 }", "DELETE DATA { :a :p 1 }", "DELETE DATA { :b :p 5 }")
     (subscriber,) = broker.told.values()
-    assert subscriber.sequence > 0
+    assert subscriber.last_sequence_number > 0
     broker.check()
 
 
@@ -169,9 +169,9 @@ def test_initial_results_task_is_canceled_when_its_group_moves_to_the_background
     broker.subscribe(Query("PREFIX : <http://example.org/> SELECT DISTINCT ?s { ?s :p ?o }"))
     apply_updates(broker, "DELETE DATA { :a :p 1 }")
     first, whole = broker.tasks
-    first.run_evaluation()
+    first.run()
     assert isinstance(first.error, ShuttingDown)
-    whole.run_evaluation()
+    whole.run()
     assert whole.error is None
 
 
@@ -199,7 +199,7 @@ def test_each_query_of_a_shared_task_has_its_own_time_limit(shared_task):
         patch.object(background_tasks, "time", SimpleNamespace(monotonic=lambda: clock[0])),
         patch.object(PointInTimeDatasetView, "evaluate", slowly),
     ):
-        shared_task.run_evaluation()
+        shared_task.run()
     assert shared_task.error is None
 
 
@@ -213,7 +213,7 @@ def test_failure_in_a_shared_task_spares_the_queries_already_evaluated(broker, s
         return evaluate(self, query, *arguments)
 
     with patch.object(PointInTimeDatasetView, "evaluate", twice):
-        shared_task.run_evaluation()
+        shared_task.run()
     outcome = broker.core.execute_request(OffloadedTaskDone(shared_task))
     broker.tasks = [*outcome.background_query_output.tasks_to_start]
     ((_, failure),) = outcome.background_query_output.subscriber_messages

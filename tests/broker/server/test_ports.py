@@ -21,7 +21,7 @@ from triplewire.gates.tls import ServerCertificate
 class ClosingGate:
     """A WebSocket gate that closes every connection immediately."""
 
-    async def execute_request(self, connection):
+    async def serve_connection(self, connection):
         await connection.close()
 
 

@@ -145,7 +145,7 @@ async def test_retained_message_arrives_only_for_new_subscription(mosquitto, lin
 
 
 async def test_qos_0_messages_beyond_queue_are_lost_and_counted(mosquitto, link_to):
-    async with link_to(queue=5) as link, mosquitto.publisher() as publish:
+    async with link_to(max_queued_qos0_messages=5) as link, mosquitto.publisher() as publish:
         for number in range(8):
             await publish("a", str(number), qos=0)
         await publish("a", "certain")

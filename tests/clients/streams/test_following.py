@@ -142,7 +142,7 @@ def test_interrupted_event_is_delivered_again(item):
     next(flow), flow.send(OK)
     one, _, _ = flow.send(serialize_items(item(1), item(2), item(3)))
     consumer.mark_event_delivered(one)
-    consumer.done()
+    consumer.mark_processed_and_save_position()
     flow.close()
     assert consumer.last_seen == "e1"
 

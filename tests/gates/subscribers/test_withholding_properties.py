@@ -47,7 +47,7 @@ class WithholdingMachine(OutboxMachine):
     @precondition(lambda self: self.away is None)
     @rule()
     def token_comes(self):
-        self.outbox.release([self.spuid(name) for name in self.withheld])
+        self.outbox.release_withheld_notifications([self.spuid(name) for name in self.withheld])
         self.withheld.clear()
 
     @precondition(lambda self: self.away is None)
@@ -55,7 +55,7 @@ class WithholdingMachine(OutboxMachine):
     def starts_anew(self, name):
         """Subscribe again, with a new token that also releases the subscription."""
         self.withheld.discard(name)
-        self.outbox.release([self.spuid(name)])
+        self.outbox.release_withheld_notifications([self.spuid(name)])
         super().starts_anew(name)
 
     def read_all(self):

@@ -222,7 +222,7 @@ class CountingStore:
         self.lookups = []
         self.quads_read = 0
 
-    def match(self, *pattern):
+    def match_quads(self, *pattern):
         self.lookups.append(pattern)
         for quad in self._store.match_quads(*pattern):
             self.quads_read += 1

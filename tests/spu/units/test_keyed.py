@@ -116,7 +116,7 @@ class RecordingStore:
         self._now = 0.0
 
     @property
-    def match(self):
+    def match_quads(self):
         return self.store.match_quads
 
     def evaluate(self, query, given=None, as_values=False):

@@ -43,7 +43,7 @@ def test_published_events_are_sent_once_in_order_and_within_the_batch_size(calls
         for count, size, pause_s in calls:
             some = items(count, size=size)
             expected += [item.event_id for item in some]
-            waiting.append(asyncio.create_task(wait_until_sent(chain.append(some))))
+            waiting.append(asyncio.create_task(wait_until_sent(chain.append_events(some))))
             await asyncio.sleep(pause_s)
         await asyncio.gather(*waiting)
         return chain, sent, expected
@@ -76,9 +76,9 @@ async def test_key_proof_is_valid_only_for_its_stream_node_and_key():
 async def test_first_event_after_a_pause_is_sent_at_once_and_later_ones_are_batched():
     sent = []
     chain = make_chain(sent, parcel_s=0.05)
-    first = chain.append(items(1))
+    first = chain.append_events(items(1))
     assert len(sent) == 1 and first[0].done()
-    second, third = chain.append(items(1)), chain.append(items(2))
+    second, third = chain.append_events(items(1)), chain.append(items(2))
     assert len(sent) == 1
     assert second == third
     await wait_until_sent([*second, *third])
@@ -88,8 +88,8 @@ async def test_first_event_after_a_pause_is_sent_at_once_and_later_ones_are_batc
 async def test_flush_sends_pending_events_once():
     sent = []
     chain = make_chain(sent, parcel_s=10)
-    chain.append(items(1))
-    left = chain.append(items(1))
+    chain.append_events(items(1))
+    left = chain.append_events(items(1))
     chain.flush()
     chain.flush()
     await wait_until_sent(left)
@@ -104,8 +104,8 @@ async def test_oversized_event_fails_without_leaving_a_gap(monkeypatch):
     sent = []
     chain = make_chain(sent)
     with pytest.raises(EngineError, match="cannot send"):
-        await wait_until_sent(chain.append(items(1, size=2_000)))
-    await wait_until_sent(chain.append(items(1)))
+        await wait_until_sent(chain.append_events(items(1, size=2_000)))
+    await wait_until_sent(chain.append_events(items(1)))
     assert [parcel.first_event_number for parcel in sent] == [1]
 
 
@@ -114,8 +114,8 @@ async def test_send_failure_is_raised_to_the_publisher_and_later_events_are_sent
     chain = make_chain(sent)
     chain._send_batch = lambda _: {}["nothing"]
     with pytest.raises(EngineError, match="KeyError"):
-        await wait_until_sent(chain.append(items(1)))
+        await wait_until_sent(chain.append_events(items(1)))
     assert "KeyError" in caplog.text
     chain._send_batch = sent.append
-    await wait_until_sent(chain.append(items(1)))
+    await wait_until_sent(chain.append_events(items(1)))
     assert len(sent) == 1

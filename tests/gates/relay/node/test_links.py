@@ -39,7 +39,7 @@ class RecordingHandler:
         self.ended: list[str] = []
         self.missed: list[str] = []
         self.links = LinkManager(name, RelayConfig(**settings), self, self.counters, **options)
-        self.scheme = "wss" if options.get("tls") else "ws"
+        self.scheme = "wss" if options.get("server_tls") else "ws"
 
     @property
     def at(self):
@@ -62,10 +62,10 @@ class RecordingHandler:
     def on_frame(self, link, message):
         if message == b"wrong":
             raise ProtocolError("that is no message")
-        self.got.append((link.peer, message))
+        self.got.append((link.peer_id, message))
 
     def on_link_closed(self, link):
-        self.ended.append(link.peer)
+        self.ended.append(link.peer_id)
 
     def on_dial_failed(self, peer):
         self.missed.append(peer)
@@ -252,7 +252,7 @@ async def test_slow_peer_loses_the_oldest_batches_but_no_control_message():
             link.send_batch(parcel + bytes((number % 256,)))
             await asyncio.sleep(0)
             assert link.queued_bytes <= 400_000
-        link.send(encode_message(LeaveStreamMessage("news")))
+        link.send_control_message(encode_message(LeaveStreamMessage("news")))
         assert pair.a.counters.dropped > 100
         reading.resume_reading()
         await until(lambda: any(encode_message(LeaveStreamMessage("news")) in data for _, data in pair.b.got))
@@ -276,8 +276,8 @@ async def test_messages_sent_right_after_the_handshake_are_not_lost(pair, monkey
         pair.b.links.get("a").abort()
         await until(lambda: len(pair.a.links) == len(pair.b.links) == 0)
         hello, hi = b"hello %d" % number, b"hi %d" % number
-        pair.a.on_link_opened = partial(lambda text, link: link.send(text), hello)
-        pair.b.on_link_opened = partial(lambda text, link: link.send(text), hi)
+        pair.a.on_link_opened = partial(lambda text, link: link.send_control_message(text), hello)
+        pair.b.on_link_opened = partial(lambda text, link: link.send_control_message(text), hi)
         pair.a.reach(pair.b)
         await until(partial(pair.b.got.__contains__, ("a", hello)))
         await until(partial(pair.a.got.__contains__, ("b", hi)))

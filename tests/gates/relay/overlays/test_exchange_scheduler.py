@@ -17,8 +17,8 @@ def make_overlay(nodes=20, **more):
     defaults = {
         "link_reporting_grace_period": None,
         "last_non_swap_link_change_at": 0.0,
-        "degree": 4,
-        "members": dict.fromkeys(range(nodes)),
+        "neighbors_per_node": 4,
+        "members_by_node_id": dict.fromkeys(range(nodes)),
         "link_swap_backoff": LinkSwapBackoff(),
         "is_awaiting_rtt_measurements": lambda _: False,
     }

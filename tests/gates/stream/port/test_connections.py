@@ -51,7 +51,7 @@ def test_connection_beyond_total_limit_is_rejected():
     registry.add(second)
     with pytest.raises(Overloaded):
         registry.add(third)
-    assert (len(registry), registry.rejected_consumer_count) == (3, 1)
+    assert (len(registry), registry.rejected_connection_count) == (3, 1)
     registry.remove(third)
     registry.remove(first)
     registry.remove(first)

@@ -69,7 +69,7 @@ async def test_disconnected_poll_is_removed_and_expired_poll_gets_empty_response
     for since, connection in enumerate(connections):
         polls.add(LongPoll(polls, connection, False, False, float(since)))
     connections[0].pending_response.on_disconnect()
-    polls.expire(1.0)
+    polls.expire_old_polls(1.0)
     assert [len(connection.answers) for connection in connections] == [0, 1, 0]
     stream.close()
     assert [len(connection.answers) for connection in connections] == [0, 1, 1]
