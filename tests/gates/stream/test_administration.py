@@ -20,12 +20,12 @@ class FakeHub:
     def __init__(self):
         self.streams = {}
 
-    def add(self, name, config):
+    def add_stream(self, name, config):
         if name in self.streams:
             raise RequestError("there is one", code="stream_exists")
         self.streams[name] = config
 
-    async def remove(self, name):
+    async def remove_stream(self, name):
         if self.streams.pop(name, None) is None:
             raise NotFound("there is none")
 
