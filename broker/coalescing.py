@@ -8,7 +8,7 @@ from .model import BindingsDelta, Row
 
 
 class CoalescedDelta:
-    """The net effect of consecutive deltas: a row that is added and removed again cancels out.
+    """The net effect of consecutive changes to a query's results: a row added and removed again cancels out.
 
     The object is true if the net effect is not empty. Its size is bounded by the size of the results before
     and after, however many deltas are added.
@@ -27,7 +27,7 @@ class CoalescedDelta:
         return len(self._net_counts_by_row)
 
     def add(self, delta: BindingsDelta) -> None:
-        """Append the next delta, in time proportional to the size of that delta."""
+        """Merge the next change's added and removed rows into the net effect, in time proportional to their number."""
         net_counts = self._net_counts_by_row
         for sign, bag in ((1, delta.added), (-1, delta.removed)):
             for row, count in bag.items():
@@ -38,7 +38,7 @@ class CoalescedDelta:
                     net_counts.pop(row, None)
 
     def net_delta(self) -> BindingsDelta:
-        """Return the net delta so far."""
+        """Return the rows that all changes so far have added and removed, without those that cancel out."""
         added: Counter[Row] = Counter()
         removed: Counter[Row] = Counter()
         for row, count in self._net_counts_by_row.items():

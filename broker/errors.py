@@ -17,28 +17,28 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         MethodNotAllowed         405
         NotAcceptable            406
         Conflict                 409
-          KeyOutOfOrder               a numbered idempotency key is lower than the last one
+          IdempotencyKeyOutOfOrder               a numbered idempotency key is lower than the last one
         Gone                     410
         RequestTooLarge          413
           TermTooLong
         UnsupportedMediaType     415
-        KeyReused                422  the idempotency key belongs to a different request
+        IdempotencyKeyReused                422  the idempotency key belongs to a different request
         UnknownSubscription      500  the status that SEPA uses
       Overloaded                     the client should retry after Retry-After
         TooManyRequests          429
         DeadlineExceeded         504
         ShuttingDown             503
-        NotTheWriter             503  another broker is the writer; nothing has changed
-        OutcomeUnknown           503  the writer changed; the update may have been applied
+        NotTheJournalWriter             503  another broker is the writer; nothing has changed
+        UpdateOutcomeUnknown           503  the writer changed; the update may have been applied
       EngineError                500  the broker's fault: logged with a traceback
         StoreError               500  a failure of disk or memory: logged without a traceback
         EndpointError            502  the remote SPARQL endpoint refused the request
           EndpointUnavailable         a retry may succeed
-        EvaluationFailed         500
-      OverBudget                     internal: too slow for the core, evaluate in the background
+        SubscriptionEvaluationFailed         500
+      TimeBudgetExceeded                     internal: too slow for the core, evaluate in the background
     CannotRunInline                  internal: may be slow, run on the core thread
-    AlreadyApplied                   internal: the idempotency key has a receipt
-    WritePending                     internal: a remote write continues while the core goes on
+    UpdateAlreadyApplied                   internal: the idempotency key has a receipt
+    RemoteWritePending                     internal: a remote write continues while the core goes on
     ProtocolError                    malformed bytes; a gate turns this into MalformedRequest
     ConfigError                      an invalid setting
     ProfileError                     an invalid JSAP file
@@ -250,7 +250,7 @@ class ShuttingDown(Overloaded):
 
 
 class NotTheJournalWriter(Overloaded):
-    """This broker is not the writer of the shared journal. The update was not applied."""
+    """The update was not applied, because another broker is the one that writes to the shared Kafka journal."""
 
     code = "not_the_writer"
 
@@ -299,7 +299,10 @@ class SubscriptionEvaluationFailed(EngineError):
 
 
 class TimeBudgetExceeded(BrokerError):
-    """An evaluation exceeds the core's time budget and must run in the background. Clients never see this error."""
+    """A query is too slow for the core thread, which applies all writes, and must run in the background.
+
+    Clients never see this error.
+    """
 
 
 class CannotRunInline(Exception):
@@ -307,7 +310,10 @@ class CannotRunInline(Exception):
 
 
 class UpdateAlreadyApplied(Exception):
-    """The request repeats one with the same idempotency key. The attributes are those of `model.UpdateResult`."""
+    """An earlier request with the same idempotency key was already applied. The attributes describe its result.
+
+    They are those of `model.UpdateResult`.
+    """
 
     def __init__(self, sequence: int | None, created: bool, graph: str) -> None:
         super().__init__()
@@ -334,7 +340,7 @@ class ConfigError(Exception):
 
 
 class ProfileError(Exception):
-    """A JSAP file is invalid. `path` locates the offending member in the document."""
+    """An application profile (JSAP file) is invalid. `path` locates the offending member in the JSON document."""
 
     def __init__(self, path: str, description: str) -> None:
         super().__init__(f"{path}: {description}" if path else description)
@@ -343,7 +349,7 @@ class ProfileError(Exception):
 
 
 class JournalDamaged(Exception):
-    """A journal file is corrupt: at byte `byte_offset` of `path`, the reader did not find what it `expected_content`.
+    """A journal file is corrupt: the reader did not find `expected_content` at `byte_offset` in the file `path`.
 
     The broker never skips a damaged part of the journal. It refuses to start instead.
     """
@@ -384,7 +390,7 @@ class BrokerMisbehaved(ClientError):
 
 
 class OutboxFull(ClientError):
-    """The outbox has reached its size limit while the broker is unreachable. The update was not queued."""
+    """The client's queue of unsent updates is full while the broker is unreachable. The update was not queued."""
 
 
 def strip_tracebacks(error: BrokerError) -> BrokerError:

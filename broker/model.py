@@ -187,7 +187,7 @@ class JournalReplayRequest:
 
 
 class OffloadedWork(Protocol):
-    """Work that the core hands to another thread."""
+    """A slow task, such as a query evaluation, that the core thread hands to a background thread."""
 
     def run(self) -> None:
         """Do the work. This method never raises."""
@@ -300,7 +300,7 @@ class QuadDelta:
         )
 
     def restricted_to_graphs(self, readable_graphs: GraphSet) -> QuadDelta:
-        """Return the part of this delta that is in `readable_graphs`. None means all graphs."""
+        """Return only the changes to the graphs in `readable_graphs`. None means all graphs."""
         if readable_graphs is None:
             return self
         return QuadDelta(
@@ -326,7 +326,9 @@ class QuadPattern(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PossibleDatasetChanges:
-    """An upper bound on an update's delta, for stores that do not report the exact one. It is never sent to clients.
+    """Patterns that cover all quads an update may change, for stores that do not report the exact changes.
+
+    They are never sent to clients.
 
     Every added or removed quad matches one of `quad_patterns`. `created_or_dropped_graphs` may be created or dropped without a quad.
     """
@@ -358,7 +360,10 @@ class Subscription:
 
 @dataclass(frozen=True, slots=True)
 class Notification:
-    """A message with a delta for one subscription. Sequence 0 has the initial results, and confirms the subscription."""
+    """A message with the added and removed rows of one subscription's results.
+
+    Sequence number 0 has the initial results, and confirms the subscription.
+    """
 
     spuid: str
     alias: str | None
@@ -384,7 +389,7 @@ class Unsubscribed:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """An error message in SEPA's flat form, which is the same over WebSocket and HTTP."""
+    """An error message for a client, in the SEPA protocol's flat JSON form, over both WebSocket and HTTP."""
 
     code: str
     status: int
@@ -413,10 +418,10 @@ CoreOutputMessage: TypeAlias = SubscriberMessage | SubscriptionResumed
 class UpdateResult:
     """The result of an update. `was_graph_created` is true if a Graph Store write created its graph.
 
-    `delta` is the exact change, or None if a remote store does not report it. `journal_sequence_number` is the number of the journal
-    record, or None without a journal. With `was_already_applied`, an earlier request with the same idempotency key made
-    the change:
-    `was_graph_created` and `journal_sequence_number` describe that request, and `created_graph_iri` is the graph that it created.
+    `delta` is the exact change, or None if a remote store does not report it. `journal_sequence_number` is the number
+    of the journal record, or None without a journal. With `was_already_applied`, an earlier request with the same
+    idempotency key made the change: `was_graph_created` and `journal_sequence_number` describe that request, and
+    `created_graph_iri` is the graph that it created.
     """
 
     notification_count: Final[int] = 0
@@ -457,7 +462,7 @@ QuadMatcher: TypeAlias = "Callable[[NamedNode | BlankNode | None, NamedNode | No
 
 
 class DatasetView(Protocol):
-    """The read-only view of the store that SPUs evaluate against.
+    """The read-only view of the store against which the queries of subscriptions are evaluated.
 
     `now_ns` is the value of NOW() in nanoseconds since 1970. If it is 0, the system clock is used.
     """
@@ -466,7 +471,10 @@ class DatasetView(Protocol):
 
     @property
     def match_quads(self) -> QuadMatcher:
-        """A function that finds quads, valid until the next write. Only stores that report exact deltas have one."""
+        """A function that finds quads by subject, predicate, object and graph. It is valid until the next write.
+
+        Only stores that report the exact quads of each write have one.
+        """
 
     def evaluate(
         self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False

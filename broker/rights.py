@@ -83,7 +83,10 @@ NO_RIGHTS = Rights(frozenset(), frozenset(), frozenset(), frozenset(), frozenset
 
 
 def graph_name_for_rights(graph: NamedNode | BlankNode | DefaultGraph) -> str:
-    """Return the string that identifies `graph` in `Rights`. For a blank node, no right contains that string."""
+    """Return the string that identifies `graph` in `Rights`: its IRI, or "" for the default graph.
+
+    For a blank node, return a string that no list of permitted graphs contains.
+    """
     if isinstance(graph, NamedNode):
         return graph.value
     return DEFAULT_GRAPH if isinstance(graph, DefaultGraph) else str(graph)

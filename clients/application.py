@@ -58,33 +58,39 @@ class JsapRequestBuilder:
         self.profile = profile if isinstance(profile, Profile) else Profile.load(Path(profile))
 
     def build_query(self, name: str, values: VariableValues) -> OperationWithEndpoint[Query]:
-        """Return a query with its values bound and its endpoint, or raise `ProfileError`."""
+        """Return the query `name` with `values` in place of its variables, and its endpoint. Raises `ProfileError`."""
         profile = self._profile_including_query(name, values)
         endpoint = profile.query_endpoint(name)
         return OperationWithEndpoint(profile.query(name, values), endpoint.url, Method(endpoint.method))
 
     def build_update(self, name: str, values: VariableValues) -> OperationWithEndpoint[Update]:
-        """Return an update with its values bound and its endpoint, or raise `ProfileError`."""
+        """Return the update `name` with `values` in place of its variables, and its endpoint. Raises `ProfileError`."""
         profile = self._profile_including_update(name, values)
         endpoint = profile.update_endpoint(name)
         return OperationWithEndpoint(profile.update(name, values), endpoint.url, Method(endpoint.method))
 
     def build_bulk_update(self, name: str, rows: Iterable[VariableValues]) -> OperationWithEndpoint[Update]:
-        """Return one update that applies the named update for each row in order, or raise `ProfileError`."""
+        """Return one request that runs the update `name` once for each row of variable values, in order.
+
+        Raises `ProfileError` if there are no rows or a value is invalid.
+        """
         updates = [self.build_update(name, values) for values in rows]
         if not updates:
             raise ProfileError(name, "there are no rows of values")
         return combine_updates(updates)
 
     def build_subscription(self, name: str, values: VariableValues) -> OperationWithEndpoint[Query]:
-        """Return a query with its values bound and its WebSocket URL, or raise `ProfileError`."""
+        """Return the query `name` with `values` in place of its variables, and the WebSocket URL to subscribe at.
+
+        Raises `ProfileError` if the name is unknown, or a value is missing or invalid.
+        """
         profile = self._profile_including_query(name, values)
         return OperationWithEndpoint(profile.query(name, values), profile.subscribe_url(name))
 
     def resolve_client_options(
         self, settings: ClientSettings | None, authorization: Authorization | None, identity: str | None
     ) -> CommonClientOptions:
-        """Return a client's settings and token source: those given, or else those that the profile describes."""
+        """Return a client's settings and token source: those given, or else those of the application profile."""
         settings = self.resolve_settings(settings)
         return {
             "settings": settings,
@@ -92,7 +98,7 @@ class JsapRequestBuilder:
         }
 
     def resolve_settings(self, settings: ClientSettings | None) -> ClientSettings:
-        """Return `settings` if given, or else the defaults with the profile's `reconnect` and `trustall` options."""
+        """Return `settings` if given, or else defaults with the application profile's `reconnect` and `trustall`."""
         if settings is not None:
             return settings
         trusts_any_certificate = self.profile.oauth.enable and self.profile.oauth.trust_all
@@ -138,7 +144,7 @@ class JsapRequestBuilder:
         )
 
     def _find_registered_credentials(self, identity: str, settings: ClientSettings) -> Authorization | None:
-        """Return an identity's credentials if it is registered at the broker. An open broker needs none."""
+        """Return the credentials stored for `identity` at the profile's broker, or else log a warning and return None."""
         urls = (
             *map(self.profile.query_url, self.profile.queries),
             *map(self.profile.update_url, self.profile.updates),
@@ -172,7 +178,7 @@ def combine_updates(updates: Sequence[OperationWithEndpoint[Update]]) -> Operati
 
 
 def _is_sparql_text(name: str) -> bool:
-    """Return whether a string is SPARQL text rather than a name. Even `CLEAR ALL` contains a space."""
+    """Return whether a string is SPARQL text rather than an operation's name: it has a `{` or several words."""
     return "{" in name or len(name.split()) > 1
 
 

@@ -141,7 +141,7 @@ class AsyncSubscriber(AsyncCloseOnExitMixin):
         return await self.open()
 
     def _is_in_callback(self) -> bool:
-        """Return whether the caller is a callback that the reader task is waiting for."""
+        """Return whether the current code runs inside a subscription callback, which holds up the WebSocket reader."""
         return (
             self._websocket_reader_task is not None and asyncio.current_task() is self._websocket_reader_task
         )
@@ -169,7 +169,7 @@ class AsyncSubscriber(AsyncCloseOnExitMixin):
         return True
 
     async def _send_outgoing_messages(self, *, fetch_token: bool = True) -> None:
-        """Send the session's outgoing messages, after fetching a token if they need one.
+        """Send the queued requests to the broker, after fetching a bearer token if they need one.
 
         In a callback no token is fetched: the reader task does that after the callback has returned.
         """
@@ -200,7 +200,7 @@ class AsyncSubscriber(AsyncCloseOnExitMixin):
                     event.subscription.settle(event.error)
 
     async def _call_callback_uninterrupted(self, callback: Callback, argument: Any) -> None:
-        """Call a callback, and keep `close` from cancelling the reader task meanwhile."""
+        """Call a user's callback, and keep `close` from cancelling the WebSocket reader task until it returns."""
         is_reader = asyncio.current_task() is self._websocket_reader_task
         self._running_callback_count += is_reader
         try:

@@ -34,7 +34,10 @@ class InitialResultsReceived:
 
 @dataclass(frozen=True, slots=True)
 class ResultsChanged:
-    """The event that a subscription's results changed. After reconnecting, the notification holds the difference."""
+    """The event that the broker reported added or removed rows for a subscription.
+
+    After reconnecting, the notification holds the net difference from the results before the loss.
+    """
 
     subscription: LiveQuery
     notification: Notification
@@ -50,7 +53,10 @@ class SubscriptionFailed:
 
 @dataclass(frozen=True, slots=True)
 class SubscriptionEnded:
-    """The event that a subscription was unsubscribed. `spuid` is None if the broker never confirmed it."""
+    """The event that a subscription ended after `unsubscribe`.
+
+    `spuid` is the broker's ID of the subscription, or None if the broker never confirmed the subscription.
+    """
 
     subscription: LiveQuery
     spuid: str | None
@@ -62,7 +68,7 @@ SubscriptionEvent: TypeAlias = (
 
 
 class CallbackOptions(TypedDict, total=False):
-    """The callbacks as keyword arguments. With asyncio, each may be a coroutine function."""
+    """The keyword arguments that set a subscription's callbacks. With asyncio, each may be a coroutine function."""
 
     on_first_results: Callable[[list[Solution]], object]
     on_notification: Callable[[Notification], object]
@@ -99,7 +105,7 @@ class Callbacks:
             setattr(self, name, function)
 
     def on_first_results(self, rows: list[Solution]) -> object:
-        """Handle the initial results. This is called once for each subscription."""
+        """Receive the rows that the query has when the subscription starts. This is called once per subscription."""
 
     def on_notification(self, notification: Notification) -> object:
         """Handle a notification with its added and removed rows. This is called before `on_removed` and `on_added`."""
@@ -120,10 +126,10 @@ class Callbacks:
         """Handle a lost connection. The subscription continues after reconnecting."""
 
     def on_reconnect(self, _: None) -> object:
-        """Handle a restored connection. The missed changes follow as one notification."""
+        """React to a restored connection. The changes missed meanwhile follow as one notification."""
 
     def told(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
-        """Yield the callbacks to call for an event, in order, each with its argument."""
+        """Yield the `on_` methods to call for a subscription event, in order, each with its argument."""
         match event:
             case InitialResultsReceived(_, notification):
                 yield (

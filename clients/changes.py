@@ -64,7 +64,7 @@ class Change:
 
     @property
     def rows(self) -> list[Row]:
-        """The complete results after this change. They are available until the next change is requested.
+        """The query's complete results after this change, readable only until the next change is requested.
 
         Raises:
             RuntimeError: The next change has already been requested.
@@ -76,7 +76,7 @@ class Change:
         return rows(self._current_results.vars, self._current_results.rows.elements())
 
     def is_past(self) -> None:
-        """Make `rows` raise from now on, because the next change is about to be applied to the results."""
+        """Mark this change as superseded by the next one, so that reading `rows` raises `RuntimeError` from now on."""
         self._current_results = None
 
     def _pair_old_and_new_rows_by_key(self, key: tuple[str, ...]) -> None:
@@ -115,7 +115,7 @@ class SubscriptionChangeQueue(Callbacks):
         self._subscription_error: Exception | None = None
 
     def told(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
-        """Yield a single callback that handles any event."""
+        """Yield, with `event` as its argument, the callback that records a change, a failure or the end in this queue."""
         yield self._handle_subscription_event, event
 
     async def next_change(self) -> Change | None:
@@ -152,7 +152,7 @@ class SubscriptionChangeQueue(Callbacks):
         return self._last_returned_change
 
     def mark_ended(self) -> None:
-        """End the queue after the changes that are already in it."""
+        """Mark the subscription as ended, so that `next_change` returns None once the queued changes have been read."""
         self.is_ended = True
         self._reader_wakeup_event.set()
 

@@ -41,7 +41,7 @@ _UNKNOWN_CLIENT_ERROR_CODES = {"invalid_client", "unauthorized_client"}
 
 
 class ClientCredentials:
-    """The OAuth credentials of one identity, which fetch and renew its tokens.
+    """The OAuth credentials of one named client, with the methods to fetch and renew its bearer tokens.
 
     Pass an instance to clients as `authorization`. Several clients can share it.
 
@@ -109,11 +109,14 @@ class ClientCredentials:
 
     @property
     def at(self) -> str:
-        """The URL of the issuer or token endpoint, which is the key of these credentials in the file."""
+        """The URL of the issuer or token endpoint, under which the credentials file stores these credentials."""
         return self._issuer_url or self._token_url or ""
 
     def known(self, refused: str | None = None) -> BearerToken | None:
-        """Return the cached token, or None if it is due for renewal or equals `refused`. No request is sent."""
+        """Return the cached token without any request, or None if there is no usable one.
+
+        A token is unusable if it is due for renewal or equals `refused`, the token that the broker rejected.
+        """
         cached = self._cached_token
         if cached is None or cached.text == refused or self._monotonic_clock() >= cached.renew_at:
             return None
@@ -180,7 +183,7 @@ class ClientCredentials:
             return True
 
     def forget(self) -> bool:
-        """Delete the secret and the token locally. Return whether the file had them."""
+        """Delete the secret and the token from memory and the credentials file. Return whether the file had them."""
         with self._lock:
             self._cached_token = self._client_secret = None
             return self._credentials_file is not None and self._credentials_file.remove(
@@ -208,7 +211,7 @@ class ClientCredentials:
         return token
 
     def _fetch_token(self, refused: str | None) -> HttpFlow[BearerToken]:
-        """Return a token that another process has stored in the file, or else request one."""
+        """Return a fresh token from the credentials file, or else request one, registering the identity if needed."""
         stored = self._load_credentials()
         if stored is not None and stored.token is not None and stored.token != refused:
             token = self._restore_stored_token(stored)

@@ -46,7 +46,7 @@ class _GenericClientBase(Generic[SparqlClientT, SubscriberT]):
     def _resolve_subscribe_arguments(
         self, query: str, values: Mapping[str, object] | None, keywords: dict[str, Any]
     ) -> tuple[SubscriberT, Query, Callbacks]:
-        """Return the subscriber, the bound query and the callbacks for the arguments of `subscribe`."""
+        """Turn the arguments of `subscribe` into the subscriber to use, the query with its values, and the callbacks."""
         callbacks = {name: value for name, value in keywords.items() if name in CALLBACK_NAMES}
         bindings = {name: value for name, value in keywords.items() if name not in CALLBACK_NAMES}
         request = self._request_builder.build_subscription(query, {**(values or {}), **bindings})

@@ -15,7 +15,7 @@ from .solutions import Solution, rows_to_solutions
 
 
 class CurrentResults:
-    """The current results of a subscription, as a bag of rows over `vars`.
+    """The current results of a subscription: a multiset of rows, with one column for each variable in `vars`.
 
     The variables of a query never change. But a broker may omit them from empty results, and another version
     of the broker may order them differently. So rows are converted to the order that was seen first.
@@ -26,7 +26,10 @@ class CurrentResults:
         self.rows: Counter[Row] = Counter()
 
     def apply_delta(self, delta: BindingsDelta) -> BindingsDelta:
-        """Apply a delta, and return it with its columns in the order of `vars`. The cost is proportional to the delta."""
+        """Add and remove the rows of `delta`, and return `delta` with its columns in the order of `vars`.
+
+        The cost is proportional to the size of the delta.
+        """
         change = self._match_delta_column_order(delta)
         self.rows.update(change.added)
         for row, count in change.removed.items():
@@ -38,7 +41,7 @@ class CurrentResults:
         return change
 
     def replace_all_rows(self, initial_results: BindingsDelta) -> BindingsDelta:
-        """Replace all rows with new initial results, and return the difference."""
+        """Replace all rows with `initial_results`, and return the rows that this added and removed."""
         new_results = self._match_delta_column_order(initial_results)
         difference = BindingsDelta.between(self.vars, self.rows, new_results.added)
         # Copy the rows, because the delta belongs to the receiver of the notification.
@@ -89,24 +92,27 @@ class SubscriptionState(Enum):
 
 
 class SubscriptionHandler(Protocol):
-    """The part of `Callbacks` that a subscriber needs to report the events of a subscription."""
+    """The callback interface through which a subscription reports its results, errors and connection losses.
+
+    `Callbacks` implements it.
+    """
 
     def told(self, event: Any) -> Iterator[tuple[Callable[[Any], object], Any]]:
-        """Yield the callbacks to call for an event, each with its argument."""
+        """Yield the callbacks to call for a subscription event, such as changed results, each with its argument."""
         ...
 
     def on_error(self, error: Exception) -> object:
-        """Handle an error of the subscription or of another callback."""
+        """Receive the error that ended the subscription, or an exception that another callback raised."""
 
     def on_disconnect(self, error: ConnectionLost) -> object:
-        """Handle the loss of the connection."""
+        """React to the loss of the connection to the broker."""
 
     def on_reconnect(self, _: None) -> object:
-        """Handle the return of the connection."""
+        """React to the connection to the broker being restored."""
 
 
 class LiveQuery:
-    """A subscription, as returned by `subscribe`. It survives lost connections.
+    """A subscription to a SPARQL query and its current results, as returned by `subscribe`. It survives reconnects.
 
     Attributes:
         query: The subscribed query.
@@ -133,7 +139,7 @@ class LiveQuery:
 
     @property
     def vars(self) -> tuple[str, ...]:
-        """The variables of the results."""
+        """The names of the SPARQL variables in the query's results."""
         return self.results.vars
 
     @property

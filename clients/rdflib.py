@@ -144,7 +144,7 @@ class LiveGraph(CloseOnExitMixin, rdflib.Graph):
 
     @property
     def closed(self) -> bool:
-        """Whether the subscription has ended."""
+        """Whether the subscription that keeps this graph up to date has ended."""
         return self._subscribed_triple_store.is_closed
 
     @property
@@ -230,13 +230,13 @@ class _SubscribedTripleStore(SimpleMemory):
         return len(self._triples)
 
     def add(self, *_: Any, **__: Any) -> NoReturn:
-        """Raise `TypeError`, because a live graph only mirrors the broker."""
+        """Raise `TypeError`, because this store is a read-only copy of query results from the broker."""
         raise TypeError("a live graph can't be changed here: update the broker")
 
     remove = add
 
     def wait_for_changes(self, changes: int, timeout_s: float | None) -> None:
-        """Block until `changes` more notifications have arrived than earlier calls have waited for.
+        """Block until `changes` notifications have arrived that no earlier call has counted.
 
         Raises:
             TimeoutError: Too few changes arrived in time.

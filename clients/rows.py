@@ -74,7 +74,10 @@ class Row(Mapping[str, Any]):
 
 
 def results_to_rows(results: QueryResults) -> list[Row]:
-    """Convert any query results to rows. Triples have `subject`, `predicate` and `object`, and ASK has `boolean`."""
+    """Convert the results of any query form to `Row` objects.
+
+    Triples become rows with `subject`, `predicate` and `object`. An ASK result becomes one row with `boolean`.
+    """
     if isinstance(results, Bindings):
         return rows(results.vars, results.rows)
     return rows(

@@ -15,12 +15,12 @@ Solution: TypeAlias = Mapping[str, Term]
 
 
 def row_to_solution(variables: tuple[str, ...], row: Row) -> Solution:
-    """Convert a row to a mapping, in the order of `variables`."""
+    """Convert a tuple of terms to a mapping from the names in `variables` to terms, omitting unbound variables."""
     return {name: term for name, term in zip(variables, row, strict=True) if term is not None}
 
 
 def rows_to_solutions(variables: tuple[str, ...], rows: Iterable[Row]) -> list[Solution]:
-    """Convert rows to mappings, keeping their order and their duplicates."""
+    """Convert tuples of terms to mappings from variable names to terms, keeping their order and duplicates."""
     return [row_to_solution(variables, row) for row in rows]
 
 

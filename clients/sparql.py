@@ -237,7 +237,10 @@ class AsyncSparqlClient(AsyncCloseOnExitMixin):
 
 
 def as_query(query: str | Query, values: VariableValues | None = None) -> Query:
-    """Return a `Query` with `values` bound to its variables. A query given as text has no dataset parameters."""
+    """Convert SPARQL text or a `Query` to a `Query` with `values` in place of its variables.
+
+    A query given as text has no dataset parameters.
+    """
     operation = Query(query) if isinstance(query, str) else query
     return (
         replace(operation, sparql=_bind_values_to_variables(operation.sparql, values))
@@ -247,7 +250,10 @@ def as_query(query: str | Query, values: VariableValues | None = None) -> Query:
 
 
 def as_update(update: str | Update, values: VariableValues | None = None) -> Update:
-    """Return an `Update` with `values` bound to its variables. An update given as text has no dataset parameters."""
+    """Convert SPARQL text or an `Update` to an `Update` with `values` in place of its variables.
+
+    An update given as text has no dataset parameters.
+    """
     operation = Update(update) if isinstance(update, str) else update
     return (
         replace(operation, sparql=_bind_values_to_variables(operation.sparql, values))

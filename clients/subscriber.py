@@ -152,7 +152,7 @@ class Subscriber(CloseOnExitMixin):
         return self.open()
 
     def _run_on_shared_event_loop(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine on the shared loop, and run the callbacks that it causes on the current thread."""
+        """Run a coroutine on the background event loop, and return its result. Its callbacks run on the calling thread."""
         if self._async_subscriber.is_inherited_by_fork:
             coroutine.close()
             raise ConnectionLost(
@@ -176,7 +176,7 @@ class _ThreadCallbackQueue:
         self._is_thread_interrupted = False
 
     async def await_with_this_queue(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Await a coroutine, and send the callbacks that it causes through this queue."""
+        """Await a coroutine, and have this queue's thread run the subscription callbacks that the coroutine triggers."""
         _current_callback_queue.set(self)
         return await coroutine
 
@@ -240,7 +240,7 @@ class _ThreadedSubscriber(AsyncSubscriber):
 
     @property
     def is_reader_task_done(self) -> bool:
-        """Whether the reader task has ended, so that the callback thread is about to exit."""
+        """Whether the task that reads the WebSocket has ended, so that the callback thread is about to exit."""
         return self._websocket_reader_task is not None and self._websocket_reader_task.done()
 
     def _is_in_callback(self) -> bool:

@@ -68,7 +68,10 @@ class EmbeddedBroker:
         return Profile.load(path, overrides={**local_endpoints, **entries, "oauth.enable": False})
 
     def connect(self, profile: str | Path | None = None, **options: Unpack[ConnectionOptions]) -> connect:
-        """Connect to this broker like `connect`, with the named operations of `profile` if it is given."""
+        """Return a `connect` context manager for this broker, with the queries and updates of the JSAP file `profile`.
+
+        Without a profile, operations are given as SPARQL text.
+        """
         return connect(self.url if profile is None else self.profile(profile), **options)
 
 

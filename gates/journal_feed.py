@@ -46,7 +46,10 @@ _MAX_TOKEN_CHECK_INTERVAL_S = (
 
 
 class JournalReplicationGate:
-    """The gate that serves the journal and its snapshot to followers. Create it on the event loop."""
+    """The HTTP handler from which follower brokers fetch a snapshot of the dataset and the log of later changes.
+
+    Create it on the event loop.
+    """
 
     def __init__(self, dataset: Dataset, config: JournalConfig, authority: Authority) -> None:
         self._dataset = dataset
@@ -68,7 +71,7 @@ class JournalReplicationGate:
 
     @property
     def max_follower_lag_records(self) -> int:
-        """The number of records that have not yet been sent to the slowest follower."""
+        """The number of journal records that have not yet been sent to the follower that is furthest behind."""
         persistence = self._dataset.persistent_storage
         if persistence is None or not self._last_sent_sequence_by_follower:
             return 0
@@ -79,7 +82,7 @@ class JournalReplicationGate:
         )
 
     def _wake_followers_threadsafe(self) -> None:
-        """Wake the followers' streams from the core thread."""
+        """Wake the tasks that send journal records to followers. This may be called from any thread."""
         if self._follower_wakeup_events:
             self._loop.call_soon_threadsafe(self._wake_followers)
 
@@ -88,7 +91,7 @@ class JournalReplicationGate:
             event.set()
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Send the snapshot, or stream the records after a sequence number.
+        """Send a follower the dataset's snapshot, or stream the journal records after the sequence number it gives.
 
         Raises:
             NotFound: This broker has no journal.

@@ -31,7 +31,7 @@ _BYTE_RATE_BURST_WINDOW_S = 1.0  # a burst may contain the bytes of this many se
 
 
 class Quotas:
-    """The quotas of all clients and addresses.
+    """The rate limits and the limits on open queries, subscriptions and sockets, per client and per IP address.
 
     A client is identified by its client_id, which is "" if security is disabled. An address is None if it is
     unknown, as on a Unix socket. Neither "" nor None has any limits.
@@ -53,7 +53,7 @@ class Quotas:
         self.has_ip_address_limits = addresses.has_limits
 
     def count_request(self, client: str, address: str | None) -> None:
-        """Count one HTTP request or WebSocket message.
+        """Count one HTTP request or WebSocket message against the rate limits of its client and IP address.
 
         Raises:
             TooManyRequests: The rate of requests or bytes is exceeded. The request is then not counted.
@@ -72,7 +72,7 @@ class Quotas:
             table.charge_bytes(account, size, self._clock())
 
     def acquire_resource(self, resource: QuotaResource, client: str, address: str | None) -> None:
-        """Count one more open `resource`, until `release_resource` is called.
+        """Count one more open query, subscription or socket for a client and address, until `release_resource`.
 
         Raises:
             TooManyRequests: The limit is reached. The resource is then not counted.
@@ -86,18 +86,21 @@ class Quotas:
     def release_resource(
         self, resource: QuotaResource, client: str, address: str | None, count: int = 1
     ) -> None:
-        """Release `count` resources that were acquired earlier."""
+        """Stop counting `count` queries, subscriptions or sockets against the quotas of a client and address."""
         for table, account in self._find_client_and_address_accounts(client, address):
             table.release_resource(account, resource, count)
 
     def hold_resource(self, resource: QuotaResource, client: str, address: str | None) -> QuotaReservation:
-        """Return a context manager that acquires a resource on entry and releases it on exit."""
+        """Return a context manager that counts one query, subscription or socket against the quotas while it is open."""
         return QuotaReservation(self, resource, client, address)
 
     def _find_client_and_address_accounts(
         self, client: str, address: str | None
     ) -> tuple[tuple[_QuotaAccountTable, _QuotaAccount], ...]:
-        """Return the accounts of the client and the address, each with its table, omitting those without limits."""
+        """Return the quota usage records of the client and the address, each with the table that holds its limits.
+
+        A client or address to which no limits apply is omitted.
+        """
         clients = self._client_accounts if client else None
         addresses = self._ip_address_accounts if address else None
         if clients is None:
@@ -115,7 +118,7 @@ class Quotas:
 
 
 class QuotaReservation:
-    """A context manager that holds one resource of a client's quota."""
+    """A context manager that counts one open query, subscription or socket against a client's quota."""
 
     __slots__ = ("_client_and_address", "_quotas", "_resource_type")
 
@@ -133,17 +136,22 @@ class QuotaReservation:
 
 
 class ConnectionQuotaUsage:
-    """The resources that one long-lived connection holds, possibly for several clients, and releases when it closes."""
+    """The sockets and subscriptions that one long-lived connection counts against quotas until it closes.
+
+    They may belong to several clients.
+    """
 
     def __init__(self, quotas: Quotas, address: str | None) -> None:
-        """Acquire a socket for the address. Raise TooManyRequests if the address has too many."""
+        """Count the connection against the socket quota of `address`. Raise TooManyRequests if that is exhausted."""
         self._quotas = quotas
         self._address = address
         self._acquired_resource_counts: Counter[tuple[QuotaResource, str, str | None]] = Counter()
         self._acquire("sockets", "", address)
 
     def count_message(self, client: str, size: int) -> None:
-        """Count a message of `size` bytes. The first message of each client also acquires a socket for that client.
+        """Count a message of `size` bytes against the rate limits of its client and the connection's address.
+
+        The first message of each client also counts the connection against that client's socket quota.
 
         Raises:
             TooManyRequests: A rate is exceeded, or the client has too many sockets.
@@ -158,14 +166,14 @@ class ConnectionQuotaUsage:
         self._acquire("subscriptions", client, self._address)
 
     def release_subscription(self, client: str) -> None:
-        """Release one subscription of a client, if it has any."""
+        """Stop counting one of this connection's subscriptions against the quota of `client`, if it has any."""
         key: tuple[QuotaResource, str, str | None] = ("subscriptions", client, self._address)
         if self._acquired_resource_counts[key]:
             self._acquired_resource_counts[key] -= 1
             self._quotas.release_resource(*key)
 
     def close(self) -> None:
-        """Release all resources of the connection."""
+        """Stop counting the connection's sockets and subscriptions against the quotas."""
         for key, count in self._acquired_resource_counts.items():
             if count:
                 self._quotas.release_resource(*key, count)
@@ -177,7 +185,7 @@ class ConnectionQuotaUsage:
 
 
 class _AccountLimits(NamedTuple):
-    """The limits for each client, or for each address. 0 means no limit."""
+    """The maximum rates and open resources allowed for each client, or for each IP address. 0 means no limit."""
 
     requests_per_s: float
     burst: int
@@ -230,7 +238,7 @@ class _QuotaAccount:
 
 
 class _QuotaAccountTable:
-    """The accounts of all clients, or of all addresses, and the limits that apply to them."""
+    """The quota usage of all clients, or of all IP addresses, and the limits that apply to each of them."""
 
     def __init__(
         self, subject: str, setting_prefix: str, limits: _AccountLimits, max_idle_accounts: int

@@ -28,7 +28,7 @@ class ServerCertificate:
         self.context.sni_callback = self._switch_to_reloaded_ssl_context
 
     def reload(self) -> bool:
-        """Load the files again for new connections, and return whether that succeeded.
+        """Read the certificate and key files again for new connections, and return whether that succeeded.
 
         If the files are invalid, the error is logged and the previous certificate stays in use. Open connections
         are not affected.

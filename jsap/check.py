@@ -69,7 +69,10 @@ def check_namespaces(document: JsonMembers) -> Iterator[Problem]:
 
 
 def read_namespaces_or_placeholders(document: JsonMembers) -> dict[str, str]:
-    """Read the namespaces, replacing invalid ones by placeholders so that each is reported once and not at every use."""
+    """Return a profile's namespace IRIs by prefix, with placeholders for the invalid ones.
+
+    An invalid namespace is then reported once, and not at every use.
+    """
     declared = document.get("namespaces")
     namespaces: dict[str, str] = dict(STANDARD_PREFIXES)
     for prefix, namespace in declared.items() if isinstance(declared, dict) else ():
@@ -79,7 +82,7 @@ def read_namespaces_or_placeholders(document: JsonMembers) -> dict[str, str]:
 
 
 def check_graph_iris(parent: JsonMembers, path: str) -> Iterator[Problem]:
-    """Report invalid IRIs and unknown members in the `graphs` of a profile or an entry."""
+    """Report invalid IRIs and unknown keys in the `graphs` member of a profile, or of one of its queries or updates."""
     graphs, graphs_path = get_object(parent, "graphs", path), join_dotted_path(path, "graphs")
     yield from warn_about_unknown_keys(graphs, GRAPH_URI_KEYS, graphs_path)
     for name in GRAPH_URI_KEYS:
@@ -88,7 +91,10 @@ def check_graph_iris(parent: JsonMembers, path: str) -> Iterator[Problem]:
 
 
 def check_http_protocol(parent: JsonMembers, path: str) -> Iterator[Problem]:
-    """Check the protocol, port, paths, methods and formats in the `sparql11protocol` of a profile or an entry."""
+    """Report an invalid scheme, port, path, method or format in the HTTP settings (`sparql11protocol`) of `parent`.
+
+    `parent` is a profile, or one of its queries or updates.
+    """
     http, protocol_path = (
         get_object(parent, HTTP_PROTOCOL_KEY, path),
         join_dotted_path(path, HTTP_PROTOCOL_KEY),
@@ -115,7 +121,10 @@ def check_http_protocol(parent: JsonMembers, path: str) -> Iterator[Problem]:
 
 
 def check_subscribe_protocol(parent: JsonMembers, path: str) -> Iterator[Problem]:
-    """Check the schemes, ports and paths in the `sparql11seprotocol` of a profile or an entry."""
+    """Report invalid schemes, ports and paths in the WebSocket settings (`sparql11seprotocol`) of `parent`.
+
+    `parent` is a profile, or one of its queries or updates.
+    """
     protocol, protocol_path = (
         get_object(parent, SUBSCRIBE_PROTOCOL_KEY, path),
         join_dotted_path(path, SUBSCRIBE_PROTOCOL_KEY),
@@ -190,7 +199,7 @@ _KNOWN_FORCED_BINDING_KEYS = ("type", "value", "datatype", "language")
 
 
 def check(path: str | Path) -> list[Problem]:
-    """Validate a profile without contacting a broker.
+    """Validate a JSON SPARQL Application Profile without contacting a broker, and return its errors and warnings.
 
     Args:
         path: The JSON or YAML file of the profile.
@@ -280,7 +289,7 @@ def _check_using_clause_conflict(
 def _check_graphs_outside_dataset(
     entry: parts.Entry, profile_graphs: parts.ProfileGraphs, namespaces: Mapping[str, str], *, is_update: bool
 ) -> Iterator[Problem]:
-    """Warn about GRAPH patterns that cannot match because `graphs` does not list their graph."""
+    """Warn about GRAPH patterns that cannot match, because the profile's `graphs` setting omits their graph."""
     default, named = (
         entry.graphs.update_dataset(profile_graphs)
         if is_update

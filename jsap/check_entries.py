@@ -88,7 +88,7 @@ def make_warning(path: str, message: str, line: int | None = None, column: int |
 def check_query_or_update(
     entry: Entry, namespaces: Mapping[str, str], *, is_update: bool
 ) -> Iterator[Problem]:
-    """Yield the problems in the forced bindings, prefixes and syntax of a query or update."""
+    """Yield the errors and warnings for the parameters (forced bindings), prefixes and syntax of a query or update."""
     variable_names = variable_scan.scan_variables(entry.sparql).variable_names()
     binding_problems = [
         problem
@@ -241,7 +241,7 @@ def _check_syntax_after_binding(
 
 
 def _describe_bound_variable(entry: Entry, offset: int) -> str:
-    """Return a message suffix that names the forced variable at `offset`, or an empty string if there is none."""
+    """Return ", a value of ?name" for an error message if a caller-supplied variable is at `offset`, otherwise ""."""
     variable_tokens = (
         token for token in tokens(entry.sparql) if token.kind == "variable" and token.start_offset == offset
     )
@@ -262,7 +262,7 @@ def map_offset_to_unedited_text(edits: list[TextEdit], offset: int) -> int:
 
 
 def make_sample_binding_values(entry: Entry, namespaces: Mapping[str, str]) -> dict[str, object]:
-    """Make a sample value for each forced binding that has no default."""
+    """Return an arbitrary value of the declared type for each parameter of a query or update that has no default."""
     return {
         name: _make_sample_binding_value(name, binding, namespaces)
         for name, binding in entry.forced_bindings.items()
@@ -271,7 +271,7 @@ def make_sample_binding_values(entry: Entry, namespaces: Mapping[str, str]) -> d
 
 
 def _make_sample_binding_value(name: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
-    """Make an arbitrary value of the binding's declared type."""
+    """Return an arbitrary IRI, blank node or literal that fits the type that `binding` declares for a variable."""
     match binding.type:
         case "uri":
             return f"<urn:sample:{name}>"

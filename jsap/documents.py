@@ -1,7 +1,6 @@
 """Loading of JSON and YAML profile files: parsing, merging included files, and upgrading legacy layouts.
 
-YAML 1.1 infers types that JSON does not: `no` would be false, `12:30` the number 750 and
-`2018-06-28T00:00:00` a date.
+YAML 1.1 infers types that JSON does not: `no` would be false, `12:30` the number 750 and `2018-06-28T00:00:00` a date.
 This loader recognizes only true, false, and numbers that are valid in both YAML 1.1 and JSON. Every other scalar is a
 string, so that a profile means the same in both syntaxes.
 """
@@ -164,7 +163,10 @@ def load_document_with_includes(path: Path, include_chain: tuple[Path, ...] = ()
 def resolve_includes(
     document: JsonMembers, folder: Path | None, include_chain: tuple[Path, ...] = ()
 ) -> ProfileDocument:
-    """Upgrade a document to the current layout, and merge in the files that it includes, relative to `folder`."""
+    """Convert a profile from any legacy JSON layout to the current one, and merge in the files that it includes.
+
+    The names of included files are relative to `folder`.
+    """
     result = upgrade_legacy_profile_layout(document)
     for index, name in enumerate(result.pop("include", ())):
         included_path = _find_included_file(name, folder, f"include[{index}]")
@@ -195,7 +197,7 @@ def deep_merge(parent: Any, child: Any, *, append: bool = False) -> Any:
 
 
 def _find_included_file(name: str, folder: Path | None, path: str) -> Path:
-    """Resolve an include, given as a path or a file URI, against the folder of the including file.
+    """Return the path of a file that a profile includes by path or file URI, relative to the profile's `folder`.
 
     `file:///queries.jsap` means a file in that folder unless the file exists at the root. SEPA's own profiles
     rely on this.
@@ -274,7 +276,10 @@ def upgrade_legacy_profile_layout(document: JsonMembers) -> ProfileDocument:
 
 
 def _upgrade_legacy_query_or_update(entry: Any) -> Any:
-    """Convert a query or update to the current layout. Other values are returned unchanged, and reported later."""
+    """Return a copy of a query's or update's JSON object in which `graphs` has hyphenated keys and list values.
+
+    A value that is not an object is returned unchanged, and is reported later.
+    """
     if not isinstance(entry, dict):
         return entry
     upgraded = dict(entry)
@@ -305,7 +310,7 @@ def _normalize_include_keys(document: ProfileDocument) -> None:
 
 
 def _convert_legacy_parameters(parameters: JsonMembers) -> ProfileDocument:
-    """Convert the legacy `parameters` object to top-level members of the current layout."""
+    """Convert the `parameters` object of an old-style profile to today's top-level host, protocol and OAuth members."""
     if not parameters:
         return {}
     ports, paths = (
@@ -372,7 +377,10 @@ def _move_legacy_security_to_oauth(document: ProfileDocument) -> None:
 
 
 def _convert_legacy_oauth(host: Any, port: Any, paths: JsonMembers) -> ProfileDocument:
-    """Build the `oauth` member from legacy paths, which refer to the broker's host over HTTPS, by default on port 8443."""
+    """Build a profile's `oauth` member, with full registration and token URLs, from an old-style profile's `paths`.
+
+    The paths refer to the broker's host over HTTPS, by default on port 8443.
+    """
 
     def build_url(*names: str) -> str | None:
         url_path = next((paths[name] for name in names if isinstance(paths.get(name), str)), None)

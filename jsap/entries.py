@@ -35,7 +35,10 @@ def _empty_json_object() -> JsonMembers:
 
 @dataclass(frozen=True, slots=True)
 class ProfileGraphs:
-    """The `graphs` member of a profile or an entry. A list is None if it is unspecified, and () if it is explicitly empty."""
+    """The default, named and USING graphs that a profile, or one of its queries or updates, lists under `graphs`.
+
+    A list is None if it is unspecified, and () if it is explicitly empty.
+    """
 
     default: tuple[str, ...] | None = None
     named: tuple[str, ...] | None = None
@@ -44,18 +47,18 @@ class ProfileGraphs:
 
     @classmethod
     def of(cls, parent: JsonMembers, path: str = "") -> ProfileGraphs:
-        """Read the `graphs` member of a profile or an entry."""
+        """Read the graph IRIs from the `graphs` member of a profile, or of one of its queries or updates."""
         graphs = get_object(parent, "graphs", path)
         return cls(*(get_strings(graphs, name, join_dotted_path(path, "graphs")) for name in GRAPH_URI_KEYS))
 
     def query_dataset(self, profile_graphs: ProfileGraphs) -> DefaultAndNamedGraphs:
-        """Return the default and named graphs for a query: these, or the profile-wide ones where unspecified."""
+        """Return a query's default and named graphs, taking those that it leaves unspecified from `profile_graphs`."""
         return _resolve_default_and_named_graphs(
             (self.default, profile_graphs.default), (self.named, profile_graphs.named)
         )
 
     def update_dataset(self, profile_graphs: ProfileGraphs) -> DefaultAndNamedGraphs:
-        """Return the USING and USING NAMED graphs for an update: these, or the profile-wide ones where unspecified."""
+        """Return an update's USING and USING NAMED graphs, taking those it leaves unspecified from `profile_graphs`."""
         return _resolve_default_and_named_graphs(
             (self.using, profile_graphs.using), (self.using_named, profile_graphs.using_named)
         )
@@ -120,7 +123,7 @@ class OAuth:
 
 
 def read_queries_or_updates(document: JsonMembers, kind: str) -> Mapping[str, Entry]:
-    """Read the `updates` or `queries` of a document into a mapping from ID to entry.
+    """Read a profile's `updates` or `queries` section, as `kind` selects, into a mapping from name to definition.
 
     Raises:
         ProfileError: An entry is malformed.
@@ -132,7 +135,7 @@ def read_queries_or_updates(document: JsonMembers, kind: str) -> Mapping[str, En
 
 
 def read_query_or_update(name: str, value: Any, path: str) -> Entry:
-    """Build a query or update entry from its JSON object."""
+    """Parse the JSON object that defines one named query or update in a profile."""
     if not isinstance(value, Mapping):
         raise ProfileError(path, f"expected an object, not {json_type_name(value)}")
     sparql = get_string(value, "sparql", path)

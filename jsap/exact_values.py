@@ -32,7 +32,11 @@ class ValueWithOriginalLiteral:
         return self
 
     def lexical(self, datatype: str | None) -> tuple[str, str]:
-        """Return the lexical form and the datatype, as `to_lexical_form` does for other values."""
+        """Return the lexical form and datatype IRI for writing this value as an RDF literal.
+
+        The original literal's form is used if `datatype` is None or fits it. Otherwise `to_lexical_form` converts the
+        value.
+        """
         if self.term is not None and (datatype is None or datatype in self.DATATYPES):
             return self.term.value, datatype or self.term.datatype.value
         return to_lexical_form(self, datatype)
@@ -54,25 +58,25 @@ class ValueWithOriginalLiteral:
 
 
 class ExactDateTime(ValueWithOriginalLiteral, datetime):
-    """A datetime whose literal has fractions of a microsecond."""
+    """A datetime that remembers its RDF literal, because the literal is more precise than a microsecond."""
 
     DATATYPES = frozenset({XSD + "dateTime", XSD + "dateTimeStamp"})
 
 
 class ExactTime(ValueWithOriginalLiteral, time):
-    """A time whose literal has fractions of a microsecond."""
+    """A time that remembers its RDF literal, because the literal is more precise than a microsecond."""
 
     DATATYPES = frozenset({XSD + "time"})
 
 
 class ExactDate(ValueWithOriginalLiteral, date):
-    """A date whose literal has a time zone."""
+    """A date that remembers its RDF literal, because the literal has a time zone that Python's date cannot hold."""
 
     DATATYPES = frozenset({XSD + "date"})
 
 
 class ExactDuration(ValueWithOriginalLiteral, timedelta):
-    """A timedelta whose literal has fractions of a microsecond, or the datatype xsd:duration."""
+    """A timedelta that remembers its RDF literal, which is more precise than a microsecond or is an xsd:duration."""
 
     DATATYPES = frozenset({XSD + "dayTimeDuration", XSD + "duration"})
 

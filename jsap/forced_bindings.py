@@ -46,7 +46,7 @@ def bind(
     *,
     path: str = "",
 ) -> str:
-    """Replace the forced variables of a SPARQL text by terms.
+    """Replace the variables that `forced_bindings` declares in a SPARQL text by the given values or their defaults.
 
     Args:
         sparql: A query or an update.
@@ -69,7 +69,7 @@ def bind(
 
 
 def check_variable_names(sparql: str, values: Mapping[str, object]) -> None:
-    """Raise ProfileError if a value names no variable of the text, instead of silently ignoring the value."""
+    """Raise ProfileError if a key of `values` is not a variable of the SPARQL text, instead of ignoring the value."""
     variable_names = scan_variables(sparql).variable_names()
     for name in values:
         if name not in variable_names:
@@ -87,7 +87,10 @@ def compute_binding_edits(
     *,
     path: str = "",
 ) -> list[TextEdit]:
-    """Compute the text edits that `bind` applies, sorted by offset as `splice` requires."""
+    """Return the (start, end, replacement) edits that substitute values for a SPARQL text's variables, by offset.
+
+    These are the edits that `bind` applies.
+    """
     resolved_values = _apply_default_binding_values(forced_bindings, values, path)
     if not resolved_values:
         return []
@@ -129,7 +132,7 @@ def format_similar_or_all_names_hint(name: str, candidates: Iterable[str]) -> st
 def _apply_default_binding_values(
     forced_bindings: Mapping[str, ForcedBinding], values: Mapping[str, object], path: str
 ) -> dict[str, object]:
-    """Return the value of each forced variable: the caller's value if there is one, otherwise the default."""
+    """Return the value for each variable in `forced_bindings`: the caller's from `values`, otherwise the default."""
     for name in values:
         if name not in forced_bindings:
             raise ProfileError(
@@ -167,7 +170,7 @@ def _reject_relative_iris(
 
 @dataclass
 class _SingleValueVariableBinder:
-    """Generator of the text edits for variables that have one value each."""
+    """Generator of the edits that substitute values into a SPARQL text, for the variables that have one value each."""
 
     variable_scan: VariableScanResult
     term_by_variable: Mapping[str, str]
@@ -204,7 +207,7 @@ class _SingleValueVariableBinder:
         return self._build_token_replacement_edit(use.token_index, use.token_index, term_text)
 
     def _format_limit_or_offset(self, use: VariableUse, term_text: str) -> str:
-        """Return the bare digits that LIMIT and OFFSET require; a string of digits is accepted too."""
+        """Convert an integer or digit-string literal to the bare digits that LIMIT and OFFSET require."""
         match = _INTEGER_LITERAL.fullmatch(term_text)
         if match is None or (match[2] is not None and match[2] not in INTEGER_DATATYPES):
             raise ProfileError(
@@ -214,7 +217,10 @@ class _SingleValueVariableBinder:
         return match[1]
 
     def _check_blank_node_is_allowed(self, use: VariableUse, term_text: str) -> None:
-        """Reject a blank node outside of templates and data, because in a pattern it would match any term."""
+        """Raise ProfileError if a blank node would replace a variable outside an INSERT or CONSTRUCT block.
+
+        In a pattern, the blank node would match any term.
+        """
         binding_path = join_dotted_path(self.path_for_error_messages, use.name)
         if use.role in {VariableRole.PROJECTED, VariableRole.GROUP_OR_ORDER_KEY}:
             raise ProfileError(
@@ -263,7 +269,7 @@ class _SingleValueVariableBinder:
 
 @dataclass
 class _MultiValueVariableBinder:
-    """Generator of the text edits for variables that have several values, which go into a VALUES block.
+    """Generator of the edits that add VALUES blocks to a SPARQL text, for the variables that have several values.
 
     The block is inserted at the start of the WHERE group of the query or subselect that uses the variable. A
     name that is used both inside and outside a subselect is one variable only if the subselect projects it. Otherwise
@@ -304,7 +310,7 @@ class _MultiValueVariableBinder:
                 yield token.start_offset, token.end_offset, terms
 
     def _is_expanded_into_in_list(self, use: VariableUse) -> bool:
-        """Return whether all values of the variable replace this use, as members of the list of IN or NOT IN.
+        """Return whether this occurrence of a variable is in an IN or NOT IN list and is replaced by all of its values.
 
         A query that returns, groups or sorts by the variable asks which of the values matched.  There IN keeps the
         variable, and compares with one value in each row.
@@ -336,7 +342,7 @@ class _MultiValueVariableBinder:
                 )
 
     def _scopes_needing_values_block(self, name: str) -> list[int]:
-        """Return the indexes of the scopes whose WHERE group needs the VALUES block."""
+        """Return the scope indexes of the query and subselects whose WHERE clause needs a VALUES block for `name`."""
         uses = [
             use
             for use in self.variable_scan.variable_uses

@@ -26,7 +26,11 @@ def join_update_texts(texts: Iterable[str]) -> str:
 
 
 def _make_update_self_contained(text: str, number: int) -> str:
-    """Rewrite an update without declarations and trailing semicolon, with full IRIs and numbered blank node labels."""
+    """Rewrite an update so that it can be concatenated with others without sharing prefixes or blank node labels.
+
+    Prefixed names become full IRIs, labels get `number` as a prefix, and declarations and a trailing semicolon are
+    removed.
+    """
     prefixes: dict[str, str] = {}
     edits: list[tuple[int, int, str]] = []
     declaration_end = end = 0

@@ -111,7 +111,7 @@ def to_lexical_form(value: object, datatype: str | None) -> tuple[str, str]:
 
 
 def fits_oxigraph_decimal(value: Decimal) -> bool:
-    """Return whether Oxigraph can compute with a finite decimal as an xsd:decimal."""
+    """Return whether a finite decimal fits the range and 18 decimal places of Oxigraph's xsd:decimal arithmetic."""
     return (
         value.copy_abs() <= _MAX_DECIMAL
         and _ROUNDING_CONTEXT.quantize(value, _DECIMAL_ROUNDING_QUANTUM) == value

@@ -49,7 +49,9 @@ from .json_members import (
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """An immutable JSAP profile: an application's named queries and updates, and the address of its broker.
+    """A JSON SPARQL Application Profile (JSAP): an application's named queries and updates and its broker's address.
+
+    A profile is immutable.
 
     Attributes:
         host: The broker's host, unless a protocol or an entry overrides it.
@@ -117,7 +119,7 @@ class Profile:
     def update(
         self, update_id: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> Update:
-        """Build the update with this ID, substituting its forced bindings.
+        """Build the profile's update named `update_id`, with the given values or the defaults in place of its variables.
 
         Args:
             update_id: The name of the update in the profile.
@@ -137,7 +139,7 @@ class Profile:
     def query(
         self, query_id: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> Query:
-        """Build the query with this ID, substituting its forced bindings.
+        """Build the profile's query named `query_id`, with the given values or the defaults in place of its variables.
 
         Args:
             query_id: The name of the query in the profile.
@@ -225,7 +227,10 @@ class Profile:
     def _merge_protocol_settings(
         self, entry: Entry, name: str, entry_settings: JsonMembers, profile_settings: JsonMembers
     ) -> tuple[JsonMembers, str | None]:
-        """Merge an entry's protocol settings over the profile's. Return the result and the most specific host."""
+        """Merge the protocol settings of a query or update over the profile's, and return them with the host to use.
+
+        The most specific host takes precedence.
+        """
         host = (
             get_string(entry_settings, "host", join_dotted_path(entry.path, name))
             or entry.host

@@ -147,7 +147,10 @@ def _is_binding_default_value(value: object, binding: ForcedBinding) -> bool:
 
 
 def _format_python_value(value: object, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
-    """Write a number, boolean, time or duration with the declared datatype, or else with its natural one."""
+    """Format a number, boolean, time or duration as a SPARQL literal of the datatype that `binding` declares.
+
+    If it declares none, the datatype follows from the value's Python type.
+    """
     if binding.type not in {"literal", "typed-literal"}:
         raise ValueError(f"expected a string for the type {binding.type}, not {value!r}")
     datatype = _expand_datatype_iri(binding, namespaces)
@@ -178,7 +181,10 @@ def _format_json_term(
 
 
 def _override_binding_from_json_term(binding: ForcedBinding, json_term: Mapping[Any, Any]) -> ForcedBinding:
-    """Override a binding with the type of a JSON term. A datatype or language in the term replaces both of the binding's."""
+    """Return a copy of a variable's declaration with the type, datatype and language of a SPARQL Results JSON term.
+
+    If the term has a datatype or a language, neither the declared datatype nor the declared language is kept.
+    """
     term_type = json_term.get("type") or binding.type
     datatype, language = json_term.get("datatype"), json_term.get("language") or json_term.get("xml:lang")
     for name, member in (("type", term_type), ("datatype", datatype), ("language", language)):

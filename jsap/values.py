@@ -136,7 +136,7 @@ def _convert_numpy_scalar(value: Any, numpy: Any) -> object:
 
 
 def _convert_numpy_nanoseconds(value: Any, numpy: Any) -> Value:
-    """Convert a datetime64 or timedelta64 that has fractions of a microsecond."""
+    """Convert a NumPy datetime64 or timedelta64 with sub-microsecond digits to a Python value that preserves them."""
     if isinstance(value, numpy.datetime64):
         return to_python_value(Literal(numpy.datetime_as_string(value), datatype=NamedNode(XSD + "dateTime")))
     nanoseconds = value.astype("timedelta64[ns]")
@@ -173,7 +173,7 @@ def _read_date(text: str, term: Literal) -> date:
 
 
 def _read_duration(text: str, term: Literal) -> timedelta:
-    """Read a duration; raises ValueError if it has years or months, whose length varies."""
+    """Convert an XSD duration to a timedelta. Raise ValueError if it has years or months, whose length varies."""
     match = _DAY_TIME_DURATION_PATTERN.fullmatch(text)
     if match is None:
         raise ValueError("years and months")

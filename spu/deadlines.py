@@ -53,7 +53,10 @@ def now_comparison_deadlines(term: Term, offsets_ns: Collection[int]) -> Iterato
 
 @lru_cache(maxsize=4096)
 def parse_exact_timestamp(term: Term | None) -> int | None:
-    """Return a timestamp in nanoseconds since 1970, or None if it is none or only Oxigraph can compare it."""
+    """Convert an xsd:dateTime literal with a time zone to nanoseconds since 1970.
+
+    Return None for any other term, and for a timestamp that only Oxigraph can compare exactly.
+    """
     if (
         not isinstance(term, Literal)
         or term.datatype != _XSD_DATE_TIME
@@ -77,7 +80,7 @@ def _timestamp_match_to_ns(match: re.Match[str]) -> int | None:
 
 
 class TimestampDeadlineQueue:
-    """Priority queue of distinct timestamps, ordered by the next deadline of each."""
+    """Priority queue of distinct timestamps, ordered by when their comparison with NOW() can next flip."""
 
     def __init__(self, offsets_ns: Collection[int]) -> None:
         """Create an empty queue for comparisons of NOW() with a timestamp plus each of `offsets_ns`."""
@@ -88,7 +91,7 @@ class TimestampDeadlineQueue:
         self._is_cached_deadline_valid = True
 
     def add(self, timestamp: Term, now_ns: int) -> None:
-        """Add a timestamp with its first deadline after `now_ns`, if it has one."""
+        """Queue a timestamp for the first time after `now_ns` at which its comparison with NOW() can flip, if any."""
         deadline_ns = self._next_deadline_after(timestamp, now_ns)
         if deadline_ns is None:
             return

@@ -20,7 +20,9 @@ _DURATION_UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
 
 
 def describe_evaluation_strategy(analysis: QueryAnalysis | None, unit: Spu | None) -> str:
-    """Describe in one line how an SPU evaluates its query. Without an SPU, describe full evaluation.
+    """Describe in one line how the evaluator `unit` keeps a query's results up to date.
+
+    If `unit` is None, describe why the query is evaluated from scratch.
 
     `analysis` is the one from which the SPU was built, or None if queries are not analyzed.
     """
@@ -74,7 +76,9 @@ def describe_evaluation(
 
 @dataclass(frozen=True, slots=True)
 class QueryExplanation:
-    """The explanation of a query. The field names are keys in the JSON of `/explain`.
+    """A report of how a query's results are kept up to date, and which writes affect them.
+
+    The field names are keys in the JSON of `/explain`.
 
     Attributes:
         followed: A description of how the query's results are kept up to date.
@@ -90,7 +94,10 @@ def explain_query(
     analyze_query: Callable[[Query], QueryAnalysis] | None,
     poll_interval_s: float = DEFAULT_REEVALUATION_INTERVAL_S,
 ) -> QueryExplanation:
-    """Explain a query without subscribing to it. `analyze_query` is None if the broker does not analyze queries."""
+    """Report how a subscription to a query would be evaluated and which writes would affect it.
+
+    `analyze_query` is None if the broker does not analyze queries.
+    """
     if analyze_query is None:
         return QueryExplanation(describe_evaluation_strategy(None, None), (EVERY_CHANGE_DESCRIPTION,))
     analysis = analyze_query(query)

@@ -22,7 +22,7 @@ from .numbers import ROUNDING_TOLERANCE, NumericValue, compare_in_oxigraph, comp
 
 @dataclass(slots=True)
 class QueryTemplateInstance:
-    """One query of a query template: its parameter values, its columns, and the conditions that its rows satisfy.
+    """One of several queries that differ only in constants: its constants, columns and numeric FILTER conditions.
 
     Instances are dictionary keys on the hot path, so the hash is cached.
     """
@@ -47,7 +47,7 @@ UNPARAMETERIZED_QUERY_INSTANCE = QueryTemplateInstance((), (), ())
 
 
 class TemplateInstanceIndex:
-    """Index of a query template's subscribed instances, by parameter values and numeric conditions."""
+    """Index that finds, among subscribed queries that differ only in constants, those that a row belongs to."""
 
     def __init__(self, parameters: Sequence[str]) -> None:
         """Create an empty index. `parameters` names the columns that hold a row's parameter values."""
@@ -58,7 +58,7 @@ class TemplateInstanceIndex:
         ] = {}
 
     def add(self, instance: QueryTemplateInstance) -> None:
-        """Add an instance that is not in the index yet."""
+        """Index a query by its constants and numeric conditions. It must not be in the index yet."""
         entry = self._instances_by_parameter_values.get(instance.parameter_values)
         if entry is None and not instance.numeric_conditions:
             self._instances_by_parameter_values[instance.parameter_values] = instance
@@ -71,7 +71,7 @@ class TemplateInstanceIndex:
         entry.add(instance)
 
     def remove(self, instance: QueryTemplateInstance) -> None:
-        """Remove an instance from the index."""
+        """Remove a query from the index, so that rows no longer match it."""
         entry = self._instances_by_parameter_values[instance.parameter_values]
         if isinstance(entry, _SameParametersBucket):
             entry.remove(instance)
@@ -82,7 +82,7 @@ class TemplateInstanceIndex:
     def find_instances_for_row(
         self, row: Row, column_indexes: Mapping[str, int]
     ) -> Iterable[QueryTemplateInstance]:
-        """Return the instances to which a row of the template belongs."""
+        """Return the indexed queries whose constants and numeric conditions match a result row."""
         values = (
             tuple([row[column_indexes[name]] for name in self._parameter_names])
             if self._parameter_names
@@ -99,7 +99,7 @@ class TemplateInstanceIndex:
 
 
 class _SameParametersBucket:
-    """The instances of a query template that have the same parameter values."""
+    """Queries of one template that have the same constants, and differ only in columns or numeric FILTERs."""
 
     def __init__(self) -> None:
         self._instances_without_conditions: dict[QueryTemplateInstance, None] = {}
@@ -139,13 +139,13 @@ class _SameParametersBucket:
 
 
 def _first_condition_index_key(instance: QueryTemplateInstance) -> tuple[str, str]:
-    """Return the variable and operator of an instance's first condition, by which the instance is indexed."""
+    """Return the variable and operator of a query's first numeric FILTER condition, by which it is indexed."""
     variable, operator, _ = instance.numeric_conditions[0]
     return variable.value, operator
 
 
 class _FilterThresholdIndex:
-    """Instances whose first condition compares the same column with the same operator, indexed by the threshold."""
+    """Queries whose first FILTER condition has the same variable and operator, indexed by its number."""
 
     def __init__(self) -> None:
         self._integer_and_decimal_thresholds = _SortedFilterThresholds()  # integers and decimals
@@ -178,7 +178,7 @@ class _FilterThresholdIndex:
             self._floating_point_thresholds.remove(threshold.float_value, instance)
 
     def find_satisfied_instances(self, term: Term | None, operator: str) -> Iterator[QueryTemplateInstance]:
-        """Yield the instances whose first condition `term` satisfies."""
+        """Yield the queries whose first FILTER condition, `term operator threshold`, is true."""
         for instance in self._unsortable_instances:
             if compare_number(term, operator, instance.numeric_conditions[0].threshold):
                 yield instance
@@ -206,7 +206,7 @@ class _FilterThresholdIndex:
 
 
 class _SortedFilterThresholds:
-    """Instances of a query template, sorted by the number in their first FILTER comparison."""
+    """Queries that differ only in constants, sorted by the number in their first FILTER comparison."""
 
     def __init__(self) -> None:
         self.thresholds: list[Any] = []
@@ -222,7 +222,7 @@ class _SortedFilterThresholds:
         del self.thresholds[index], self.template_instances[index]
 
     def find_satisfied_by_exact_number(self, value: Any, operator: str) -> Sequence[QueryTemplateInstance]:
-        """Return the instances for which `value operator threshold` is true."""
+        """Return the queries whose FILTER `value operator threshold` is true for an integer or decimal `value`."""
         if not self.template_instances:
             return ()
         first, last = bisect_left(self.thresholds, value), bisect_right(self.thresholds, value)
@@ -240,7 +240,10 @@ class _SortedFilterThresholds:
     def find_satisfied_by_double(
         self, value: float, operator: str, term: Term | None
     ) -> Iterator[QueryTemplateInstance]:
-        """Yield the instances for which `value operator threshold` is true, checking close thresholds individually."""
+        """Yield the queries whose FILTER `value operator threshold` is true for a floating-point `value`.
+
+        Thresholds so close to `value` that rounding could matter are checked individually.
+        """
         if not self.template_instances:
             return
         margin = abs(value) * ROUNDING_TOLERANCE if math.isfinite(value) else 0.0

@@ -1,8 +1,7 @@
 """An index that finds, among any number of triple patterns, those that a quad matches.
 
-A pattern is reduced to a *mask*: a constant or a wildcard in each position, and a graph name or a kind of
-graphs. A mask's
-*layout* says which positions are constants. A quad needs one hash lookup for each layout in use: at most eight
+A pattern is reduced to a *mask*: a constant or a wildcard in each position, and a graph name or a kind of graphs. A
+mask's *layout* says which positions are constants. A quad needs one hash lookup for each layout in use: at most eight
 combinations of subject, predicate and object, in at most three graphs each.
 
 A remote store reports only some terms of the quads that can change (`QuadPattern`). For those, secondary
@@ -50,7 +49,9 @@ class WildcardQuadPattern(NamedTuple):
 
 
 class QuadPatternIndex(Generic[KeyT]):
-    """Index from quad patterns with wildcards (masks) to the keys that callers register for them.
+    """Index that finds the quad patterns which a quad matches, and returns the keys registered for them.
+
+    A pattern (mask) has a constant or a wildcard in each position. A key is any hashable object, such as a query.
 
     Adding and removing a key take time proportional to the number of its masks.
     """
@@ -67,7 +68,7 @@ class QuadPatternIndex(Generic[KeyT]):
         ] = {}
 
     def add(self, key: KeyT, masks: Iterable[WildcardQuadPattern]) -> None:
-        """Register `key` for the quads that match any of `masks`."""
+        """Register `key`, so that lookups return it for quads that match any of the wildcard patterns `masks`."""
         for mask in masks:
             keys = self._keys_by_pattern.get(mask)
             if keys is None:
@@ -81,7 +82,7 @@ class QuadPatternIndex(Generic[KeyT]):
             keys[key] = None
 
     def remove(self, key: KeyT, masks: Iterable[WildcardQuadPattern]) -> None:
-        """Unregister `key`. `masks` must be the masks with which it was added."""
+        """Unregister `key`. `masks` must be the wildcard patterns with which it was added."""
         for mask in masks:
             keys = self._keys_by_pattern.get(mask)
             if keys is None or key not in keys:
@@ -111,7 +112,7 @@ class QuadPatternIndex(Generic[KeyT]):
         ]
 
     def iter_key_sets_for_quads(self, quads: Iterable[Quad]) -> Iterator[dict[KeyT, None]]:
-        """Yield the registered keys of each indexed pattern that one of the quads matches."""
+        """For each indexed pattern that one of `quads` matches, yield the set of keys that `add` registered for it."""
         default, named, get_keys = (
             self._default_graph_lookup_layouts,
             self._named_graph_lookup_layouts,
@@ -134,7 +135,7 @@ class QuadPatternIndex(Generic[KeyT]):
                     yield keys
 
     def iter_key_sets_for_patterns(self, patterns: Iterable[QuadPattern]) -> Iterator[dict[KeyT, None]]:
-        """Yield the registered keys of each indexed pattern that can overlap one of the given quad patterns."""
+        """For each indexed pattern that can overlap one of `patterns`, yield the set of keys passed to `add` with it."""
         layouts = list(self._pattern_counts_by_layout)
         for pattern in patterns:
             for layout in layouts:
@@ -165,11 +166,14 @@ class QuadPatternIndex(Generic[KeyT]):
         return index
 
     def find_keys_matching_quads(self, quads: Iterable[Quad], total_keys: int = -1) -> dict[KeyT, None]:
-        """Return the keys of all masks that the quads match, in order, stopping early once `total_keys` are found."""
+        """Return the keys that `add` registered for any pattern that one of `quads` matches, in the order found.
+
+        The search stops early once `total_keys` keys are found.
+        """
         return _merge_key_sets(self.iter_key_sets_for_quads(quads), total_keys)
 
     def find_keys_for_patterns(self, patterns: Iterable[QuadPattern]) -> dict[KeyT, None]:
-        """Return the keys of all masks that could match a quad of the partly known patterns."""
+        """Return the keys that `add` registered for any pattern that can match the same quad as one of `patterns`."""
         return _merge_key_sets(self.iter_key_sets_for_patterns(patterns))
 
 
@@ -185,20 +189,20 @@ class _PartialPatternIndex(Generic[KeyT]):
         self._patterns_by_lookup_key: dict[_QuadLookupKey, dict[WildcardQuadPattern, dict[KeyT, None]]] = {}
 
     def add(self, mask: WildcardQuadPattern, keys: dict[KeyT, None]) -> None:
-        """Add a mask with its dictionary of keys, which the main index keeps up to date."""
+        """Index a wildcard pattern, with the set of keys registered for it. The main index keeps that set current."""
         self._patterns_by_lookup_key.setdefault(
             _build_lookup_key(mask, self._constant_position_layout, self._indexed_quad_positions), {}
         )[mask] = keys
 
     def remove(self, mask: WildcardQuadPattern) -> None:
-        """Remove a mask from the index."""
+        """Remove a wildcard pattern and its registered keys from this secondary index."""
         lookup_key = _build_lookup_key(mask, self._constant_position_layout, self._indexed_quad_positions)
         del self._patterns_by_lookup_key[lookup_key][mask]
         if not self._patterns_by_lookup_key[lookup_key]:
             del self._patterns_by_lookup_key[lookup_key]
 
     def find_key_sets(self, lookup_key: _QuadLookupKey) -> Iterable[dict[KeyT, None]]:
-        """Return the keys of each mask that has these constants."""
+        """Return the set of registered keys for each indexed pattern that has the terms in `lookup_key`."""
         return self._patterns_by_lookup_key.get(lookup_key, {}).values()
 
 
@@ -217,7 +221,10 @@ def _merge_key_sets(key_sets: Iterator[dict[KeyT, None]], total_keys: int = -1) 
 def _find_known_quad_positions(
     pattern: QuadPattern, layout: _ConstantPositionLayout
 ) -> _KnownQuadPositions | None:
-    """Return which of a layout's constants a pattern provides, or None if the two cannot be in the same graph."""
+    """Return which quad positions are constant both in `pattern` and in the indexed patterns with this `layout`.
+
+    Return None if the two cannot be in the same graph.
+    """
     subject, predicate, object_, graph = pattern
     kind = layout[3]
     if (

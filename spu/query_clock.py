@@ -32,7 +32,10 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class QueryClock:
-    """The value of NOW() for one query group, and its next deadline. Only `read_dataset_timestamps` runs off the core."""
+    """The value of NOW() for a subscribed query, and the next time at which its results can change with it.
+
+    Only `read_dataset_timestamps` may run outside the core thread.
+    """
 
     def __init__(
         self,
@@ -75,7 +78,7 @@ class QueryClock:
         )
 
     def advance_unless_deadline_passed(self, now_ns: int) -> None:
-        """Advance the clock to `now_ns`, unless it is paused or a deadline before that has not been processed."""
+        """Advance the query's NOW() to `now_ns`, unless the clock is paused or that would skip a pending change."""
         if self._pause_count or now_ns <= self.now_ns:
             return
         deadline_ns = self.next_deadline_ns
@@ -105,7 +108,10 @@ class QueryClock:
         self.schedule_next_deadline()
 
     def schedule_next_deadline(self, *, force: bool = False) -> None:
-        """Schedule the next deadline if it is earlier than the scheduled one, or in any case if `force` is true."""
+        """Ask to be woken at the next time at which the query's results can change with NOW().
+
+        Unless `force` is true, do nothing if a wake-up is already scheduled for that time or earlier.
+        """
         if force:
             self.scheduled_deadline_ns = None
         deadline_ns = self.next_deadline_ns
@@ -158,7 +164,9 @@ class QueryClock:
         self.add_deadlines_for_timestamps(all_timestamps, dataset.now_ns)
 
     def add_deadlines_for_timestamps(self, timestamps: Iterable[Term], read_at_ns: int) -> None:
-        """Schedule a deadline for each timestamp that was read from the dataset at the time `read_at_ns`.
+        """Schedule a check of the query's results for each time at which NOW() overtakes one of `timestamps`.
+
+        The query's offsets apply. `read_at_ns` is the time at which the timestamps were read from the dataset.
 
         Deadlines up to that time count as processed.
         """
@@ -168,7 +176,7 @@ class QueryClock:
         self.schedule_next_deadline()
 
     def update_deadlines_after_write(self, delta: QuadDelta, dataset: DatasetView) -> None:
-        """Add the timestamps that a write has inserted, and remove those that are no longer in the dataset."""
+        """Start tracking the timestamps that a write inserted for comparison with NOW(), and drop those now gone."""
         for quad in delta.inserted:
             if self._is_timestamp_quad(quad):
                 self._deadline_queue.add(quad.object, self.now_ns)
@@ -191,7 +199,10 @@ class QueryClock:
             yield from dataset.match_quads(source.subject, source.predicate, timestamp, None)  # type: ignore[arg-type]  # the terms come from a valid pattern
 
     def pop_quads_with_due_timestamps(self, now_ns: int, dataset: DatasetView) -> QuadDelta | None:
-        """Return the quads whose timestamps are due, as a delta that inserts them, or None if any row can have changed."""
+        """Return the quads whose timestamp's comparison with NOW() may have flipped by `now_ns`, as inserted quads.
+
+        Return None if any row can have changed, so that the whole query must be evaluated.
+        """
         timestamps = self._deadline_queue.pop_due(now_ns)
         for timestamp in timestamps:
             self._deadline_queue.add(timestamp, now_ns)
@@ -239,7 +250,10 @@ def next_calendar_period_start_ns(now_ns: int, period: CalendarPeriod) -> int:
 
 
 def build_next_due_timestamp_queries(timing: QueryTimeDependence, now_ns: int) -> Iterator[tuple[int, str]]:
-    """Yield each offset of a query's comparisons with NOW(), with a query for the next timestamp that becomes due."""
+    """Yield queries for the earliest stored timestamp whose comparison with NOW() has yet to flip.
+
+    Each query is paired with its comparison's offset from the timestamp, in nanoseconds.
+    """
     for offset_ns in timing.offsets_from_timestamp_ns:
         for source in timing.timestamp_sources:
             pattern = f"{_timestamp_pattern_in_any_graph(source)} FILTER(?time >= {format_now_literal(max(now_ns - offset_ns, 0))})"

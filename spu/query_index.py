@@ -30,7 +30,7 @@ class AffectedQueryIndex(Generic[KeyT]):
         self._graph_existence_patterns_by_key: dict[KeyT, tuple[AnalyzedTriplePattern, ...]] = {}
 
     def add(self, key: KeyT, analysis: QueryAnalysis) -> None:
-        """Register `key` for every write that can affect an analyzed query."""
+        """Index an analyzed query under `key`, so that `find_affected_queries` returns it for relevant writes."""
         if analysis.is_affected_by_every_write:
             self._keys_affected_by_every_write[key] = None
             return
@@ -42,14 +42,17 @@ class AffectedQueryIndex(Generic[KeyT]):
             self._graph_existence_patterns_by_key[key] = graph_patterns
 
     def remove(self, key: KeyT, analysis: QueryAnalysis) -> None:
-        """Unregister `key`. `analysis` must be the analysis with which it was added."""
+        """Remove the query indexed under `key`. `analysis` must be the analysis with which it was added."""
         self._keys_affected_by_every_write.pop(key, None)
         self._graph_existence_patterns_by_key.pop(key, None)
         self._keys_in_pattern_index.discard(key)
         self._pattern_index.remove(key, _build_wildcard_patterns(analysis))
 
     def find_affected_queries(self, change: QuadDelta | PossibleDatasetChanges) -> dict[KeyT, None]:
-        """Return the keys of the queries that a delta, or any delta within a remote store's candidates, can affect."""
+        """Return the keys of the indexed queries whose results a write can affect.
+
+        `change` is the write's exact quads, or the patterns of the quads that it may change in a remote store.
+        """
         affected_keys = dict(self._keys_affected_by_every_write)
         if isinstance(change, PossibleDatasetChanges):
             affected_keys.update(self._pattern_index.find_keys_for_patterns(change.quad_patterns))

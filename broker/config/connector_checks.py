@@ -30,7 +30,7 @@ _MQTT_TOPIC_FILTER_PATTERN = re.compile(r"(([^/+#]*|\+)/)*([^/+#]*|\+|#)")  # MQ
 
 
 def check_connectors(config: Config) -> None:
-    """Raise `ConfigError` if the settings of an output or an input are invalid."""
+    """Raise `ConfigError` if the settings of a webhook, MQTT or Kafka connector (output or input) are invalid."""
     for name, output in config.outputs.items():
         _check_name("outputs", name)
         if output.url:

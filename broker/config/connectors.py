@@ -20,7 +20,10 @@ class ServerLogin:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConnectorConfig(ServerLogin):
-    """The settings that outputs and inputs share. Without a `url`, the connector does not run."""
+    """The settings shared by connectors that send to or read from webhooks, MQTT or Kafka (outputs and inputs).
+
+    Without a `url`, the connector does not run.
+    """
 
     url: str = ""
     jsap: str = ""
@@ -35,7 +38,7 @@ class ConnectorConfig(ServerLogin):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutputConfig(ConnectorConfig):
-    """An output, which sends the changes in the results of a query to `url`.
+    """Settings of an output, which sends the changes in a query's results to a webhook, MQTT or Kafka `url`.
 
     `key` names a variable; each of its values gets a separate message. `secret` is a file with the signing secret of
     a webhook, or with the password for MQTT and Kafka.
@@ -57,7 +60,9 @@ class OutputConfig(ConnectorConfig):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InputConfig(ConnectorConfig):
-    """An input, which turns each message of the topic at `url` into an update of the profile `jsap`.
+    """Settings of an input, which runs a SPARQL update for each message of the MQTT or Kafka topic at `url`.
+
+    The update is defined in the application profile `jsap`.
 
     `bindings` maps the update's forced bindings to paths in a message.
     """

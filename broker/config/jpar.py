@@ -1,7 +1,6 @@
 """Translate SEPA's engine.jpar and endpoint.jpar files into settings.
 
-Up to SEPA 0.13 the files are wrapped in `parameters`; both forms are read. Settings with a counterpart are
-translated.
+Up to SEPA 0.13 the files are wrapped in `parameters`; both forms are read. Settings with a counterpart are translated.
 The others get a warning, unless they have no effect in SEPA either. Security settings are refused, because a broker
 that was configured to be secure must not start open.
 """
@@ -69,7 +68,7 @@ _DATA_PERSISTENCE_HINT_MESSAGE = "SEPA keeps its dataset in files, and this brok
 
 
 def read_engine_jpar(path: Path) -> dict[str, dict[str, Any]]:
-    """Return the settings that an engine.jpar file describes.
+    """Translate the SEPA broker's JSON configuration file, engine.jpar, into this broker's settings.
 
     Raises:
         ConfigError: The file cannot be read, or enables SEPA's security.
@@ -99,7 +98,9 @@ def read_engine_jpar(path: Path) -> dict[str, dict[str, Any]]:
 
 
 def read_endpoint_jpar(path: Path) -> dict[str, dict[str, Any]]:
-    """Return the settings that an endpoint.jpar file describes. An in-memory endpoint means the embedded store.
+    """Translate the SEPA broker's description of its SPARQL endpoint, endpoint.jpar, into store settings.
+
+    An in-memory endpoint means the embedded store, and gives no settings.
 
     Raises:
         ConfigError: The file cannot be read, or lacks a setting that a remote endpoint needs.

@@ -14,7 +14,9 @@ _NODE_NAME_CONSTRAINT = SettingConstraint(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RelayConfig:
-    """Settings of this process as a node of an overlay. They apply if `trackers` is set.
+    """Settings of this process as a relay, a node of the peer-to-peer network (overlay) that replicates streams.
+
+    They apply if `trackers` is set.
 
     The node replicates the streams that have `overlay`. `streams_at` and `links_at` are its public URLs, if
     they differ from the addresses that it listens on.

@@ -28,17 +28,17 @@ class SettingConstraint(NamedTuple):
 
 
 def one_of(*choices: str) -> SettingConstraint:
-    """Return a bound that allows only the given strings."""
+    """Return a constraint that allows a setting to be only one of the strings `choices`."""
     return SettingConstraint(f"be one of {', '.join(choices)}", lambda word: word in choices)
 
 
 def between(minimum: int, maximum: int) -> SettingConstraint:
-    """Return a bound that allows the numbers from `minimum` to `maximum`, inclusive."""
+    """Return a constraint that allows a setting to be a number from `minimum` to `maximum`, inclusive."""
     return SettingConstraint(f"be {minimum} to {maximum}", lambda number: minimum <= number <= maximum)
 
 
 def url_with_scheme(*schemes: str) -> SettingConstraint:
-    """Return a bound that allows an empty string, or a URL with one of `schemes`."""
+    """Return a constraint that allows a setting to be empty, or a URL with one of `schemes`."""
     prefixes = tuple(f"{scheme}://" for scheme in schemes)
     return SettingConstraint(
         f"start with {' or '.join(prefixes)}", lambda url: not url or url.startswith(prefixes)
@@ -54,7 +54,10 @@ HttpUrl = Annotated[
 
 
 def check_setting_constraints(path: str, section: Any) -> None:
-    """Raise `ConfigError` if a setting in the section named `path` violates the bounds of its type."""
+    """Raise `ConfigError` if a setting in `section` is negative or violates a constraint annotated on its type.
+
+    `path` is the section's name, for the error message.
+    """
     for setting in fields(section):
         name, value = f"{path}.{setting.name}", getattr(section, setting.name)
         if isinstance(value, int | float) and value < 0:

@@ -129,7 +129,9 @@ class StoreConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JournalConfig(ServerLogin):
-    """Settings for the durability and retention of the journal. Retention applies only to files that a snapshot covers.
+    """Settings for the durability and retention of the journal, the log of all changes to the dataset.
+
+    Retention applies only to files that a snapshot covers.
 
     `fsync` says when appended records become safe from a power loss: before each response ("always"), every `fsync_s`
     ("interval"), or when the operating system decides ("never"). A crash of the process loses nothing in any mode.
@@ -246,7 +248,7 @@ class LimitsConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamGateConfig:
-    """Settings of the stream port, which apply to all streams. Each stream also has a `StreamConfig`."""
+    """Settings of the port that serves event streams, common to all streams. Each also has a `StreamConfig`."""
 
     host: str = "127.0.0.1"
     port: int = 8001
@@ -311,7 +313,10 @@ class StreamConfig:
 
     @property
     def max_history_events(self) -> int:
-        """The size of the history in events. Overlays default to more, for consumers that switch to another relay."""
+        """The maximum number of past events that the stream retains.
+
+        The default is higher for a stream that relays replicate, because its consumers may switch to another relay.
+        """
         return self.history_items or (
             _DEFAULT_OVERLAY_HISTORY_EVENTS if self.overlay else _DEFAULT_HISTORY_EVENTS
         )

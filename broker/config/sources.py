@@ -80,7 +80,7 @@ def _merge_tables(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[st
 
 
 def _translate_old_names(layer: Mapping[str, Any], defaults: Any) -> dict[str, Any]:
-    """Return one source's settings under their current names.
+    """Return a copy of a table of settings in which the old names of renamed settings are replaced by the new.
 
     A copy of conf/broker.toml can have both names of a setting. Then the value that differs from the default wins.
 

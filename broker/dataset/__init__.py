@@ -4,7 +4,7 @@
 - `OxigraphStoreHolder` (current_store.py) holds the Oxigraph store and its locks, for the parts below.
 - `DurableWriter` (persistence.py) writes the journal and the snapshots. `DiskStoreManager` (disk_engine.py) flushes the files of an
   on-disk store, and reopens them after a failure.
-- `Compactor` (compaction.py) frees deleted quads when `DeletedQuadTracker` (churn.py) finds that worthwhile.
+- `MemoryStoreCompactor` (compaction.py) frees deleted quads when `DeletedQuadTracker` (churn.py) finds that worthwhile.
 - `DatasetMaintenance` (maintenance.py) decides when the slow tasks run.
 
 Only the core writes. Syncs, snapshots and compactions run on other threads.

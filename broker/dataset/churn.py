@@ -59,7 +59,7 @@ class DeletedQuadTracker:
         )
 
     def record_compaction(self, removed_quads: int) -> None:
-        """Subtract the dead quads that a compaction removed. Quads that were deleted during it stay counted."""
+        """Subtract the deleted quads that a compaction has freed. Quads that were deleted meanwhile stay counted."""
         self.deleted_quad_count = max(0, self.deleted_quad_count - removed_quads)
         self.wasted_lookup_time_s = 0.0
         self._deleted_count_by_subject_hash = array("I", bytes(4 * _SUBJECT_HASH_BUCKET_COUNT))
@@ -78,7 +78,7 @@ class DeletedQuadTracker:
 
     @property
     def is_compaction_due(self) -> bool:
-        """Whether the store should be compacted."""
+        """Whether deleted quads that are not yet freed waste enough memory or lookup time to justify a compaction."""
         return self._has_too_many_deleted_quads or (
             self.deleted_quad_count > _ESTIMATED_LOOKUPS_PER_CHANGE
             and self.wasted_lookup_time_s > self.estimated_compaction_s

@@ -87,7 +87,9 @@ class OxigraphStoreHolder:
         return draft
 
     def make_compacted_copy(self, scratch_directory: Path | None) -> pyoxigraph.Store:
-        """Copy the store into a new in-memory store that has no dead quads. Do not call this on the core thread.
+        """Copy the store into a new in-memory store, leaving behind the deleted quads that Oxigraph never frees.
+
+        Do not call this on the core thread.
 
         Args:
             scratch_directory: Where a fork writes its dump, or None for the system's temporary directory.

@@ -104,11 +104,13 @@ class Dataset:
             self._store_holder.store_replaced_callbacks.append(on_store_replaced)
 
     def ensure_writable(self) -> None:
-        """Make sure that the dataset accepts writes. Call this before planning: a failed store may be out of date.
+        """Raise unless the dataset accepts writes, after trying to reopen an on-disk store that has failed.
+
+        Call this before computing an update's delta, because a failed store may be out of date.
 
         Raises:
             StoreError: The store has failed and can't be reopened yet.
-            NotTheWriter: Another broker is the writer.
+            NotTheJournalWriter: Another broker is the writer.
         """
         if self.shared_journal_queue is not None:
             self.shared_journal_queue.check_is_writer()
@@ -122,7 +124,7 @@ class Dataset:
 
         Raises:
             MalformedRequest: A term can't be written as N-Quads. Nothing has changed.
-            NotTheWriter: Another broker is the writer. Nothing has changed.
+            NotTheJournalWriter: Another broker is the writer. Nothing has changed.
             StoreError: The delta can't be written. Nothing has changed.
         """
         with self._store_holder.write_lock:
@@ -170,7 +172,7 @@ class Dataset:
             return self.shared_journal_queue.take_uncommitted_writes()[::-1]
 
     def set_initial_store(self, store: pyoxigraph.Store, quad_count: int, sequence: int) -> None:
-        """Start with a store that was filled from another broker's journal. Call this before the first request."""
+        """Replace the empty store with one that was filled from another broker's journal, before the first request."""
         self._store_holder.store = store
         self.deleted_quad_tracker.record_compaction(self.deleted_quad_tracker.deleted_quad_count)
         self.deleted_quad_tracker.current_quad_count = quad_count
@@ -188,7 +190,7 @@ class Dataset:
 
         Raises:
             StoreError: The disk failed. No write is accepted until `run_maintenance` has recovered the journal.
-            OutcomeUnknown: Another broker has become the writer.
+            UpdateOutcomeUnknown: Another broker has become the writer.
         """
         if self.shared_journal_queue is not None:
             self.shared_journal_queue.sync()
@@ -219,7 +221,7 @@ class Dataset:
         return self._maintenance_scheduler.write_snapshot()
 
     def compact(self) -> None:
-        """Remove the dead quads from the store now. Raise `StoreError` if that fails."""
+        """Free the space that deleted quads still take in the store, now. Raise `StoreError` if that fails."""
         self._maintenance_scheduler.compact()
 
     def write_snapshot_draft(self, directory: Path) -> SnapshotDraft:

@@ -159,7 +159,10 @@ def _format_quad_pattern(triple: str, graph: object, graph_text: str) -> str:
 def _build_update_with_term_variables(
     deleted: Sequence[Quad], inserted: Sequence[Quad]
 ) -> tuple[list[str], CustomSparqlFunctions]:
-    """Build one operation with a variable for each term that text can't name. With many such terms, use a row per quad."""
+    """Build a SPARQL DELETE/INSERT that gets its blank nodes and triple terms from a custom function.
+
+    Return the operations and the custom functions. With many such terms, use one VALUES row per quad instead.
+    """
     terms = list(
         dict.fromkeys(
             term
@@ -195,7 +198,10 @@ def _build_update_with_term_variables(
 def _build_updates_with_values_rows(
     deleted: Sequence[Quad], inserted: Sequence[Quad]
 ) -> tuple[list[str], CustomSparqlFunctions]:
-    """Build operations that fetch each quad from Python by its index, one operation per verb and kind of graph."""
+    """Build SPARQL operations that delete and insert the quads, and the custom functions that supply their terms.
+
+    Each quad is fetched from Python by its index. There is one operation per verb and kind of graph.
+    """
     quads: list[Quad] = []
     operations: list[str] = []
     for verb, changed_quads in (("DELETE", deleted), ("INSERT", inserted)):

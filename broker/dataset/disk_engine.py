@@ -33,7 +33,7 @@ _REOPEN_DELAY_TO_DURATION_RATIO = 4
 
 
 class DiskStoreManager:
-    """The state of the RocksDB files in `DIRECTORY/store`.
+    """A manager that writes and flushes the RocksDB files in `DIRECTORY/store`, and reopens them after a failure.
 
     Attributes:
         needs_reopening: Whether the store has failed, and accepts no write until `reopen` succeeds.
@@ -73,7 +73,7 @@ class DiskStoreManager:
             raise
 
     def _record_failed_write(self, delta: QuadDelta) -> None:
-        """Mark the files as untrustworthy, also for a restart, until the rejected delta is undone."""
+        """Remember a delta whose write failed, and distrust the store's files, even on restart, until it is undone."""
         self.needs_reopening = True
         if self._failed_write_delta is not None:
             return
@@ -85,7 +85,7 @@ class DiskStoreManager:
         self._store_holder.replace_store(self._discard_store_with_failed_write(self._store_holder.store))
 
     def _discard_store_with_failed_write(self, store: pyoxigraph.Store | None) -> pyoxigraph.Store | None:
-        """Return the store, or None if it shows any part of the rejected delta."""
+        """Return `store`, or None if it shows any part of the delta whose write failed."""
         rejected = self._failed_write_delta
         if store is None or rejected is None:
             return store
@@ -171,7 +171,7 @@ class DiskStoreManager:
             raise store_files.make_store_error("compacting the store failed", error) from error
 
     def record_clean_shutdown(self) -> None:
-        """Mark the files as trustworthy for the next start, unless they may hold a rejected delta."""
+        """Record that the next start can trust the store's files, unless they may hold part of a failed write."""
         if self._failed_write_delta is None:
             store_files.write_journal_position(
                 self._directory, self._last_flushed_sequence_number, is_clean_shutdown=True

@@ -30,7 +30,7 @@ class JournalEpochHistory:
 
     @classmethod
     def start_new_epoch(cls, directory: Path, last_sequence: int) -> JournalEpochHistory:
-        """Start a new epoch after record `last_sequence`, and store it durably.
+        """Durably record that the journal was opened again after record `last_sequence`, and return the history.
 
         Raises:
             OSError: The file can't be written.
@@ -43,11 +43,11 @@ class JournalEpochHistory:
 
     @property
     def current_epoch_id(self) -> str:
-        """The ID of the current epoch."""
+        """The random ID of the current epoch, the period since the journal was last opened."""
         return self._epoch_ids_and_start_sequences[-1][0]
 
     def contains_record(self, epoch: str, sequence: int) -> bool:
-        """Return whether this journal still has record `sequence` of `epoch`, and all records before it."""
+        """Return whether the records up to `sequence`, as read during the journal's opening `epoch`, are still valid."""
         epoch_ids = [name for name, _ in self._epoch_ids_and_start_sequences]
         if epoch not in epoch_ids:
             return False

@@ -61,7 +61,7 @@ class DatasetMaintenance:
         self._free_quads_at = 0.0
 
     def record_write(self, delta: QuadDelta) -> None:
-        """Account for a delta that the core thread has just written."""
+        """Update the quad counts and the time of the last write after a delta, and defer freeing it if it is large."""
         self._deleted_quad_tracker.record_delta(delta)
         if len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
             self._defer_freeing_quads(delta)
@@ -165,7 +165,7 @@ class DatasetMaintenance:
         return sequence
 
     def compact(self) -> None:
-        """Remove the dead quads from the store now, even if no compaction is due.
+        """Free the space that deleted quads still take in the store, even if no compaction is due.
 
         Raises:
             StoreError: The compaction failed. The store's content is unchanged.

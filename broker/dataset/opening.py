@@ -138,7 +138,10 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
 
 
 def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal) -> pyoxigraph.Store:
-    """Start a new journal from a store that is ahead, because the end of the old journal was lost or set aside."""
+    """Open an on-disk store that is ahead of its journal, snapshot it, and start an empty journal from there.
+
+    This happens if the end of the old journal was lost or set aside.
+    """
     log.warning(
         "the store is at record %d but its journal ends at %d; continuing from the store",
         sequence,

@@ -55,7 +55,7 @@ class SharedJournalQueue:
 
     @property
     def is_writer(self) -> bool:
-        """Whether this broker is the writer, and so applies updates."""
+        """Whether this broker is the one that currently writes to the shared journal, and so applies updates."""
         return self._writer_state is _WriterState.IS_WRITER
 
     @property
@@ -64,7 +64,7 @@ class SharedJournalQueue:
         return self._writer_state is _WriterState.ROLLING_BACK
 
     def check_is_writer(self) -> None:
-        """Raise `NotTheJournalWriter` unless this broker is the writer."""
+        """Raise `NotTheJournalWriter` unless this broker is the one that currently writes to the shared journal."""
         if self._writer_state is not _WriterState.IS_WRITER:
             raise NotTheJournalWriter("this broker is not the writer at the moment; nothing has changed")
 
@@ -72,7 +72,7 @@ class SharedJournalQueue:
         """Encode the journal record of a delta that is about to be applied.
 
         Raises:
-            NotTheWriter: This broker is not the writer.
+            NotTheJournalWriter: This broker is not the writer.
             MalformedRequest: A term can't be written as N-Quads.
             RequestTooLarge: The record is too large for the shared journal.
         """
@@ -94,7 +94,7 @@ class SharedJournalQueue:
         """Wait until the shared journal has committed all queued writes.
 
         Raises:
-            OutcomeUnknown: This broker lost the writer role, so the writes may never be committed.
+            UpdateOutcomeUnknown: This broker lost the writer role, so the writes may never be committed.
         """
         if self._writer_state is _WriterState.IS_WRITER and (self._queued_writes or self._writes_in_flight):
             self.wait_for_commit()

@@ -97,7 +97,7 @@ def read_boot_id() -> str:
 
 
 def read_journal_position(directory: Path) -> StoreJournalPosition | None:
-    """Read the position file. Return None if it is missing or unreadable."""
+    """Read from `store.json` up to which journal record the on-disk store is complete. Return None if unreadable."""
     try:
         return StoreJournalPosition(**json.loads((directory / _JOURNAL_POSITION_FILE_NAME).read_bytes()))
     except (OSError, ValueError, TypeError):
@@ -105,7 +105,7 @@ def read_journal_position(directory: Path) -> StoreJournalPosition | None:
 
 
 def write_journal_position(directory: Path, sequence: int, *, is_clean_shutdown: bool = False) -> None:
-    """Write the position file atomically and durably.
+    """Record in `store.json`, atomically and durably, that the on-disk store has all records up to `sequence`.
 
     Raises:
         OSError: The file can't be written.
@@ -115,5 +115,5 @@ def write_journal_position(directory: Path, sequence: int, *, is_clean_shutdown:
 
 
 def remove_journal_position_file(directory: Path) -> None:
-    """Delete the position file, so that the next start does not trust the store's files."""
+    """Delete `store.json`, so that the next start rebuilds the on-disk store instead of trusting its files."""
     (directory / _JOURNAL_POSITION_FILE_NAME).unlink(missing_ok=True)

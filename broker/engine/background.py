@@ -61,7 +61,7 @@ _MAX_WAITING_SNAPSHOTS = 32
 
 
 class BackgroundQueryCoordinator:
-    """Coordinator of the evaluations that are too slow for the core.
+    """Coordinator of the subscription queries that are too slow for the core thread and run on snapshots instead.
 
     Args:
         store: The store that provides snapshots.
@@ -123,7 +123,7 @@ class BackgroundQueryCoordinator:
         return results
 
     def finish_task(self, task: OffloadedWork) -> None:
-        """Turn the results or the error of a finished task into messages."""
+        """Turn the results or the error of a finished background evaluation into messages for its subscribers."""
         self._result_handlers_by_task.pop(task)()
 
     def _take_current_snapshot(self, check: Callable[[], None]) -> DatasetSnapshot:
@@ -163,7 +163,7 @@ class BackgroundQueryCoordinator:
             self.cancel_unneeded_tasks()
 
     def remove_subscriber(self, subscriber: SubscriberId) -> None:
-        """Fail the waiting subscribes of a closed connection, and cancel the tasks that only it needed."""
+        """Fail a closed connection's queued subscribe requests, and cancel the evaluations that only it needed."""
         for entry in list(self._evaluation_backlog):
             if isinstance(entry, SubscribeRequest) and entry.subscriber == subscriber:
                 self._evaluation_backlog.remove(entry)
@@ -193,7 +193,7 @@ class BackgroundQueryCoordinator:
                 full_task.abandon()
 
     def fail_pending_subscribe(self, subscription: Subscription, error: BrokerError) -> bool:
-        """Fail the subscription's subscribe request with `error` if it has no response yet. Return whether it had none."""
+        """Fail a subscription's subscribe request with `error` if it is still unanswered. Return whether it was."""
         spuid = subscription.spuid
         self._loading_task_by_subscription.pop(spuid, None)
         self._sent_results_by_subscription.pop(spuid, None)
@@ -210,7 +210,7 @@ class BackgroundQueryCoordinator:
         return bool(self._loading_task_by_subscription)
 
     def is_loading_results_for(self, group: QueryGroup, instance: QueryTemplateInstance) -> bool:
-        """Check whether a background task is still evaluating the initial results of one query of a group.
+        """Check whether a background task is still evaluating the initial results of the query `instance`.
 
         Until the task ends, the SPU cannot provide those results.
         """
@@ -311,7 +311,9 @@ class BackgroundQueryCoordinator:
     def move_group_to_background(
         self, group: QueryGroup, undo: QuadDelta | None = None
     ) -> list[BackgroundQueryGroup]:
-        """Move the subscriptions of a group that is too slow for the core to background groups, and return those.
+        """Move subscriptions whose shared query is too slow for the core thread to background evaluation.
+
+        Return the new background groups that hold them.
 
         The subscribers have the results of the current dataset, or of the dataset before the delta `undo`. If those
         results can no longer be reconstructed, the subscriptions end. The caller invalidates the returned groups once
@@ -333,7 +335,7 @@ class BackgroundQueryCoordinator:
     def _move_subscriptions_to_background(
         self, subscriptions: Iterable[Subscription], default_spu: NaiveSpu | None
     ) -> list[BackgroundQueryGroup]:
-        """Move subscriptions to new background groups, one for each query and set of delivered results.
+        """Move subscriptions to background evaluation, grouped by their query and the results that they already have.
 
         `default_spu` holds the results of the subscriptions that have no entry in `_sent_results_by_subscription`.
         """
@@ -356,7 +358,7 @@ class BackgroundQueryCoordinator:
     def _reconstruct_delivered_results(
         self, groups: list[BackgroundQueryGroup], undo: QuadDelta | None
     ) -> None:
-        """Evaluate the results that the groups' subscribers already have, as the base for the next change.
+        """Evaluate again the results that the subscribers of `groups` already have, to compare later results with.
 
         The snapshot must be taken now, even if all evaluator threads are busy, and each snapshot occupies a process.
         """
@@ -375,7 +377,10 @@ class BackgroundQueryCoordinator:
     def _start_full_evaluation(
         self, groups: list[BackgroundQueryGroup], take_snapshot: SnapshotFactory
     ) -> FullEvaluationTask | None:
-        """Start a task for the groups. If no snapshot can be taken, end their subscriptions and return None."""
+        """Start a background task that evaluates the queries of `groups` on a snapshot of the dataset, and return it.
+
+        If no snapshot can be taken, end their subscriptions and return None.
+        """
         try:
             task = FullEvaluationTask(groups, take_snapshot, self._query_timeout_s)
         except BrokerError as error:
@@ -399,7 +404,11 @@ class BackgroundQueryCoordinator:
                 self._fail_group_subscriptions(group, _overloaded_error())
 
     def _deliver_reevaluated_results(self, group: BackgroundQueryGroup, task: FullEvaluationTask) -> None:
-        """Send a group's change or initial results, and then evaluate the group again or return it to the core."""
+        """Send the outcome of a background evaluation to subscribers: the changed rows, or all rows to new ones.
+
+        Then schedule another evaluation if the results are already stale, or return the group to the core thread if a
+        retry is due.
+        """
         task.pass_timestamps_to_query_clock(group)
         subscriptions, pending = group.subscriptions, self._pending_subscribe_requests
         if group in task.result_changes_by_group:
@@ -443,7 +452,7 @@ class BackgroundQueryCoordinator:
             )
 
     def _postpone_retry_on_core_thread(self, group: BackgroundQueryGroup) -> None:
-        """Set the time at which the core tries a group's query again, doubling the delay for each attempt."""
+        """Set when a slow query is next tried on the core thread. The delay doubles with each attempt."""
         backoffs = self._retry_backoffs_by_query
         backoff = backoffs.pop(group.query, None) or Backoff(
             _FIRST_CORE_RETRY_DELAY_S, _MAX_CORE_RETRY_DELAY_S, jitter=False

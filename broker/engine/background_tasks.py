@@ -1,7 +1,7 @@
 """Evaluations that run in the background, each on a snapshot of the dataset.
 
 The core thread creates a task, which takes the snapshot. An evaluator thread calls `run`. The task then returns to the core
-thread in a `OffloadedTaskDone` request, and `background.py` turns its results into messages.
+thread in an `OffloadedTaskDone` request, and `background.py` turns its results into messages.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ SnapshotFactory: TypeAlias = Callable[[Callable[[], None]], DatasetSnapshot]
 
 
 class BackgroundQueryTask(ABC):
-    """An evaluation on a snapshot that has a time limit and can be canceled.
+    """A query evaluation on a snapshot of the dataset. It has a time limit and can be canceled.
 
     Attributes:
         error: The reason why the evaluation failed, or None.
@@ -97,7 +97,7 @@ class BackgroundQueryTask(ABC):
 
 
 class InitialResultsTask(BackgroundQueryTask):
-    """The evaluation of a query's initial results, while the core already computes the query's changes.
+    """The background evaluation of a query's initial results, during which the core thread tracks their changes.
 
     Attributes:
         waiting_subscriptions: The subscriptions that have waited for these results. Some may have ended since.
@@ -112,7 +112,11 @@ class InitialResultsTask(BackgroundQueryTask):
         take_snapshot: SnapshotFactory,
         timeout_s: float,
     ) -> None:
-        """Create the task. If `clock` is given, the task reads its timestamps too, and pauses it until `resume_query_clock`."""
+        """Create the task and take its snapshot of the dataset.
+
+        If `clock` is given, the task also reads the timestamps that the query compares with NOW(), and pauses the
+        clock until `resume_query_clock` is called.
+        """
         super().__init__(query, take_snapshot, timeout_s)
         self._query_clock = clock
         self._timestamps_compared_with_now: Collection[Term] = ()
@@ -135,11 +139,14 @@ class InitialResultsTask(BackgroundQueryTask):
             )
 
     def evaluates_template_instance(self, spu: Spu, instance: QueryTemplateInstance) -> bool:
-        """Check whether the task evaluates the query that is identified by this SPU and this template instance."""
+        """Check whether this task loads the initial results of the query `instance` for the evaluator `spu`."""
         return self._spu is spu and self._template_instance == instance
 
     def defer_result_change(self, change: BindingsDelta) -> None:
-        """Record a change that happened after the snapshot. The core reports it once per subscription; it counts once."""
+        """Record a change of the query's results since the snapshot, to be merged into the initial results later.
+
+        The core passes the same change once for each waiting subscription, but it is recorded only once.
+        """
         if change is self._last_deferred_change:
             return
         self._last_deferred_change = change
@@ -148,7 +155,10 @@ class InitialResultsTask(BackgroundQueryTask):
         self._changes_since_snapshot.add(change)
 
     def bring_results_up_to_date(self, dataset: DatasetView) -> BindingsDelta:
-        """Bring the loaded results up to date on the core thread, and return them as added rows. Raises BrokerError."""
+        """Apply the changes since the snapshot to the loaded results, and return all rows as added rows.
+
+        Call this on the core thread. Raises BrokerError.
+        """
         if self._query_clock is not None:
             dataset.now_ns = self._query_clock.now_ns
             self._query_clock.add_deadlines_for_timestamps(self._timestamps_compared_with_now, dataset.now_ns)
@@ -168,7 +178,7 @@ class InitialResultsTask(BackgroundQueryTask):
 
 
 class FullEvaluationTask(BackgroundQueryTask):
-    """The full evaluation of one or more background groups on the same snapshot.
+    """The background evaluation, from scratch, of one or more slow subscription queries on the same snapshot.
 
     Attributes:
         query_groups: The groups to evaluate, in order.
@@ -191,7 +201,7 @@ class FullEvaluationTask(BackgroundQueryTask):
         self.add_query_groups(groups)
 
     def add_query_groups(self, groups: Sequence[BackgroundQueryGroup]) -> None:
-        """Add groups that need the same snapshot. The task must not have started."""
+        """Add further groups of subscriptions whose queries this task evaluates. The task must not have started."""
         self.query_groups += groups
         for group in groups:
             self.subscription_ids_at_snapshot.update(
@@ -214,7 +224,7 @@ class FullEvaluationTask(BackgroundQueryTask):
             self.evaluated_query_groups.add(group)
 
     def pass_timestamps_to_query_clock(self, group: BackgroundQueryGroup) -> None:
-        """Give a query group's clock the timestamps from the dataset that its query compares with NOW().
+        """Schedule deadlines for the timestamps that this task read and that the group's query compares with NOW().
 
         Do nothing if the task has read none for the group. Call this on the core thread.
         """

@@ -80,7 +80,10 @@ _MAX_CLOCK_TICK_DURATION_S = 0.02
 
 @dataclass(slots=True)
 class _PreparedWrite:
-    """The delta of a write, if known, and the groups that it affects, each with the error that its SPU raised, if any."""
+    """The state of a write in progress: its changed quads, if known, and the subscriptions that it can affect.
+
+    Each affected query group is stored with the error that it raised while reading the old data, if any.
+    """
 
     quad_delta: QuadDelta | None
     errors_by_affected_group: dict[QueryGroup, Exception | None]
@@ -130,7 +133,7 @@ class Core:
             return self._attach_background_output(self._dispatch_request(request))
 
     def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
-        """Execute an update on the calling thread if it is known to be fast (`inline.py`), or return None."""
+        """Apply an update on the calling thread if it is known to be fast. Otherwise change nothing and return None."""
         return self._inline_update_policy.try_update_on_event_loop(update)
 
     def _apply_update_on_event_loop(self, update: Update, policy: InlineUpdatePolicy) -> CoreRequestOutcome:
@@ -167,7 +170,7 @@ class Core:
                 return self._update_time_dependent_queries(request)
 
     def _finish_offloaded_task(self, task: OffloadedWork | Future[bool]) -> CoreRequestOutcome:
-        """Continue after a slow remote write or a background evaluation has ended."""
+        """Complete a slow write to a remote store, or take over the results of a finished background evaluation."""
         if isinstance(task, Future):
             return self._write_and_notify(self._pending_remote_writes.pop(task))
         assert self._background_query_coordinator is not None, "only background evaluation creates tasks"
@@ -189,7 +192,7 @@ class Core:
     def _write_and_notify(
         self, store_write: _StoreWriteFunction, inline: InlineUpdatePolicy | None = None
     ) -> CoreRequestOutcome:
-        """Run a write of the store, and compute the notifications that it causes."""
+        """Call `store_write` to change the dataset, and return its result with the notifications for subscribers."""
         prepared = _PreparedWrite(None, {})
         try:
             created_graph = store_write(partial(self._prepare_affected_query_groups, prepared, inline))
@@ -238,7 +241,7 @@ class Core:
         inline: InlineUpdatePolicy | None,
         change: QuadDelta | PossibleDatasetChanges | None,
     ) -> None:
-        """Find the query groups that a change can affect, and let each read the dataset before the write.
+        """Find the subscribed queries that a write can affect, and let each read the dataset before it changes.
 
         The store calls this method just before it writes.
         """
@@ -265,7 +268,7 @@ class Core:
             trace.end_span("look", units=len(prepared.errors_by_affected_group))
 
     def _prepare_query_group_for_write(self, group: QueryGroup, delta: QuadDelta | None) -> Exception | None:
-        """Let a query group read the dataset before a write, and return the exception that it raised, if any.
+        """Let a subscribed query read the dataset before a write. Return the exception that this raised, if any.
 
         The error only counts if the write succeeds.
         """
@@ -276,7 +279,10 @@ class Core:
         return None
 
     def _notify_query_group(self, group: QueryGroup, delta: QuadDelta | None) -> _AddressedMessages:
-        """Return the messages for a group after a write, or move the group to the background if it is too slow."""
+        """Return the notifications that a write causes for the subscriptions that share one query evaluation.
+
+        If computing them takes too long, move the subscriptions to background evaluation instead.
+        """
         try:
             return self._build_notifications(group, delta)
         except TimeBudgetExceeded as error:
@@ -289,10 +295,10 @@ class Core:
             return []
 
     def _build_notifications(self, group: QueryGroup, delta: QuadDelta | None) -> _AddressedMessages:
-        """Return one notification for each subscription whose results changed, or failures if the SPU fails.
+        """Return a notification for each subscription whose results changed, or errors if their query failed.
 
         Raises:
-            OverBudget: The SPU needs more time than the core allows.
+            TimeBudgetExceeded: The SPU needs more time than the core allows.
         """
         try:
             changes = group.after_write(delta, self._store)
@@ -324,7 +330,7 @@ class Core:
         return messages
 
     def _fail_group_subscriptions(self, group: QueryGroup, error: Exception) -> _AddressedMessages:
-        """End all subscriptions of a group, and return the failure messages for their subscribers."""
+        """End all subscriptions that share a failed query, and return the error messages for their subscribers."""
         client_error = (
             error
             if isinstance(error, BrokerError)
@@ -371,7 +377,7 @@ class Core:
         return CoreRequestOutcome(subscriber_messages=tuple(messages))
 
     def _advance_query_group_to_now(self, group: QueryGroup, clock: QueryClock) -> _AddressedMessages:
-        """Advance a query group's NOW() to the current time, and return the resulting notifications.
+        """Advance NOW() to the current time for a subscribed query, and return the notifications that this causes.
 
         The quads whose timestamps are due are treated as if they were written again.
         """
@@ -456,5 +462,5 @@ class Core:
 
 
 def _delta_span_attributes(delta: QuadDelta | None) -> dict[str, SpanAttribute]:
-    """Return the size of a delta as attributes of a trace span."""
+    """Return the numbers of quads that a write inserted and deleted, as attributes of a trace span."""
     return {} if delta is None else {"inserted": len(delta.inserted), "deleted": len(delta.deleted)}

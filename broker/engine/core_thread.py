@@ -74,7 +74,7 @@ class CoreJob:
 
 
 class CoreThread:
-    """The thread that runs the core, and the optional thread that syncs the store after it.
+    """The thread that executes writes and subscribe requests in order, and an optional one that syncs to disk.
 
     Attributes:
         finished_jobs: The jobs that are ready for delivery, each with its outcome or error, in the core's order.
@@ -133,7 +133,7 @@ class CoreThread:
         self._run_job(job)
 
     def _run_low_priority_job(self) -> None:
-        """Run the oldest bulk job, or move it behind the ordinary jobs if it can still wait."""
+        """Run the oldest low-priority job, or let waiting normal jobs go first if it has not yet waited too long."""
         if (
             self._submitted_job_count > self._started_job_count
             and time.monotonic() < self._low_priority_jobs[0].enqueued_at + self._config.bulk_wait_s
@@ -170,7 +170,7 @@ class CoreThread:
     # --- on the sync thread -------------------------------------------------------------------------------------
 
     def _sync_store_and_finish_jobs(self) -> None:
-        """Sync the store once for all jobs that the core has completed so far, and mark them finished."""
+        """Sync the store to disk once for all jobs executed so far, and hand their outcomes to the event loop."""
         job_count = len(self._jobs_awaiting_disk_sync)
         if not job_count:
             return
@@ -186,7 +186,7 @@ class CoreThread:
         self._wake_event_loop()
 
     def _sync_store_to_disk(self) -> BrokerError | None:
-        """Make the store's writes durable. Return the error for their senders if that fails."""
+        """Make the store's writes durable. If that fails, return the error for the clients that sent them."""
         try:
             self._store.sync()
         except Overloaded as error:  # another broker became the writer, and the writes here are rolled back
@@ -203,7 +203,7 @@ class CoreThread:
     # --- back to the event loop ---------------------------------------------------------------------------------
 
     def _wake_event_loop(self) -> None:
-        """Schedule a call of `on_finished`, unless one is already pending."""
+        """Tell the event loop that finished jobs are waiting, unless such a wake-up is already pending."""
         if not self._is_loop_wakeup_pending:
             self._is_loop_wakeup_pending = True
             call_on_loop(self._loop, self._on_event_loop_wakeup)
@@ -217,7 +217,7 @@ class CoreThread:
 def call_core_catching_errors(
     handle: Callable[[_RequestT], _ResultT], request: _RequestT
 ) -> _ResultT | BrokerError:
-    """Call a method of the core, and return any exception as the error to report to the request's sender."""
+    """Return `handle(request)`. If it raises, return the exception as a BrokerError for the request's sender."""
     try:
         return handle(request)
     except BrokerError as error:

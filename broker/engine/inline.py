@@ -38,7 +38,10 @@ class InlineUpdatePolicy:
     def __init__(
         self, store: Store, apply_update: Callable[[Update, InlineUpdatePolicy], CoreRequestOutcome]
     ) -> None:
-        """Create the policy. `apply_update` runs with the store's lock held, and must call both checks before it writes."""
+        """Create the policy. `apply_update` is the function that executes an update, with the store's lock held.
+
+        Before it writes, it must call `check_affected_group_count` and `abort_if_evaluation_refused`.
+        """
         self._store = store
         self._store_lock = store.store_lock
         self._apply_update = apply_update
@@ -70,7 +73,7 @@ class InlineUpdatePolicy:
         return outcome
 
     def check_affected_group_count(self, groups: Sized) -> None:
-        """Raise CannotRunInline if an update affects too many query groups to run on the event loop."""
+        """Raise CannotRunInline if an update affects too many subscribed queries to run on the event loop."""
         if len(groups) > _MAX_AFFECTED_QUERY_GROUPS:
             raise CannotRunInline
 

@@ -26,7 +26,7 @@ ResultChangesWithSubscriptions: TypeAlias = list[tuple[BindingsDelta, Collection
 
 @dataclass(slots=True, eq=False)
 class QueryGroup:
-    """A set of subscriptions with equivalent queries, and the SPU that computes their result changes.
+    """Subscriptions with equivalent queries, and the one evaluator (SPU) that computes their result changes.
 
     Attributes:
         sharing_key: The value that all queries of the group have in common.
@@ -52,7 +52,7 @@ class QueryGroup:
     def initial_results(
         self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
     ) -> Bindings:
-        """Return the current results of one of the group's queries. Raises BrokerError."""
+        """Return the current results of `query` for a new subscriber. Raises BrokerError."""
         if self.query_clock is not None:
             dataset.now_ns = self.query_clock.now_ns
             if (
@@ -63,13 +63,16 @@ class QueryGroup:
         return self.spu.initial_results(query, instance, dataset)
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
-        """Let the SPU read the dataset before a delta is written. Raises BrokerError."""
+        """Let the group's query evaluator read the dataset before `delta` is written. Raises BrokerError."""
         if self.query_clock is not None:
             dataset.now_ns = self.query_clock.now_ns
         self.spu.before_write(delta, dataset)
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> ResultChangesWithSubscriptions:
-        """Return the changes of results that a write has caused, each with its subscriptions. Raises BrokerError."""
+        """Return each change of query results that a write caused, with the subscriptions to notify of it.
+
+        Raises BrokerError.
+        """
         if self.query_clock is not None:
             dataset.now_ns = self.query_clock.now_ns
         changes: ResultChangesWithSubscriptions = []
@@ -88,11 +91,11 @@ class QueryGroup:
     # --- subscriptions ------------------------------------------------------------------------------------------
 
     def template_instance_for(self, analysis: QueryAnalysis) -> QueryTemplateInstance:
-        """Return the template instance that represents an analyzed query in this group."""
+        """Return the constants and columns that distinguish an analyzed query from the others in this group."""
         return self.spu.template_instance_for(analysis, shared=self.sharing_key != analysis.query)
 
     def add_subscription(self, subscription: Subscription, instance: QueryTemplateInstance) -> None:
-        """Add a subscription, and register its template instance with the SPU if the instance is new."""
+        """Add a subscription, and start computing changes for its query `instance` if it is the first to use it."""
         entry = self.subscriptions_by_instance.get(instance)
         if entry is None:
             self.subscriptions_by_instance[instance] = subscription
@@ -103,7 +106,7 @@ class QueryGroup:
             self.subscriptions_by_instance[instance] = {entry.spuid: entry, subscription.spuid: subscription}
 
     def remove_subscription(self, spuid: str, instance: QueryTemplateInstance) -> None:
-        """Remove a subscription, and remove its template instance from the SPU if no other subscription uses it."""
+        """Remove a subscription, and stop computing changes for its query `instance` if no other one uses it."""
         entry = self.subscriptions_by_instance[instance]
         if isinstance(entry, dict):
             del entry[spuid]
@@ -139,7 +142,7 @@ class QueryGroup:
 
     @property
     def metric_labels(self) -> tuple[str, str]:
-        """The group's labels in metrics and traces: its strategy, and its query form in lower case or "" if unknown."""
+        """The labels for metrics and traces: the evaluation strategy, and the query form in lower case or ""."""
         form = None if self.query_analysis is None else self.query_analysis.form
         return self.evaluation_strategy.value, "" if form is None else form.value.lower()
 
@@ -149,7 +152,10 @@ class QueryGroup:
 
     @property
     def example_query(self) -> Query | None:
-        """One of the group's queries, or None if the group is empty or changing. Any thread may read it."""
+        """The query of any one subscription, or None if there is none or the core thread is just changing them.
+
+        Any thread may read it.
+        """
         try:
             entry = next(iter(self.subscriptions_by_instance.values()))
             if isinstance(entry, dict):
@@ -160,7 +166,7 @@ class QueryGroup:
 
 
 class BackgroundQueryGroup(QueryGroup):
-    """A group whose query is too slow for the core, and is fully evaluated in the background after each change.
+    """Subscriptions whose query is too slow for the core thread, and is rerun in the background after writes.
 
     Attributes:
         spu: The SPU that holds the results which the subscribers have. Only background tasks evaluate it.
@@ -172,7 +178,7 @@ class BackgroundQueryGroup(QueryGroup):
     spu: NaiveSpu
 
     def __init__(self, query: Query, spu: NaiveSpu, schedule: Callable[[BackgroundQueryGroup], None]) -> None:
-        """Create a group that calls `schedule` when it needs an evaluation."""
+        """Create a group for the subscribers of `query`. It calls `schedule` whenever the query must be evaluated."""
         super().__init__(object(), spu)  # a unique key, as one query can have several background groups
         self.query = query
         self._schedule_evaluation = schedule
@@ -181,7 +187,7 @@ class BackgroundQueryGroup(QueryGroup):
         self.retry_on_core_thread_at = 0.0
 
     def request_evaluation(self) -> None:
-        """Schedule an evaluation, unless one is already waiting or running."""
+        """Schedule a background evaluation of the query, unless one is already waiting or running."""
         if not self.is_evaluation_scheduled:
             self.is_evaluation_scheduled = True
             self._schedule_evaluation(self)
@@ -197,11 +203,11 @@ class BackgroundQueryGroup(QueryGroup):
         instance: QueryTemplateInstance,  # noqa: ARG002
         dataset: DatasetView,  # noqa: ARG002 - overrides
     ) -> Bindings:
-        """Raise OverBudget, so that the new subscription waits for a background evaluation."""
+        """Always raise TimeBudgetExceeded, which tells the caller to get the initial results in the background."""
         raise TimeBudgetExceeded("the query is evaluated in the background")
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
-        """Do nothing, because the SPU already holds the old results."""
+        """Do nothing, because the results from before the write are already stored."""
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> ResultChangesWithSubscriptions:
         """Schedule an evaluation and return no changes. The subscribers are notified when the evaluation ends."""
@@ -211,13 +217,13 @@ class BackgroundQueryGroup(QueryGroup):
         return []
 
     def reload_query_clock_timestamps(self, dataset: DatasetView) -> None:
-        """Do nothing, because the next background evaluation reads the timestamps."""
+        """Do nothing, because the next background evaluation reads the timestamps that are compared with NOW()."""
 
     @property
     def evaluation_strategy(self) -> EvaluationStrategy:
-        """The strategy of all background groups."""
+        """The way in which the results are kept up to date, which is always background evaluation."""
         return EvaluationStrategy.BACKGROUND
 
     def describe_evaluation(self) -> str:
-        """Describe background evaluation in one line."""
+        """Return a one-line text which says that the query is evaluated in the background because it is slow."""
         return "full: in the background, because it is slow; the changes of several updates may arrive as one"

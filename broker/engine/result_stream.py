@@ -76,11 +76,11 @@ class QueryResultStream:
 
     @property
     def is_compressed(self) -> bool:
-        """Whether the chunks are gzip-compressed. This is decided at the first chunk, and is false for `body_if_complete`."""
+        """Whether the chunks are gzip-compressed. This is known after the first chunk; small results never are."""
         return self.sink.compressor is not None
 
     async def wait_for_first_bytes(self) -> None:
-        """Wait until the form and format are known and the first bytes are ready.
+        """Wait until the first bytes of the results are ready, and the query form and response format are known.
 
         Raises:
             BrokerError: The query failed before it produced any bytes.
@@ -124,7 +124,7 @@ class QueryResultStream:
             raise self._error
 
     def close(self) -> None:
-        """Cancel the query. A reader process stops immediately, and an evaluation in a thread at its next write."""
+        """Cancel the query. It stops at once in a reader process, and at its next output if it runs in a thread."""
         self.sink.cancel()
 
     def set_done_callback(self, callback: Callable[[], None]) -> None:

@@ -20,7 +20,10 @@ from triplewire.broker.model import BindingsDelta, Notification, SubscriberId, S
 
 
 class SendQueue(Protocol):
-    """The queue of messages for one subscriber's connection, which a gate provides. No method blocks."""
+    """The queue of outgoing messages for one subscriber's connection. No method blocks.
+
+    Each protocol front end (gate) provides an implementation.
+    """
 
     def put(self, message: SubscriberMessage) -> None:
         """Queue a message after all earlier ones."""
@@ -35,7 +38,10 @@ class SendQueue(Protocol):
         """Signal that the broker will queue no more messages."""
 
     def mark_lost(self) -> frozenset[str]:
-        """Stop sending, retain what a resuming client needs, and return the IDs of the resumable subscriptions."""
+        """Stop sending to a broken connection, and return the IDs of the subscriptions that its client can resume.
+
+        The queue retains the changes that the client needs for resuming.
+        """
 
     def can_replay_from(self, spuid: str, sequence: int) -> bool:
         """Check whether the queue has all changes of a subscription after this sequence number."""
@@ -51,7 +57,10 @@ class _LostConnection:
 
 
 class LostConnectionRegistry:
-    """Registry of the lost connections, oldest first, and of the connection that owns each resumable subscription."""
+    """Registry of broken connections whose clients can still reconnect and resume their subscriptions.
+
+    It keeps them oldest first, and also records which connection owns each resumable subscription.
+    """
 
     def __init__(
         self,
@@ -80,7 +89,7 @@ class LostConnectionRegistry:
         self._subscription_ids_by_subscriber.setdefault(subscriber, set()).add(spuid)
 
     def find_subscription_owner(self, spuid: str, client: str = "") -> SubscriberId | None:
-        """Return the open or lost connection that owns a resumable subscription, or None unless it is this client's."""
+        """Return the open or lost connection that owns a resumable subscription of `client`, or None."""
         subscriber, owning_client = self._owners_by_subscription_id.get(spuid, (None, client))
         return subscriber if owning_client == client else None
 

@@ -55,7 +55,9 @@ log = logging.getLogger("triplewire.broker.scheduler")
 
 
 class Scheduler:
-    """Entry point for all requests of the gates. Create and use it on one event loop.
+    """The entry point through which all protocols submit queries, updates and subscriptions to the broker.
+
+    Create and use it on one event loop.
 
     Args:
         core: The core that executes updates and maintains subscriptions.
@@ -85,7 +87,7 @@ class Scheduler:
     # --- updates and subscriptions ------------------------------------------------------------------------------
 
     async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
-        """Queue a request for the core and wait for its result.
+        """Queue a write, subscribe or unsubscribe request for execution in order, and wait for its result.
 
         Cancelling the call does not cancel the request: subscribers are notified regardless.
 
@@ -112,7 +114,7 @@ class Scheduler:
         return await self._write_queue.enqueue(request, bulk=bulk)
 
     def enqueue_update(self, update: Update) -> asyncio.Future[UpdateResult | None]:
-        """Queue an update and return the future of its result, for callers that do not run in a task.
+        """Queue an update and return the future of its result, for callers that are not coroutines.
 
         The call and the future raise the same errors as `submit`.
         """
@@ -154,7 +156,7 @@ class Scheduler:
         return self._send_queues.add(send_queue)
 
     def remove_subscriber(self, subscriber: SubscriberId, *, lost: bool = False) -> None:
-        """Stop sending to a closed connection, and queue the end of its subscriptions even if the queue is full.
+        """Stop sending to a closed connection, and queue a request to end its subscriptions, even if the queue is full.
 
         If the connection was `lost`, its resumable subscriptions continue for `limits.resume_s`.
         """
@@ -174,7 +176,10 @@ class Scheduler:
     def _resume_subscription(
         self, request: SubscribeRequest, resume: SubscriptionResumePoint
     ) -> asyncio.Future[UpdateResult | None]:
-        """Queue the subscribe of a client that has reconnected, possibly before its old connection was seen to fail."""
+        """Queue a reconnected client's request to resume a subscription, or to start afresh if that is impossible.
+
+        If the old connection still appears to be open, it is treated as lost.
+        """
         old_subscriber = self.lost_connections.find_subscription_owner(resume.spuid, request.client_id)
         if old_subscriber is None or resume.last_sequence_number is None:
             return self._write_queue.enqueue(replace(request, resume_point=None))

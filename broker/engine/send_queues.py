@@ -25,7 +25,7 @@ _MAX_MESSAGES_FOR_IMMEDIATE_FLUSH = 8
 
 
 class SendQueueRegistry:
-    """Registry of the send queues of open connections, used on the event loop.
+    """Registry of the outgoing message queue of each connected subscriber, used on the event loop.
 
     An exception from one send queue is logged, and affects neither the other subscribers nor the publisher.
     """

@@ -49,7 +49,7 @@ _BY_CREATION_ORDER = attrgetter("creation_order")
 
 
 class SubscriptionRegistry:
-    """Registry of all subscriptions of the broker and their query groups. The core owns it.
+    """Registry of all subscriptions, in groups that share one query evaluation. The core owns it.
 
     Args:
         limits: The limits on subscriptions, queries and results.
@@ -96,7 +96,7 @@ class SubscriptionRegistry:
     def find_affected_query_groups(
         self, delta: QuadDelta | PossibleDatasetChanges | None
     ) -> list[QueryGroup]:
-        """Return the groups whose results a write can affect, oldest first. An unknown delta (None) affects all."""
+        """Return the groups of subscriptions whose results a write can affect, oldest first; all if `delta` is None."""
         if not self._query_groups_by_key or (delta is not None and not delta):
             return []
         if delta is None or self._analyze_query is None:
@@ -106,7 +106,9 @@ class SubscriptionRegistry:
     def find_or_create_query_group(
         self, query: Query, *, include_background: bool = True
     ) -> tuple[QueryGroup, QueryTemplateInstance]:
-        """Return the group that can serve a query, creating it if necessary, and the query's template instance in it.
+        """Find or create the group of subscriptions with which a query can share its evaluation.
+
+        Return the group, and the template instance that identifies the query within it.
 
         A background group of the query takes precedence, unless `include_background` is false.
 
@@ -136,11 +138,14 @@ class SubscriptionRegistry:
         return group, instance
 
     def find_background_query_group(self, query: Query) -> BackgroundQueryGroup | None:
-        """Return the background group that new subscribers of a query should join, if there is one."""
+        """Return the group that already evaluates `query` in the background, for new subscribers to join, or None."""
         return self._background_groups_by_query.get(query)
 
     def register_background_query_group(self, group: BackgroundQueryGroup) -> None:
-        """Set up a new background group. The caller must add a subscription to it next."""
+        """Record a new group that evaluates a slow query in the background, so that later subscribers join it.
+
+        The caller must add a subscription to it next.
+        """
         group.query_analysis = None if self._analyze_query is None else self._analyze_query(group.query)
         self._initialize_query_group(group)
         self._background_groups_by_query[group.query] = group
@@ -148,13 +153,13 @@ class SubscriptionRegistry:
             group.query_clock.advance_unless_deadline_passed(self.query_deadline_schedule.clock())
 
     def handle_clock_setback(self, now_ns: int) -> None:
-        """Reschedule the groups whose results are from the future, after the system clock was set back."""
+        """After the system clock was set back, schedule reevaluation of the queries whose NOW() is in the future."""
         for group in list(self._query_groups_by_key.values()):
             if group.query_clock is not None and group.query_clock.now_ns > now_ns:
                 group.query_clock.reset_after_clock_setback(now_ns)
 
     def _create_query_group(self, analysis: QueryAnalysis) -> QueryGroup:
-        """Create a query group, choosing the cheapest evaluation strategy that is exact for its query."""
+        """Create an empty group for a query's subscribers, with the cheapest exact way to compute its changes."""
         assert self._analyze_query is not None
         choice = (
             choose_spu(analysis, self._analyze_query, self._limits.answer_rows)
@@ -168,7 +173,7 @@ class SubscriptionRegistry:
         return self._initialize_query_group(QueryGroup(choice.sharing_key, choice.spu, choice.query_analysis))
 
     def _initialize_query_group(self, group: QueryGroup) -> QueryGroup:
-        """Number a new group, and give it a clock if its query uses NOW()."""
+        """Give a new group of subscriptions its creation number, and a clock if its query uses NOW()."""
         group.creation_order = next(self._group_creation_counter)
         timing = None if group.query_analysis is None else group.query_analysis.time_dependence
         if timing is not None:
@@ -209,7 +214,7 @@ class SubscriptionRegistry:
     def add(
         self, group: QueryGroup, instance: QueryTemplateInstance, request: SubscribeRequest
     ) -> Subscription:
-        """Create a subscription with a new random ID, and add it to a group."""
+        """Create a subscription with a random ID for a subscribe request, and add it to the `group` that serves it."""
         spuid = f"sepa://subscription/{uuid4()}"
         subscription = Subscription(
             spuid, request.query, request.subscriber, request.alias, client_id=request.client_id
@@ -222,7 +227,7 @@ class SubscriptionRegistry:
     def move_to_query_group(
         self, subscription: Subscription, group: QueryGroup, instance: QueryTemplateInstance
     ) -> None:
-        """Move a subscription to another group."""
+        """Make `group` compute a subscription's result changes from now on, and remove it from its old group."""
         self._remove_from_query_group(subscription.spuid)
         self._add_to_query_group(subscription, group, instance)
 
@@ -287,7 +292,7 @@ class SubscriptionRegistry:
         return len(spuids)
 
     def end_group_subscriptions(self, group: QueryGroup) -> None:
-        """End all subscriptions of a group."""
+        """End all subscriptions that share the query evaluation of `group`, without notifying their subscribers."""
         for subscription in group.subscriptions:
             self._end_subscription(subscription.spuid, subscription.subscriber)
 
@@ -321,7 +326,7 @@ class SubscriptionRegistry:
 
     @property
     def query_group_count(self) -> int:
-        """The number of query groups."""
+        """The number of groups of subscriptions, each of which shares one query evaluation."""
         return len(self._query_groups_by_key)
 
     def count_for_subscriber(self, subscriber: SubscriberId) -> int:
@@ -329,7 +334,7 @@ class SubscriptionRegistry:
         return len(self._subscription_ids_by_subscriber.get(subscriber, ()))
 
     def count_by_strategy_and_query_form(self) -> list[dict[str, Any]]:
-        """Return the numbers of subscriptions and groups for each combination of strategy and query form."""
+        """Count the subscriptions and their shared evaluations, by evaluation strategy and query form."""
         group_counts = self._query_group_counts_by_labels.copy()
         return [
             {
@@ -342,7 +347,10 @@ class SubscriptionRegistry:
         ]
 
     def describe_largest_query_groups(self, limit: int) -> list[dict[str, Any]]:
-        """Describe the `limit` groups with the most template instances: an example query, its evaluation, and that count."""
+        """Describe the `limit` groups of subscriptions that serve the most distinct queries with one evaluation.
+
+        Each entry has an example query, a description of its evaluation, and the number of distinct queries.
+        """
         largest_groups = nlargest(
             limit,
             tuple(self._query_groups_by_key.values()),

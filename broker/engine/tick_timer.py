@@ -15,7 +15,10 @@ _MIN_CLOCK_SETBACK_NS = 5 * 10**9
 
 
 class ClockTickTimer:
-    """Timer on the event loop that queues a `ClockTick` at the core's next deadline, or if the clock is set back."""
+    """Timer that queues a `ClockTick` when results that depend on NOW() may change, or the clock is set back.
+
+    It runs on the event loop.
+    """
 
     def __init__(
         self,
@@ -35,7 +38,7 @@ class ClockTickTimer:
         self._highest_clock_reading_ns = 0  # the highest time that the clock has returned
 
     def reschedule(self) -> None:
-        """Reschedule the timer if the core's next deadline has changed."""
+        """Reset the timer if the next time at which a query's results can change with NOW() has moved."""
         if not self._is_paused and self._get_next_deadline_ns() != self._scheduled_for_ns:
             self._tick_or_sleep_until_deadline()
 
@@ -46,7 +49,7 @@ class ClockTickTimer:
             self._timer.cancel()
 
     def _tick_or_sleep_until_deadline(self) -> None:
-        """Queue a tick if one is due. Otherwise sleep until the deadline."""
+        """Queue a `ClockTick` if the next deadline has passed or the clock was set back. Otherwise check again later."""
         if self._timer is not None:
             self._timer.cancel()
         deadline_ns = self._scheduled_for_ns = self._get_next_deadline_ns()

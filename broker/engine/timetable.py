@@ -14,14 +14,17 @@ _MAX_STALE_HEAP_ENTRIES = 1000
 
 
 class QueryDeadlineSchedule:
-    """Query groups ordered by their next deadline. The core owns it, but any thread may read `next_deadline_ns`."""
+    """The subscribed queries that use NOW(), ordered by the next time at which their results can change.
+
+    The core owns it, but any thread may read `next_deadline_ns`.
+    """
 
     def __init__(
         self,
         clock: Callable[[], int] = time.time_ns,
         poll_interval_s: float = DEFAULT_REEVALUATION_INTERVAL_S,
     ) -> None:
-        """Create an empty timetable.
+        """Create an empty schedule.
 
         Args:
             clock: A function that returns the time in nanoseconds since 1970.
@@ -35,7 +38,7 @@ class QueryDeadlineSchedule:
         self._deadline_heap: list[tuple[int, int]] = []
 
     def schedule(self, group: QueryGroup, due_ns: int) -> None:
-        """Set a group's deadline, replacing any earlier setting."""
+        """Set the time at which a group's query is next checked for changes due to NOW(), replacing the old time."""
         self._scheduled_query_groups[group.creation_order] = due_ns, group
         heappush(self._deadline_heap, (due_ns, group.creation_order))
         if len(self._deadline_heap) > 2 * len(self._scheduled_query_groups) + _MAX_STALE_HEAP_ENTRIES:
@@ -47,11 +50,11 @@ class QueryDeadlineSchedule:
         self.next_deadline_ns = self._deadline_heap[0][0]
 
     def unschedule(self, group: QueryGroup) -> None:
-        """Remove a group's deadline, if it has one."""
+        """Cancel the next check of a group's query for changes due to NOW(), if one is scheduled."""
         self._scheduled_query_groups.pop(group.creation_order, None)
 
     def pop_due_query_group(self, now_ns: int) -> QueryGroup | None:
-        """Unschedule and return a group whose deadline has passed, or return None."""
+        """Remove and return a group of subscriptions whose query is due for reevaluation at `now_ns`, or None."""
         due_group = None
         while due_group is None and self._deadline_heap and self._deadline_heap[0][0] <= now_ns:
             due_ns, creation_order = heappop(self._deadline_heap)

@@ -10,9 +10,9 @@ Messages are delivered even if the sender has stopped waiting.
 Two kinds of jobs leave the core thread without a result, and are *parked* so that other jobs can proceed:
 
 - A subscribe whose initial results are evaluated in the background. They arrive with the outcome of a later job.
-- A write that a remote endpoint is slow to execute. When the write ends, a `OffloadedTaskDone` job completes it.
+- A write that a remote endpoint is slow to execute. When the write ends, an `OffloadedTaskDone` job completes it.
 
-The queue also feeds the core with its own jobs: a `OffloadedTaskDone` for each finished background task, and a `ClockTick` when time alone
+The queue also feeds the core with its own jobs: an `OffloadedTaskDone` for each finished background task, and a `ClockTick` when time alone
 can have changed results.
 """
 
@@ -52,7 +52,9 @@ from .tick_timer import ClockTickTimer
 
 
 class WriteQueue:
-    """Bounded first-in, first-out queue of requests for the core. Its public methods run on the event loop.
+    """Bounded first-in, first-out queue of writes, subscribes and unsubscribes for the core thread.
+
+    Its public methods run on the event loop.
 
     Attributes:
         pending_job_count: The number of jobs whose senders have no result yet, including parked jobs.
@@ -168,7 +170,7 @@ class WriteQueue:
             self._deliver_background_query_output(outcome.background_query_output)
 
     def _complete_job(self, job: CoreJob, outcome: CoreRequestOutcome) -> None:
-        """Put an outcome's messages into the send queues, and then give the sender its result."""
+        """Queue a finished request's notifications for the subscribers, and then give its sender the result."""
         self._decrement_pending_jobs()
         self._subscriber_send_queues.enqueue_messages(outcome.subscriber_messages, job.trace)
         self._statistics.notification_count += len(outcome.subscriber_messages)
@@ -244,7 +246,7 @@ class WriteQueue:
             self._background_query_threads.submit(partial(self._run_background_task, task))
 
     def _run_background_task(self, task: OffloadedWork) -> None:
-        """Run a task on an evaluator thread, and report its end to the event loop."""
+        """Run a slow query's evaluation on a background thread, and tell the event loop when it has ended."""
         if self._is_draining:
             task.abandon()
         task.run()

@@ -177,7 +177,7 @@ class SnapshotStream:
         raise StoreError("there is no intact snapshot to start from")
 
     def chunks(self) -> Iterator[bytes]:
-        """Yield the snapshot in its wire format: the header, then the parts."""
+        """Yield the snapshot as bytes for a follower: a gzipped JSON header, then the gzipped N-Quads files."""
         yield gzip.compress(json.dumps(asdict(self.header)).encode() + b"\n", mtime=0)
         for file in self._files:
             while chunk := file.read(_READ_CHUNK_BYTES):

@@ -17,7 +17,7 @@ from .snapshot import Snapshot, list_snapshot_sequence_numbers, snapshot_path
 
 @dataclass(frozen=True, slots=True)
 class SegmentVerificationReport:
-    """Verification result for one segment.
+    """The result of checking one segment file of the journal for damage.
 
     `last_sequence_number` is less than `first_sequence_number` if the segment has no records. `problem` is empty if it is intact.
     """
@@ -58,7 +58,7 @@ class VerificationReport:
 
 
 def verify_data_directory(directory: Path) -> VerificationReport:
-    """Check every byte of all segments and snapshots, continuing past damaged files."""
+    """Check all journal files and snapshots for damage, and return a report with the findings for each."""
     segment_starts = list_segment_start_sequences(directory)
     segments = []
     expected_first: int | None = None

@@ -69,7 +69,7 @@ class Journal:
 
     @classmethod
     def open(cls, directory: Path, config: JournalConfig) -> Journal:
-        """Open the journal for appending after its last record, and truncate a torn tail.
+        """Open the journal for appending, and cut off a last record that a crash left incomplete.
 
         Raises:
             StoreError: Another process has the journal open, or the directory is not writable.
@@ -90,7 +90,7 @@ class Journal:
             raise
 
     def restart_empty_after_snapshot(self, sequence: int) -> None:
-        """Set all segments aside, and start an empty journal after the snapshot with number `sequence`.
+        """Rename all journal files to `.aside`, and continue with an empty journal after snapshot number `sequence`.
 
         Raises:
             OSError: A segment cannot be renamed.
@@ -254,7 +254,7 @@ class Journal:
         self._bytes_at_last_snapshot = appended_bytes
 
     def apply_retention(self, now: float) -> int:
-        """Delete segments beyond the age or size limit that every snapshot covers, and return their number."""
+        """Delete the journal files beyond the age or size limit that no snapshot needs, and return how many."""
         return self._segment_files.apply_retention(self._last_deletable_sequence_number(), int(now * 1000))
 
     def statistics(self) -> JournalStatistics:
@@ -354,7 +354,7 @@ class _RecordTimestampClock:
         self._boot_time_before_clock_jump_ms: int | None = None
 
     def was_system_clock_ahead(self, now_ms: int, first_ms: int) -> bool:
-        """Return whether the last record's timestamp was too late, and `now_ms` is correct.
+        """Return whether a clock that went back to `now_ms` was ahead before and is now correct, rather than behind.
 
         `first_ms` is the timestamp of the oldest retained record.
         """

@@ -78,7 +78,7 @@ def _find_last_record_until_time(directory: Path, after: int, time_ms: int) -> i
 
 
 def _find_sequence_in_snapshots(directory: Path, segment_starts: list[int], time_ms: int) -> int:
-    """Find the last record before `time_ms` in the snapshot manifests, if all such records have been deleted."""
+    """Return the sequence number that was current at `time_ms`, from the snapshots, if the journal starts later."""
     sequences = list_snapshot_sequence_numbers(directory)
     if not segment_starts and not sequences:
         return 0

@@ -65,7 +65,7 @@ class JournalReader:
             yield record
 
     def iter_record_frames(self) -> Iterator[RecordFrame]:
-        """Yield the available records as frames, with checksums verified but payloads not decoded."""
+        """Yield the journal records that are available now, with checksums verified but payloads not decoded."""
         while True:
             limit = (
                 MAX_SEQUENCE_NUMBER

@@ -27,7 +27,7 @@ _RECEIPTS_PER_JSON_LINE = 1000  # one call of the JSON codec holds the GIL
 
 
 def encode_receipt_for_record(receipt: IdempotencyReceipt) -> str:
-    """Encode an idempotency receipt as the string that a journal record stores as its origin.
+    """Encode a request's sender, idempotency key and outcome as the string that its journal record stores.
 
     The sequence number and the time are left out, because the record has them.
     """
@@ -43,7 +43,7 @@ def encode_receipt_for_record(receipt: IdempotencyReceipt) -> str:
 
 
 def decode_receipt_from_record(origin: str, sequence: int, time_ms: int) -> IdempotencyReceipt | None:
-    """Decode the idempotency receipt in a journal record's origin, or return None if the request had no key."""
+    """Decode a request's idempotency key and outcome from its journal record's `origin`, or return None if absent."""
     details, client = split_receipt_and_client(origin)
     sender, _, key = client.rpartition(" ")
     is_numbered = NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(key) is not None
@@ -58,7 +58,7 @@ def decode_receipt_from_record(origin: str, sequence: int, time_ms: int) -> Idem
 
 
 def convert_legacy_key_counters(counters: Mapping[str, int]) -> list[IdempotencyReceipt]:
-    """Convert the last number of each name, which is all that earlier versions stored, to receipts."""
+    """Convert the old storage format of `NAME:NUMBER` idempotency keys, the last number per name, to receipts."""
     receipts = []
     for label, number in counters.items():
         sender, _, name = label.rpartition(" ")
@@ -67,13 +67,13 @@ def convert_legacy_key_counters(counters: Mapping[str, int]) -> list[Idempotency
 
 
 def encode_receipts(receipts: Sequence[IdempotencyReceipt]) -> Iterator[bytes]:
-    """Encode receipts as lines of JSON, without line ends."""
+    """Encode the idempotency keys and outcomes of requests as lines of JSON, without line ends."""
     for start in range(0, len(receipts), _RECEIPTS_PER_JSON_LINE):
         yield json.dumps(receipts[start : start + _RECEIPTS_PER_JSON_LINE], separators=(",", ":")).encode()
 
 
 def decode_receipts(line: bytes) -> list[IdempotencyReceipt]:
-    """Decode one line of `encode_receipts`.
+    """Decode the idempotency keys and outcomes of requests from one line of JSON that `encode_receipts` wrote.
 
     Raises:
         ValueError, TypeError: The line does not hold receipts.
@@ -82,7 +82,7 @@ def decode_receipts(line: bytes) -> list[IdempotencyReceipt]:
 
 
 def write_receipt_checkpoint(directory: Path, sequence: int, receipts: Sequence[IdempotencyReceipt]) -> None:
-    """Replace the checkpoint atomically with the receipts up to the record `sequence`.
+    """Atomically write the file with the idempotency keys and outcomes of the requests up to record `sequence`.
 
     Raises:
         OSError: The file can't be written.
@@ -92,7 +92,7 @@ def write_receipt_checkpoint(directory: Path, sequence: int, receipts: Sequence[
 
 
 def read_receipt_checkpoint(directory: Path) -> tuple[int, list[IdempotencyReceipt]]:
-    """Return the last record that the checkpoint covers, and the receipts.
+    """Read the file of saved idempotency keys. Return the last sequence number that it covers, and its entries.
 
     Raises:
         OSError: The file can't be read, or does not exist.
@@ -110,7 +110,10 @@ def read_receipt_checkpoint(directory: Path) -> tuple[int, list[IdempotencyRecei
 
 
 def read_checkpoint_sequence_number(directory: Path) -> int | None:
-    """Return the last record that the checkpoint covers: 0 if the file is damaged, and None if there is no file."""
+    """Return the last sequence number that the file of saved idempotency keys covers.
+
+    Return 0 if the file is damaged, and None if there is no file.
+    """
     try:
         with (directory / RECEIPT_CHECKPOINT_FILE_NAME).open("rb") as file:
             return int(json.loads(file.readline())["record"])

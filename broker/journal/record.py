@@ -39,7 +39,7 @@ RECEIPT_CLIENT_SEPARATOR = "\x1f"
 
 
 class RecordFrame(NamedTuple):
-    """An undecoded record from a segment, whose checksums have been verified."""
+    """A journal record whose checksums have been verified, but whose payload is not decoded yet."""
 
     sequence_number: int
     time_ms: int
@@ -65,7 +65,7 @@ class JournalRecord(NamedTuple):
 
     @property
     def receipt_and_client(self) -> str:
-        """The receipt and the client, joined into the string that the record stores."""
+        """The request's idempotency details, if any, and its client, joined into the string that the record stores."""
         return (
             f"{self.idempotency_receipt}{RECEIPT_CLIENT_SEPARATOR}{self.client}"
             if self.idempotency_receipt
@@ -119,13 +119,13 @@ class JournalRecord(NamedTuple):
 
 
 def split_receipt_and_client(origin: str) -> tuple[str, str]:
-    """Split the origin of a record into the details of its receipt, which may be empty, and its client."""
+    """Split a journal record's `origin` into the request's idempotency details, which may be empty, and its client."""
     receipt, separator, client = origin.partition(RECEIPT_CLIENT_SEPARATOR)
     return (receipt, client) if separator else ("", origin)
 
 
 def encode_record(record: JournalRecord) -> bytes:
-    """Encode a record as the bytes that a segment stores."""
+    """Encode a record as the bytes that a journal file stores, compressing a large payload."""
     origin = record.receipt_and_client.encode("utf-8", "replace")
     graphs = "\n".join(record.created_or_written_graphs).encode()
     dropped = "\n".join(record.dropped_graphs).encode()
@@ -138,7 +138,7 @@ def encode_record(record: JournalRecord) -> bytes:
 
 
 def encode_record_frame(sequence: int, time_ms: int, flags: int, payload: bytes) -> bytes:
-    """Encode the fields of a `RecordFrame` as the bytes that a segment stores."""
+    """Prefix an encoded payload with a checksummed header, and return the record as a journal file stores it."""
     header = _HEADER_WITHOUT_CRC.pack(
         RECORD_MAGIC, flags, len(payload), zlib.crc32(payload), sequence, time_ms
     )
@@ -146,7 +146,7 @@ def encode_record_frame(sequence: int, time_ms: int, flags: int, payload: bytes)
 
 
 def read_receipt_and_client(frame: RecordFrame) -> str:
-    """Return the origin of the record in a frame without decoding its quads.
+    """Return the string with a journal record's idempotency details and client, without decoding its quads.
 
     Raises:
         ValueError: The payload is not a record.
@@ -165,7 +165,7 @@ def read_receipt_and_client(frame: RecordFrame) -> str:
 
 
 def decode_record(frame: RecordFrame) -> JournalRecord:
-    """Decode the record in a frame.
+    """Decompress and split the payload of a raw journal record into a `JournalRecord`.
 
     Raises:
         ValueError: The payload is not a record. Its checksum was correct, so another program wrote it.

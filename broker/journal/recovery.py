@@ -65,7 +65,7 @@ class NetDatasetChange:
             self.is_present_by_graph[graph] = True
 
     def revert_record(self, record: JournalRecord) -> None:
-        """Revert a record after the target sequence number, for the quads and graphs that are still undecided.
+        """Undo a journal record that is later than the wanted state, for quads and graphs that no earlier one mentions.
 
         It is unknown whether a graph existed, empty, before its first quad was inserted, so such a graph is kept.
         """
@@ -165,7 +165,7 @@ def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> Rebuil
 def _check_records_complete(
     reader: JournalReader, last_sequence: int, target: int | None, until: int
 ) -> None:
-    """Check that the records reach both the target and the last record that the snapshot may contain."""
+    """Raise unless the journal was read up to record `target`, and up to the last one that the snapshot may hold."""
     if target is not None and last_sequence == target < until:
         raise StoreError(f"there is no journal that leads back to record {target}")
     if last_sequence < until:
@@ -198,7 +198,10 @@ def _choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | Non
 
 @dataclass(frozen=True, slots=True)
 class RecoveryResult:
-    """Summary of a recovery: the sequence number reached, the snapshot and records used, and the torn bytes ignored."""
+    """A summary of a recovery: the last sequence number, the snapshot and records used, and the bytes ignored.
+
+    The ignored bytes are those of a last record that a crash left incomplete.
+    """
 
     last_sequence_number: int
     snapshot_sequence_number: int | None

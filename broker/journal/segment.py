@@ -40,7 +40,7 @@ _READ_CHUNK_BYTES = 1024 * 1024
 
 
 class SegmentHeader(NamedTuple):
-    """Header of a segment: the sequence number and time of its first record, and the Oxigraph version that wrote it."""
+    """The header of a journal file: the number and time of its first record, and the Oxigraph version that wrote it."""
 
     first_sequence_number: int
     first_record_time_ms: int
@@ -62,7 +62,7 @@ def list_segment_start_sequences(directory: Path) -> list[int]:
 
 
 def encode_segment_header(first: int, time_ms: int) -> bytes:
-    """Encode the header of a new segment."""
+    """Encode the header of a new journal file whose first record has the number `first` and the time `time_ms`."""
     body = _FILE_HEADER.pack(
         _FILE_SIGNATURE, _FORMAT_VERSION, first, time_ms, OXIGRAPH_VERSION.encode()[:16], 0
     )[:-4]
@@ -95,7 +95,9 @@ def read_header(path: Path) -> SegmentHeader | None:
 
 
 class SegmentReader:
-    """Sequential reader of one segment. `next_sequence_number` is the number of the record at `offset`.
+    """A sequential reader of one segment, a file of the journal.
+
+    `next_sequence_number` is the number of the record at `offset`.
 
     After reaching the end, the reader can continue with records that another thread or process has appended since.
     """
@@ -126,7 +128,7 @@ class SegmentReader:
             )
 
     def _parse_frames(self, data: bytes, limit: int) -> Generator[RecordFrame, None, bool]:
-        """Yield the frames in `data`, and return whether more frames may follow."""
+        """Yield the undecoded records in `data` up to sequence number `limit`, and return whether more may follow."""
         unpack, crc32, header_bytes = (
             RECORD_HEADER.unpack_from,
             zlib.crc32,
@@ -157,7 +159,7 @@ class SegmentReader:
         return True
 
     def check_trailing_bytes(self, *, is_last: bool) -> int:
-        """Check the bytes after the last record that was read, and return the size of the torn tail.
+        """Check that any bytes after the last complete record are an interrupted write, and return their number.
 
         Raises:
             JournalDamaged: Bytes remain that are not a torn tail, or that are not in the last segment.

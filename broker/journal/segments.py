@@ -29,7 +29,7 @@ from .segment import (
 
 
 class StoredSegment(NamedTuple):
-    """A segment on disk: the sequence number and time of its first record, and its size in bytes."""
+    """One file of the journal: the sequence number and time of its first record, and its size in bytes."""
 
     first_sequence_number: int
     first_record_time_ms: int
@@ -59,7 +59,7 @@ def count_deletable_segments(
 
 @dataclass(frozen=True, slots=True)
 class JournalEnd:
-    """End of the journal: the number and time of the last record, and the size of the torn tail that was truncated."""
+    """The end of the journal: its last record's number and time, and the size of an incomplete record cut off."""
 
     last_sequence_number: int
     last_record_time_ms: int
@@ -81,7 +81,7 @@ class SegmentFiles:
         self._write_error_message = ""
 
     def open_for_appending(self) -> JournalEnd:
-        """Read the last segment to its end, truncate a torn tail, and prepare for appending.
+        """Open the last journal file for appending, cut off an incomplete last record, and return where it ends.
 
         Raises:
             JournalDamaged: The last segment is damaged.

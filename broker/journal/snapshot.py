@@ -108,7 +108,7 @@ class Snapshot:
 
     @classmethod
     def open_verified(cls, directory: Path, sequence: int) -> Snapshot:
-        """Open the snapshot with number `sequence`, and verify all its parts.
+        """Open the snapshot with number `sequence`, and verify the checksums of all its data files.
 
         Raises:
             JournalDamaged: The manifest or a part is missing or damaged.
@@ -119,11 +119,11 @@ class Snapshot:
 
     @property
     def size(self) -> int:
-        """Total size of the snapshot's parts in bytes."""
+        """The total size of the snapshot's compressed data files, in bytes."""
         return sum(part.size for part in self.manifest.parts)
 
     def verify_parts(self) -> None:
-        """Read every part of the snapshot and verify its checksum.
+        """Read every data file of the snapshot, and compare its checksum with the one in the manifest.
 
         Raises:
             JournalDamaged: A part is missing or damaged.
@@ -132,7 +132,7 @@ class Snapshot:
             self._read_part(part)
 
     def nquads_chunks(self) -> Iterator[bytes]:
-        """Yield the snapshot's quads as N-Quads, one part at a time.
+        """Yield the snapshot's quads as N-Quads, one chunk for each data file.
 
         Raises:
             JournalDamaged: A part is missing or damaged.

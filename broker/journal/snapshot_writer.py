@@ -40,7 +40,7 @@ _RECORD_COMMIT_TIMEOUT_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class SnapshotDraft:
-    """A snapshot whose parts are written, but which readers ignore because it has no manifest yet."""
+    """A snapshot whose data files are written, but which readers ignore because it has no manifest yet."""
 
     data_directory: Path
     path: Path
@@ -79,7 +79,7 @@ class SnapshotDraft:
 
 
 def write_snapshot_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
-    """Write all quads and graphs of `store`, which holds every record up to `sequence`, as a snapshot draft.
+    """Write the data files of a snapshot of `store`, which holds every record up to `sequence`, but no manifest.
 
     Raises:
         StoreError: The draft cannot be written. No files are left behind.
@@ -102,7 +102,7 @@ def write_snapshot_draft(directory: Path, store: pyoxigraph.Store, sequence: int
 
 
 class _SnapshotPartFileWriter:
-    """File-like object that splits Oxigraph's dump at line ends into gzipped snapshot parts."""
+    """A file-like object that splits Oxigraph's N-Quads dump at line ends into the gzipped files of a snapshot."""
 
     def __init__(self, folder: Path) -> None:
         self.written_parts: list[SnapshotPartFile] = []
@@ -123,10 +123,10 @@ class _SnapshotPartFileWriter:
         return len(data)
 
     def flush(self) -> None:
-        """Do nothing, because a part is written only when it is complete."""
+        """Do nothing, because each snapshot file is written only when it is complete."""
 
     def close(self) -> None:
-        """Write the remaining data as the last part."""
+        """Write the remaining buffered quads as the snapshot's last data file."""
         self._compress_buffer()
         if self._uncompressed_part_bytes:
             self._write_part()
@@ -201,7 +201,7 @@ def _publish_draft(journal: Journal, draft: SnapshotDraft, now: float) -> Snapsh
 
 
 def _wait_for_last_record_in_snapshot(journal: Journal) -> int:
-    """Return the last record that a finished draft may contain, waiting until that record is committed or undone."""
+    """Return the last sequence number that a new snapshot may hold, once that record is committed or undone."""
     until = journal.last_sequence_number
     deadline = time.monotonic() + _RECORD_COMMIT_TIMEOUT_S
     while journal.committed_sequence_number < until <= journal.last_sequence_number:

@@ -60,7 +60,7 @@ class ReaderProcessLoop:
         self._is_random_generator_reseeded = False
 
     def serve(self) -> NoReturn:
-        """Handle frames until the broker disconnects, and then exit the process."""
+        """Answer the broker's queries and apply its changes until it disconnects, and then exit the process."""
         try:
             while True:
                 self._handle_frame_from_parent(*self._parent_channel.receive())
@@ -214,7 +214,7 @@ class _QueryResultFrameWriter:
         return len(data)
 
     def flush(self) -> None:
-        """Do nothing, because frames are sent when they are full."""
+        """Do nothing, because output is sent to the broker when the buffer is full or the results end."""
 
     def send(self, *final_frames: Frame) -> None:
         """Send the buffered output and the given final frames in one write."""
@@ -247,7 +247,7 @@ def detect_query_form(result: _QueryResult) -> QueryForm:
 
 
 def encode_result_format(writer: QueryResultsFormat | RdfFormat) -> bytes:
-    """Encode a result format for a frame, because Oxigraph's format objects can't be pickled."""
+    """Encode a result format as its kind and media type, because Oxigraph's format objects can't be pickled."""
     kind = "results" if isinstance(writer, QueryResultsFormat) else "graph"
     return f"{kind} {writer.media_type}".encode()
 

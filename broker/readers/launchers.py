@@ -58,7 +58,7 @@ class ReaderProcessLauncher(Protocol):
         register: Callable[[ReaderProcess], None],
         check_canceled: CancelCheck | None,
     ) -> None:
-        """Start a process, and pass it to `register` before any write that it does not see.
+        """Start a reader process, and pass it to `register` before the store changes again, so it misses no write.
 
         If `check_canceled` is None, the caller already holds the store lock.
 
@@ -69,7 +69,7 @@ class ReaderProcessLauncher(Protocol):
     def encode_missed_writes(
         self, process: ReaderProcess, deltas: list[QuadDelta]
     ) -> tuple[Frame, ...] | None:
-        """Return the frames that bring a process up to date, or None if starting a new process is cheaper."""
+        """Encode the messages that apply `deltas` in a reader process, or return None if a new process is cheaper."""
 
 
 class ForkedReaderProcessLauncher:
@@ -109,7 +109,7 @@ class ForkedReaderProcessLauncher:
     def encode_missed_writes(
         self, process: ReaderProcess, deltas: list[QuadDelta]
     ) -> tuple[Frame, ...] | None:
-        """Return a frame with the deltas, or None if a new fork is cheaper."""
+        """Encode the message that applies `deltas` in a reader process, or return None if a new fork is cheaper."""
         del process
         return _encode_deltas_within_time_budget(
             deltas, _SECONDS_TO_SEND_QUAD, _FORK_COST_TO_DURATION_RATIO * self._last_fork_duration_s
@@ -211,7 +211,10 @@ class DiskStoreReaderProcessLauncher:
     def encode_missed_writes(
         self, process: ReaderProcess, deltas: list[QuadDelta]
     ) -> tuple[Frame, ...] | None:
-        """Return a frame with the deltas, or a request to reopen the shared files. Return None if a new process is cheaper."""
+        """Encode a message that makes a reader process apply `deltas`, or reopen the broker's files if it reads those.
+
+        Return None if starting a new process is cheaper.
+        """
         if process.private_store_folder is None:
             return ((REOPEN_STORE_FRAME, b""),) if deltas else ()
         return _encode_deltas_within_time_budget(

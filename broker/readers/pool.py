@@ -174,7 +174,7 @@ class ReaderProcessPool:
         return sink.csv_bytes.strip() == b"true"
 
     def _acquire_process(self, check_canceled: CancelCheck) -> tuple[ReaderProcess, tuple[Frame, ...]]:
-        """Take a process for the calling thread, and return it with the frames that bring it up to date."""
+        """Take an idle reader process or start one, and return it with messages that hold the writes it has missed."""
         while True:
             process, deltas = self._wait_for_idle_process(check_canceled)
             if process is None:
@@ -191,7 +191,7 @@ class ReaderProcessPool:
     def _encode_backlog_or_stop_process(
         self, process: ReaderProcess, deltas: list[QuadDelta]
     ) -> tuple[Frame, ...] | None:
-        """Return the frames that update an idle process. If it is dead or too far behind, discard it and return None."""
+        """Encode the writes that an idle process has missed. If it is dead or too far behind, stop it and return None."""
         catch_up_frames = None
         try:
             process.has_died = not process.is_alive
@@ -213,7 +213,10 @@ class ReaderProcessPool:
     def _wait_for_idle_process(
         self, check_canceled: CancelCheck
     ) -> tuple[ReaderProcess | None, list[QuadDelta]]:
-        """Return the most recently used idle process and its backlog, or None if the caller is to start a process."""
+        """Wait for an idle process, and return it with the deltas it has missed, or None if one may be started.
+
+        The most recently used process is preferred.
+        """
         while True:
             with self._state_changed:
                 if self._is_closed:
@@ -307,7 +310,10 @@ class ReaderProcessPool:
         self._return_process_to_pool(self._start_process(None))
 
     def add_delta_to_backlogs(self, delta: QuadDelta) -> None:
-        """Add a delta to each process's backlog. The core calls this with the store lock held, before it acknowledges the write."""
+        """Queue a written delta for every reader process, and stop the processes that have fallen too far behind.
+
+        The core calls this with the store lock held, before it acknowledges the write.
+        """
         if (
             not self._running_processes
         ):  # processes are registered under the store lock too, so none can appear meanwhile
@@ -318,7 +324,7 @@ class ReaderProcessPool:
                     self._retire_process(process)
 
     def retire_all_processes(self) -> None:
-        """Retire every process, because the store has been replaced. The caller holds the store lock."""
+        """Stop every reader process once it is idle, because the store was replaced. The caller holds the store lock."""
         with self._state_changed:
             for process in list(self._running_processes):
                 self._retire_process(process)
@@ -340,11 +346,13 @@ class ReaderProcessPool:
 
     @property
     def needs_maintenance(self) -> bool:
-        """Whether `run_maintenance` has a process or a failure to look after."""
+        """Whether the pool has processes that may need stopping or reaping, or a failed start to retry."""
         return bool(self._running_processes or self._killed_unreaped_processes or self.last_start_error)
 
     def run_maintenance(self, now: float) -> None:
-        """Retire processes that are idle, old or large. Call this about once a second with `time.monotonic()`.
+        """Stop idle reader processes that are unused for too long, too old, or use too much memory.
+
+        Call this about once a second with `time.monotonic()`.
 
         If the last start of a process failed, try again, so that `last_start_error` stays current.
         """

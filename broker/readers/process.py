@@ -41,11 +41,14 @@ class OrderByCrashedProcessError(RequestError):
 
 
 class ReaderProcessDiskFullError(StoreError):
-    """Raised if a process could not write its backlog to its files, before any results."""
+    """Raised if a reader process could not write the latest updates to its copy of the store, before any results."""
 
 
 def _try_choose_result_format(choose_format: ResultFormatChooser, form: QueryForm) -> ResponseFormat | None:
-    """Return the format for the expected query form, or None on any error, which recurs once the real form is known."""
+    """Return the result format for a guessed query form, or None if `choose_format` raises.
+
+    The error is ignored, because it recurs once the real form is known.
+    """
     try:
         return choose_format(form)
     except Exception:  # noqa: BLE001 - the function is called again with the real form
@@ -105,7 +108,7 @@ class ReaderProcess:
         Raises:
             SyntaxError, ValueError, RuntimeError, OSError: Oxigraph raised the exception.
             RequestError: The query crashed the process.
-            OverBudget: The query exceeded its limit on processor time.
+            TimeBudgetExceeded: The query exceeded its limit on processor time.
             EngineError: Oxigraph panicked.
         """
         self.is_idle = self._has_responded_to_query = False
@@ -272,7 +275,10 @@ class PointInTimeReaderProcess:
         sink: SerializedResultSink,
         check_canceled: CancelCheck,
     ) -> None:
-        """Evaluate a query on the frozen dataset, and write its results into `sink`. After an exception, do not reuse this."""
+        """Evaluate a query on the dataset of the reserved point in time, and write its results into `sink`.
+
+        After an exception, do not use this reader again.
+        """
         catch_up_frames, self._unsent_delta_frames = self._unsent_delta_frames, ()
         self._process.run_query(query, catch_up_frames, choose_format, sink, check_canceled)
 

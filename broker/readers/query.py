@@ -30,7 +30,7 @@ class SerializedResultSink(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ValidatedQuery:
-    """A query that has passed the guard and has been translated for Oxigraph, with its evaluation options.
+    """A query that has passed the safety checks and is translated for Oxigraph, with its evaluation options.
 
     `default_graphs` and `named_graphs` are None if the query sees the store's own dataset.
     """

@@ -6,21 +6,21 @@ To the reader process::
 
     QUERY            Pickled: the text, Oxigraph's options, the expected query form ("" for none),
                      the format for that form, and the limit on processor time (0 for none).
-    DRY_RUN          Like QUERY, for an update. The results are its pickled solutions (dry_run.py).
-    FORMAT           Reply to UNEXPECTED_FORM: the kind and media type of the result format.
-    CANCEL           Reply to UNEXPECTED_FORM: the results are not wanted.
+    DRY_RUN_UPDATE_FRAME          Like QUERY, for an update. The results are its pickled solutions (dry_run.py).
+    FORMAT           Reply to UNEXPECTED_QUERY_FORM_FRAME: the kind and media type of the result format.
+    CANCEL           Reply to UNEXPECTED_QUERY_FORM_FRAME: the results are not wanted.
     DELTAS           The writes that the process has not seen (backlog.py).
     REOPEN           The store's files have changed, and must be reopened.
 
 To the broker::
 
-    EXPECTED_FORM    The query is valid, and has the expected form.
-    UNEXPECTED_FORM  The query is valid, and has this other form. The process waits for a reply.
+    EXPECTED_QUERY_FORM_FRAME    The query is valid, and has the expected form.
+    UNEXPECTED_QUERY_FORM_FRAME  The query is valid, and has this other form. The process waits for a reply.
     DATA             A chunk of the results.
     END              The results are complete.
     ERROR            The query failed: the exception's class on one line, then its message.
-    OUT_OF_MEMORY    The query ran out of memory. The process exits.
-    DISK_FULL        The deltas could not be written to the private files. The process exits.
+    OUT_OF_MEMORY_FRAME    The query ran out of memory. The process exits.
+    DISK_FULL_FRAME        The deltas could not be written to the private files. The process exits.
     PANIC            An unexpected error occurred. The process exits.
 """
 

@@ -128,7 +128,7 @@ class EndpointWriter:
 
         Raises:
             BrokerError: The write failed.
-            WritePending: The write is slow, and continues in the background.
+            RemoteWritePending: The write is slow, and continues in the background.
         """
         future: Future[bool] = Future()
         if self._workers is None or self._max_blocking_wait_s is None:
@@ -157,7 +157,11 @@ class EndpointWriter:
         possible_changes: PossibleDatasetChanges | None,
         before_write: BeforeWriteCallback,
     ) -> bool:
-        """Finish a slow write on the core thread. `before_write` may come late, because an endpoint's SPUs keep their results."""
+        """Return the result of a slow write that has now ended, and report its possible changes to `before_write`.
+
+        This runs on the core thread. `before_write` may come late, because subscriptions to an endpoint keep their
+        last results.
+        """
         self._background_write_count -= 1
         result = self._get_write_result(future, possible_changes)
         before_write(possible_changes)

@@ -194,7 +194,10 @@ class EndpointConnection:
 
 
 def _reject_partial_results(response: httpx.Response) -> httpx.Response:
-    """Return the response, unless its status or a header shows that Virtuoso's limits have truncated the results."""
+    """Raise `EndpointError` if the status or a header shows that Virtuoso truncated the results.
+
+    Otherwise return the response.
+    """
     max_rows = response.headers.get(_MAX_ROWS_HEADER)
     if max_rows is None and response.status_code != httpx.codes.PARTIAL_CONTENT:
         return response

@@ -158,7 +158,7 @@ class EndpointStore:
 
         Raises:
             RequestError, EndpointError: The query failed.
-            OverBudget: The endpoint takes longer than the core thread waits.
+            TimeBudgetExceeded: The endpoint takes longer than the core thread waits.
         """
         assert given is None, "SPARQL can't express substitutions of blank nodes"
         started_at = time.monotonic()
@@ -257,7 +257,7 @@ class EndpointStore:
         return not graph_exists
 
     def _send_update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> bool:
-        """Send an update. Return False for "created a graph", which is unknown."""
+        """Send an update to the endpoint. Always return False, because it is unknown whether a graph was created."""
         self._connection.send_update(self._prologue + text, dataset_parameters)
         return False
 
@@ -272,7 +272,7 @@ class EndpointStore:
         return prediction.possible_changes
 
     def _affects_many_subscriptions(self, possible_changes: PossibleDatasetChanges) -> bool:
-        """Return whether changes affect so many subscriptions that a query to narrow them down is worthwhile."""
+        """Return whether an update may affect so many subscriptions that querying for its exact changes pays off."""
         if self._find_affected_queries is None or not self._config.endpoint_solutions:
             return False
         return len(self._find_affected_queries(possible_changes)) > self._config.endpoint_evaluations
@@ -347,7 +347,10 @@ class EndpointStore:
         return False
 
     def run_maintenance(self) -> None:
-        """Probe the endpoint, at the start and while it is unavailable, and detect its peculiarities."""
+        """Check that the endpoint responds, which kind of POST it accepts, and whether it keeps blank node labels.
+
+        This runs at the start, and while the endpoint is unavailable.
+        """
         with suppress(BrokerError):
             self._connection.detect_query_http_method("ASK {}", build_accept_header(QueryForm.ASK))
             self._fetch_bindings(Query("ASK {}"))
@@ -370,7 +373,7 @@ class EndpointStore:
             )
 
     def is_maintenance_due(self) -> bool:
-        """Return whether the endpoint is due for a probe."""
+        """Return whether it is time to check again that the endpoint responds."""
         return time.monotonic() >= self._connection.next_availability_probe_at
 
     def close(self) -> None:

@@ -41,7 +41,10 @@ _MAX_CACHED_UPDATE_RESULTS = 1000
 
 
 class AppliedRecordTracker:
-    """Tracker of the records applied locally, with which a request can wait for its record. For one event loop."""
+    """A tracker that lets a forwarded update wait until its journal record has been applied on this broker.
+
+    Use it on one event loop only.
+    """
 
     def __init__(self) -> None:
         self._last_applied_sequence_number = 0
@@ -61,7 +64,7 @@ class AppliedRecordTracker:
             future.set_result(result)
 
     def skip_to_sequence_number(self, sequence: int) -> None:
-        """Move the position to record `sequence`, and wake all requests that wait for a record up to that position."""
+        """Treat all journal records up to `sequence` as applied, and wake the requests that wait for any of them."""
         self._last_applied_sequence_number = sequence
         for awaited_sequence in [
             awaited_sequence
@@ -104,7 +107,10 @@ class UpdateForwarder:
         self._http = create_leader_client(config, httpx.Timeout(config.timeout_s), auth)
 
     def set_leader(self, url: str, *, shared: bool = False) -> None:
-        """Set the leader's URL. With a `shared` journal, use the routes on which the writer does not forward again."""
+        """Set the URL of the broker to which writes are forwarded.
+
+        With a `shared` journal, use the routes on which the receiving broker does not forward them again.
+        """
         base, paths = url.rstrip("/"), self._url_paths
         self._leader_url = url
         self._update_url = f"{base}{paths.journal}/update" if shared else f"{base}{paths.update}"

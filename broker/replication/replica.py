@@ -148,7 +148,7 @@ class KafkaReplica:
         self._bytes_since_snapshot += len(record.inserted_nquads) + len(record.deleted_nquads)
 
     def join_writer_election(self, url: str) -> None:
-        """Become a candidate for the writer's role. `url` is the address at which other brokers reach this broker."""
+        """Become a candidate for the one broker that writes to the shared journal. Other brokers reach it at `url`."""
         self._writer_election = self.write_router.election = WriterElection(self._topic_client, url)
 
     async def run(self, scheduler: Scheduler) -> None:
@@ -264,7 +264,7 @@ class KafkaReplica:
             raise
 
     async def _become_writer(self, election: WriterElection, scheduler: Scheduler) -> None:
-        """Fence the previous writer, apply its remaining records, and start accepting writes."""
+        """Lock the previous writer out of the Kafka topic, apply its remaining records, and start accepting writes."""
         async with asyncio.timeout(_KAFKA_TIMEOUT_S):
             await election.confirm_still_elected()
             await self._topic_client.start_transactional_producer()
@@ -355,7 +355,7 @@ class KafkaReplica:
         """Commit the queued writes and an optional snapshot manifest in one transaction, and return the last offset.
 
         Raises:
-            OutcomeUnknown: The commit may or may not have succeeded. This broker is no longer the writer.
+            UpdateOutcomeUnknown: The commit may or may not have succeeded. This broker is no longer the writer.
         """
         async with self._commit_lock:
             if not self._journal_queue.is_writer:

@@ -40,7 +40,9 @@ _WRITE_NOT_APPLIED_ERROR_CODES = frozenset({"not_the_writer", "shutting_down"})
 
 
 class WriterElection:
-    """This broker's membership in the election of the writer, implemented as an aiokafka partition assignor.
+    """This broker's membership in the election of the one broker that writes to the shared Kafka journal.
+
+    It is implemented as an aiokafka partition assignor.
 
     All brokers join one consumer group, and the broker that is assigned the journal's only partition is
     elected. Kafka detects failed members and asks a remaining member to assign the partition, which stays with its
@@ -89,12 +91,12 @@ class WriterElection:
             await close_consumer(consumer)
 
     def metadata(self, topics: Iterable[str]) -> Any:
-        """Return this broker's URL, term and role as its member metadata. Called by aiokafka."""
+        """Return this broker's URL, election count and whether it is the writer, as group metadata for aiokafka."""
         candidacy = {"url": self.own_url, "term": self._term, "writes": self.is_elected}
         return ConsumerProtocolMemberMetadata(0, sorted(topics), json.dumps(candidacy).encode())
 
     def assign(self, _: object, members: Mapping[str, Any]) -> dict[str, Any]:
-        """Assign the partition to the most recent writer if it is still a member, or else to any member."""
+        """Elect the writer by assigning it the journal's Kafka partition: the last writer if present, else any member."""
         candidacies = {member: json.loads(metadata.user_data) for member, metadata in members.items()}
         term = max(candidacy["term"] for candidacy in candidacies.values())
         elected = max(

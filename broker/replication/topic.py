@@ -100,7 +100,7 @@ class JournalTopicClient:
         return list(messages.get(self.partition, ()))
 
     async def start_transactional_producer(self) -> None:
-        """Start the transactional producer, which fences the previous writer.
+        """Start the transactional producer, which makes Kafka reject further writes from the previous writer.
 
         Raises:
             KafkaError: The producer cannot start.
@@ -182,7 +182,9 @@ class KafkaSnapshotStore:
     async def load_newest(
         self,
     ) -> tuple[KafkaSnapshotManifest | None, pyoxigraph.Store, list[IdempotencyReceipt]]:
-        """Load the newest snapshot and its receipts. Without a snapshot, the store is empty.
+        """Load the newest snapshot, and return its manifest, a store with its quads, and its idempotency keys.
+
+        Without a snapshot, the manifest is None and the store is empty.
 
         Raises:
             KafkaError: Kafka is unavailable, or a newer snapshot replaced this snapshot during the read.

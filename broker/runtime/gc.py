@@ -22,14 +22,17 @@ _MALLOC_LARGE_BLOCK_BYTES = 128 * 1024
 
 
 class GcFreezePolicy:
-    """A policy that freezes the heap as the number of subscriptions grows, and unfreezes it when that number halves."""
+    """A policy that exempts existing objects from garbage collection (`gc.freeze`) as subscriptions accumulate.
+
+    It unfreezes them when the number of subscriptions halves.
+    """
 
     def __init__(self, step: int = _NEW_SUBSCRIPTIONS_PER_GC_FREEZE) -> None:
         self._new_subscriptions_per_freeze = step
         self._subscription_count_at_last_freeze = 0
 
     def adjust_to_subscription_count(self, subscriptions: int) -> None:
-        """Freeze or unfreeze the heap for the current number of subscriptions."""
+        """Call `gc.freeze` if many subscriptions were added since the last freeze, or `gc.unfreeze` if half have ended."""
         if subscriptions >= self._subscription_count_at_last_freeze + self._new_subscriptions_per_freeze:
             gc.collect()
             gc.freeze()
@@ -43,7 +46,10 @@ class GcFreezePolicy:
 
 
 def tune_garbage_collector() -> None:
-    """Freeze the objects of start-up, and collect less often: updates create many short-lived objects without cycles."""
+    """Exempt the objects created at start-up from garbage collection, and make collections less frequent.
+
+    Updates create many short-lived objects without cycles.
+    """
     gc.collect()
     gc.freeze()
     gc.set_threshold(*_GC_THRESHOLDS)

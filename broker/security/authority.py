@@ -9,13 +9,15 @@ from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access
 
 
 class Authenticator(Protocol):
-    """Interface for turning a bearer token into an `Access`. Event loop only."""
+    """The interface for turning a bearer token into its client's identity and permissions. Event loop only."""
 
     def get_cached_token_access(self, token: str) -> Access | None:
-        """Return the access of a token that was verified earlier and is still valid, or None. Costs one lookup."""
+        """Return the permissions of a token that was verified earlier and is still valid, or None. Costs one lookup."""
 
     async def verify_token(self, token: str | None) -> Access:
-        """Verify a token and return its access, fetching the provider's keys if needed. `token` is None if absent.
+        """Verify a bearer token and return the permissions it grants. `token` is None if the request has none.
+
+        This may have to fetch the keys of an external identity provider.
 
         Raises:
             Unauthorized: The token is missing, invalid, expired or revoked.
@@ -27,14 +29,14 @@ class Authenticator(Protocol):
 
 
 class Authority(Authenticator, Protocol):
-    """Authenticator that can also revalidate an access that it granted earlier."""
+    """An `Authenticator` that can also check whether the permissions it granted for a token still hold."""
 
     def revalidate_access(self, access: Access) -> Access | None:
         """Return `access` with its current scopes and rights, or None if its token has expired or was revoked."""
 
 
 async def authenticate(authenticator: Authenticator, token: str | None) -> Access:
-    """Return the access of a token, from the cache if possible and by verifying the token otherwise.
+    """Return the permissions that a token grants, from the cache if possible and otherwise by verifying the token.
 
     Raises:
         Unauthorized: The token is missing, invalid, expired or revoked.
@@ -52,7 +54,7 @@ class RevocationList(Protocol):
 
 
 class AllowAllAuthority:
-    """Authority of a broker without authentication, which grants full access to every client."""
+    """The token checker used when security is disabled, which grants full access to every client."""
 
     def get_cached_token_access(self, token: str) -> Access | None:  # noqa: ARG002 - clients may send tokens anyway
         """Return full access for any token."""

@@ -133,7 +133,7 @@ class OAuthClientDatabase:
             )
 
     def register_client(self, identity: str, secret_hash: str, *, allow_reregistration: bool = False) -> None:
-        """Register `identity`, which becomes the client ID. With `allow_reregistration`, replace an existing secret.
+        """Store a new client with the ID `identity`. With `allow_reregistration`, replace an existing client's secret.
 
         Raises:
             Unauthorized: The identity is already registered, or was revoked (`not_authorized_identity`).

@@ -168,7 +168,7 @@ class SigningKeyStore:
         return key
 
     def rotate(self) -> SigningKey:
-        """Create a key that signs from now on. The older keys still verify their tokens.
+        """Create a new key for signing tokens from now on. Older keys remain valid for the tokens they signed.
 
         Raises:
             TooManyRequests: Too many keys still have unexpired tokens.

@@ -50,7 +50,7 @@ class _PermissionTable:
 
 
 class Permissions:
-    """The scopes and rights of clients, as defined by the permissions file."""
+    """The operations (scopes), graphs and streams that the permissions file allows each client."""
 
     def __init__(self, path: Path | None = None) -> None:
         """Load the permissions file, or use the built-in default if `path` is None.
@@ -80,7 +80,7 @@ class Permissions:
     def get_client_scopes_and_rights(
         self, client_id: str, groups: Iterable[str] = (), *, provider: bool = False
     ) -> ScopesAndRights:
-        """Return the scopes and rights of a client.
+        """Return the operations (scopes) that a client may perform, and the graphs and streams that it may use.
 
         Args:
             client_id: ID of the client.
@@ -211,7 +211,7 @@ def _parse_permitted_graphs(table: dict[str, Any], key: str, path: str) -> Graph
 
 
 def _parse_permitted_streams(table: dict[str, Any], key: str, path: str, *, has_scope: bool) -> StreamSet:
-    """Parse a list of stream names, in which None means all streams.
+    """Return the stream names that a permissions entry lists under `key`, or None if it allows all streams.
 
     A missing list means all streams only if the entry grants the scope. Otherwise the entry would widen any union.
     """

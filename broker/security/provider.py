@@ -151,7 +151,10 @@ def _parse_string_list_claim(value: Any, claim_description: str) -> tuple[str, .
 
 
 def _extract_scopes(claims: Mapping[str, Any]) -> frozenset[Scope] | None:
-    """Return the broker's scopes that the token names, or None if it names none, so that permissions alone decide."""
+    """Return the scopes in a token that this broker defines, or None if there are none.
+
+    With None, the permissions file alone decides what the client may do.
+    """
     names = [
         name
         for claim in _SCOPE_CLAIM_NAMES
@@ -234,7 +237,7 @@ class IdentityProviderKeyCache:
             return None
 
     def _start_fetch(self, *, for_unknown_key: bool = False) -> asyncio.Task[None] | None:
-        """Return the running fetch or start a new fetch. Return None if the last fetch was too recent.
+        """Return the task that downloads the provider's keys, starting one if needed, or None if it is too soon.
 
         An unknown key may be newer than a recent fetch, so it gets one extra fetch. Invented key IDs get no more.
         """

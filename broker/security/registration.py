@@ -45,7 +45,9 @@ class RegistrationPolicy:
             ) from error
 
     def check_identity_may_register(self, identity: str, *, local: bool) -> None:
-        """Check that the policy lets `identity` register, regardless of whether it is registered already.
+        """Raise an error unless the settings allow a client named `identity` to register.
+
+        Whether the name is already registered is not checked.
 
         The first caller to register an identity gets it, so an administrator may register only from this
         machine (`local`).

@@ -117,7 +117,7 @@ class FailedAttemptLimiter:
         return len(self._failure_times_by_address)
 
     def check_address_not_blocked(self, address: str) -> None:
-        """Check that `address` may make another attempt.
+        """Raise an error if `address` has had too many failed logins or registrations in the last minute.
 
         Raises:
             TooManyRequests: The address has failed too often. `retry_after_s` says when to retry.

@@ -31,7 +31,10 @@ _BEARER_CHALLENGE = 'Bearer realm="triplewire"'
 
 @dataclass(frozen=True, slots=True)
 class TokenAccess(Access):
-    """An `Access` that carries its token's claims, so that it can be recomputed. Created only by this module."""
+    """A client's permissions together with its token's claims, from which they can be recomputed after a change.
+
+    Only this module creates instances.
+    """
 
     claims: TokenClaims | None = None
 
@@ -45,7 +48,9 @@ class _CachedToken:
 
 
 class TokenAuthority:
-    """`Authority` that verifies bearer tokens, and caches up to `max_cached_tokens` of them.
+    """The verifier of bearer tokens, which maps each to its client's permissions and caches the result.
+
+    It caches up to `max_cached_tokens` tokens.
 
     A provider's tokens are cached for as long as its keys. If `tokens` is None, only the provider's tokens are valid.
     """
@@ -60,7 +65,7 @@ class TokenAuthority:
         max_cached_tokens: int = 10_000,
         now: Callable[[], float] = time.time,
     ) -> None:
-        """Create the authority.
+        """Accept tokens issued by this broker (`tokens`), by an external identity provider (`provider`), or by both.
 
         Raises:
             ConfigError: There is no token issuer at all, or the provider has the same issuer name as this broker.
@@ -80,7 +85,7 @@ class TokenAuthority:
         self._permission_change_notifier = ChangeNotifier("permissions and revocations")
 
     def get_cached_token_access(self, token: str) -> Access | None:
-        """Return the access of a cached token that is still valid, or None."""
+        """Return the permissions of a token that was verified earlier and is still valid, or None."""
         if len(token) > MAX_TOKEN_CHARS:
             return None
         key = hash_token(token)
@@ -98,7 +103,7 @@ class TokenAuthority:
         return entry.granted_access
 
     async def verify_token(self, token: str | None) -> Access:
-        """Verify a token, cache it, and return its access.
+        """Verify a bearer token, and cache and return the permissions that it grants.
 
         Raises:
             Unauthorized: The token is missing, invalid, expired or revoked.
@@ -124,7 +129,10 @@ class TokenAuthority:
         return self._cache_token(token, claims, valid_until)
 
     def revalidate_access(self, access: Access) -> Access | None:
-        """Recompute `access`, or return None if its token expired, was revoked, or was not verified by this class."""
+        """Return the current permissions for the token behind `access`, or None if it has expired or was revoked.
+
+        The result is also None if this class did not verify the token.
+        """
         if not isinstance(access, TokenAccess) or access.claims is None:
             return None
         if access.expires_at <= self._wall_clock() or self._is_revoked(access.claims):
@@ -136,7 +144,7 @@ class TokenAuthority:
         return self._permission_change_notifier.add_listener(changed)
 
     def notify_permissions_changed(self) -> None:
-        """Invalidate all cached access and notify the listeners, after a revocation or a change of permissions."""
+        """Mark the cached permissions of all tokens as stale and call the listeners, after a revocation or a reload."""
         self._permissions_version += 1
         self._permission_change_notifier.notify()
 

@@ -124,7 +124,7 @@ class TokenGrantResult:
 
 
 class TokenGranter:
-    """Granter of tokens to authenticated clients, with a policy for clients whose previous token is still valid.
+    """The policy that decides whether an authenticated client gets a new token, its still valid one, or a refusal.
 
     Use it from one thread at a time. The previous tokens are forgotten at a restart.
     """
@@ -147,7 +147,7 @@ class TokenGranter:
         self._last_token_by_client: OrderedDict[str, IssuedToken] = OrderedDict()
 
     def grant(self, client_id: str, requested_scopes: frozenset[Scope] | None = None) -> TokenGrantResult:
-        """Grant a token with those requested scopes that the client may have, by default all its scopes.
+        """Return a token with those requested scopes that the client may have. By default, it gets all allowed scopes.
 
         Raises:
             RequestError: No requested scope is allowed (`invalid_scope`), or the client still has a valid

@@ -65,7 +65,7 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
 def open_query_process_pool(
     dataset: Dataset, config: SchedulerConfig, limits: LimitsConfig
 ) -> ReaderProcessPool | None:
-    """Create the reader processes for a dataset, or return None if the settings run queries in threads."""
+    """Create the pool of processes that run queries on `dataset`, or return None if queries run in threads."""
     if config.reader_isolation != "process":
         return None
     dataset.has_forked_reader_processes = not dataset.is_on_disk
@@ -156,7 +156,9 @@ async def serve_broker(config: Config) -> AsyncIterator[RunningServer]:
 async def run_periodic_tasks(
     store: Store, fsync_s: float, check_health: Callable[[], object]
 ) -> AsyncIterator[None]:
-    """Periodically sync and maintain `store`, and call `check_health` on the event loop, for the duration of the block.
+    """Periodically flush `store` to disk, run its maintenance and call `check_health`, while the block runs.
+
+    `check_health` is called on the event loop.
 
     Every write becomes durable within `fsync_s`.
     """

@@ -19,7 +19,10 @@ _JSON_MEDIA_TYPE = "application/json"
 
 
 class StreamPortAddresses(NamedTuple):
-    """The addresses of the stream ports as host:port, and the URL of the link port. Each is "" if the port is not open."""
+    """The host:port addresses at which streams are served, and the URL at which other relays connect.
+
+    Each is "" if the port is not open.
+    """
 
     stream: str
     stream_tls: str = ""
@@ -27,7 +30,7 @@ class StreamPortAddresses(NamedTuple):
 
 
 class MonitoredRelayNode:
-    """The overlay node of this process, with the /health and /metrics pages of its port.
+    """This process's node in the network of stream relays, plus the /health and /metrics pages on the node's port.
 
     `get_health` returns the content of the pages. Its key `status` is "ok" unless there is a problem.
     """
@@ -58,7 +61,7 @@ class MonitoredRelayNode:
             raise ConfigError(f"relay.ca: {error}") from error
 
     async def start(self, streams_url: str) -> str:
-        """Open the link port, register `streams_url` with the trackers, and return the URL of the link port.
+        """Open the port for other relays, announce `streams_url` to the trackers, and return the opened port's URL.
 
         Raises:
             OSError: The port cannot be opened.

@@ -138,7 +138,10 @@ def _build_uvicorn_config(
     fast_path_app: FastPathApplication | None = None,
     create_websocket: Any = "none",
 ) -> uvicorn.Config:
-    """Build uvicorn's settings. `fast_path_app` enables the fast path, and `create_websocket` handles upgrades."""
+    """Build the settings of a uvicorn server that serves `application` within the configured connection limits.
+
+    With `fast_path_app`, short requests are served without ASGI. `create_websocket` handles upgrades.
+    """
     body_budget = RequestBodyMemoryBudget(config.limits.bodies_bytes)
     limits = ConnectionLimits(config.http.header_timeout_s, config.limits.sockets, body_budget, quotas)
     create_connection: Any = (

@@ -49,7 +49,9 @@ def configure_server_process(log: LogConfig) -> None:
 def run(
     program: AbstractAsyncContextManager[_Program], format_banner: Callable[[_Program], Iterable[str]]
 ) -> None:
-    """Run a program until SIGTERM or SIGINT, on uvloop if it is available. SIGHUP makes the program reload its files.
+    """Run a server until SIGTERM or SIGINT. SIGHUP makes it reload its certificate and permissions.
+
+    It runs on uvloop if that is available.
 
     When the program is ready, the lines from `format_banner` are printed to standard output.
     """

@@ -24,7 +24,10 @@ from triplewire.spu.query_clock import QueryClock, build_next_due_timestamp_quer
 
 
 class QueryExplainer:
-    """The source of the explanations for /explain. Use it only on the event loop."""
+    """The builder of /explain responses, which describe how a subscription to a query would be evaluated.
+
+    Use it only on the event loop.
+    """
 
     def __init__(
         self, config: Config, scheduler: Scheduler, analyze: Callable[[Query], QueryAnalysis] | None
@@ -35,7 +38,9 @@ class QueryExplainer:
         self._analyze_query = analyze
 
     async def explain(self, query: Query) -> dict[str, Any]:
-        """Return a description of the evaluation, the query's patterns, and `next`, when time alone may change its results.
+        """Return a JSON object that says how a subscription to `query` is evaluated and which quad patterns affect it.
+
+        If the results can change without an update, as time passes, `next` is the earliest time at which they may.
 
         Raises:
             BrokerError: The query is too long or too complex.

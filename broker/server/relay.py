@@ -35,10 +35,13 @@ _MAX_STREAMS_IN_BANNER = 8
 
 
 class RelayServer:
-    """A relay: the streams that have `overlay` set, their overlay node and their port. Create it on the event loop."""
+    """A server without a store that exchanges stream events with other relays and serves them to its own clients.
+
+    It serves the streams that have `overlay` set. Create it on the event loop.
+    """
 
     def __init__(self, config: Config, tls: ServerCertificate | None, authority: Authority) -> None:
-        """Create the node and the port. Raise ConfigError if the settings are invalid."""
+        """Set up the relay without opening its ports. Raise ConfigError if the settings are invalid."""
         check_relay_config(config)
         self._config = config
         self._tls = tls
@@ -57,7 +60,7 @@ class RelayServer:
 
     @property
     def node_name(self) -> str:
-        """The name of this relay in the overlay."""
+        """The name by which trackers and other relays know this relay."""
         return self._overlay_node.relay_node.node_id
 
     @contextlib.asynccontextmanager
@@ -144,7 +147,7 @@ def check_relay_config(config: Config) -> None:
 
 @dataclass(frozen=True, slots=True)
 class RunningRelayServer:
-    """A relay that is serving: its addresses, name and streams, and the function that reloads its files."""
+    """A running relay's addresses, name and streams, and the function that reloads its certificate and permissions."""
 
     addresses: StreamPortAddresses
     node_name: str

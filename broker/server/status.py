@@ -104,7 +104,7 @@ class BrokerStatus:
         )
 
     def _find_component_problems(self) -> dict[str, str]:
-        """Return a description of the current problem of each part that has one."""
+        """Return an error description for each component of the broker that is failing now, by component name."""
         broker = self._broker
         scheduler, timeout_s = broker.scheduler, broker.config.scheduler.timeout_s
         problems = {

@@ -26,7 +26,10 @@ _WILDCARD_HOSTS = frozenset({"0.0.0.0", "[::]", ""})  # noqa: S104 - nothing is 
 
 
 class EventStreamPort:
-    """The port that serves `feeds`, a mapping that may change over time. Create it on the event loop."""
+    """The port on which clients read and publish event streams, with its server and optional worker processes.
+
+    `feeds` maps the names of the streams to their events, and may change over time. Create this on the event loop.
+    """
 
     def __init__(
         self, config: Config, feeds: Mapping[str, Feed], authority: Authority, quotas: Quotas
@@ -66,7 +69,7 @@ class EventStreamPort:
             yield addresses
 
     def sync_stream_list_to_workers(self) -> None:
-        """Inform the worker processes that feeds were added or removed."""
+        """Inform the worker processes that streams were added or removed."""
         if self._worker_process_pool is not None:
             self._worker_process_pool.sync_stream_list_to_workers()
 
@@ -98,7 +101,10 @@ class EventStreamPort:
         return f"{'https' if uses_tls else 'http'}://{host}:{port}"
 
     def health(self) -> dict[str, Any]:
-        """Return the counters of consumers, for /health. Those from worker processes may be a second old."""
+        """Return the numbers of connected, rejected and slow stream readers, and related counters, for /health.
+
+        Those from worker processes may be a second old.
+        """
         workers = self._worker_process_pool
         servers = [server for server in (self._server, workers) if server is not None]
         return {
@@ -114,7 +120,7 @@ class EventStreamPort:
     def _render_stream_listing(
         self, host: str, scheme: str, accept: str, access: Access
     ) -> tuple[bytes, str]:
-        """Return the body and media type of the stream directory."""
+        """Return the body and media type of the response that lists the available streams."""
         return self.stream_directory.render(
             self.get_url_origin(urlsplit(f"//{host}").hostname, scheme), accept, access
         )

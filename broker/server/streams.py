@@ -35,7 +35,7 @@ class BrokerEventStreams:
         authority: Authority,
         quotas: Quotas | None = None,
     ) -> None:
-        """Create the streams. `writes` applies the events that are to be stored.
+        """Set up the event streams and their port. `writes` applies the updates that save events in the RDF store.
 
         `quotas` are shared with the other ports. By default, the stream port has its own.
         """
@@ -89,7 +89,7 @@ class BrokerEventStreams:
         await self._stream_hub.close()
 
     def create_routes(self) -> APIRouter:
-        """Create the routes on the HTTP port: the stream directory, and the administration of streams."""
+        """Create the FastAPI routes for listing and administering streams on the HTTP port."""
         from triplewire.gates.stream.administration import StreamAdministration  # noqa: PLC0415 - avoids loading FastAPI at the start
 
         return StreamAdministration(
@@ -119,5 +119,5 @@ class BrokerEventStreams:
         return {"status": "ok" if is_healthy else "degraded", "streams": self.health(), "relay": relay_health}
 
     def relay_health(self) -> dict[str, Any] | None:
-        """Return the state of this process's overlay node, or None if it is not part of an overlay."""
+        """Return the /health data of this broker's connections to relays, or None if it is not in a relay network."""
         return self._overlay_node.relay_node.health() if self._overlay_node is not None else None

@@ -237,7 +237,9 @@ class Broker:
 
     @contextlib.asynccontextmanager
     async def follow_leader(self) -> AsyncIterator[None]:
-        """Load the leader's dataset, then replicate its updates for the duration of the block. Do nothing without a leader.
+        """Copy the dataset of the broker that this one replicates, then apply its updates while the block runs.
+
+        Do nothing if this broker replicates no other.
 
         Raises:
             StoreError: The leader cannot be followed.

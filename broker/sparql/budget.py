@@ -1,9 +1,8 @@
 """The decision whether a query is fast enough to be evaluated on the core thread.
 
-A running Oxigraph query can only be stopped by killing its process. So the core evaluates only queries that
-are known to be
-fast: either the dataset is so small that even the worst join of the query's patterns is cheap, or a similar
-query was fast recently and few quads were written since. All other queries run in a reader process, with a timeout.
+A running Oxigraph query can only be stopped by killing its process. So the core evaluates only queries that are known
+to be fast: either the dataset is so small that even the worst join of the query's patterns is cheap, or a similar query
+was fast recently and few quads were written since. All other queries run in a reader process, with a timeout.
 """
 
 from __future__ import annotations
@@ -45,13 +44,13 @@ class QueryTimeBudget:
         self._possibly_slow_queries: set[Hashable] = set()
 
     def count_written_quads(self, quads: int) -> None:
-        """Count written quads, which make earlier timings stale."""
+        """Add to the count of quads written to the store. Recorded query durations expire as that count grows."""
         self._written_quad_count += quads
 
     def is_query_known_fast(
         self, fingerprint: Hashable, sparql: str, key_count: int | None, quad_count: int
     ) -> bool:
-        """Return whether a query is known to be fast, from the timing of its fingerprint or because the dataset is small.
+        """Return whether a query is known to be fast, because a similar one recently was or the dataset is small.
 
         `key_count` is the number of rows that the query is restricted to, or None if it is unrestricted.
         """
@@ -100,7 +99,7 @@ class QueryTimeBudget:
 
 
 class SlowQueryCooldowns:
-    """A record of queries and updates that were too slow for a fast path, which they then skip for a while.
+    """A record of queries and updates that proved too slow for a shortcut, so that similar ones skip it for a while.
 
     Texts are identified by `query_fingerprint`. Each is skipped a fixed number of times before the next attempt.
     """
@@ -114,14 +113,14 @@ class SlowQueryCooldowns:
         return bool(self._remaining_skips_by_query)
 
     def should_skip_attempt(self, fingerprint: Hashable) -> bool:
-        """Return whether a query must skip the fast path because it was recently slow, and count the skip."""
+        """Return whether a query should skip the shortcut because a similar one was slow, and count the skip."""
         remaining = self._remaining_skips_by_query.get(fingerprint, 0)
         if remaining:
             self._remaining_skips_by_query[fingerprint] = remaining - 1
         return remaining > 0
 
     def start(self, fingerprint: Hashable, *, certain: bool = True) -> None:
-        """Make queries with this fingerprint skip the fast path for a number of attempts, because one was slow.
+        """Record that a query was slow, so that `should_skip_attempt` is true for the next similar queries.
 
         Unless `certain` is set, the cooldown starts only at the second consecutive call.
         """
@@ -134,7 +133,7 @@ class SlowQueryCooldowns:
         )
 
     def clear(self, fingerprint: Hashable) -> None:
-        """Let queries with this fingerprint try the fast path again, because one of them was fast."""
+        """Forget that queries with this `query_fingerprint` were slow, because one of them has now been fast."""
         self._remaining_skips_by_query.pop(fingerprint, None)
 
 

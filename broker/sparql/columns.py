@@ -78,7 +78,7 @@ class SelectAliasInliner:
                     self._find_alias_uses(child, earlier)
 
     def replace_alias_with_expression(self, expression: Expression) -> None:
-        """Replace the expression if it uses an earlier column.
+        """If `expression` refers to an earlier SELECT column by name, replace it with that column's definition.
 
         Raises:
             SparqlSyntaxError: The column cannot be copied. The message says what to write instead.

@@ -103,7 +103,7 @@ class ExpressionParser(TripleParser, ABC):
         return expression
 
     def read_variable_expression(self) -> Variable:
-        """Read a variable as an expression."""
+        """Read a variable, and return it as an expression node with its offsets in the text."""
         token = self.token
         return Variable(self.read_variable(), start_offset=token.start_offset, end_offset=token.end_offset)
 

@@ -98,7 +98,10 @@ def _check_query_shape_complexity(shape: SparqlTextShape, limits: LimitsConfig) 
 
 @dataclass(slots=True)
 class _JoinScopeCounters:
-    """Size counters for a set of patterns that the planner reorders together. All but `join_count` include nested OPTIONALs."""
+    """Size counters for a set of triple patterns that Oxigraph's query planner reorders together.
+
+    All but `join_count` include nested OPTIONALs.
+    """
 
     sub_select_depth: int = 0  # number of enclosing sub-SELECTs
     is_optional: bool = False
@@ -110,7 +113,7 @@ class _JoinScopeCounters:
     )
 
     def planning_cost(self) -> int:
-        """Estimate the planner's work for this scope. For k plain patterns, it is the fourth power of k."""
+        """Estimate Oxigraph's work to plan these patterns. For k plain patterns, it is about the fourth power of k."""
         if not self.join_and_optional_count:
             return 0
         joins, terms = (
@@ -125,7 +128,7 @@ class _JoinScopeCounters:
 
 @dataclass(slots=True)
 class _OpenBracket:
-    """An open bracket: its symbol, the scope that its joins count toward, and the kind of its content."""
+    """A bracket in a SPARQL text that is not closed yet: its symbol, its join counters, and what it contains."""
 
     symbol: str
     join_scope: _JoinScopeCounters
@@ -139,8 +142,7 @@ class _OpenBracket:
 class ComplexityMeter:
     """An estimator of the cost of parsing and planning a text, in one pass over its tokens that stops at the first exceeded limit.
 
-    A *scope* is the set of patterns that the planner reorders together: a group with its plain groups and
-    GRAPH groups.
+    A *scope* is the set of patterns that the planner reorders together: a group with its plain groups and GRAPH groups.
     OPTIONAL, UNION, MINUS, EXISTS and sub-SELECT start new scopes. The count of triple separators, path steps, list
     elements, VALUES and GRAPH is an upper bound of the joins that Oxigraph builds.
 

@@ -21,7 +21,7 @@ _ONE_END_BOUND_PATH_SELECTIVITY = 5.5
 
 
 def pattern_selectivity(subject: TermBinding, predicate: TermBinding, object_: TermBinding) -> int:
-    """Score a triple pattern. The pattern with the highest score should be joined next."""
+    """Score how few quads a triple pattern is likely to match. The highest score should be joined next."""
     return (
         _BOUND_SUBJECT_SELECTIVITY * (subject is not TermBinding.FREE)
         + _BOUND_PREDICATE_SELECTIVITY * (predicate is not TermBinding.FREE)
@@ -30,7 +30,7 @@ def pattern_selectivity(subject: TermBinding, predicate: TermBinding, object_: T
 
 
 def path_selectivity(subject: TermBinding, object_: TermBinding) -> float:
-    """Score a path that repeats or branches, on the scale of `pattern_selectivity`."""
+    """Score how few matches a repeating or branching property path has, on the scale of `pattern_selectivity`."""
     known_ends = (subject is not TermBinding.FREE) + (object_ is not TermBinding.FREE)
     return (
         0,

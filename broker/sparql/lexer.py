@@ -131,7 +131,7 @@ _CLOSING_BRACKETS = frozenset({")", "}", ")>>"})
 
 
 class Token(NamedTuple):
-    """One terminal: `text[start:end]` of the scanned text."""
+    """One token of a SPARQL text: its kind, its characters, and its start and end offsets."""
 
     kind: str
     text: str
@@ -183,7 +183,7 @@ def _is_end_of_operand(token: Token) -> bool:
 
 
 def _iter_longest_match_tokens(text: str, start: int) -> Iterator[Token]:
-    """Yield tokens without regard to their context."""
+    """Yield tokens by longest match alone, without checking whether a `<` is a comparison or starts an IRI."""
     new = tuple.__new__  # `Token(...)` calls a Python function, which takes as long as the scan
     while True:
         for match in _TOKEN_PATTERN.finditer(text, start):

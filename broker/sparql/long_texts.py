@@ -53,7 +53,10 @@ def join_in_chunks(texts: Iterable[str]) -> str:
 
 
 def _regroup_into_growing_chunks(texts: Iterable[str]) -> Iterator[str]:
-    """Regroup texts into chunks that grow with the total size, so that there are few even if each append copies the result."""
+    """Yield the concatenation of `texts` in chunks that get larger as the total grows.
+
+    That keeps the chunks few, which matters if each append copies the result.
+    """
     pending: list[str] = []
     size = next_yield_size = 0
     for text in texts:

@@ -1,9 +1,8 @@
 """Batched evaluation of updates whose WHERE clause has a very large VALUES block.
 
 Parsing is proportional to the number of terms, in Python and in Oxigraph, whose plan for a million rows takes
-gigabytes.
-The patterns after a VALUES block are evaluated for each row independently. So the rows can be cut out of the text and
-evaluated in batches, and the union of the batches' solutions equals the solutions of the whole block.
+gigabytes. The patterns after a VALUES block are evaluated for each row independently. So the rows can be cut out of the
+text and evaluated in batches, and the union of the batches' solutions equals the solutions of the whole block.
 """
 
 from __future__ import annotations
@@ -40,7 +39,10 @@ class LargeValuesBlock(NamedTuple):
     placeholder_row: str
 
     def iter_where_clause_batches(self, where: str) -> Iterator[str]:
-        """Yield the WHERE pattern once for each batch of rows. Yield it once, unchanged, if it lacks the placeholder."""
+        """Yield copies of a WHERE clause, each with the next batch of VALUES rows in place of the placeholder row.
+
+        A clause without the placeholder is yielded once, unchanged.
+        """
         if self.placeholder_row not in where:
             yield where
             return
@@ -96,7 +98,10 @@ def _find_row_spans(sparql: str) -> Iterator[tuple[int, int]]:
 
 
 def _can_evaluate_in_batches(text: str) -> bool:
-    """Return whether the placeholder is directly in a WHERE clause, and nothing in the text depends on all rows together."""
+    """Return whether an update gives the same result if its large VALUES block is evaluated in batches.
+
+    The block's placeholder must be directly in a WHERE clause, and nothing may depend on all rows together.
+    """
     depth, placeholder_depth = 0, None
     for token in tokens(text, end_of_declarations(text)):
         if token.is_keyword(*_KEYWORDS_PREVENTING_BATCHING):

@@ -58,7 +58,7 @@ _MAX_PATTERNS_IN_LATERAL_CHAIN = (
 
 
 class JoinOrderedQuery(NamedTuple):
-    """A query that joins its patterns starting from some given variables.
+    """A query rewritten so that its joins start from the variables whose values the caller will supply.
 
     `accepts_values_block` says that their values can be given by a VALUES block at the start of the WHERE clause. Otherwise the
     query has VALUES of its own for one of them, and they must be given as substitutions.
@@ -69,14 +69,17 @@ class JoinOrderedQuery(NamedTuple):
 
 
 def order_exists_patterns(parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter) -> None:
-    """Chain the patterns inside each EXISTS, starting from what the row has bound."""
+    """Reorder the triple patterns inside each EXISTS with LATERAL, so that joins start from bound variables."""
     _reorder_joins(parsed, rewriter, None)
 
 
 def rewrite_for_given_variables(
     parsed: ParsedSparql[Select], given: Collection[str]
 ) -> JoinOrderedQuery | None:
-    """Rewrite a query for evaluation with values for the `given` variables. Return None if it must stay as it is."""
+    """Reorder a query's joins to start from the `given` variables, whose values the caller will supply.
+
+    Return None if the query must stay as it is.
+    """
     select, rewriter = parsed.syntax_tree, SparqlTextRewriter(parsed)
     assigned = _reorder_joins(parsed, rewriter, frozenset(given)) if select.where_end_offset else None
     if assigned is None or select.is_construct_where:
@@ -89,7 +92,10 @@ def rewrite_for_given_variables(
 def _reorder_joins(
     parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, given: frozenset[str] | None
 ) -> set[str] | None:
-    """Apply the rewrites, and return the variables that VALUES assign. Return None if nothing may be reordered."""
+    """Edit a query in `rewriter` to fix its join order, and return the variables of its VALUES blocks.
+
+    Return None if nothing may be reordered.
+    """
     if parsed.syntax_extensions & {SyntaxExtension.LATERAL, SyntaxExtension.REIFIER}:
         return None
     planner = _JoinPlanner(parsed)
@@ -156,7 +162,7 @@ class _JoinPlanner:
         self._in_select_star = False  # where each new variable would become a column
 
     def plan_select(self, select: Select, given: frozenset[str] | None) -> set[str]:
-        """Plan a query or a subquery, and return the variables that it binds."""
+        """Collect the edits that fix the join order of a query or subquery, and return the variables that it binds."""
         outer, self._in_select_star = self._in_select_star, select.star_text_span is not None
         bound = self._plan_group_pattern(select.where, given)
         self._in_select_star = outer
@@ -248,7 +254,7 @@ class _JoinPlanner:
     def _plan_consecutive_triples(
         self, run: list[TriplesBlock], given: frozenset[str] | None, bound: set[str], *, exists: bool
     ) -> set[str]:
-        """Plan triples that have nothing but filters between them, and return their variables."""
+        """Collect the edits that reorder triple patterns separated only by FILTERs, and return their variables."""
         patterns = [
             _ReorderablePattern(
                 *triple,

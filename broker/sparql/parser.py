@@ -35,7 +35,7 @@ _TreeRootT_co = TypeVar("_TreeRootT_co", covariant=True)
 
 @dataclass(frozen=True, slots=True)
 class ParsedSparql(Generic[_TreeRootT_co]):
-    """A parsed text: its tree, and facts that the parser collected on the way."""
+    """A parsed SPARQL text: its syntax tree, prefixes, variables, graph names and normalized tokens."""
 
     text: str
     syntax_tree: _TreeRootT_co
@@ -71,7 +71,7 @@ def parse_query(
         text: The query. Check its limits with `guard` first.
         defaults: The base IRI and the prefixes that need no declaration. None means that they are unknown: then prefixed
             names with an undeclared prefix are accepted and keep their spelling.
-        slots: If the text is the example of a shape, its `Shape.slots`.
+        slots: If the text is the example of a shape, its `SparqlTextShape.slots`.
 
     Raises:
         SparqlSyntaxError: The text is not a query.
@@ -88,7 +88,7 @@ def parse_update(
 
 
 def parse_group_pattern(text: str) -> ParsedSparql[GroupGraphPattern]:
-    """Parse a group graph pattern in normal spelling, such as the WHERE clause of an update."""
+    """Parse a group graph pattern whose IRIs are already written in full, such as an update's WHERE clause."""
     return _parse(text, None, None, UpdateParser.read_group_pattern)
 
 
@@ -166,7 +166,7 @@ class SparqlTextRewriter:
         )
 
     def replace(self, start: int, end: int, text: str) -> None:
-        """Replace the tokens that begin between two offsets. There must be at least one."""
+        """Replace the tokens that begin between `start` and `end` with `text`. There must be at least one."""
         first, last = self._token_index_at_offset(start), self._token_index_at_offset(end)
         self._token_texts[first:last] = [text, *[""] * (last - first - 1)]
 
@@ -179,7 +179,7 @@ class SparqlTextRewriter:
         self.replace(offset, offset + 1, f"{self.text_between(offset, offset + 1)} {text}")
 
     def text(self) -> str:
-        """Return the whole edited text. It needs no prefixes."""
+        """Return the whole edited SPARQL text, with all IRIs written in full."""
         return " ".join(filter(None, [self._base_declaration, *self._token_texts]))
 
     def _token_index_at_offset(self, offset: int) -> int:

@@ -25,12 +25,15 @@ _CONSTANT_PLACEHOLDER_PATTERN = re.compile(
 
 
 def for_variable(name: str) -> str:
-    """Write a variable as an IRI, for Oxigraph's TriG reader."""
+    """Return a placeholder IRI for a variable, so that Oxigraph's TriG reader can parse a template with it."""
     return f"<{VARIABLE_IRI_PREFIX}{name}>"
 
 
 def for_constant(kind: str, number: int) -> str:
-    """Write the placeholder for an IRI, a string or a number. It is valid wherever the constant is a term."""
+    """Return a placeholder term for the constant with index `number` in a SPARQL text.
+
+    `kind` says whether it is an IRI, a string or a number. The placeholder is valid wherever the constant is a term.
+    """
     if kind == "iri":
         return f"<{CONSTANT_IRI_PREFIX}{number}>"
     string = f'"{CONSTANT_IRI_PREFIX}{number}"'
@@ -38,7 +41,7 @@ def for_constant(kind: str, number: int) -> str:
 
 
 def split_at_constants(text: str) -> TextsAndConstantIndexes:
-    """Split a text at the placeholders of its constants."""
+    """Split a SPARQL text into its fixed pieces and, between them, the index of each constant's placeholder."""
     parts: list[str | int] = []
     position = 0
     for match in _CONSTANT_PLACEHOLDER_PATTERN.finditer(text):
@@ -48,5 +51,5 @@ def split_at_constants(text: str) -> TextsAndConstantIndexes:
 
 
 def fill_in_constants(parts: TextsAndConstantIndexes, constants: Sequence[str]) -> str:
-    """Join the parts of a text, with these constants between them."""
+    """Rebuild a SPARQL text from `parts`, replacing each index with that element of `constants`."""
     return "".join([part if isinstance(part, str) else constants[part] for part in parts])

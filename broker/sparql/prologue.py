@@ -39,7 +39,10 @@ _IRI_SCHEME_PATTERN = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")
 
 
 class Declaration(NamedTuple):
-    """One declaration and the offset of its end. BASE has no prefix; VERSION has neither a prefix nor an IRI."""
+    """One PREFIX, BASE or VERSION declaration of a SPARQL text, and the offset of its end.
+
+    BASE has no prefix; VERSION has neither a prefix nor an IRI.
+    """
 
     prefix: str | None  # without its colon
     iri: str | None  # as written, with its angle brackets
@@ -47,7 +50,7 @@ class Declaration(NamedTuple):
 
 
 def read_declarations(text: str, start: int = 0) -> Iterator[Declaration]:
-    """Yield the well-formed declarations that follow each other from `start` on."""
+    """Yield the consecutive well-formed PREFIX, BASE and VERSION declarations from the offset `start` on."""
     while (match := _DECLARATION_PATTERN.match(text, start)) and (
         match[2] is None or _is_valid_prefix_name(match[2])
     ):
@@ -56,7 +59,7 @@ def read_declarations(text: str, start: int = 0) -> Iterator[Declaration]:
 
 
 def end_of_declarations(text: str) -> int:
-    """Return the offset after the declarations at the start of `text`."""
+    """Return the offset after the PREFIX, BASE and VERSION declarations at the start of a SPARQL text."""
     return max((declaration.end_offset for declaration in read_declarations(text)), default=0)
 
 
@@ -104,7 +107,7 @@ class Prologue:
 
     @staticmethod
     def get_cached(base_iri: str | None = None, prefixes: Mapping[str, str] | None = None) -> Prologue:
-        """Return the one instance for these defaults. The caller must not change it."""
+        """Return a shared, cached prologue with this base IRI and these prefixes. The caller must not change it."""
         return _get_cached_prologue(base_iri, tuple((prefixes or {}).items()))
 
     def copy(self) -> Prologue:
@@ -112,7 +115,7 @@ class Prologue:
         return Prologue(self.base_iri, self.prefixes)
 
     def apply_declarations(self, text: str, start: int = 0) -> int:
-        """Apply the declarations at `start`, and return the offset after them."""
+        """Adopt the PREFIX and BASE declarations at the offset `start` of a text, and return the offset after them."""
         for declaration in read_declarations(text, start):
             start = declaration.end_offset
             if declaration.iri is None:

@@ -61,11 +61,11 @@ class SparqlTextShape(NamedTuple):
 
     @classmethod
     def from_fixed_text(cls, text: str) -> SparqlTextShape:
-        """Make a shape that treats the whole text as fixed, so that no other text shares the shape."""
+        """Wrap a whole SPARQL text without extracting any constants, so that it equals only the identical text."""
         return cls(text, "", ())
 
     def fill_in_constants(self, constants: Iterable[str]) -> str:
-        """Build the text of this shape with the given constants, one for each of `constant_kinds`."""
+        """Rebuild a complete SPARQL text by putting `constants` into the gaps, one for each of `constant_kinds`."""
         fragments = iter(self.text_without_constants.split("\0"))
         parts = [self.prologue_text, next(fragments)]
         for constant, part in zip(constants, fragments, strict=True):
@@ -73,13 +73,13 @@ class SparqlTextShape(NamedTuple):
         return "".join(parts)
 
     def build_example_text(self) -> str:
-        """Build a text of this shape, which can be parsed in place of all others."""
+        """Build a SPARQL text with dummy constants, to parse in place of all texts that differ only in constants."""
         return self.fill_in_constants(
             _EXAMPLE_CONSTANT_BY_KIND.get(kind, kind) for kind in self.constant_kinds
         )
 
     def constant_spans(self) -> Iterator[tuple[int, int, int]]:
-        """Yield the start, the end and the number of each constant in the example."""
+        """Yield the start offset, end offset and index of each constant in the text from `build_example_text`."""
         start = len(self.prologue_text)
         for number, (part, kind) in enumerate(
             zip(self.text_without_constants.split("\0"), self.constant_kinds, strict=False)
@@ -90,7 +90,7 @@ class SparqlTextShape(NamedTuple):
             start = end
 
     def constant_indexes_by_offset(self) -> dict[int, int]:
-        """Map the offset of each IRI, string and number in the example to the constant's number."""
+        """Map the offset of each IRI, string and number in the text from `build_example_text` to its index."""
         return {
             start: number
             for start, _, number in self.constant_spans()
@@ -120,7 +120,10 @@ def split_into_shape_and_constants(
 
 
 def split_without_lexer_check(text: str) -> tuple[SparqlTextShape, tuple[str, ...]] | None:
-    """Split a text like `split_into_shape_and_constants`, without the check against the lexer. The result is fit for cost estimates only."""
+    """Split a SPARQL text into its constants and the rest by a regular expression alone, which can be wrong.
+
+    The result is fit for cost estimates only. Otherwise use `split_into_shape_and_constants`.
+    """
     return _split_constants(text) if len(text) <= MAX_CACHEABLE_TEXT_CHARS else None
 
 
@@ -142,7 +145,7 @@ def _split_constants(text: str) -> tuple[SparqlTextShape, tuple[str, ...]] | Non
 
 @lru_cache(maxsize=2048)
 def _constants_match_lexer_tokens(candidate: SparqlTextShape) -> bool:
-    """Check that each constant is a whole token, and that none is a datatype or part of a declaration."""
+    """Check that each constant cut out of a SPARQL text is a whole token, and no datatype or declaration."""
     ends = {
         start: end
         for start, end, number in candidate.constant_spans()
@@ -169,7 +172,7 @@ def _constants_match_lexer_tokens(candidate: SparqlTextShape) -> bool:
 
 @lru_cache(maxsize=1024)
 def _expand_prefixed_names(skeleton: str, declarations: str, defaults: Prologue) -> str | None:
-    """Write prefixed names in full. Return None if the text becomes too long to have a shape."""
+    """Replace the prefixed names in a SPARQL text with full IRIs. Return None if it becomes too long to cache."""
     prologue = _prologue_after_declarations(declarations, defaults)
 
     def expand(match: re.Match[str]) -> str:

@@ -20,12 +20,12 @@ _VALUE_TYPE_SORT_EXPRESSION = (
 
 
 def may_have_order_by(translated: str) -> bool:
-    """Check whether a text in normal spelling may have an ORDER BY."""
+    """Check whether a normalized query (upper-case keywords, single spaces) may have an ORDER BY."""
     return "ORDER BY" in translated
 
 
 def rewrite_to_sort_by_type_first(translated: str) -> str:
-    """Put another sort key before each key of ORDER BY, so that only values of one kind are compared."""
+    """Rewrite each ORDER BY key to sort by the value's type first, so that only comparable values are compared."""
     roots = parse_query_or_where_clauses(translated, update=is_update(translated))
     keys = [key for root in roots for node in walk(root) if isinstance(node, Select) for key in node.order_by]
     changes = []

@@ -33,12 +33,18 @@ class UndeclaredPrefixPolicy(Enum):
 
 
 class TermParser:
-    """The lowest parser layer, which reads tokens with one token of lookahead and records the normal spelling of each."""
+    """The lowest parser layer, which reads tokens and RDF terms, and records a normalized text for each token.
+
+    It has one token of lookahead.
+    """
 
     def __init__(
         self, text: str, defaults: Prologue, slots: Mapping[int, int], undeclared: UndeclaredPrefixPolicy
     ) -> None:
-        """Start at the first token after the declarations. `slots` are those of `Shape.slots`."""
+        """Start parsing `text` at the first token after its declarations.
+
+        `slots` maps the offset of each constant that should become a placeholder to the constant's index.
+        """
         self.text = text
         self.prologue = defaults.copy()
         self.token_start_offsets: list[int] = []  # the offset of each token that was taken
@@ -62,7 +68,7 @@ class TermParser:
     # --- the token stream -------------------------------------------------------------------------------------------
 
     def read_prologue(self) -> None:
-        """Read any declarations at the current token."""
+        """Read and apply any PREFIX, BASE and VERSION declarations at the current token."""
         if self._undeclared_prefix_policy is not UndeclaredPrefixPolicy.KEEP_UNEXPANDED:
             self._check_declared_iris()
         self.seek(self.prologue.apply_declarations(self.text, self.token.start_offset))
@@ -158,7 +164,10 @@ class TermParser:
         return True
 
     def expect(self, key: str, expected: str = "") -> Token:
-        """Consume this keyword or symbol, or fail. `expected` describes all that could come here."""
+        """Consume and return the keyword or symbol `key`, or raise SparqlSyntaxError.
+
+        `expected` describes, for the error message, all that could come here.
+        """
         if self.lookahead != key:
             self.raise_expected(expected or key)
         return self.consume()
@@ -170,11 +179,11 @@ class TermParser:
         return merged
 
     def normalized_text_since(self, index: int) -> str:
-        """Return the normal spelling of the consumed tokens from `index` on."""
+        """Return the normalized text of the consumed tokens from the token `index` on, joined by spaces."""
         return " ".join(filter(None, self.normalized_token_texts[index:]))
 
     def raise_expected(self, expected: str) -> NoReturn:
-        """Raise SparqlSyntaxError for the current token."""
+        """Raise SparqlSyntaxError because the current token is not what the description `expected` calls for."""
         raise diagnosis.unexpected_token_error(self.text, self.token, expected)
 
     def raise_syntax_error(self, offset: int, reason: str) -> NoReturn:
@@ -263,7 +272,7 @@ class TermParser:
         return Constant(TermKind.NUMBER, text, start, self.previous_token.end_offset, slot)
 
     def _read_language_tag_or_datatype(self) -> list[str]:
-        """Read a language tag or a datatype, and return its pieces."""
+        """Read a string literal's suffix, and return `[tag]`, `["^^", datatype]`, or an empty list if it has none."""
         if self.lookahead == "lang":
             return [self.consume().text]
         return ["^^", self.read_iri().text] if self.accept("^^") else []

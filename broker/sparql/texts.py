@@ -51,7 +51,7 @@ def read_dataset_clauses(sparql: str, defaults: Prologue) -> tuple[tuple[str, ..
 
 
 def constants_to_iris(constants: Iterable[Constant]) -> tuple[str, ...]:
-    """Return the IRIs that constants stand for, leaving out invalid ones."""
+    """Convert IRI nodes of the syntax tree to plain IRI strings, leaving out invalid ones."""
     iris = []
     for constant in constants:
         with suppress(SyntaxError):

@@ -66,7 +66,10 @@ class _Operand(NamedTuple):
 
 
 class DateTimeSumRewriter:
-    """A rewriter of sums that may involve times. Call `rewrite_if_time_sum` for each expression, operands first, as `tree.walk` yields them."""
+    """A rewriter of sums of times and durations as subtractions, whose operands Oxigraph does not reorder.
+
+    Call `rewrite_if_time_sum` for each expression, operands first, as `tree.walk` yields them.
+    """
 
     def __init__(self, rewriter: SparqlTextRewriter) -> None:
         self._text_rewriter = rewriter
@@ -74,7 +77,7 @@ class DateTimeSumRewriter:
         self._duplication_counts_by_expression: dict[Expression, int] = {}
 
     def rewrite_if_time_sum(self, expression: Expression) -> None:
-        """Rewrite the expression if it is a sum that may involve a time."""
+        """If an expression may add a duration to a time, rewrite it as a subtraction, which Oxigraph cannot reorder."""
         copies = max(
             (self._duplication_counts_by_expression[child] for child in expression.children), default=1
         )

@@ -41,7 +41,7 @@ class TranslatedQuery:
         return _NOW_PLACEHOLDER in self.text_with_placeholders
 
     def build_text(self, now: int = 0, values: str = "") -> str:
-        """Build the text to evaluate.
+        """Build the SPARQL text for Oxigraph, with the value of NOW() and a VALUES block filled in.
 
         Args:
             now: The value of NOW(), in nanoseconds since 1970. With 0, Oxigraph reads the clock.
@@ -54,7 +54,9 @@ class TranslatedQuery:
 
 
 def translate_query_for_oxigraph(sparql: str, defaults: Prologue) -> TranslatedQuery:
-    """Translate a query that has passed the guard. `defaults` must come from `Prologue.shared`.
+    """Rewrite a query into a normalized, equivalent text that avoids Oxigraph's known bugs.
+
+    The query must have passed the complexity limits of `guard`. `defaults` must come from `Prologue.get_cached`.
 
     Raises:
         SparqlSyntaxError: The text is not a query.
@@ -68,7 +70,7 @@ def translate_query_for_oxigraph(sparql: str, defaults: Prologue) -> TranslatedQ
 
 
 def translate_pattern_for_oxigraph(pattern: str) -> str:
-    """Translate a group graph pattern in normal spelling, such as the WHERE clause of an update."""
+    """Rewrite a group graph pattern with full IRIs, such as an update's WHERE clause, to avoid Oxigraph's bugs."""
     return (
         translate_query_for_oxigraph(f"ASK {pattern}", Prologue.get_cached())
         .build_text()
@@ -80,7 +82,10 @@ def translate_pattern_for_oxigraph(pattern: str) -> str:
 def _translate_query_shape(
     query_shape: SparqlTextShape, defaults: Prologue
 ) -> placeholders.TextsAndConstantIndexes | None:
-    """Translate all queries of a shape. Return None for an error, which must be located in the client's own text."""
+    """Rewrite a query for Oxigraph with gaps for its constants, so that similar queries reuse the result.
+
+    Return None for a syntax error, which must be located in the client's own text.
+    """
     try:
         return placeholders.split_at_constants(
             _apply_oxigraph_workarounds(

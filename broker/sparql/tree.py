@@ -44,7 +44,7 @@ class TermKind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Constant:
-    """An RDF term. `text` is its normal spelling, with absolute IRIs.
+    """An RDF term in a SPARQL text. `text` is its normalized spelling, with absolute IRIs.
 
     If a shape was parsed and the term is one of its constants, `placeholder_index` is the constant's number, and `text` has a placeholder.
     Terms that the syntax implies, such as the `rdf:first` of a collection, have the offsets -1.
@@ -60,7 +60,7 @@ class Constant:
 
 @dataclass(frozen=True, slots=True)
 class TripleTerm:
-    """A triple term that is not a fixed constant."""
+    """An RDF 1.2 triple term, `<<( s p o )>>`, that contains variables or placeholders for constants."""
 
     variables: frozenset[str]
 
@@ -145,7 +145,10 @@ def path_always_matches_quad(path: PropertyPath) -> bool:
 
 
 def match_count_depends_on_bindings(path: PropertyPath) -> bool:
-    """Check whether Oxigraph yields a path's pair of ends once if both are bound, but once for each route otherwise."""
+    """Check whether Oxigraph's number of matches for a property path depends on whether its ends are bound.
+
+    Such a path yields a pair of ends once if both are bound, but once for each route otherwise.
+    """
     match path:
         case NegatedPropertySet():
             return True
@@ -292,7 +295,7 @@ class Exists(Expression):
 
 @dataclass(slots=True)
 class TriplesBlock:
-    """Consecutive triple patterns. `predicate_texts` has the normal spelling of each pattern's predicate or path."""
+    """Consecutive triple patterns. `predicate_texts` has the normalized text of each one's predicate or path."""
 
     triple_patterns: list[Triple] = field(default_factory=list)
     predicate_texts: list[str] = field(default_factory=list)

@@ -79,7 +79,7 @@ class TripleParser(TermParser):
         object_: SubjectOrObject,
         verb: str,
     ) -> None:
-        """Record a triple that was read."""
+        """Append a parsed triple pattern to the block `into`. `verb` is the text of its predicate or path."""
         into.add(subject, path, object_, verb)
 
     def name_blank_node(self, label: str | None, offset: int) -> str:  # noqa: ARG002 - for subclasses, which refuse some

@@ -29,7 +29,7 @@ _TOKENS_PER_TRIG_CHUNK = 4096
 
 @dataclass(slots=True)
 class _OpenQuadBlock:
-    """The state of the quad block that is being read."""
+    """The parser's state inside the braces of an update's data or template, which it converts to TriG."""
 
     clause_keywords: str  # INSERT DATA, DELETE DATA, INSERT or DELETE
     first_token_index: int
@@ -44,7 +44,7 @@ class UpdateParser(QueryParser):
     _earlier_blank_node_labels: set[str]  # of blank nodes in the request's INSERT DATA operations so far
 
     def read_update(self) -> list[UpdateOperation]:
-        """Read a whole request. Declarations may stand between its operations."""
+        """Read a whole SPARQL update and return its operations. Declarations may stand between them."""
         operations: list[UpdateOperation] = []
         self._earlier_blank_node_labels = set()
         if (
@@ -133,7 +133,7 @@ class UpdateParser(QueryParser):
         return GraphUpdate(keyword, silent, target, origin)
 
     def _read_graph_reference(self, *keywords: str) -> Constant | str:
-        """Read one of the keywords, and after GRAPH its IRI."""
+        """Read `GRAPH <iri>` and return the IRI, or read and return another of `keywords`, such as DEFAULT."""
         keyword = self.lookahead
         if keyword not in keywords:
             self.raise_expected(" or ".join(keywords))
@@ -199,7 +199,7 @@ class UpdateParser(QueryParser):
         object_: SubjectOrObject,
         verb: str,
     ) -> None:
-        """Record a triple of a pattern. In a quad block, write out what has been read instead."""
+        """Append a triple pattern of a WHERE clause to `into`. In data or a template, collect TriG text instead."""
         if self._open_quad_block is None:
             super().add_triple(into, subject, path, object_, verb)
         elif (
@@ -209,7 +209,7 @@ class UpdateParser(QueryParser):
             self._flush_tokens_to_trig_chunk(self._open_quad_block)
 
     def read_variable(self) -> str:
-        """Read a variable. In a template, write it as a placeholder."""
+        """Read a variable and return its name. In an INSERT or DELETE template, output a placeholder IRI for it."""
         if self._open_quad_block is None:
             return super().read_variable()
         if self._open_quad_block.clause_keywords.endswith("DATA"):
@@ -223,7 +223,10 @@ class UpdateParser(QueryParser):
         return name
 
     def name_blank_node(self, label: str | None, offset: int) -> str:
-        """Return the name of a blank node, and refuse it where the standard does (grammar notes 8 and 9)."""
+        """Return a blank node's name. Reject one in DELETE, or a label that an earlier INSERT DATA has used.
+
+        See notes 8 and 9 of the SPARQL 1.1 grammar.
+        """
         if self._open_quad_block is not None and self._open_quad_block.clause_keywords.startswith("DELETE"):
             self.raise_syntax_error(
                 offset, "DELETE cannot name a blank node; match it with a variable in WHERE"

@@ -49,7 +49,9 @@ _MAX_ERROR_REASON_CHARS = 200
 
 
 def check_syntax(sparql: str, defaults: Prologue, *, update: bool) -> None:
-    """Check a text that has passed the guard, as the broker would, without evaluating any of it.
+    """Check that a query or update is valid SPARQL, as the broker would, without evaluating any of it.
+
+    The text must have passed the complexity limits of `guard`.
 
     Raises:
         SparqlSyntaxError: The text is invalid.
@@ -136,7 +138,7 @@ def _find_invalid_terms(sparql: str, defaults: Prologue) -> Iterator[tuple[int, 
 
 
 def _token_to_term_text(token: Token, prologue: Prologue) -> str | None:
-    """Write a token as a term that Oxigraph can check. Return None if it cannot be invalid."""
+    """Return a token as a Turtle term that Oxigraph can validate, or None if the token needs no validation."""
     match token.kind:
         case "iri":
             return token.text
@@ -150,7 +152,10 @@ def _token_to_term_text(token: Token, prologue: Prologue) -> str | None:
 
 
 def _find_reused_blank_nodes(root: TreeNode) -> Iterator[tuple[int, str]]:
-    """Find a label that occurs in two basic graph patterns (SPARQL 1.1 Query, 4.1.4). A FILTER does not end one."""
+    """Yield an offset and an error message for each blank node label that occurs in two basic graph patterns.
+
+    See SPARQL 1.1 Query, 4.1.4. A FILTER does not end a basic graph pattern.
+    """
     uses: list[
         tuple[int, int, str]
     ] = []  # the offset of the triples, that of their basic graph pattern, and the label

@@ -125,7 +125,7 @@ class EmbeddedStore:
         Raises:
             RequestError: The query can't be evaluated.
             StoreError: Oxigraph failed.
-            OverBudget: The query takes too long for the core thread.
+            TimeBudgetExceeded: The query takes too long for the core thread.
         """
         validated = self._validate_query_with_now(self.now_ns, query)
         if self.query_evaluator is not None:
@@ -196,7 +196,10 @@ class EmbeddedStore:
             result.serialize(sink, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
 
     def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:
-        """Return the results of a prepared query, or None if it is not one or the store is busy. Any thread may call this."""
+        """Answer a small SELECT query by direct index lookups, or return None if it needs the full query engine.
+
+        Also return None if the store is busy or on disk. Any thread may call this.
+        """
         if (
             query.default_graphs
             or query.named_graphs
@@ -214,10 +217,10 @@ class EmbeddedStore:
     def apply_update(
         self, update: Update, before_write: BeforeWriteCallback = ignore_before_write
     ) -> QuadDelta:
-        """Apply an update and return its exact delta.
+        """Apply a SPARQL update, and return exactly the quads that it inserted and deleted.
 
         Raises:
-            RequestError, StoreError, AlreadyApplied: Nothing has changed.
+            RequestError, StoreError, UpdateAlreadyApplied: Nothing has changed.
         """
         self.dataset.ensure_writable()
         if update.idempotency_key:
@@ -240,7 +243,7 @@ class EmbeddedStore:
         """Apply a Graph Store write and return whether it created its graph.
 
         Raises:
-            GraphNotFound, RequestError, StoreError, AlreadyApplied: Nothing has changed.
+            GraphNotFound, RequestError, StoreError, UpdateAlreadyApplied: Nothing has changed.
         """
         self.dataset.ensure_writable()
         if write.idempotency_key:
@@ -353,7 +356,7 @@ class EmbeddedStore:
         )
 
     def run_maintenance(self) -> None:
-        """Retire idle reader processes, checkpoint the idempotency keys, and run the dataset's background tasks."""
+        """Stop idle reader processes, save the idempotency keys to disk, and run the dataset's background tasks."""
         for pool in self._reader_process_pools:
             pool.run_maintenance(time.monotonic())
         self.idempotency_tracker.checkpoint_if_due()

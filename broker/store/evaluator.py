@@ -34,7 +34,9 @@ _MAX_WALL_TO_CPU_TIME_RATIO = 5
 
 
 class TimeLimitedQueryEvaluator:
-    """Evaluator that keeps slow queries off the core thread. Only the core thread uses it, with the store lock held.
+    """A query evaluator that runs known fast queries itself, and all others in a process that can be killed.
+
+    Only the core thread uses it, with the store lock held.
 
     Args:
         dataset: The dataset to query.
@@ -65,7 +67,7 @@ class TimeLimitedQueryEvaluator:
         Raises:
             RequestError: The query can't be evaluated.
             StoreError: Oxigraph failed.
-            OverBudget: The query takes longer than the core's budget.
+            TimeBudgetExceeded: The query takes longer than the core's budget.
         """
         budget, live_quads = self._time_budget, self._dataset.deleted_quad_tracker.current_quad_count
         value_count = None if given is None else len(given)
@@ -121,7 +123,9 @@ class TimeLimitedQueryEvaluator:
         *,
         is_dry_run: bool = False,
     ) -> Iterable[Iterable[Term | None]]:
-        """Return the solutions of one WHERE clause or of a dry run. Queries continue meanwhile; other updates wait.
+        """Return the solutions of an update's WHERE clause, by a SELECT or by running the update and rolling it back.
+
+        Queries continue meanwhile; other updates wait.
 
         Raises:
             SyntaxError, ValueError, RuntimeError, OSError: Oxigraph raised the exception.
@@ -215,7 +219,7 @@ class PointInTimeDatasetView:
 
     @property
     def match_quads(self) -> QuadMatcher:
-        """Unsupported attribute: a frozen dataset evaluates only queries, not quad patterns."""
+        """An unsupported attribute that raises `AssertionError`: this view evaluates queries, not quad patterns."""
         raise AssertionError("a frozen dataset evaluates only queries")
 
     def evaluate(

@@ -49,7 +49,7 @@ class IdempotencyTracker:
     """
 
     def __init__(self, dataset: Dataset, config: IdempotencyConfig) -> None:
-        """Load the receipts of a persistent dataset.
+        """Create the tracker, and load the idempotency keys of earlier requests if the dataset is persistent.
 
         Raises:
             JournalDamaged, StoreError: The journal can't be read, or the checkpoint can't be corrected.
@@ -66,8 +66,8 @@ class IdempotencyTracker:
         """Check that a request with an idempotency key has not been applied yet.
 
         Raises:
-            AlreadyApplied: The same request was applied before.
-            KeyReused, KeyOutOfOrder: The request must not be applied under this key.
+            UpdateAlreadyApplied: The same request was applied before.
+            IdempotencyKeyReused, IdempotencyKeyOutOfOrder: The request must not be applied under this key.
         """
         receipt = self._receipts.find(
             request.sender_client_id, request.idempotency_key, request.request_digest
@@ -82,7 +82,7 @@ class IdempotencyTracker:
     def write_with_receipt(
         self, delta: QuadDelta, request: Update | GraphStoreWrite, created_graph: str | None
     ) -> None:
-        """Write the delta of a request that has an idempotency key, together with its receipt.
+        """Write a request's delta, and store its idempotency key and outcome so that a retry is recognized.
 
         Raises:
             BrokerError: As `Dataset.write` does. Nothing has changed.
@@ -111,7 +111,7 @@ class IdempotencyTracker:
         self._receipts.add(receipt)
 
     def apply_replicated_receipt(self, change: JournalReplayRequest) -> None:
-        """Remember the receipt of a change that another broker made, or forget that of a change that is rolled back."""
+        """Remember the idempotency key of a change that another broker made, or forget it if the change is undone."""
         receipt = decode_receipt_from_record(
             change.origin_client_id, change.sequence_number, int(time.time() * 1000)
         )
@@ -119,13 +119,16 @@ class IdempotencyTracker:
             (self._receipts.remove if change.is_rollback else self._receipts.add)(receipt)
 
     def restore_receipts(self, receipts: Iterable[IdempotencyReceipt | None]) -> None:
-        """Remember stored receipts. Any thread may call this while the core handles no write."""
+        """Remember the idempotency keys and outcomes of earlier requests, as read from a journal or a snapshot.
+
+        Any thread may call this while the core handles no write.
+        """
         for receipt in receipts:
             if receipt is not None:
                 self._receipts.add(receipt)
 
     def export_receipts(self) -> tuple[int, list[IdempotencyReceipt]]:
-        """Return the sequence number of the last journal record, and the receipts of all requests up to it.
+        """Return the last journal sequence number, and the idempotency keys and outcomes of the requests up to it.
 
         This waits for the store lock, so the core thread must not call it.
         """
@@ -133,7 +136,7 @@ class IdempotencyTracker:
             return self._dataset.last_sequence_number, self._receipts.list_receipts()
 
     def is_checkpoint_due(self) -> bool:
-        """Return whether `checkpoint_if_due` has work to do. Any thread may call this."""
+        """Return whether the journal has grown enough to save the idempotency keys again. Any thread may call this."""
         storage = self._dataset.persistent_storage
         if (
             storage is None
@@ -150,7 +153,10 @@ class IdempotencyTracker:
         )
 
     def checkpoint_if_due(self) -> None:
-        """Write a checkpoint on the maintenance thread. A failure loses nothing; it is logged, and retried later."""
+        """Save all idempotency keys to their checkpoint file, if the journal has grown enough since the last save.
+
+        This runs on the maintenance thread. A failure loses nothing; it is logged, and retried later.
+        """
         storage = self._dataset.persistent_storage
         if storage is None or not self.is_checkpoint_due():
             return

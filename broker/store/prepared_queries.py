@@ -55,7 +55,7 @@ class PreparedQueryCache:
         self._is_enabled = not config.union_default_graph
 
     def try_answer_query(self, sparql: str, store: pyoxigraph.Store) -> Bindings | None:
-        """Return the results of a query, or None if the query needs the general path."""
+        """Answer a small SELECT query by index lookups, or return None if it needs Oxigraph's query engine."""
         shaped = split_into_shape_and_constants(sparql, self._default_prologue) if self._is_enabled else None
         query = None if shaped is None else self._compile_query_shape_cached(shaped[0])
         if shaped is None or query is None or self._expensive_query_cooldowns.should_skip_attempt(query):
@@ -129,7 +129,7 @@ class PreparedQuery:
     def compile(
         cls, where: QuadTemplate, columns: Sequence[str], sort_key: str | None
     ) -> PreparedQuery | None:
-        """Compile patterns that were parsed with placeholders for their constants.
+        """Compile a query's triple patterns, whose constants are placeholders, into a sequence of index lookups.
 
         Return None if a pattern is unsupported, or would have to be looked up without a subject and an object.
         """
@@ -156,7 +156,7 @@ class PreparedQuery:
         )
 
     def evaluate(self, store: pyoxigraph.Store, constants: Sequence[str]) -> Bindings | None:
-        """Return the results of the text that has these constants, or None if it needs the general path.
+        """Run the query with `constants` filled in. Return its rows, or None if it needs Oxigraph's query engine.
 
         Raises:
             ValueError: A constant needs Oxigraph's parser.
@@ -179,7 +179,10 @@ class PreparedQuery:
         keyed_rows: list[tuple[str, Row]],
         quad_budget: int,
     ) -> int:
-        """Join the patterns from index `depth` on, append each row with its sort key, and return the unused budget."""
+        """Join the triple patterns from index `depth` on, and append each row with its sort key to `keyed_rows`.
+
+        Return how many more quads the query may read.
+        """
         if depth == len(self.triple_patterns):
             sort_key = ""
             if self.sort_key_term_index is not None:
@@ -207,7 +210,10 @@ class PreparedQuery:
 def _score_pattern_for_join_order(
     quad: Sequence[TemplateTerm], bound_variables: Collection[TemplateTerm]
 ) -> int:
-    """Score a pattern for the order of lookups. Return 0 if neither its subject nor its object is known."""
+    """Score a triple pattern so that more selective ones are looked up first.
+
+    Return 0 if neither its subject nor its object is known.
+    """
     subject, predicate, object_ = [
         TermBinding.CONSTANT
         if not isinstance(term, TemplateVariable)

@@ -88,7 +88,7 @@ class Store(Protocol):
         """The lock that the core holds while it uses the store. The core releases it while it waits for a reader process."""
 
     def set_runs_on_event_loop(self, *, enabled: bool) -> bool:
-        """Turn inline mode on or off, and return whether the store supports that mode.
+        """Set whether updates run directly on the event loop (inline mode), and return whether that is supported.
 
         In inline mode, updates run on the event loop. The store then rejects any work that is not certain to be short,
         before it changes anything, so that the caller can retry on the core thread.
@@ -102,7 +102,7 @@ class Store(Protocol):
         """Make the writes so far durable, so that they survive a power loss. Any thread may call this."""
 
     def is_sync_due(self) -> bool:
-        """Return whether `sync` has work. This does not block, and any thread may call it."""
+        """Return whether some writes still need `sync` to be durable. This does not block; any thread may call it."""
 
     def run_maintenance(self) -> None:
         """Run the background tasks that are due. One thread calls this, which is not the core thread."""

@@ -29,7 +29,7 @@ _Value = TypeVar("_Value")
 
 
 class PerSenderFairCache(Generic[_Value]):
-    """A mapping of bounded size that senders share. When it is full, the sender with most entries loses its oldest."""
+    """A bounded cache that request senders share. When full, it evicts the oldest entry of the largest sender."""
 
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity
@@ -107,14 +107,14 @@ class IdempotencyReceiptTable:
         self._next_purge_at_ms = 0
 
     def find(self, sender: str, key: str, fingerprint: str) -> IdempotencyReceipt | None:
-        """Return the receipt of a request that was already applied, or None if the request is new.
+        """Return the stored outcome of the request with this sender and idempotency key, or None if it is new.
 
         An empty fingerprint marks a key that the broker has made itself, as for a message of an input. Inputs repeat whole
         runs of such keys in order, so any number below the highest counts as applied.
 
         Raises:
-            KeyReused: The sender used the key for a different request.
-            KeyOutOfOrder: The key is numbered, has no receipt, and a higher number was applied.
+            IdempotencyKeyReused: The sender used the key for a different request.
+            IdempotencyKeyOutOfOrder: The key is numbered, has no receipt, and a higher number was applied.
         """
         if numbered := NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(key):
             try:
@@ -135,7 +135,7 @@ class IdempotencyReceiptTable:
         return receipt
 
     def add(self, receipt: IdempotencyReceipt) -> None:
-        """Remember a receipt."""
+        """Store the outcome of an applied request under its sender and idempotency key."""
         if numbered := NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(receipt.key):
             receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered[1]) or {}
             receipts[int(numbered[2])] = receipt
@@ -149,7 +149,7 @@ class IdempotencyReceiptTable:
             self._receipts_by_opaque_key.put(receipt.sender_client_id, receipt.key, receipt)
 
     def remove(self, receipt: IdempotencyReceipt) -> None:
-        """Forget a receipt, because its change was rolled back."""
+        """Forget the idempotency key and outcome of a request whose change was rolled back."""
         if numbered := NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(receipt.key):
             receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered[1]) or {}
             receipts.pop(int(numbered[2]), None)
@@ -159,7 +159,7 @@ class IdempotencyReceiptTable:
             self._receipts_by_opaque_key.remove(receipt.sender_client_id, receipt.key)
 
     def list_receipts(self) -> list[IdempotencyReceipt]:
-        """Return all receipts, in an order in which `add` rebuilds the table."""
+        """Return the outcomes of all remembered requests, ordered so that passing each to `add` rebuilds the table."""
         numbered = (
             receipt for receipts in self._receipts_by_key_prefix.values() for receipt in receipts.values()
         )

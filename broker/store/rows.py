@@ -53,7 +53,7 @@ def evaluate_with_variable_values(
 def _build_queries_for_values(
     query: ValidatedQuery, given: Sequence[VariableValues], as_values: bool
 ) -> Iterable[ValidatedQuery]:
-    """Yield queries that together cover all sets of variable values.
+    """Yield variants of `query` that together evaluate it for every assignment of variables in `given`.
 
     With `as_values`, the values go into VALUES blocks. Blank nodes are always substituted instead, because a
     blank node in a query's text acts as a variable.
@@ -78,7 +78,7 @@ def collect_bindings(
 
     Raises:
         RequestTooLarge: There are more than `max_rows` rows.
-        OverBudget: Reading takes this thread more than `max_cpu_s` seconds of processor time.
+        TimeBudgetExceeded: Reading takes this thread more than `max_cpu_s` seconds of processor time.
     """
     if isinstance(result, QueryBoolean):
         return Bindings(("boolean",), ((Literal(bool(result)),),))
@@ -147,7 +147,7 @@ class ResultRowCollector:
         return len(data)
 
     def parse_dry_run_rows(self) -> list[Row]:
-        """Return the solutions that the reader process recorded during a dry run."""
+        """Return the WHERE solutions that the reader process recorded while it ran an update and rolled it back."""
         return list(pickle.loads(b"".join(self._chunks)))  # noqa: S301 - from our own reader process
 
     def parse_bindings(self, max_rows: int) -> Bindings:

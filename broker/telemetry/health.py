@@ -40,7 +40,7 @@ _COMPONENT_REQUIRING_RESTART = "core"
 
 @dataclass(frozen=True, slots=True)
 class ComponentFailure:
-    """Failure of one of `HEALTH_COMPONENTS`. `failing_since` is in seconds since the epoch."""
+    """The reason why a component of the broker is failing, and since when, in seconds since the epoch."""
 
     failing_since: float
     reason: str
@@ -73,7 +73,7 @@ class HealthMonitor:
         return self._failures_by_component
 
     def report(self) -> dict[str, Any]:
-        """Return the overall `status` and the current `poll_component_failures`, as they appear in `/health`."""
+        """Return the overall `status` (ok, degraded or stuck) and the failing components, as they appear in `/health`."""
         problems = self.poll_component_failures()
         return {
             "status": "stuck"

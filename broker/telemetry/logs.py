@@ -20,7 +20,7 @@ from .tracing import CURRENT_TRACE
 FAILED_REQUEST_LOG_EXTRA = {"is_failure": True}
 
 _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
-_write_log_text: Callable[[str], object] | None = None  # writes text lines; set by `configure`
+_write_log_text: Callable[[str], object] | None = None  # writes text lines; set by `configure_logging`
 _buffered_lines: deque[tuple[float, str, str, tuple[object, ...]]] = deque()
 
 

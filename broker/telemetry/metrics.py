@@ -242,6 +242,6 @@ ALL_METRICS: tuple[Counter | LabeledCounter | Histogram, ...] = (
 
 
 def count_error_response(gate: str, status: int) -> None:
-    """Count an error response with HTTP `status` from one of the gates in `PROTOCOL_LABEL_VALUES`."""
+    """Count an error response by its HTTP `status` and its protocol, `gate`: "http", "websocket" or "stream"."""
     counter = _ERROR_COUNTERS.get((gate, str(status)))
     (counter or _ERROR_COUNTERS[gate, "5xx" if status >= 500 else "4xx"]).inc()

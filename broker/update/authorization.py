@@ -37,7 +37,7 @@ UNREADABLE_GRAPH_PLACEHOLDER = NamedNode(f"{placeholders.IRI_NAMESPACE}nowhere")
 
 
 def authorize_operation(operation: Operation, rights: Rights) -> Operation:
-    """Return the operation as it applies to a client with these rights.
+    """Check that a client may perform an update operation, and return it restricted to the graphs it may read.
 
     Raises:
         Forbidden: The client may not perform the operation, whatever the store contains.
@@ -101,7 +101,7 @@ def _compute_visible_graphs(operation: ModifyOperation, readable_graphs: frozens
 
 
 def restrict_named_graphs(where: str, named: Iterable[NamedNode]) -> str:
-    """Rewrite a pattern in normal spelling so that GRAPH sees only the `named` graphs.
+    """Rewrite the normalized text of a WHERE clause so that its GRAPH patterns see only the `named` graphs.
 
     `VALUES ?g { .. } GRAPH ?g { P }` equals `GRAPH ?g { P }` over those graphs in any position, because joins are associative.
 

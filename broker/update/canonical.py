@@ -56,7 +56,7 @@ _N_QUADS = RdfFormat.N_QUADS
 
 
 def canonicalize_quads(quads: Iterable[Quad]) -> list[Quad]:
-    """Return the quads as Oxigraph would store them, in any order.
+    """Return the quads, in any order, with their literals as Oxigraph stores them, such as 20.5 for 020.50.
 
     Raises:
         TermTooLong: A literal is too long.
@@ -73,7 +73,10 @@ def canonicalize_quads(quads: Iterable[Quad]) -> list[Quad]:
 
 
 def are_quads_canonical(quads: list[Quad]) -> bool:
-    """Return whether all quads are certainly canonical. This serializes them together, so it is for small lists only."""
+    """Return True if Oxigraph would certainly store each literal as written, unlike 020.50, which becomes 20.5.
+
+    This serializes the quads together, so it is for small lists only.
+    """
     text = pyoxigraph.serialize(quads, format=_N_QUADS)
     assert text is not None
     return (

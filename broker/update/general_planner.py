@@ -73,7 +73,7 @@ class GeneralUpdatePlanner:
     def compute_delta(
         self, store: pyoxigraph.Store, update: Update, long_values: LargeValuesBlock | None = None
     ) -> QuadDelta:
-        """Return the delta of an update that has passed the guard.
+        """Return the quads that an update would insert and delete. The caller has checked it against the limits.
 
         `long_values` holds the rows of a huge VALUES block, if they were cut out of the text.
 

@@ -22,7 +22,9 @@ from .templates import parse_trig
 def compute_graph_write_delta(
     store: pyoxigraph.Store, write: GraphStoreWrite, base_iri: str, pause: Callable[[], None] | None = None
 ) -> QuadDelta:
-    """Return the delta of a Graph Store write. `pause` is called between batches, to let other threads use the store.
+    """Return the quads that a Graph Store PUT, POST or DELETE would insert and delete, without writing them.
+
+    `pause` is called between batches, to let other threads use the store.
 
     Raises:
         GraphNotFound: The graph to delete does not exist.

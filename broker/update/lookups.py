@@ -32,7 +32,7 @@ class SingleTripleWhereClause:
 
     @classmethod
     def from_where_clause(cls, where: GroupGraphPattern, base_iri: str) -> SingleTripleWhereClause | None:
-        """Recognize a WHERE clause that is one triple of a known subject. Return None for any other."""
+        """Build an instance if `where` is a single triple pattern with a constant subject, or else return None."""
         only_element = where.elements[0] if len(where.elements) == 1 else None
         pattern = QuadTemplate.from_pattern_group(
             only_element.group_pattern if isinstance(only_element, OptionalPattern) else where, base_iri
@@ -49,13 +49,16 @@ class SingleTripleWhereClause:
         return cls(pattern, isinstance(only_element, OptionalPattern)) if is_supported else None
 
     def bind_constants(self, constants: Sequence[str]) -> SingleTripleWhereClause:
-        """Return the pattern with the constants of a text filled in. Raise `ValueError` if one needs Oxigraph's parser."""
+        """Return a copy of the WHERE clause with its placeholders replaced by the IRIs and literals in `constants`.
+
+        Raise `ValueError` if a constant needs Oxigraph's parser.
+        """
         return SingleTripleWhereClause(self.triple_pattern.bind_constants(constants), self.is_optional)
 
     def find_solutions(
         self, staged: PendingQuadChanges, default_graph: GraphName, quads_per_solution: int
     ) -> list[Mapping[str, Term | None]] | None:
-        """Return the solutions of the pattern, or None if the templates would produce too many quads from them."""
+        """Return the solutions of the WHERE clause by one index lookup, or None if they would change too many quads."""
         ((subject, predicate, object_, pattern_graph),) = self.triple_pattern.quads
         matches = staged.find_quads(
             subject,

@@ -74,7 +74,7 @@ class ModifyOperation:
 
     @property
     def template_variables(self) -> tuple[str, ...]:
-        """The variables whose values the templates need."""
+        """The names of the variables that occur in the DELETE and INSERT templates."""
         return tuple(dict.fromkeys(name for template in self.templates for name in template.variables))
 
     @property
@@ -130,7 +130,7 @@ Operation: TypeAlias = (
 
 
 def parse_operations(sparql: str, prefixes: Mapping[str, str], base_iri: str) -> tuple[Operation, ...]:
-    """Parse an update into operations, without the cache of shapes.
+    """Parse the text of a SPARQL update into its operations, without using a cache.
 
     Raises:
         SparqlSyntaxError: The text is not an update.
@@ -191,7 +191,10 @@ _MAX_CACHED_UPDATE_SHAPES = 512
 
 
 class UpdateOperationParser:
-    """A parser from update text to operations, which caches the shapes of short updates. It is not thread-safe."""
+    """A parser of SPARQL updates that reuses its result for short texts that differ only in their constants.
+
+    It is not thread-safe.
+    """
 
     def __init__(self, prefixes: Mapping[str, str], base_iri: str) -> None:
         self._default_prologue = Prologue.get_cached(base_iri, prefixes)
@@ -277,7 +280,7 @@ class _ParameterizedUpdate:
     prepared_update: PreparedUpdate | None
 
     def bind_constants(self, constants: Sequence[str]) -> tuple[Operation, ...]:
-        """Build the operations of the text that has these constants.
+        """Return the update's operations with their placeholders replaced by the IRIs and literals in `constants`.
 
         Raises:
             ValueError: A constant needs Oxigraph's parser.
@@ -295,7 +298,10 @@ class _ParameterizedUpdate:
 def _compile_to_prepared_update(
     operation: InsertOrDeleteDataOperation | ModifyOperation,
 ) -> PreparedUpdate | None:
-    """Compile an operation to a prepared update, if it qualifies. Data operations do not, because parsing them is faster."""
+    """Compile a DELETE/INSERT with a single-pattern WHERE clause and no USING for reuse. Return None otherwise.
+
+    INSERT DATA and DELETE DATA are not compiled, because parsing them is faster.
+    """
     if (
         isinstance(operation, InsertOrDeleteDataOperation)
         or operation.single_triple_where is None

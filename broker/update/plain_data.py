@@ -52,7 +52,7 @@ _TRIG_DIRECTIVE_REGEX = re.compile(r"\b(?:PREFIX|BASE|VERSION)\b|@(?:prefix|base
 
 
 class InsertOrDeleteDataPlanner:
-    """Fast planner for a single INSERT DATA or DELETE DATA block.
+    """A fast way to compute the changes of an update that is a single INSERT DATA or DELETE DATA block.
 
     Args:
         config: The default base IRI and prefixes.
@@ -69,7 +69,7 @@ class InsertOrDeleteDataPlanner:
         self._default_prefix_declarations = format_prefix_declarations(config.prefixes)
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
-        """Return the delta of an update, or None to leave the update to the next planner.
+        """Return the quads that a single INSERT DATA or DELETE DATA would change, or None for any other update.
 
         Raises:
             RequestError: The guard rejects the update, a term is too long, or the client may not write a graph.
@@ -132,7 +132,7 @@ def _start_parsing_data_block(
 
 
 def convert_body_to_trig(body: str) -> str | None:
-    """Return the body of a data block as TriG, or None if only a full parse could show that it means the same."""
+    """Convert the body of an INSERT DATA or DELETE DATA to TriG, or return None if its meaning might change."""
     if contains_any(body, *_TRIG_DIRECTIVE_KEYWORDS) and any(
         _TRIG_DIRECTIVE_REGEX.search(chunk) for chunk in iter_chunks(body)
     ):

@@ -85,11 +85,11 @@ def evaluate_select_query(
 
 
 class _NeedsDryRunError(Exception):
-    """Raised when a WHERE clause follows a change, and so needs a dry run."""
+    """Raised when a WHERE clause must see earlier changes of its update, so Oxigraph must run it and roll back."""
 
 
 class UpdateDeltaBuilder:
-    """The computation of one request's delta on one store.
+    """A simulation of one update's operations that finds the quads they insert and delete, without writing.
 
     Args:
         store: The store, which is not changed.
@@ -126,7 +126,7 @@ class UpdateDeltaBuilder:
         self._dry_run_solutions: dict[int, list[Solution]] | None = None
 
     def compute_delta(self) -> QuadDelta:
-        """Return the net delta of all operations.
+        """Simulate the operations in order, and return the quads and graphs that they add and remove overall.
 
         Raises:
             RequestError: An operation fails, because a graph is missing or already exists, or a term is too long.
@@ -146,7 +146,7 @@ class UpdateDeltaBuilder:
             return self._simulate_operations()
 
     def _record_solutions_by_dry_run(self) -> dict[int, list[Solution]]:
-        """Execute the request as a dry run, and return the solutions of each operation by the operation's index."""
+        """Run the update and roll it back, and return the WHERE solutions of each operation by the operation's index."""
         operation_texts = [
             _serialize_for_dry_run(index, operation) for index, operation in enumerate(self._operations)
         ]
@@ -284,7 +284,10 @@ class UpdateDeltaBuilder:
         self._pending_changes.create_graph(operation.graph)
 
     def _simulate_add_copy_or_move(self, operation: GraphTransferOperation) -> None:
-        """Stage an ADD, COPY or MOVE (SPARQL 1.1 Update, 3.2.3 to 3.2.5). Nothing happens if both graphs are the same."""
+        """Add the effect of an ADD, COPY or MOVE to the pending changes (SPARQL 1.1 Update, 3.2.3 to 3.2.5).
+
+        Nothing happens if both graphs are the same.
+        """
         source, target = operation.source, operation.target
         if source == target:
             return
@@ -310,7 +313,10 @@ def _make_update_error(reason: str) -> RequestError:
 
 
 def _serialize_for_dry_run(index: int, operation: Operation) -> str:
-    """Return the text of an operation in a dry run. `index` is the operation's position in the request."""
+    """Serialize an operation as SPARQL for a trial run that records WHERE solutions and is then rolled back.
+
+    `index` is the operation's position in the request.
+    """
     match operation:
         case ModifyOperation():
             return _serialize_to_record_solutions(index, operation)

@@ -39,7 +39,7 @@ class UpdatePlanner(Protocol):
     """A strategy that computes the delta of an update without changing the store."""
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
-        """Return the delta of an update, or None to leave the update to the next planner.
+        """Return the quads that an update would insert and delete, or None if this planner does not support it.
 
         Raises:
             RequestError: The update is invalid, is forbidden, or fails.
@@ -50,7 +50,7 @@ class UpdatePlanner(Protocol):
 def build_update_planners(
     config: SparqlConfig, limits: LimitsConfig, evaluator: WhereClauseEvaluator | None = None
 ) -> tuple[UpdatePlanner, ...]:
-    """Build the planners in the order in which to try them. The last planner never returns None."""
+    """Build the strategies that compute an update's changes, fastest first. The last one accepts every update."""
     general = GeneralUpdatePlanner(
         config.base_iri, config.prefixes, partial(load_document, limits=limits), evaluator
     )

@@ -80,7 +80,10 @@ class ChangePrediction:
 
 
 class ChangePredictor:
-    """A predictor of the quads that updates can change. It caches the shapes of short updates, and is not thread-safe."""
+    """A predictor of the quads that an update may change, for a remote store that does not report its changes.
+
+    It caches the parsed form of short updates, and is not thread-safe.
+    """
 
     def __init__(
         self, prefixes: Mapping[str, str], base_iri: str, *, is_default_graph_separate: bool
@@ -91,7 +94,7 @@ class ChangePredictor:
         self._parser = UpdateOperationParser(prefixes, base_iri)
 
     def predict_update(self, sparql: str) -> ChangePrediction | None:
-        """Predict what an update can change. Return None if the text can't be analyzed."""
+        """Return quad patterns that cover all that an update may change, or None if its text can't be analyzed."""
         # The meaning of reified triples and annotations depends on the store's version of RDF.
         if "<<" in sparql or "{|" in sparql:
             return None
@@ -104,7 +107,7 @@ class ChangePredictor:
             return None
 
     def predict_graph_write(self, write: GraphStoreWrite) -> PossibleDatasetChanges:
-        """Predict what a Graph Store write can change.
+        """Return quad patterns and graph names that cover all that a Graph Store PUT, POST or DELETE may change.
 
         Raises:
             SyntaxError: The triples of the write can't be parsed.
@@ -148,7 +151,10 @@ class ChangePredictor:
     def narrow_with_where_solutions(
         self, prediction: ChangePrediction, results: Bindings
     ) -> PossibleDatasetChanges:
-        """Return what the update can change, given all solutions of its first WHERE clause."""
+        """Return tighter patterns for the quads that an update may change, by filling its templates with `results`.
+
+        `results` must hold all solutions of the update's first WHERE clause.
+        """
         first_operation = prediction.first_modify_operation
         assert first_operation is not None, "`build_where_solutions_query` returned a query"
         solutions = [dict(zip(results.vars, row, strict=True)) for row in results.rows]
@@ -270,7 +276,7 @@ def _merge_changes(all_changes: Iterable[PossibleDatasetChanges]) -> PossibleDat
 
 
 def _is_deterministic(where: GroupGraphPattern) -> bool:
-    """Check that a pattern has the same solutions whenever it is evaluated, and that evaluating it has no effects."""
+    """Return whether a WHERE clause always has the same solutions on the same data, and has no side effects."""
     return not any(
         isinstance(node, Service)
         or (isinstance(node, Select) and node.has_limit_or_offset)

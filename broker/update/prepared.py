@@ -51,7 +51,7 @@ class PreparedUpdatePlanner:
         self._find_prepared_update = find_prepared
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
-        """Return the delta of an update, or None to leave the update to the next planner."""
+        """Return the quads that an update would change if a compiled form of it is cached and usable, or else None."""
         if (
             len(update.sparql) > CHUNK_CHARS
             or "DATA" in update.sparql
@@ -106,7 +106,9 @@ class PreparedUpdate:
         return cls(table, where, lookup.is_optional, delete_slots, insert_slots, tuple(graph_slots))
 
     def compute_delta(self, store: pyoxigraph.Store, constants: Sequence[str]) -> QuadDelta | None:
-        """Return the delta of the text that has these constants, or None if it needs the general planner.
+        """Return the quads that the update would change with `constants` filled in.
+
+        Return None if the update needs the general planner, as when it has many solutions or creates a graph.
 
         Raises:
             ValueError: A constant needs Oxigraph's parser.
@@ -140,7 +142,7 @@ class PreparedUpdate:
     def _fill_templates(
         self, slots: Sequence[Any], matched_quad: Quad | None, deleted: set[Quad], inserted: set[Quad]
     ) -> None:
-        """Add the quads of one solution to `deleted` and `inserted`."""
+        """Fill the DELETE and INSERT templates with one WHERE solution, and add the quads to `deleted` and `inserted`."""
         for quad_slots in self.delete_template:
             if matched_quad is None or not _is_same_quad(quad_slots, self.where_pattern.term_indexes, slots):
                 deleted.update(_build_quad(quad_slots, slots))
@@ -151,7 +153,10 @@ class PreparedUpdate:
 
 
 def _is_same_quad(first: QuadTermIndexes, second: QuadTermIndexes, slots: Sequence[Any]) -> bool:
-    """Return whether two quads are certainly equal. Identity is enough, because equal IRIs of a text are one object."""
+    """Return whether two quads, each given as four indexes into `slots`, are certainly equal.
+
+    Identity is enough, because equal IRIs of a text are one object.
+    """
     return (
         slots[first[0]] is slots[second[0]]
         and slots[first[1]] is slots[second[1]]
@@ -161,7 +166,10 @@ def _is_same_quad(first: QuadTermIndexes, second: QuadTermIndexes, slots: Sequen
 
 
 def _build_quad(quad: QuadTermIndexes, slots: Sequence[Any]) -> Iterable[Quad]:
-    """Return one quad, or no quad if a term is unbound or illegal in its position (SPARQL 1.1 Update, 3.1.3)."""
+    """Build a quad from four indexes into `slots`, and return it in a tuple.
+
+    The tuple is empty if a term is unbound or illegal in its position (SPARQL 1.1 Update, 3.1.3).
+    """
     subject, predicate, object_, graph = slots[quad[0]], slots[quad[1]], slots[quad[2]], slots[quad[3]]
     if subject is None or predicate is None or object_ is None:
         return ()

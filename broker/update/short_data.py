@@ -40,7 +40,7 @@ _NO_QUADS: frozenset[pyoxigraph.Quad] = frozenset()
 
 
 class ShortInsertDataPlanner:
-    """Fast planner for a short INSERT DATA into one graph."""
+    """A fast way to compute the changes of a short INSERT DATA into one graph."""
 
     def __init__(self, config: SparqlConfig, max_nesting: int) -> None:
         self._base_iri = config.base_iri
@@ -49,7 +49,7 @@ class ShortInsertDataPlanner:
         self._max_opening_bracket_count = max_nesting - _ENCLOSING_BRACE_DEPTH
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
-        """Return the delta of an update, or None to leave the update to the next planner."""
+        """Return the new quads of a short, valid INSERT DATA into one graph, or None for any other update."""
         text = update.sparql
         match = _SHORT_INSERT_DATA_REGEX.fullmatch(text) if len(text) <= _MAX_SHORT_UPDATE_CHARS else None
         if match is None or update.using_graphs or update.using_named_graphs:

@@ -27,7 +27,7 @@ DEFAULT_GRAPH = DefaultGraph()
 
 
 class UnsupportedPatternError(Exception):
-    """Raised for a pattern that can't be compiled to slots, such as one with a blank node or a variable graph."""
+    """Raised for a quad pattern that a precompiled request can't hold, as with a blank node or a variable graph."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class TermIndexAllocator:
         self._written_object_term_indexes: set[int] = set()
 
     def assign_template_indexes(self, template: QuadTemplate | None) -> tuple[QuadTermIndexes, ...]:
-        """Return the four term indexes of each quad of a DELETE or INSERT template."""
+        """Assign list indexes to the terms of a DELETE or INSERT template, and return the four indexes of each quad."""
         if template is None:
             return ()
         quad_slots = tuple([self.assign_quad_indexes(quad) for quad in template.quads])
@@ -80,7 +80,7 @@ class TermIndexAllocator:
         return quad_slots
 
     def assign_quad_indexes(self, quad: Sequence[TemplateTerm]) -> QuadTermIndexes:
-        """Return the term indexes of a quad pattern's subject, predicate, object and graph."""
+        """Assign list indexes to a quad pattern's subject, predicate, object and graph, and return those indexes."""
         subject, predicate, object_, graph = quad
         if isinstance(graph, TemplateVariable):
             raise UnsupportedPatternError
@@ -129,7 +129,7 @@ class CompiledQuadPattern:
         allocator: TermIndexAllocator,
         bound_variables: Collection[TemplateTerm] = (),
     ) -> CompiledQuadPattern:
-        """Compile a pattern. Earlier patterns fill the slots of `bound_variables`.
+        """Compile a quad pattern to indexes into a list of terms. Earlier patterns give `bound_variables` a value.
 
         Raises:
             UnsupportedPatternError: The pattern repeats a free variable, or has a term that slots can't hold.
@@ -145,7 +145,10 @@ class CompiledQuadPattern:
         return cls(quad_slots, tuple([(position, quad_slots[position]) for position in free_positions]))
 
     def find_quads(self, store: pyoxigraph.Store, slots: Sequence[Any], max_quads: int) -> list[Quad] | None:
-        """Return the matching quads, or None if there are more than `max_quads`. The free slots must be empty."""
+        """Return the quads that match the pattern with its terms taken from `slots`, or None if over `max_quads`.
+
+        The slots of the pattern's unbound variables must hold None.
+        """
         subject, predicate, object_, graph = self.term_indexes
         try:
             matches = store.quads_for_pattern(slots[subject], slots[predicate], slots[object_], slots[graph])

@@ -23,7 +23,9 @@ _DUMMY_IRI = NamedNode("urn:any")
 
 
 class PendingQuadChanges:
-    """The net changes that a request has staged on top of a store. A quad that is deleted and inserted again is no change.
+    """The net changes that a request has staged: collected on top of a store, but not written to it yet.
+
+    A quad that is deleted and inserted again is no change.
 
     Inserting or deleting a quad that `rights` do not permit raises `Forbidden`, even if it would change
     nothing, so that errors do not reveal a graph's content. `pause` is called between batches of quads, to
@@ -179,7 +181,7 @@ class PendingQuadChanges:
         return stored_graphs + list(self._created_graphs)
 
     def build_delta(self) -> QuadDelta:
-        """Return the net delta. Nothing may be staged afterwards, because the delta shares this object's sets.
+        """Return the net changes as a `QuadDelta`. Make no more changes afterwards: the delta shares this object's sets.
 
         A graph that is created by its first quad is listed as implied, not as created.
         """

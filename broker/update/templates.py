@@ -43,7 +43,10 @@ class TemplateVariable:
 
 @dataclass(frozen=True, slots=True)
 class ConstantPlaceholder:
-    """A placeholder for the constant at `constant_index` of a text, with the datatype or language tag that follows the constant."""
+    """A placeholder for the IRI or literal number `constant_index` in the text of a request.
+
+    It also holds the datatype or language tag that follows the constant.
+    """
 
     constant_index: int
     datatype: NamedNode | None = None
@@ -163,7 +166,7 @@ class QuadTemplate:
         return cls(tuple(template_quads), (), tuple(blank_names.values()))  # type: ignore[arg-type]
 
     def bind_constants(self, constants: Sequence[str]) -> QuadTemplate:
-        """Return the template with the constants of a text in place of its placeholders.
+        """Return a copy of the template with its placeholders replaced by the IRIs and literals in `constants`.
 
         Raises:
             ValueError: A constant needs Oxigraph's parser.

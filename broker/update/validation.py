@@ -15,7 +15,9 @@ _ABSOLUTE_IRI = re.compile(r'[A-Za-z][A-Za-z0-9+.-]*:[^<>"{}|^`\\\x00-\x20]*')
 
 
 def validate_update(sparql: str, update: Update, limits: LimitsConfig) -> None:
-    """Run the guard on the text `sparql`, and check the graph names that the request `update` gives for USING.
+    """Reject an update that is too complex, uses Jena's extensions, or has an invalid graph in its parameters.
+
+    `sparql` is the text to check, and `update` is the request, which gives the graphs for USING.
 
     Raises:
         RequestError: The text is too complex or uses Jena's extensions, or a graph name is invalid.

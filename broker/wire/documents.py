@@ -71,7 +71,10 @@ def _split_multipart(body: bytes, boundary: str | None) -> Iterator[tuple[dict[s
 
 
 def _decode_transfer_encoding(data: bytes, headers: Mapping[str, str]) -> bytes:
-    """Undo a part's Content-Transfer-Encoding, which a few clients still send (RFC 7578, 4.7)."""
+    """Decode a multipart form's part if its Content-Transfer-Encoding is base64 or quoted-printable.
+
+    A few clients still send this header (RFC 7578, 4.7).
+    """
     encoding = headers.get("content-transfer-encoding", "").lower()
     if encoding == "base64":
         try:
@@ -104,7 +107,7 @@ def to_nquads(documents: list[RdfDocument], base: str, max_depth: int) -> str:
 
 
 def _serialize_in_chunks(statements: Iterator[Triple] | Iterator[Quad], format_: RdfFormat) -> Iterator[str]:
-    """Serialize statements in small chunks, because copying the whole text at once would hold the GIL for too long."""
+    """Serialize triples or quads 1,000 at a time, because copying the whole text at once would hold the GIL long."""
     while data := pyoxigraph.serialize(islice(statements, 1000), format=format_):  # type: ignore[arg-type]  # all of one type
         yield data.decode()
 

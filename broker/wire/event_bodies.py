@@ -29,7 +29,9 @@ _MAX_BODY_NESTING_DEPTH = 100
 
 
 def validate_event_body(event: Item) -> None:
-    """Reject an event whose body would break a Ztreamy client. Takes about 15 us per kB of N3, holding the GIL.
+    """Reject an event whose JSON, JSON-LD or N3 body does not parse, because it would stall a Ztreamy client.
+
+    This takes about 15 us per kB of N3, holding the GIL.
 
     Raises:
         ItemError: The body does not match its Syntax header, is nested too deeply, or has too many tokens.
@@ -56,7 +58,7 @@ def parse_json_body(body: bytes) -> Any:
 
 
 def parse_event_json(data: bytes, location: str) -> Any:
-    """Parse untrusted JSON bytes, and report any failure as an `ItemError` at `location`."""
+    """Parse untrusted JSON bytes, or raise an `ItemError` that names `location` as the invalid part of the event."""
     try:
         return parse_untrusted_json(data.decode())
     except QueryTooComplex as error:

@@ -9,8 +9,7 @@ Headers are strings, except that Aggregator-Ids is a list. There is no Body-Leng
 `Body` is the JSON value itself; otherwise it is the body decoded as UTF-8. Invalid bytes become U+FFFD, so
 consumers of binary bodies must use the native format.
 
-Ztreamy converts RDF bodies to expanded JSON-LD and changes their Syntax to `application/ld+json`. Triplewire
-does not:
+Ztreamy converts RDF bodies to expanded JSON-LD and changes their Syntax to `application/ld+json`. Triplewire does not:
 a consumer that parses RDF also reads Turtle, other consumers want the publisher's text, and an event keeps the same
 Syntax in every format.
 """
@@ -202,7 +201,10 @@ def _decode_body(syntax: str, value: Any) -> bytes:
 
 
 def _check_event_size_limits(event: Item, limits: EventSizeLimits) -> None:
-    """Apply the limits of the native format, so that an event received as JSON can be forwarded natively."""
+    """Raise `ItemError` if an event received as JSON has too many headers, or too large a head or body.
+
+    The limits are those of Ztreamy's native format, so that the event can be forwarded in that format.
+    """
     if len(event.lines()) >= limits.max_header_count:  # Body-Length adds one header.
         raise ItemError(f"more than {limits.max_header_count}", "headers")
     if len(encode_event_headers(event)) > limits.max_header_bytes:

@@ -94,7 +94,7 @@ class IncrementalEventReader(ABC):
 
     @abstractmethod
     def finish(self) -> list[Item]:
-        """Signal the end of the input, and return the events that this completes.
+        """Signal the end of the input, and return any buffered event that needed only the end to be complete.
 
         Raises:
             ItemError: The last event is incomplete, or an earlier one was rejected.
@@ -102,7 +102,7 @@ class IncrementalEventReader(ABC):
 
     @abstractmethod
     def _parse_chunk(self, data: bytes, events: list[Item]) -> None:
-        """Append the events that end within `data` to `events`."""
+        """Parse `data`, append each event that it completes to `events`, and buffer the incomplete rest."""
 
     @abstractmethod
     def _clear_buffers(self) -> None:
@@ -127,7 +127,7 @@ class IncrementalEventReader(ABC):
 
 
 class EventReader(IncrementalEventReader):
-    """Incremental parser for events in Ztreamy's native format."""
+    """Incremental parser for events in Ztreamy's native format: header lines, an empty line, and a body."""
 
     def __init__(
         self,
@@ -141,7 +141,7 @@ class EventReader(IncrementalEventReader):
         self._consumed_bytes = 0  # total size of the completed events
 
     def finish(self) -> list[Item]:
-        """Signal the end of the input.
+        """Signal the end of the input, and verify that it did not end within an event. The result is always empty.
 
         Raises:
             ItemError: The last event is incomplete, or an earlier one was rejected.
@@ -190,7 +190,7 @@ class EventReader(IncrementalEventReader):
             self._complete_event(head, data[end:position], events)
 
     def _append_to_partial_body(self, data: bytes, head: ParsedEventHeaders, events: list[Item]) -> int:
-        """Consume the bytes of the incomplete body, and return the offset in `data` at which the next event starts."""
+        """Add `data` to the body of the event in progress, and return the offset in `data` where the next event starts."""
         missing_bytes = head.body_length - len(self._partial_body)
         self._partial_body += data[:missing_bytes]
         if len(data) >= missing_bytes:

@@ -29,7 +29,9 @@ _MAX_MARKER_BODY_BYTES: Final = 4096
 
 
 class MissingEvents(NamedTuple):
-    """A range of events, numbered `first` to `last` by their publishing relay, that could not be fetched.
+    """A range of one publisher's events, numbered `first` to `last`, that a relay could not fetch from other relays.
+
+    `chain` identifies the sequence in which the publishing relay numbered the events.
 
     `publisher` is the client that the chain is certified for, or "" if there is none.
     """
@@ -41,7 +43,7 @@ class MissingEvents(NamedTuple):
 
 
 def create_gap_marker(missing: MissingEvents, source_id: str) -> Item:
-    """Create the marker event for a range of missing events in the stream whose Source-Id is `source_id`.
+    """Create an event that tells the consumers of the stream `source_id` that a range of its events is missing.
 
     Raises:
         ItemError: The values are not allowed in an event.

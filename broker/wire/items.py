@@ -71,7 +71,7 @@ _MEDIA_TYPE_PATTERN: Final = re.compile(
 
 
 class ItemError(ProtocolError):
-    """An event is invalid.
+    """Error for a stream event that is malformed or exceeds a size limit.
 
     Attributes:
         problem: Description of the error.
@@ -191,7 +191,7 @@ class Item:
 
     @property
     def command(self) -> str | None:
-        """The command name, one of `STREAM_COMMAND_NAMES`, or None if the event is not a command."""
+        """The name of the control command that this event carries, such as `Test-Connection`, or None for other events."""
         return _COMMAND_NAME_BY_EVENT_BODY[self.body] if self.syntax == COMMAND_EVENT_SYNTAX else None
 
     def lines(self) -> list[tuple[str, str]]:
@@ -210,7 +210,10 @@ class Item:
 
 
 def encode_event(event: Item) -> bytes:
-    """Encode an event in the native format. The result is cached on the event, so all callers share one object."""
+    """Encode an event in Ztreamy's native format: header lines, an empty line, and the body.
+
+    The result is cached on the event, so all callers share one object.
+    """
     encoded = event._wire  # noqa: SLF001 - the cache must live as long as the event
     if encoded is None:
         encoded = encode_event_headers(event) + event.body
@@ -225,7 +228,7 @@ def encode_event_headers(event: Item) -> bytes:
 
 
 def create_command_event(name: str, event_id: str, source_id: str = "", timestamp: str | None = None) -> Item:
-    """Create a command event, such as `Test-Connection`.
+    """Create an event that carries a control command instead of data, such as the heartbeat `Test-Connection`.
 
     Raises:
         ItemError: The command is unknown.

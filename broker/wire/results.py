@@ -128,7 +128,10 @@ def encode_rows(variables: tuple[str, ...], rows: Iterable[Row]) -> str:
 
 
 def encode_added_and_removed_rows(delta: BindingsDelta) -> bytes:
-    """Encode a notification's `addedResults` and `removedResults` fields. The result is cached on the delta."""
+    """Encode a change of query results as the JSON members `addedResults` and `removedResults` of a notification.
+
+    The result is cached on `delta`.
+    """
     if not delta.encoded:
         added = encode_rows(delta.vars, delta.added.elements())
         removed = encode_rows(delta.vars, delta.removed.elements())
@@ -191,7 +194,7 @@ def parse_results(data: bytes | str) -> Bindings:
 
 
 def encode_quad_delta(delta: QuadDelta) -> str:
-    """Encode the quads that an update added and removed, in the format of SEPA's engine ("AR quads").
+    """Encode the quads that an update added and removed as JSON, in the format of the SEPA broker ("AR quads").
 
     The format is ``{"added":[{"graph":{..},"subject":{..},"predicate":{..},"object":{..}}],"removed":[..]}``.
     The default graph has the name that Jena uses for it.

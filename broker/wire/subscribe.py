@@ -81,7 +81,10 @@ BrokerMessage: TypeAlias = Notification | Unsubscribed | Failure | TokenRenewedM
 
 
 class InvalidClientMessageError(ProtocolError):
-    """A client's message is invalid. `code` is SEPA's error code, and `alias` identifies the request if it is known."""
+    """Error for an invalid WebSocket message from a client.
+
+    `code` is the error code that the SEPA broker would use, and `alias` identifies the request if it is known.
+    """
 
     def __init__(self, code: str, description: str, alias: str | None = None) -> None:
         super().__init__(description)
@@ -90,10 +93,10 @@ class InvalidClientMessageError(ProtocolError):
 
 
 def decode_client_message(text: str) -> ClientMessage:
-    """Decode a message from a client.
+    """Decode a client's JSON message into a request to subscribe, unsubscribe, or renew its token.
 
     Raises:
-        MessageError: The text is not JSON or not a known request, or a field has the wrong type.
+        InvalidClientMessageError: The text is not JSON or not a known request, or a field has the wrong type.
     """
     document = _parse_message_object(text)
     if "subscribe" in document:
@@ -152,7 +155,10 @@ def _decode_subscribe(document: dict[str, Any]) -> SubscribeMessage:
 
 
 def _decode_resume_point(value: Any) -> SubscriptionResumePoint | None:
-    """Decode the position to resume from. Return None, which starts a new subscription, if the value is invalid."""
+    """Decode a request's `resume` member into a subscription ID and the number of the last notification received.
+
+    Return None, which starts a new subscription, if the value is invalid.
+    """
     if not isinstance(value, dict):
         return None
     spuid, sequence = value.get("spuid"), value.get("sequence")
@@ -239,7 +245,7 @@ def json_to_utf8(text: str) -> bytes:
 
 
 def encode_failure(failure: Failure) -> str:
-    """Encode a failure as SEPA's flat error object, which is the same for HTTP and WebSocket."""
+    """Encode a failure as a JSON object with `error`, `status_code` and `error_description`, for HTTP and WebSocket."""
     document: dict[str, Any] = {
         "error": failure.code,
         "status_code": failure.status,
@@ -286,7 +292,7 @@ def _alias_and_authorization_fields(message: ClientMessage) -> dict[str, str]:
 
 
 def decode_broker_message(text: str | bytes) -> BrokerMessage:
-    """Decode a message from the broker.
+    """Decode a broker's JSON message into a notification, an error, or a confirmation of unsubscribing or renewal.
 
     Raises:
         ProtocolError: The text is not one of the four broker messages.
@@ -328,7 +334,7 @@ def _decode_token_renewal_response(body: dict[str, Any]) -> TokenRenewedMessage:
 
 
 def decode_failure(document: dict[str, Any]) -> Failure:
-    """Decode SEPA's flat error object, using defaults for missing fields."""
+    """Convert a broker's JSON error object to a `Failure`, using defaults for missing fields."""
     status = document.get("status_code")
     return Failure(
         str(document.get("error")),

@@ -45,7 +45,7 @@ def default_credentials_path(environment: Mapping[str, str] = os.environ) -> Pat
 
 
 class CredentialsFile:
-    """A credentials file with mode 600.
+    """The JSON file with mode 600 that stores a user's OAuth secrets and tokens, by token URL and client name.
 
     All methods raise `ClientError` if other users can access the file or if its content is invalid. They can
     also raise `OSError`.
@@ -60,7 +60,7 @@ class CredentialsFile:
         return None if entry is None else self._parse_credentials_entry(identity, entry)
 
     def identities(self, token_url: str) -> list[str]:
-        """Return the identities that have credentials for a broker, sorted."""
+        """Return the sorted names of the clients that have credentials stored for the token endpoint `token_url`."""
         return sorted(self._read_json_document().get(token_url, {}))
 
     def save(self, token_url: str, credentials: StoredCredentials) -> None:

@@ -57,7 +57,9 @@ class IdentityProviderEndpoints:
 
 
 def register_client(url: str, identity: str, settings: ClientSettings) -> HttpFlow[ClientSecret]:
-    """Register an identity with SEPA's protocol. Most brokers allow this once for each identity.
+    """Register the client name `identity` at a broker, and return the client ID and secret that the broker issues.
+
+    This uses the protocol of SEPA (SPARQL Event Processing Architecture). Most brokers allow it once for each name.
 
     Raises:
         BrokerRefused: The identity is not authorized, or is already registered.
@@ -75,7 +77,10 @@ def register_client(url: str, identity: str, settings: ClientSettings) -> HttpFl
 
 
 def request_sepa_token(url: str, secret: ClientSecret, settings: ClientSettings) -> HttpFlow[TokenGrant]:
-    """Request a token with SEPA's protocol. Raises `BrokerRefused`, `BrokerMisbehaved` or `ConnectionLost`."""
+    """Request an access token with Basic authentication and no body, as SEPA brokers expect.
+
+    Raises `BrokerRefused`, `BrokerMisbehaved` or `ConnectionLost`.
+    """
     headers = {**_JSON_HEADERS, "authorization": _basic_auth_header(secret.client_id, secret.secret)}
     document = yield from _request_json(
         HttpRequestStep("POST", url, (), headers), settings, _describe_token_refusal(url, secret)

@@ -83,18 +83,18 @@ class CredentialAndTlsOptions:
         )
 
     def create_token_source(self, addresses: EndpointUrls) -> Authorization | None:
-        """Return the source of tokens for a broker, or None if no token or identity was given."""
+        """Return a supplier of bearer tokens from `--token`, or else from `--identity`, or None if neither was given."""
         if self.token is not None or self.client_id is None:
             return self.create_static_token_source()
         return self.create_oauth_credentials(addresses)
 
     def create_static_token_source(self) -> Authorization | None:
-        """Return a function that supplies the given token, or None if no token was given."""
+        """Return a function that supplies the bearer token from the command line, or None if none was given."""
         token = self.token
         return None if token is None else lambda: token
 
     def create_oauth_credentials(self, addresses: EndpointUrls) -> ClientCredentials:
-        """Return the OAuth credentials of the given identity at a broker."""
+        """Return the OAuth client credentials with which the client ID from `--identity` gets tokens from a broker."""
         assert self.client_id is not None  # The calling command requires the option.
         return ClientCredentials(
             self.client_id, addresses.oauth_register, addresses.oauth_token, settings=self.apply_tls_options()

@@ -158,7 +158,7 @@ def _choose_rdf_format(file: Path, format_name: str | None) -> RdfFormat:
 
 
 def _describe_parse_error(error: Exception) -> str:
-    """Return the parser's message. For a remote JSON-LD context, which the parser explains badly, return our own."""
+    """Return the message to show for an RDF parse error, with a clearer one for a remote JSON-LD context."""
     if "remote context" in str(error):
         return "its @context is a document on the Web, which is not fetched: write the context into the file"
     return str(error)

@@ -24,8 +24,7 @@ from .help import format_examples
 def register(url: str, access: CredentialAndTlsOptions) -> None:
     """Register a client at a broker.
 
-    The secret is stored in ~/.config/triplewire/credentials.json (or under $XDG_CONFIG_HOME), which only you
-    can read.
+    The secret is stored in ~/.config/triplewire/credentials.json (or under $XDG_CONFIG_HOME), which only you can read.
     Most brokers register a name only once.
     """
     client_id = access.create_oauth_credentials(EndpointUrls.from_url(url)).register()

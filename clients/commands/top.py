@@ -35,7 +35,7 @@ _RATE_TABLE_ROWS = (
 
 
 def format_screen(interval: MetricsInterval, url: str) -> Iterator[str]:
-    """Yield the lines of the screen for one interval."""
+    """Yield the lines that `triplewire top` shows: a broker's rates, latencies and gauges between two readings."""
     now = interval.end_snapshot
     yield _format_title(now, url)
     yield ""
@@ -144,7 +144,7 @@ def _format_process_metrics(interval: MetricsInterval) -> str:
 
 
 def format_number(value: float | None) -> str:
-    """Format a number with its significant digits, or `-` for None."""
+    """Format a number for display, or `-` for None. Fractions below 100 get two significant digits."""
     if value is None:
         return "-"
     return f"{value:,.0f}" if value >= 100 or value == int(value) else f"{value:.2g}"

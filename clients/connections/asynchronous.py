@@ -58,7 +58,7 @@ class Batch:
         self._updates.append(request)
 
     def whole(self) -> OperationWithEndpoint[Update] | None:
-        """Return the updates combined into one, in order, or None if the batch is empty."""
+        """Return the batch's updates joined into one request, in order, or None if the batch is empty."""
         return combine_updates(self._updates) if self._updates else None
 
 
@@ -125,7 +125,7 @@ class AsyncConnection(AsyncCloseOnExitMixin):
 
     @property
     def profile(self) -> Profile:
-        """The application's profile."""
+        """The application profile (JSAP), which holds the broker's URLs and the named queries and updates."""
         return self._request_builder.profile
 
     @property
@@ -173,7 +173,7 @@ class AsyncConnection(AsyncCloseOnExitMixin):
         )
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Queue an update in the outbox for sending, without waiting for the broker. See `Connection.send`."""
+        """Queue an update to be sent in the background, without waiting for the broker. See `Connection.send`."""
         self.check_process()
         self._update_sender.enqueue_update(
             self._request_builder.build_update(update, {**(values or {}), **bindings})
@@ -187,7 +187,7 @@ class AsyncConnection(AsyncCloseOnExitMixin):
         await self.carry_out(batch)
 
     def new_batch(self) -> Batch:
-        """Return an empty batch, to be passed to `carry_out`."""
+        """Return an empty `Batch` for collecting updates, which `carry_out` then sends as one request."""
         return Batch(self._request_builder)
 
     async def carry_out(self, batch: Batch) -> None:
@@ -202,7 +202,7 @@ class AsyncConnection(AsyncCloseOnExitMixin):
         await self._update_sender.wait_until_empty()
 
     async def close(self) -> None:
-        """Close all connections. See `Connection.close`."""
+        """End the subscriptions, and close the connections to the broker. See `Connection.close`."""
         if self.is_inherited:
             return
         for change_queue in self._subscription_change_queues:
@@ -228,14 +228,14 @@ class AsyncConnection(AsyncCloseOnExitMixin):
         return outbox
 
     def _find_update_urls(self) -> set[str]:
-        """Return the URLs of the profile's named updates, and the URL for updates that are given as SPARQL."""
+        """Return all URLs that this connection can send updates to: those of named updates, and the default one."""
         urls = set(map(self.profile.update_url, self.profile.updates))
         with suppress(ProfileError):  # each named update may have its own, without a default
             urls.add(self._request_builder.build_update("INSERT DATA {}", {}).url)
         return urls
 
     def _find_query_url(self) -> str:
-        """Return the URL for queries that are given as SPARQL, or an empty string if the profile has none."""
+        """Return the default URL of the query endpoint, or an empty string if the application profile has none."""
         try:
             return self._request_builder.build_query("ASK {}", {}).url
         except ProfileError:
@@ -289,7 +289,10 @@ class AsyncConnection(AsyncCloseOnExitMixin):
 
 
 def create_profile_for_url(url: str) -> Profile:
-    """Return a profile without named operations for the broker at a URL. Raise `ValueError` if the URL is invalid."""
+    """Return an application profile that holds only the endpoints of the broker at `url`.
+
+    Raise `ValueError` if the URL is invalid.
+    """
     addresses = EndpointUrls.from_url(url)
     query, update, subscribe = map(urlsplit, (addresses.query, addresses.update, addresses.subscribe))
     port = query.port or (443 if query.scheme == "https" else 80)

@@ -44,7 +44,7 @@ class Connection(CloseOnExitMixin):
 
     @property
     def profile(self) -> Profile:
-        """The application's profile."""
+        """The application profile (JSAP), which holds the broker's URLs and the named queries and updates."""
         return self._async_connection.profile
 
     def query(
@@ -113,7 +113,9 @@ class Connection(CloseOnExitMixin):
         SHARED_EVENT_LOOP_THREAD.run(self._async_connection.update(update, values, **bindings))
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Add an update to the outbox, and return immediately. The update is applied in order, as with `update`.
+        """Queue an update in the outbox, to be sent in the background, and return immediately.
+
+        The update is applied in order, as with `update`.
 
         If the broker refuses the update, the error is logged and passed to `on_refused`. After any other
         failure, such as the error page of a proxy or an expired token, the update stays in the outbox and is
@@ -129,7 +131,7 @@ class Connection(CloseOnExitMixin):
 
     @contextmanager
     def batch(self) -> Iterator[Batch]:
-        """Collect updates, and apply them at the end of the `with` block: atomically, with one notification.
+        """Collect updates, and apply them atomically at the end of the `with` block. Subscribers are notified once.
 
         Yields:
             The batch to `add` the updates to.
@@ -201,8 +203,8 @@ class connect:  # noqa: N801 - used like a function; its result depends on the k
     Keyword Args:
         outbox (str | PathLike): A file for the updates that wait for the broker. By default they wait in
             memory. Either way, `ClientSettings.outbox_bytes` limits their size.
-        settings (ClientSettings): Timeouts, limits and TLS options.
-        authorization (Authorization): `ClientCredentials`, or a function that returns a bearer token without
+        settings (ClientSettings): Timeouts, limits and TLS options. authorization (Authorization): `ClientCredentials`,
+        or a function that returns a bearer token without
             blocking.
         identity (str): The identity to get tokens for, instead of `authorization`.
         on_disconnect (Callable): Called with the error when the connection for subscriptions is lost.

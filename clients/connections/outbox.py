@@ -32,7 +32,7 @@ _open_file_outboxes: weakref.WeakSet[UpdateOutbox] = weakref.WeakSet()
 
 
 class QueuedUpdate(NamedTuple):
-    """An update and its number in the outbox."""
+    """An update that waits to be sent, with the sequence number that orders it in the queue."""
 
     sequence_number: int
     update: OperationWithEndpoint[Update]
@@ -45,7 +45,7 @@ class UpdateOutbox:
     """
 
     def __init__(self, path: str | PathLike[str] | None, max_bytes: int) -> None:
-        """Open the outbox. Updates that are already in the file are sent first.
+        """Open or create the queue's database. Updates that an earlier run left in the file stay first in the queue.
 
         Raises:
             ClientError: The file is unusable, or another process has locked it.
@@ -75,7 +75,7 @@ class UpdateOutbox:
         return self._update_count
 
     def put(self, request: OperationWithEndpoint[Update]) -> int:
-        """Append an update, and return its number, which is higher than all earlier ones.
+        """Append an update to the queue, and return its sequence number, which is higher than all earlier ones.
 
         Raises:
             OutboxFull: The update would exceed the size limit.
@@ -100,7 +100,7 @@ class UpdateOutbox:
         return cursor.lastrowid
 
     def rewrite_queued_update_urls(self, urls: Collection[str]) -> None:
-        """Change the URLs of updates left by an earlier run of the program to the connection's current ones.
+        """Redirect the updates that an earlier run of the program queued to the current update endpoints, `urls`.
 
         An update whose URL is no longer among `urls` goes to the only one, or else to the only one with the same path.
 
@@ -140,7 +140,7 @@ class UpdateOutbox:
         return QueuedUpdate(number, OperationWithEndpoint(update, url, Method(method)))
 
     def remove(self, number: int) -> None:
-        """Remove a finished or withdrawn update. Raise `ClientError` if the file cannot be written."""
+        """Delete the update with sequence number `number`. Raise `ClientError` if the file cannot be written."""
         with self._translate_sqlite_errors():
             deleted_rows = self._database.execute(
                 "DELETE FROM updates WHERE place = ? RETURNING sparql", (number,)

@@ -78,7 +78,7 @@ class UpdateOutboxSender:
         self._is_closed = False
 
     def enqueue_update(self, update: OperationWithEndpoint[Update]) -> int:
-        """Add an update to the outbox, start sending, and return the update's number. Raises like `UpdateOutbox.put`."""
+        """Queue an update, start sending, and return the update's sequence number. Raises like `UpdateOutbox.put`."""
         if self._is_closed:
             raise ConnectionLost("this connection is closed")
         number = self._outbox.put(update)
@@ -167,7 +167,10 @@ class UpdateOutboxSender:
         self._outbox.remove(queued.sequence_number)
 
     async def _send_update_with_retries(self, queued: QueuedUpdate) -> Exception | None:
-        """Send an update until its outcome is final. Return the error, or None if the update was applied."""
+        """Send an update until it is applied, is refused, or has timed out too often. Return the error, or None.
+
+        If the broker denies the client access, the retries end only if a caller is waiting for the update.
+        """
         backoff = create_reconnect_backoff(self._settings)
         timeouts, logged_verdict = 0, None
         while True:
@@ -230,14 +233,17 @@ class UpdateOutboxSender:
         )
 
     def _fail_awaited_updates_for_url(self, url: str, error: Exception) -> None:
-        """Withdraw the unsent updates for a URL that have waiting callers, and raise the error in those callers."""
+        """Remove from the queue each update for `url` that a caller is waiting for, and make that caller raise `error`."""
         for number, (update_url, result) in self._waiting_callers_by_update_number.items():
             if update_url == url and not result.done():
                 self._outbox.remove(number)
                 result.set_exception(error)
 
     def _report_update_outcome(self, queued: QueuedUpdate, error: Exception | None) -> None:
-        """Pass the outcome of an update to its caller or, if no caller waits, log a refusal and call `on_refused`."""
+        """Wake the caller that waits for an update, raising `error` in it if there is one.
+
+        If no caller waits, log a refusal and call `on_refused`.
+        """
         _, result = self._waiting_callers_by_update_number.get(queued.sequence_number, ("", None))
         if result is not None and not result.done():
             result.set_result(None) if error is None else result.set_exception(error)
@@ -254,7 +260,10 @@ class UpdateOutboxSender:
 async def _call_update_refused_callback(
     function: Callable[[Update, ClientError], object], update: Update, error: ClientError
 ) -> None:
-    """Call `on_refused`. This runs as a task of its own, so that the function may use the connection."""
+    """Call the user's `on_refused` function with a refused update and its error, and log any exception.
+
+    This runs as a task of its own, so that the function may use the connection.
+    """
     try:
         result = function(update, error)
         if inspect.isawaitable(result):

@@ -18,7 +18,7 @@ class JavaNotFound(HistoryError):
 
 
 class SourceError(HistoryError):
-    """A source cannot be read: its path is empty, its format is unknown, or it lacks a column that the mapping uses."""
+    """An error for an input of a mapping that has no files, has an unknown format, or lacks a mapped column."""
 
 
 class MappingError(HistoryError):

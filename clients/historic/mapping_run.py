@@ -48,7 +48,7 @@ _MAX_PREVIEW_REJECTIONS: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class MappingRunSettings:
-    """Settings of a mapping run.
+    """Settings for converting source files to N-Quads: how to write the files, and what to do with rejected rows.
 
     Attributes:
         rejected_rows_folder: Folder for rejected rows. The default is `OUT/quarantine`.
@@ -68,11 +68,13 @@ def run_mapping(
     out: str,
     settings: MappingRunSettings | None = None,
 ) -> MappingReport:
-    """Map all sources, and write parts and a manifest into `out`. `paths` overrides the paths of sources by name.
+    """Convert all sources of a mapping to sorted N-Quads files with a manifest in `out`, and return a report.
+
+    `paths` overrides the paths of sources by name.
 
     Raises:
         SourceError: A source is missing or does not match the mapping. Nothing was written.
-        TooManyRejected: The rejected rows exceed the limit. No manifest was written, so nothing can be
+        TooManyRejectedRows: The rejected rows exceed the limit. No manifest was written, so nothing can be
             loaded. The quarantine exists, and the error's `report` has the details.
         HistoryError: `out` already has parts, or cannot be written.
     """
@@ -125,7 +127,7 @@ def _override_source_paths(mapping: MappingPlan, paths: Mappings[str, str]) -> M
 
 
 def _open_source_tables(spark: SparkSession, mapping: MappingPlan) -> dict[str, SourceTable]:
-    """Open the sources that have rules, are the parent of a join, or are already RDF."""
+    """Open as Spark tables the sources that a mapping rule reads or joins, and those that are already RDF."""
     used_names = {rule.source_name for rule in mapping.rules} | {
         rule.join.parent_source_name for rule in mapping.rules if rule.join
     }
@@ -144,7 +146,10 @@ def _open_source_tables(spark: SparkSession, mapping: MappingPlan) -> dict[str, 
 def _build_all_quad_records(
     tables: Mappings[str, SourceTable], parents: Mappings[str, SourceTable], mapping: MappingPlan
 ) -> DataFrame:
-    """Return the records of all `tables`, including their joins with `parents`."""
+    """Apply the mapping to all `tables`, and return one frame with the quads by subject and the rejected rows.
+
+    Rules with a join look up their objects in `parents`.
+    """
     frames = []
     for table in tables.values():
         if table.mapping_source.format in RDF_FORMATS:
@@ -161,7 +166,10 @@ def _build_all_quad_records(
 def _map_sample_of_rows(
     tables: Mappings[str, SourceTable], mapping: MappingPlan
 ) -> PartitioningSample | None:
-    """Map a sample of the rows, joined with the complete parent tables. Return None if the input is too small to sample."""
+    """Map a sample of the source rows to quads, in order to choose where the output is split into files.
+
+    Joins use the complete parent tables. Return None if the input is too small to sample.
+    """
     fraction = choose_sample_fraction(sum(table.estimated_bytes for table in tables.values()))
     if not fraction:
         return None

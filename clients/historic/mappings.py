@@ -11,7 +11,9 @@ from .plan import MappingPlan
 
 
 def read_mapping(path: Path, base_iri: str = "http://localhost/") -> MappingPlan:
-    """Parse a mapping file into a plan: `.toml` is a short mapping, `.yml` is YARRRML, and any other file is RML or R2RML.
+    """Parse a file that describes how source rows become quads, in the language that its suffix implies.
+
+    `.toml` is a short mapping, `.yml` is YARRRML, and any other file is RML or R2RML.
 
     `base_iri` does not apply to a short mapping, which declares its own base.
 

@@ -26,12 +26,12 @@ DownloadFileFunction: TypeAlias = "Callable[[str, Path], None]"
 
 
 class PartFilesError(HistoryError):
-    """A directory has no parts, or its parts do not match the manifest."""
+    """An error for a directory whose N-Quads files (parts) are missing, invalid or do not match their manifest."""
 
 
 @dataclass(frozen=True, slots=True)
 class PartFileManifestEntry:
-    """Manifest entry of one part: its relative path, and its number of lines and uncompressed bytes."""
+    """Manifest entry of one N-Quads file: its relative path, and its number of lines and uncompressed bytes."""
 
     name: str
     lines: int
@@ -45,7 +45,7 @@ class NQuadsPartFiles:
         """Read the manifest. `fetch` is needed if the directory is not local (see `is_local_path`).
 
         Raises:
-            PartsError: The manifest is missing or invalid.
+            PartFilesError: The manifest is missing or invalid.
         """
         self.directory = directory
         self._download_file = fetch
@@ -61,20 +61,20 @@ class NQuadsPartFiles:
 
     @property
     def total_lines(self) -> int:
-        """The number of lines in all parts."""
+        """The number of lines in all N-Quads files together."""
         return sum(part.lines for part in self.manifest_entries)
 
     @property
     def total_bytes(self) -> int:
-        """The uncompressed size of all parts."""
+        """The uncompressed size of all N-Quads files together."""
         return sum(part.bytes for part in self.manifest_entries)
 
     @contextmanager
     def open(self, part: PartFileManifestEntry) -> Iterator[IO[bytes]]:
-        """Open a part as a binary file of decompressed lines.
+        """Open one of the N-Quads files for binary reading, downloading and decompressing it if necessary.
 
         Raises:
-            PartsError: The part is missing or cannot be decompressed. Reading the file can also raise this.
+            PartFilesError: The part is missing or cannot be decompressed. Reading the file can also raise this.
         """
         try:
             with self._ensure_local_copy(part.name) as path, _open_decompressed(path) as lines:
@@ -85,7 +85,7 @@ class NQuadsPartFiles:
             ) from error
 
     def open_concatenated(self, on_read: Callable[[int], None]) -> IO[bytes]:
-        """Return all parts as one binary file. `on_read` receives the size of each read."""
+        """Return all N-Quads files as one readable binary file. `on_read` receives the size of each read."""
         return cast("IO[bytes]", _ConcatenatedPartsReader(self, on_read))
 
     @contextmanager
@@ -100,7 +100,7 @@ class NQuadsPartFiles:
 
 
 class _ConcatenatedPartsReader:
-    """Read-only binary file that concatenates all parts."""
+    """A read-only binary file that returns the content of all N-Quads files of a manifest, one after another."""
 
     def __init__(self, files: NQuadsPartFiles, on_read: Callable[[int], None]) -> None:
         self._chunk_iterator = self._iter_chunks(files)

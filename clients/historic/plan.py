@@ -78,7 +78,10 @@ class StringTemplate:
 
 @dataclass(frozen=True, slots=True)
 class LookupTableExpression:
-    """An expression that translates a value by exact match in `table`. Null stays null; an unknown value rejects the row."""
+    """An expression that replaces a source field's value by its entry in `table`, such as a unit symbol by its IRI.
+
+    The match is exact. Null stays null, and an unknown value rejects the row.
+    """
 
     key: SourceFieldReference
     table: tuple[tuple[str, str], ...]
@@ -88,7 +91,7 @@ MappingExpression: TypeAlias = ConstantTerm | SourceFieldReference | StringTempl
 
 
 def list_field_references(expression: MappingExpression | str | None) -> list[SourceFieldReference]:
-    """Return the references that an expression reads, in order."""
+    """Return the source fields (columns or JSON paths) that a mapping expression reads, in order."""
     parts = expression.parts if isinstance(expression, StringTemplate) else (expression,)
     value_parts = [part for part in parts if isinstance(part, SourceFieldReference | LookupTableExpression)]
     return [part.key if isinstance(part, LookupTableExpression) else part for part in value_parts]
@@ -184,7 +187,9 @@ def constant_iri_term_map(iri: str) -> TermMap:
 
 @dataclass(frozen=True, slots=True)
 class SourceJoin:
-    """A join that takes a rule's object from the rows of the `parent_source_name` source that match in all (child, parent) key pairs.
+    """A join through which a mapping rule takes its quad's object from the matching rows of another source.
+
+    A row of the source `parent_source_name` matches if all (child, parent) key pairs are equal.
 
     Without key pairs, every parent row matches. Keys are compared as texts, templates without
     percent-encoding, and null matches nothing. A parent row whose subject is null or invalid is skipped. It
@@ -197,7 +202,9 @@ class SourceJoin:
 
 @dataclass(frozen=True, slots=True)
 class MappingSource:
-    """A source of rows. `path` is a file, a directory or a glob, and the command line may override it.
+    """An input of a mapping: the files to read rows from, their format, and how to parse them.
+
+    `path` is a file, a directory or a glob, and the command line may override it.
 
     `format` is csv, json (one document), jsonl, parquet, orc, items (stream events) or journal. `iterator` is
     the JSONPath of the rows in a JSON document. A table cell whose text is in `nulls` is null; JSON has its
@@ -238,7 +245,10 @@ class QuadMappingRule:
 
 @dataclass(frozen=True, slots=True)
 class MappingPlan:
-    """The sources and rules of a mapping. A row that a rule rejects goes into the quarantine."""
+    """A parsed mapping: the sources to read, and the rules that turn their rows into quads.
+
+    A row that a rule rejects is written to a separate folder, the quarantine.
+    """
 
     sources: tuple[MappingSource, ...]
     rules: tuple[QuadMappingRule, ...]
@@ -246,7 +256,10 @@ class MappingPlan:
 
 
 class RowRejectionReason(StrEnum):
-    """The reason for rejecting a row, as the quarantine and the report show it. A row can have several reasons."""
+    """A reason why a source row could not be converted to quads. A row can have several reasons.
+
+    The values appear in the report and in the files of rejected rows.
+    """
 
     BAD_NUMBER = "bad number"  # A value is not a valid number.
     IMPOSSIBLE_TIME = (

@@ -25,7 +25,9 @@ JsonPathSteps = tuple[str | int | None, ...]
 def parse_template(
     text: str, parse_reference: Callable[[str], SourceFieldReference]
 ) -> StringTemplate | ConstantTerm:
-    r"""Parse a template such as `http://example.com/{ID}/{Name}`. A template without references gives a `ConstantTerm`.
+    r"""Parse a template such as `http://example.com/{ID}/{Name}` into its constant texts and field references.
+
+    A template without references gives a `ConstantTerm`.
 
     `\{`, `\}` and `\\` are literal characters (R2RML 7.3). Adjacent texts are merged.
 

@@ -27,7 +27,9 @@ _POLL_TIMEOUT_MS = 1000
 
 @dataclass(frozen=True, slots=True)
 class KafkaSnapshotManifest:
-    """The location of a complete snapshot in Kafka. The field names are the keys of the stored JSON.
+    """The Kafka offsets at which a complete snapshot of the RDF dataset is stored.
+
+    The field names are the keys of the stored JSON.
 
     Attributes:
         name: The key of the snapshot's messages.
@@ -47,15 +49,18 @@ class KafkaSnapshotManifest:
     known: dict[str, int]
 
     def encode(self) -> bytes:
-        """Serialize the manifest to the message that marks its snapshot as complete."""
+        """Serialize the manifest to JSON, for the Kafka message that marks its snapshot as complete."""
         return json.dumps(asdict(self)).encode()
 
 
 class KafkaJournalTopics:
-    """The partitions of a journal in Kafka, and the aiokafka options for connecting to them."""
+    """The Kafka partitions that hold a dataset's change log and snapshots, and the options for connecting to them."""
 
     def __init__(self, config: JournalConfig) -> None:
-        """Validate the settings. Raise `ConfigError` if they are invalid or name an unusable file."""
+        """Derive the partitions and connection options from the `journal` settings.
+
+        Raise `ConfigError` if the settings are invalid or name an unusable file.
+        """
         self.address = TopicAddress.from_kafka_journal_settings(config.kafka, config.topic)
         check_server_login_settings("journal", self.address, config)
         self.client_options = client_options("journal", config, self.address)
@@ -83,7 +88,7 @@ class KafkaJournalTopics:
         return consumer
 
     async def read_latest_snapshot_manifest(self, consumer: Any) -> KafkaSnapshotManifest | None:
-        """Return the manifest of the latest snapshot, or None if there is no snapshot. Raises `KafkaError`."""
+        """Return where the latest snapshot of the dataset is stored, or None if there is none. Raises `KafkaError`."""
         last_message = None
         async for messages in read_message_batches(
             consumer,
@@ -96,7 +101,7 @@ class KafkaJournalTopics:
     async def read_snapshot_chunks(
         self, consumer: Any, manifest: KafkaSnapshotManifest
     ) -> AsyncGenerator[bytes, None]:
-        """Yield the bytes of a snapshot.
+        """Yield the bytes of the dataset snapshot that `manifest` locates, one Kafka message at a time.
 
         Raises:
             KafkaError: Reading failed. `OffsetOutOfRangeError` means that a newer snapshot has replaced this one.

@@ -35,7 +35,7 @@ _STREAM_EVENTS_MEDIA_TYPE = "application/ztreamy-stream"
 
 @dataclass(frozen=True, slots=True)
 class BrokerRequestBuilder:
-    """A builder of the MCP server's requests, addressed to one broker URL or else to a profile's endpoints.
+    """A builder of the SPARQL requests that the MCP server sends to a broker URL, or to a JSAP file's endpoints.
 
     At least one of `broker_url` and `jsap_request_builder` is set. `streams_url` is the base URL of the stream port, such as
     `http://localhost:8001`.
@@ -87,7 +87,7 @@ class BrokerRequestBuilder:
 
 
 def default_streams_url(url: str) -> str:
-    """Return the default URL of a broker's stream port, on the host of its HTTP URL."""
+    """Return the URL where a broker serves event streams by default: the host of `url`, with port 8001 or 8444."""
     parts = urlsplit(url)
     host = parts.hostname or "localhost"
     return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{DEFAULT_STREAM_PORT_BY_SCHEME[parts.scheme]}"
@@ -109,7 +109,10 @@ class McpBrokerClient:
         ] = {}  # by URL, because a profile may name several
 
     async def query(self, request: OperationWithEndpoint[Query], max_rows: int) -> dict[str, Any]:
-        """Run a query, and return its results as a JSON object, truncated to the limits. Raises `ClientError`."""
+        """Run a query, and return its results as a JSON object, cut to `max_rows` rows and the response size limit.
+
+        Raises `ClientError`.
+        """
         reply = await self._http_driver.run_flow(
             self._request_flows.download(request.url, request.operation, _RESULTS_ACCEPT_HEADER)
         )
@@ -146,7 +149,7 @@ class McpBrokerClient:
             await subscriber.unsubscribe(subscription)
 
     async def list_streams(self, streams_url: str) -> list[dict[str, Any]]:
-        """Return a summary of each stream at a stream port. Raises `ClientError`."""
+        """Return the name, event rate and other facts of each event stream at `streams_url`. Raises `ClientError`."""
         data = await self._fetch_response_body(f"{streams_url}/streams", _STREAM_CATALOG_MEDIA_TYPE)
         try:
             return [_summarize_stream_catalog_entry(dataset) for dataset in json.loads(data)["dcat:dataset"]]

@@ -26,7 +26,7 @@ logger = logging.getLogger("triplewire.clients.mcp")
 
 
 class McpCaller:
-    """One caller's connections to the broker and its subscriptions.
+    """One client of the MCP server, identified by its bearer token, with its broker connections and subscriptions.
 
     `publish` notifies the listeners of a resource. Its arguments are the URI and whether the resource is gone.
     """
@@ -58,7 +58,10 @@ class McpCaller:
         return tuple(self._subscriptions_by_id.values())
 
     async def subscribe(self, request: OperationWithEndpoint[Query]) -> McpSubscription:
-        """Subscribe to a query. Raises `ClientError`, or `ToolRefused` if a limit is exceeded."""
+        """Subscribe to a query at the broker, and return the subscription once it has its initial results.
+
+        Raises `ClientError`, or `ToolRefused` if there are too many subscriptions or result rows.
+        """
         await self._evict_subscription_if_at_limit()
         if len(self._subscriptions_by_id) >= self._limits.subscriptions:
             raise ToolRefused(
@@ -97,7 +100,7 @@ class McpCaller:
         return self._subscriptions_by_id[subscription_id]
 
     def adjust_resource_listener_count(self, subscription_id: str, difference: int) -> None:
-        """Add to or subtract from a subscription's number of listeners. With listeners, it is never idle."""
+        """Add `difference` to the number of clients waiting for a subscription's changes, which keep it from expiring."""
         self._listener_count_by_subscription[subscription_id] = (
             self._listener_count_by_subscription.get(subscription_id, 0) + difference
         )
@@ -157,7 +160,7 @@ class McpCaller:
         self._schedule_resource_notification(subscription_id)
 
     async def _evict_subscription_if_at_limit(self) -> None:
-        """At the limit of subscriptions, remove the ended ones, or else end the one that has been idle longest."""
+        """Make room for a new subscription if the maximum is reached: remove the ended ones, or else the longest idle."""
         if len(self._subscriptions_by_id) < self._limits.subscriptions:
             return
         ended = [subscription for subscription in self.subscriptions if subscription.end_reason is not None]
@@ -208,7 +211,10 @@ class McpCaller:
 
 
 class McpCallerRegistry:
-    """The MCP server's callers, by token. Over stdio there is one caller, which uses the command's own credentials."""
+    """The clients of the MCP server, one `McpCaller` for each bearer token.
+
+    Over stdio there is one caller, which uses the command's own credentials.
+    """
 
     def __init__(
         self,
@@ -225,7 +231,7 @@ class McpCallerRegistry:
         self._caller_closing_tasks: set[asyncio.Task[None]] = set()
 
     def get_or_create(self, token: str | None) -> McpCaller:
-        """Return the caller that has a token. Raise `ToolRefused` if there are too many callers."""
+        """Return the `McpCaller` for a bearer token, creating it if needed. Raise `ToolRefused` if there are too many."""
         key = b"" if token is None else hashlib.sha256(token.encode()).digest()
         if key not in self._callers_by_token_hash:
             self._evict_caller_if_at_limit()
@@ -238,7 +244,9 @@ class McpCallerRegistry:
         return caller
 
     def _evict_caller_if_at_limit(self) -> None:
-        """At the limit of callers, evict the least recently used one that has no subscriptions and no active calls.
+        """Make room for a new MCP client if the maximum is reached, by closing the least recently used idle one.
+
+        A caller is idle if it has no subscriptions and no active tool calls.
 
         Callers with invalid tokens are of this kind.
         """
@@ -259,7 +267,7 @@ class McpCallerRegistry:
         task.add_done_callback(self._caller_closing_tasks.discard)
 
     async def evict_idle_callers_periodically(self) -> None:
-        """Periodically end idle subscriptions, and remove the idle callers that have none."""
+        """Periodically end the subscriptions unused for `idle_s`, and close idle MCP clients that have none left."""
         while True:
             await asyncio.sleep(min(self._limits.idle_s / 4, 60.0))
             cutoff = time.monotonic() - self._limits.idle_s
@@ -277,7 +285,7 @@ class McpCallerRegistry:
                     logger.exception("cannot clean up an idle caller")  # continue with the other callers
 
     async def close(self) -> None:
-        """Close and remove all callers."""
+        """Close the broker connections of every MCP client, and empty the registry."""
         callers, self._callers_by_token_hash = tuple(self._callers_by_token_hash.values()), {}
         for caller in callers:
             await caller.close()

@@ -9,7 +9,7 @@ _MAX_ERROR_DESCRIPTION_CHARS = 2_000
 
 
 class ToolRefused(Exception):
-    """A tool cannot perform a request. The message is shown to the caller."""
+    """The error that an MCP tool cannot perform a request. Its message is shown to the MCP client."""
 
 
 def describe_error(error: Exception) -> str | None:

@@ -58,7 +58,7 @@ def _define_read_only_tool(
 
 
 def _tool_arguments_schema(properties: dict[str, Any], required: tuple[str, ...]) -> dict[str, Any]:
-    """Return the schema of a tool's arguments, which allows no additional ones."""
+    """Return the JSON schema of an object with a tool's arguments, `properties`, and no others."""
     return {
         "type": "object",
         "properties": properties,
@@ -68,7 +68,7 @@ def _tool_arguments_schema(properties: dict[str, Any], required: tuple[str, ...]
 
 
 def _row_limit_argument_schema(limits: McpLimits) -> dict[str, Any]:
-    """Return the schema of the `limit` argument."""
+    """Return the JSON schema of a tool's `limit` argument, the maximum number of rows to return."""
     return {
         "type": "integer",
         "minimum": 1,
@@ -79,7 +79,7 @@ def _row_limit_argument_schema(limits: McpLimits) -> dict[str, Any]:
 
 
 def define_built_in_tools(limits: McpLimits, *, read_only: bool) -> list[Tool]:
-    """Return the tools that every broker has. `update` is omitted in read-only mode."""
+    """Return the definitions of the general MCP tools, such as `query` and `subscribe`. `read_only` omits `update`."""
     tools = [
         _define_query_tool(limits),
         *_define_subscription_tools(limits),
@@ -209,7 +209,7 @@ def _define_event_stream_tools(limits: McpLimits) -> list[Tool]:
 
 @dataclass(frozen=True, slots=True)
 class JsapOperationTool:
-    """An MCP tool and the query or update of the profile that it runs."""
+    """An MCP tool definition, with the named query or update of the application profile (JSAP) that it runs."""
 
     tool_definition: Tool
     operation_kind: OperationKind
@@ -219,7 +219,10 @@ class JsapOperationTool:
 def define_jsap_operation_tools(
     profile: Profile, limits: McpLimits, reserved_names: Iterable[str], *, read_only: bool
 ) -> list[JsapOperationTool]:
-    """Return a query tool and a subscribe tool for each query of a profile and, unless read-only, a tool for each update."""
+    """Define MCP tools for the named operations of an application profile (JSAP).
+
+    Each query gets a query tool and a subscribe tool. Each update gets one tool, unless `read_only` is set.
+    """
     names = set(reserved_names)
     tools = []
     for entry in profile.queries.values():

@@ -62,7 +62,7 @@ def _build_instructions_for_model(*, read_only: bool) -> str:
 
 
 class BrokerMcpServer:
-    """An MCP server for one broker."""
+    """A Model Context Protocol server that lets language models query, update and subscribe to one broker."""
 
     def __init__(
         self,
@@ -234,7 +234,7 @@ def _parse_bearer_token(header: str) -> str:
 
 
 def _parse_resource_uri(uri: str) -> tuple[str, int | None]:
-    """Split a resource URI into the URI of its subscription and its `since` parameter."""
+    """Split an MCP resource URI into the subscription's URI and `since`, the number of the change to read after."""
     parts = urlsplit(uri)
     base_uri = uri.partition("?")[0]
     if not base_uri.startswith(RESOURCE_URI_PREFIX):
@@ -256,7 +256,9 @@ def _describe_or_log_error(error: Exception) -> str:
 
 
 class ResourceUpdateListeners:
-    """The clients that listen for resource updates: update streams (revision 2026-07-28) and sessions of older revisions.
+    """The MCP clients to notify when a resource, which holds the results of a subscription, changes.
+
+    Clients of MCP version 2026-07-28 listen on an update stream. Older clients are notified through their session.
 
     Only the owner of a subscription is notified of its resource.
     """
@@ -268,7 +270,7 @@ class ResourceUpdateListeners:
         self._sessions_by_resource_uri: dict[str, ServerSession] = {}
 
     async def notify_resource_changed(self, uri: str, is_gone: bool) -> None:
-        """Notify the listeners that a resource has changed. If it is gone, this is its last notification."""
+        """Notify the listening MCP clients that the resource `uri` changed. `is_gone` marks its last notification."""
         await self._notification_bus.publish(ResourceUpdated(uri=uri))
         session = self._sessions_by_resource_uri.get(uri)
         if session is not None:
@@ -283,7 +285,7 @@ class ResourceUpdateListeners:
     async def serve_update_stream(
         self, ctx: ServerRequestContext[Any], params: SubscriptionsListenRequestParams, caller: McpCaller
     ) -> SubscriptionsListenResult:
-        """Serve one stream of updates for the caller's own subscriptions, until the client ends it."""
+        """Stream change notifications for the requested subscriptions that `caller` owns, until the client stops."""
         ids_by_uri = {subscription.resource_uri: subscription.id for subscription in caller.subscriptions}
         requested_uris = params.notifications.resource_subscriptions or []
         owned_uris = [uri for uri in requested_uris if uri in ids_by_uri]
@@ -296,7 +298,7 @@ class ResourceUpdateListeners:
             )
 
     def add_session(self, uri: str, session: ServerSession) -> None:
-        """Register a session of a revision before 2026-07-28 for the updates of a resource."""
+        """Register the client session to notify when the resource `uri` changes (MCP versions before 2026-07-28)."""
         self._sessions_by_resource_uri[uri] = session
 
     def remove_session(self, uri: str) -> None:
@@ -304,7 +306,7 @@ class ResourceUpdateListeners:
         self._sessions_by_resource_uri.pop(uri, None)
 
     def close(self) -> None:
-        """End every stream of updates gracefully."""
+        """End every open stream of change notifications to MCP clients gracefully."""
         self._update_stream_handler.close()
 
 

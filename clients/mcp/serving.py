@@ -40,7 +40,10 @@ class McpListenAddress:
         return is_loopback(self.host)
 
     def build_security_settings(self) -> TransportSecuritySettings:
-        """Return the allowed Host and Origin headers. `:*` stands for any port."""
+        """Return the MCP SDK's settings against DNS rebinding: the Host and Origin headers to accept.
+
+        `:*` stands for any port.
+        """
         loopback_names = _LOOPBACK_HOSTS if self.is_local else ()
         bound_names = () if self.host in {"0.0.0.0", "::"} else (_format_host_for_url(self.host),)  # noqa: S104 - only compared, not bound
         names = tuple(dict.fromkeys((*loopback_names, *bound_names)))
@@ -52,7 +55,7 @@ class McpListenAddress:
 
 
 class _GracefulUvicornServer(uvicorn.Server):
-    """A uvicorn server that notifies its listeners on SIGINT or SIGTERM, and then exits with status 0."""
+    """A uvicorn server that calls `on_shutdown` on SIGINT or SIGTERM, and then exits with status 0."""
 
     def __init__(self, config: uvicorn.Config, on_shutdown: Callable[[], None]) -> None:
         super().__init__(config)

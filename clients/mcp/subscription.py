@@ -34,7 +34,7 @@ RESOURCE_URI_PREFIX = "triplewire://subscriptions/"
 
 @dataclass(frozen=True, slots=True)
 class FormattedResultsChange:
-    """The rows that one notification added and removed, formatted for display."""
+    """The rows that one notification added to and removed from query results, with terms as SPARQL strings."""
 
     sequence_number: int
     timestamp: str
@@ -64,7 +64,7 @@ class ResultsChangeHistory:
         self.last_sequence_number = 0
 
     def add(self, change: FormattedResultsChange) -> None:
-        """Append the change with the next number, and drop the oldest changes beyond the limits."""
+        """Append a change, which must have the next sequence number, and drop the oldest ones beyond the size limits."""
         assert change.sequence_number == self.last_sequence_number + 1
         self.last_sequence_number = change.sequence_number
         self._changes.append(change)
@@ -75,17 +75,20 @@ class ResultsChangeHistory:
             self._stored_row_count -= self._changes.popleft().row_count
 
     def skip_oversized_change(self) -> None:
-        """Count a change that is too large to store, and drop all earlier ones. Readers see a gap."""
+        """Use up a sequence number for a change that is too large to store, and drop all earlier changes.
+
+        Readers are told that these changes are missing.
+        """
         self._changes.clear()
         self._stored_row_count = 0
         self.last_sequence_number += 1
 
     def changes_after(self, number: int) -> Iterator[FormattedResultsChange]:
-        """Return the stored changes after a number, in order."""
+        """Return the stored changes whose sequence number is greater than `number`, in order."""
         return (change for change in self._changes if change.sequence_number > number)
 
     def describe_dropped_changes(self, number: int) -> dict[str, Any] | None:
-        """Return the range of changes after a number that are no longer stored, or None if all are stored."""
+        """Return a JSON object with the range of dropped changes after sequence number `number`, or None if none were."""
         first_stored = next(
             (change.sequence_number for change in self.changes_after(number)), self.last_sequence_number + 1
         )
@@ -108,12 +111,15 @@ def format_term(term: Term) -> str:
 
 
 def format_row(row: Iterable[Term | None] | Row) -> list[str | None]:
-    """Format the terms of a row. An unbound variable stays None."""
+    """Format each RDF term of a result row as a string in SPARQL syntax. An unbound variable stays None."""
     return [None if term is None else format_term(term) for term in row]
 
 
 class McpSubscription(Callbacks):
-    """The state of one subscription of an MCP caller. `on_change` is called when there is something new to read."""
+    """A query subscription of an MCP client, with its current results and its recent changes.
+
+    `on_change` is called when there is something new to read.
+    """
 
     def __init__(
         self, subscription_id: str, sparql: str, url: str, limits: McpLimits, on_change: Callable[[], None]
@@ -143,7 +149,7 @@ class McpSubscription(Callbacks):
         return self._count_result_rows() > self._limits.subscription_rows
 
     def on_notification(self, notification: Notification) -> None:
-        """Add a notification to the history, and wake the readers."""
+        """Store a notification's added and removed rows as the next change, and wake the clients that wait for one."""
         delta = notification.delta
         number = self._change_history.last_sequence_number + 1
         if delta.added.total() + delta.removed.total() > self._limits.history_rows:
@@ -179,7 +185,7 @@ class McpSubscription(Callbacks):
             self._notify_readers()
 
     def end(self, reason: str) -> None:
-        """Mark the subscription as ended, and wake the readers."""
+        """Record `reason` as why the subscription ended, and wake the clients that wait for a change."""
         if self.end_reason is None:
             self.end_reason = reason
             self._notify_readers()
@@ -196,7 +202,7 @@ class McpSubscription(Callbacks):
             return
 
     def read_initial_results(self, max_rows: int) -> dict[str, Any]:
-        """Return the response of the `subscribe` tool, and mark all changes so far as read."""
+        """Return the subscription's ID, URI and current rows for the `subscribe` tool, and mark all changes as read."""
         self._last_read_sequence_number = self._change_history.last_sequence_number
         return {
             "subscription": self.id,
@@ -299,7 +305,7 @@ def _format_rows(rows: Iterable[Row]) -> list[list[str | None]]:
 def _build_change_json_object(
     change: FormattedResultsChange, max_rows: int, max_bytes: int
 ) -> tuple[dict[str, Any], int]:
-    """Return the JSON object for a change, with its rows truncated to the limits, and the object's size in bytes."""
+    """Return a change of results as a JSON object, cut to `max_rows` and `max_bytes`, and that object's byte size."""
     document: dict[str, Any] = {
         "number": change.sequence_number,
         "at": change.timestamp,

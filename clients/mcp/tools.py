@@ -36,7 +36,7 @@ def explain_query_as_dict(query: Query) -> dict[str, Any]:
 
 
 class McpTools:
-    """The tools of one broker, and of an application profile if there is one."""
+    """The MCP tools and their handlers: the built-in ones, and those for an application profile's named operations."""
 
     def __init__(self, routing: BrokerRequestBuilder, limits: McpLimits, *, read_only: bool) -> None:
         self._request_builder = routing
@@ -71,7 +71,7 @@ class McpTools:
         }
 
     async def call_tool(self, caller: McpCaller, name: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
-        """Run a tool, and return its result.
+        """Validate the arguments, run the MCP tool `name` on behalf of `caller`, and return its result as a JSON object.
 
         Raises:
             ToolRefused: The tool is unknown, or the arguments are invalid.

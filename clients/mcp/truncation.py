@@ -21,7 +21,7 @@ def json_size_bytes(value: object) -> int:
 
 
 def take_rows_within_limits(rows: Iterable[Any], max_rows: int, max_bytes: int) -> tuple[list[Any], int]:
-    """Return the first rows that fit both limits, and their size as JSON in bytes."""
+    """Return the first rows that fit in `max_rows` and `max_bytes`, and their size as JSON in bytes."""
     included: list[Any] = []
     used_bytes = 0
     for row in rows:
@@ -43,7 +43,10 @@ def describe_truncation(included: int, total: int, *, at_least: bool = False) ->
 
 
 class TruncatingResultsParser:
-    """An incremental parser of TSV or N-Triples results that keeps only the rows within the limits."""
+    """An incremental parser of TSV or N-Triples results that counts all rows, but keeps only the first ones.
+
+    It keeps as many as fit the row limit and the size limit of an MCP response.
+    """
 
     def __init__(self, limits: McpLimits, max_rows: int, *, is_triples: bool) -> None:
         self._limits = limits
@@ -59,7 +62,7 @@ class TruncatingResultsParser:
         self._input_size_bytes = 0
 
     def feed(self, chunk: bytes) -> bool:
-        """Parse a chunk of the response body. Return False once the limit of scanned bytes is exceeded."""
+        """Parse a chunk of the response body. Return False once more than `McpLimits.scanned_bytes` have been fed."""
         self._input_size_bytes += len(chunk)
         self._partial_line += chunk
         *lines, partial_line = self._partial_line.split(b"\n")

@@ -42,7 +42,7 @@ class MissingConnackError(aiomqtt.MqttError):
 
 
 class MqttClient(aiomqtt.Client):
-    """A client for a single connection. Messages go to `on_message`, and the caller acknowledges them.
+    """One connection to an MQTT server. Messages go to `on_message`, and the caller must acknowledge them.
 
     Attributes:
         is_v5: Whether the connection uses MQTT 5.
@@ -92,7 +92,7 @@ class MqttClient(aiomqtt.Client):
         """Open the connection. After a failure or a cancellation, nothing is left open.
 
         Raises:
-            NoConnack: If the server closes the connection or stays silent.
+            MissingConnackError: If the server closes the connection or stays silent.
             aiomqtt.MqttError: If the server is unreachable or refuses the client.
         """
         self._is_connecting = True
@@ -138,7 +138,7 @@ class MqttClient(aiomqtt.Client):
             self._disconnected.exception()  # otherwise asyncio logs that the exception was never retrieved
 
     def _read_available_packets(self, max_packets: int = 1) -> MQTTErrorCode:
-        """Read the messages that have arrived. paho alone reads one per iteration of the event loop."""
+        """Read a batch of the MQTT packets waiting on the socket, because paho alone reads one per event loop iteration."""
         for _ in range(_MAX_PACKETS_PER_READ):
             previous_count = self._received_message_count
             result = self._original_paho_loop_read(max_packets)

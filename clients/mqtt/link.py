@@ -6,7 +6,7 @@ wait at the server, which drops them when its queue is full.
 
 After a lost connection, the server sends unacknowledged messages again, marked as duplicates and with the same packet
 identifiers. The link recognizes them, so no message is delivered twice by one process. A process that dies between
-processing and acknowledging a message leaves it to the next process, where the message `is_repeated`.
+processing and acknowledging a message leaves it to the next process, where the message `is_redelivered`.
 
 Messages of QoS 0 cannot be held back. Up to `queue` of them wait in the inbox; further ones are lost and counted.
 """
@@ -164,7 +164,7 @@ class ReconnectingMqttSubscriber:
             await client.close()
 
     async def _subscribe(self, client: MqttClient) -> None:
-        """Bring the subscriptions of the session in line with the settings.
+        """Subscribe to the configured MQTT topic filters, and unsubscribe from those of earlier settings.
 
         Retained messages are wanted only for a new subscription. MQTT 5 has an option for that (3.8.3.1), whereas
         a 3.1.1 server sends them after every SUBSCRIBE.
@@ -221,7 +221,7 @@ class ReconnectingMqttSubscriber:
         self.received_message_queue.put_nowait(received)
 
     def _handle_if_duplicate_message(self, topic: str, message: MQTTMessage) -> bool:
-        """Return whether a message duplicates one already received. If that was processed, acknowledge it."""
+        """Return whether a message repeats one already received. Acknowledge the repeat if the original was processed."""
         original = self._messages_by_packet_id.get(message.mid)
         if original is None or (original.topic, original.payload) != (topic, message.payload):
             return False

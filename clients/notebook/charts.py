@@ -74,7 +74,7 @@ def chart(  # noqa: PLR0913 - all but the live query are keyword-only
     points: int = 5_000,
     size: tuple[float, float] = (8, 4),
 ) -> Chart:
-    """Draw a live query, and redraw it whenever it changes.
+    """Plot the results of a subscribed query, and redraw the chart whenever they change.
 
     In a notebook, the chart appears in the cell's output, and updates while other cells run. In a script
     without `to`, nothing is shown until you call `draw` or `save`.
@@ -110,7 +110,10 @@ def chart(  # noqa: PLR0913 - all but the live query are keyword-only
 
 
 class Chart:
-    """A chart of a live query, as returned by `chart`. It updates until `stop` is called or the live query ends."""
+    """A plot of a subscribed query's results, which is redrawn until `stop` is called or the subscription ends.
+
+    `chart` creates it.
+    """
 
     def __init__(  # noqa: PLR0913 - only called by `chart`
         self,
@@ -184,7 +187,7 @@ class Chart:
         return f"<Chart of {', '.join(self._plotted_variables.y_variables)}: {state}>"
 
     def _redraw_on_result_changes(self, version: int) -> None:
-        """Redraw until the chart is stopped, once for all changes since the previous image."""
+        """Redraw the chart whenever the results change, until it is stopped. Changes in quick succession share a redraw."""
         while not self._stop_event.is_set():
             was_closed = self._live_query.closed  # read first, so that the last changes are still drawn
             latest_version = self._live_query.changed(version, _CHART_STOP_POLL_INTERVAL_S)

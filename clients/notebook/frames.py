@@ -72,7 +72,7 @@ def frame(
     results: Bindings | LiveQuery | Iterable[Solution] | Iterable[Triple],
     columns: Sequence[str] | None = None,
 ) -> pd.DataFrame:
-    """Convert the results of any client to a DataFrame. The module's docstring lists the column types.
+    """Convert SPARQL results or triples to a DataFrame. The module's docstring lists the column types.
 
     Args:
         results: The result of `SparqlClient.query`, `select` or `construct`, the rows passed to a callback,
@@ -138,7 +138,7 @@ def rows_to_frame(variables: tuple[str, ...], rows: Sequence[Row]) -> pd.DataFra
 
 
 def solutions_to_frame(variables: tuple[str, ...], solutions: Iterable[Solution]) -> pd.DataFrame:
-    """Convert rows that are mappings to a DataFrame with a default integer index."""
+    """Convert mappings from variable names to RDF terms to a DataFrame with a default integer index."""
     return rows_to_frame(variables, [tuple(map(solution.get, variables)) for solution in solutions])
 
 

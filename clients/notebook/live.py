@@ -25,7 +25,9 @@ _MAX_DISPLAYED_ROWS = 20  # when a notebook displays a `Live`
 
 
 class Live(CloseOnExitMixin):
-    """A subscription whose results are a DataFrame. It ends when it is closed or garbage collected.
+    """A subscription to a SPARQL query that keeps the results up to date as a DataFrame.
+
+    It ends when it is closed or garbage collected.
 
     ::
 
@@ -87,7 +89,10 @@ class Live(CloseOnExitMixin):
 
     @property
     def frame(self) -> pd.DataFrame:
-        """A copy of the current results, with the newest rows last. After the subscription ends, the last results."""
+        """A copy of the query's current results as a DataFrame, with the newest rows last.
+
+        After the subscription ends, these are the last results.
+        """
         version = (
             self._subscription_state.state_version
         )  # read first, so that a concurrent change invalidates the cache
@@ -98,7 +103,9 @@ class Live(CloseOnExitMixin):
 
     @property
     def changes(self) -> pd.DataFrame:
-        """The added and removed rows, including the initial results, indexed by `number`, `at` and `change`.
+        """A DataFrame that logs the rows added to and removed from the results, including the initial ones.
+
+        It is indexed by `number`, `at` and `change`.
 
         `at` is the time of arrival. `live.changes.xs("+", level="change")` selects the added rows. Old
         changes are eventually dropped, and `dropped` counts them.
@@ -108,12 +115,12 @@ class Live(CloseOnExitMixin):
 
     @property
     def dropped(self) -> int:
-        """The number of old changes that are no longer in `changes`."""
+        """The number of old result changes that were dropped from `changes` to keep it within `history` rows."""
         return self._subscription_state.read_change_log()[1]
 
     @property
     def vars(self) -> tuple[str, ...]:
-        """The variables of the query."""
+        """The names of the SPARQL variables in the query's results, which are the columns of `frame`."""
         return self._subscription.vars
 
     @property

@@ -36,7 +36,10 @@ class LoggedResultsChange:
 
 
 class ResultsChangeLog:
-    """The most recent changes, in order. The oldest are dropped when the total number of rows exceeds `max_rows`."""
+    """The most recent changes of a subscription's results, in order, limited to `max_rows` rows in total.
+
+    The oldest changes are dropped first.
+    """
 
     def __init__(self, max_rows: int) -> None:
         self._max_rows = max_rows
@@ -45,7 +48,7 @@ class ResultsChangeLog:
         self.dropped_change_count = 0  # the number of dropped changes
 
     def add(self, change: LoggedResultsChange) -> None:
-        """Append a change. A change that exceeds the limit by itself is dropped immediately, with all earlier ones."""
+        """Append a change, then drop the oldest changes until at most `max_rows` rows remain, even the new one."""
         self._changes.append(change)
         self._stored_row_count += change.row_count
         while self._stored_row_count > self._max_rows:
@@ -83,7 +86,7 @@ def changes_to_frame(variables: tuple[str, ...], changes: Iterable[LoggedResults
 
 
 class NotebookSubscriptionState:
-    """The thread-safe state of a `Live` query: it counts and logs changes, and lets threads wait for them.
+    """The thread-safe state of a notebook's subscription: it logs result changes, and lets threads wait for them.
 
     `state_version` increases with every change of the results or of the connection's state.
     """
@@ -125,12 +128,12 @@ class NotebookSubscriptionState:
             self._notify_waiting_threads()
 
     def read_change_log(self) -> tuple[tuple[LoggedResultsChange, ...], int]:
-        """Return the logged changes and the number of dropped ones."""
+        """Return the stored changes of the query's results, and the number of older ones dropped for lack of room."""
         with self._state_change_condition:
             return self._change_log.retained_changes(), self._change_log.dropped_change_count
 
     def wait_for_changes(self, changes: int, timeout_s: float | None) -> None:
-        """Block until `changes` more notifications have arrived than earlier calls have waited for.
+        """Block until `changes` notifications have arrived that no earlier call has counted.
 
         Raises:
             TimeoutError: Too few changes arrived in time. Those that did arrive count for the next call.

@@ -53,7 +53,7 @@ class ChartDataSelection:
     max_points_per_series: int = 5_000
 
     def select_rows_to_plot(self, live: Live) -> pd.DataFrame:
-        """Return the rows of a live query to plot: its current results or, without `x_variable`, the added rows."""
+        """Return the rows to plot: the query's current results or, without `x_variable`, the recently added rows."""
         if self.x_variable is not None:
             return live.frame
         changes = live.changes
@@ -61,7 +61,7 @@ class ChartDataSelection:
         return changes.assign(**{ARRIVAL_TIME_COLUMN: changes.index.get_level_values("at")})
 
     def validate_variables(self, data: pd.DataFrame) -> None:
-        """Raise `ValueError` if a variable is missing from the data, or a `y_variables` variable is not numeric."""
+        """Raise `ValueError` if a variable to plot is not a column of `data`, or one of `y_variables` is not numeric."""
         required = [
             name for name in (self.x_variable, *self.y_variables, self.group_by_variable) if name is not None
         ]
@@ -145,7 +145,10 @@ def create_figure(size: tuple[float, float]) -> Figure:
 def plot_series(
     figure: Figure, series: Sequence[PlotSeries], labels: tuple[str, str], title: str, note: str
 ) -> None:
-    """Plot lines over numbers and timestamps, or bars over text. `note` is a status line in small print."""
+    """Draw `series` on a figure: as lines if x holds numbers or timestamps, or as bars if it holds text.
+
+    `note` is a status line in small print.
+    """
     figure.clear()
     axes = figure.subplots()
     visible = [line for line in series if len(line.y)][:MAX_PLOTTED_SERIES]

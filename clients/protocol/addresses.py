@@ -84,7 +84,7 @@ class BrokerFailover:
         self.urls = deque(_URL_LIST_SEPARATOR_PATTERN.split(urls.strip()))
 
     def __iter__(self) -> Iterator[str]:
-        """Yield each URL once. If the loop ends early, the last URL yielded stays the current one."""
+        """Yield each broker's URL once, starting with the one in use. Leaving the loop early keeps that broker in use."""
         for _ in range(len(self.urls)):
             yield self.urls[0]
             self.switch_to_next_broker()
@@ -98,7 +98,7 @@ class BrokerFailover:
         return _replace_host(self.urls[0], url) if len(self.urls) > 1 else url
 
     def urls_at_all_brokers(self, url: str) -> str:
-        """Return `url` with the host and port of each broker, separated by commas."""
+        """Return a comma-separated list of copies of `url`, each with the host and port of one of the brokers."""
         return (
             ",".join(_replace_host(broker_url, url) for broker_url in self.urls)
             if len(self.urls) > 1

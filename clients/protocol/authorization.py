@@ -56,21 +56,21 @@ Authorization: TypeAlias = Callable[[], str | None] | TokenSource
 
 
 class FunctionTokenSource:
-    """A token source that calls a function for every token. The function must not block."""
+    """A token source that calls a user's function each time a token is needed. The function must not block."""
 
     def __init__(self, function: Callable[[], str | None]) -> None:
         self._token_function = function
 
     def known(self, refused: str | None = None) -> BearerToken | None:  # noqa: ARG002 - the function takes no arguments
-        """Return the function's token."""
+        """Call the user's function, and return its result as a `BearerToken`. Nothing is cached."""
         return BearerToken(self._token_function())
 
     def token(self, refused: str | None = None) -> BearerToken:  # noqa: ARG002 - the function takes no arguments
-        """Return the function's token."""
+        """Call the user's function, and return its result as a `BearerToken`."""
         return BearerToken(self._token_function())
 
     async def token_async(self, refused: str | None = None) -> BearerToken:  # noqa: ARG002 - the function takes no arguments
-        """Return the function's token."""
+        """Call the user's function directly on the event loop, and return its result as a `BearerToken`."""
         return BearerToken(self._token_function())
 
 
@@ -98,7 +98,7 @@ def obtain_token(
 
 
 class SessionTokenState:
-    """The token state of one session: the last token sent, the need for a new one, and the progress of a renewal.
+    """The bearer token state of a subscriber's WebSocket: the last token sent, and the progress of replacing it.
 
     This class does no I/O and has no clock. If a token must be fetched, it sets `needs_token`, and the runner
     supplies one. The broker confirms a renewal with `TokenRenewedMessage`. If the broker does not support renewals, the
@@ -133,12 +133,12 @@ class SessionTokenState:
         return self.sent_token_text is not None
 
     def cancel_token_fetch(self) -> None:
-        """Stop waiting for a token, because none can be obtained."""
+        """Clear the pending need for a new bearer token, after the attempt to get one has failed for good."""
         self.needs_token = False
         self.refused_token = self._fetched_token = None
 
     def reset(self) -> None:
-        """Reset all state after the connection was lost."""
+        """Forget the sent, fetched and refused tokens and any renewal in progress, after the connection was lost."""
         self.needs_token = self.is_renewing = self.expects_renewal_response = False
         self.broker_supports_renewal = True
         self.refused_token = self._sent_token = self._fetched_token = None
@@ -156,7 +156,7 @@ class SessionTokenState:
         return token
 
     def set_fetched_token(self, token: BearerToken | None) -> bool:
-        """Set the token for outgoing messages, or clear it with None. Return False if the broker has refused it."""
+        """Set the token for outgoing messages, or clear it with None. Return False if it is the one just refused."""
         self._fetched_token = token
         if token is None:
             return True
@@ -165,7 +165,7 @@ class SessionTokenState:
         return not was_refused
 
     def mark_token_refused(self, text: str | None) -> bool:
-        """Record that the broker refused a token. Return whether another token could help."""
+        """Record that the broker refused the token `text`. Return False if none was sent, so that a retry is pointless."""
         if text is None:
             return False
         if self._sent_token is None or self._sent_token.text == text:
@@ -187,12 +187,12 @@ class SessionTokenState:
         return encode_client_message(RenewTokenMessage(token.text, RENEWAL_REQUEST_ALIAS))
 
     def confirm_renewal(self) -> None:
-        """Record that the broker accepted the renewal."""
+        """Record that the broker accepted the new token for the open subscriptions."""
         self.is_renewing = self.expects_renewal_response = False
         self._refused_renewal_count = 0
 
     def handle_refused_renewal(self) -> bool:
-        """Record that the broker refused the renewal. Return whether to retry with another token."""
+        """Record that the broker refused the token sent to replace an older one. Return whether to try another token."""
         self.is_renewing = self.expects_renewal_response = False
         self._refused_renewal_count += 1
         return self._refused_renewal_count < _MAX_REFUSED_TOKEN_RENEWALS and self.mark_token_refused(

@@ -43,7 +43,7 @@ _UPDATE_REFUSED_ERROR_CODES = frozenset(
 
 
 class UpdateDeliveryOutcome(Enum):
-    """The meaning of a response to an update."""
+    """The result of one attempt to send an update, which decides whether the update is sent again."""
 
     APPLIED = auto()
     REFUSED = auto()  # the broker refuses this update, and a retry would not help
@@ -59,7 +59,7 @@ def is_update_confirmation(status: int, body: bytes) -> bool:
 
 
 def classify_update_response(reply: HttpReply) -> UpdateDeliveryOutcome:
-    """Classify a response to an update that was sent to a broker."""
+    """Return what an HTTP response says about an update: applied, refused, worth retrying, or not from the broker."""
     if is_update_confirmation(reply.status, reply.body):
         return UpdateDeliveryOutcome.APPLIED
     error = _parse_json_object(reply.body)
@@ -96,7 +96,7 @@ def classify_update_http_status(status: int) -> UpdateDeliveryOutcome:
 
 
 def classify_update_send_error(error: Exception) -> UpdateDeliveryOutcome:
-    """Classify a failure to get any response to an update: a network error, or an error in getting a token."""
+    """Return UNAVAILABLE or DENIED for an update that got no response, because of a network or token error."""
     if isinstance(error, BrokerRefused):  # by the token endpoint, or by a proxy in front of it
         is_final = error.code != "http_error" and error.status < 500 and error.status != 429
         return UpdateDeliveryOutcome.DENIED if is_final else UpdateDeliveryOutcome.UNAVAILABLE

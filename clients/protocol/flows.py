@@ -2,9 +2,9 @@
 
 Such a generator is a *flow*. It yields steps, is sent their outcomes, and returns its result::
 
-    HttpCall   -> HttpReply     send a request; `ConnectionLost` is thrown in if no response arrives
+    HttpRequestStep   -> HttpReply     send a request; `ConnectionLost` is thrown in if no response arrives
     Wait       -> None          sleep
-    FetchToken -> BearerToken   fetch a token (see `authorization.py`)
+    FetchTokenStep -> BearerToken   fetch a token (see `authorization.py`)
 
 The blocking and the asyncio driver in `http_drivers.py` run the same flows. A test can run a flow by hand,
 with `next(flow)` and `flow.send(HttpReply(...))`.
@@ -193,7 +193,7 @@ class SparqlRequestFlows(HttpRequestFlows):
 
 
 def create_retry_backoff(settings: ClientSettings) -> Backoff:
-    """Return the delays between the attempts of an HTTP request, for responses without Retry-After."""
+    """Create the growing delays between retries of an HTTP request, used if a response has no Retry-After."""
     return Backoff(_FIRST_RETRY_DELAY_S, settings.retry_after_max_s, jitter=False)
 
 

@@ -169,7 +169,7 @@ class AsyncHttpDriver:
 
 
 def build_httpx_request(http: httpx.Client | httpx.AsyncClient, call: HttpRequestStep) -> httpx.Request:
-    """Build the httpx request for a flow's `HttpRequestStep`."""
+    """Build an `httpx.Request` from the method, URL, headers, body and timeout in `call`."""
     # Merge the parameters, because an endpoint may have a query string, which httpx would replace even with empty
     # `params`.
     url = httpx.URL(call.url)

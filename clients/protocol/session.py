@@ -65,7 +65,7 @@ _BROKER_BUSY_ERROR_CODES = {"too_many_requests", "overloaded", "shutting_down", 
 
 
 class SubscriberSession:
-    """The protocol state of all subscriptions of one subscriber. It is not thread-safe."""
+    """The client's state machine for all subscriptions on one WebSocket. It does no I/O and is not thread-safe."""
 
     def __init__(
         self,
@@ -109,7 +109,9 @@ class SubscriberSession:
         return subscription
 
     def unsubscribe(self, subscription: LiveQuery) -> list[SubscriptionEvent]:
-        """Start to end a subscription, and report no more of its changes. Return the events that need no response.
+        """Start to end a subscription, and report no more of its changes.
+
+        Return its `SubscriptionEnded` event if it ends at once, or an empty list if the broker must confirm first.
 
         A subscription that has ended, or that belongs to another session, is ignored.
         """
@@ -132,7 +134,10 @@ class SubscriberSession:
         return []
 
     def discard_unsent_subscription(self, subscription: LiveQuery) -> None:
-        """Remove a subscription whose request could not be sent. There is no event, because the caller has the error."""
+        """Remove a subscription whose subscribe request could not be sent, without notifying its callbacks.
+
+        The code that tried to subscribe already has the error.
+        """
         if self._subscriptions_by_alias.get(subscription.wire_alias) is subscription:
             self._remove_subscription(subscription)
 
@@ -201,7 +206,7 @@ class SubscriberSession:
 
     @property
     def token_source(self) -> TokenSource:
-        """The source of the session's tokens."""
+        """The provider of the bearer tokens that are sent with subscribe and unsubscribe requests."""
         return self._token_state.token_source
 
     @property
@@ -211,7 +216,7 @@ class SubscriberSession:
 
     @property
     def needs_token(self) -> bool:
-        """Whether the runner must fetch a token, and then call `handle_fetched_token` or `handle_token_denied`."""
+        """Whether the I/O code must fetch a bearer token, then call `handle_fetched_token` or `handle_token_denied`."""
         return self.is_connected and self._token_state.needs_token
 
     @property
@@ -228,11 +233,15 @@ class SubscriberSession:
         return self._token_state.is_renewing
 
     def request_new_token(self) -> None:
-        """Mark the current token as due for renewal."""
+        """Set `needs_token`, so that the I/O code fetches a replacement for the expiring bearer token."""
         self._token_state.needs_token = True
 
     def handle_fetched_token(self, token: BearerToken) -> list[SubscriptionEvent]:
-        """Send the requests that waited for a token, and a renewal if the broker does not have this token yet."""
+        """Queue the requests that waited for a bearer token, and pass the token to the broker if it is new.
+
+        If the broker has just refused this same token, fail the waiting subscriptions instead, and return their
+        events.
+        """
         if not self._token_state.set_fetched_token(token):
             # A token is only marked as refused after such a failure.
             assert self._last_token_refusal is not None
@@ -264,12 +273,12 @@ class SubscriberSession:
         self._resubscribe_with_new_ids(list(self._subscriptions_by_id.values()))
 
     def pop_outgoing_messages(self) -> list[str]:
-        """Remove and return the messages to send, in order."""
+        """Remove and return the WebSocket messages that are queued for the broker, in order."""
         outgoing, self._outgoing_messages = self._outgoing_messages, []
         return outgoing
 
     def handle_broker_message(self, text: str | bytes) -> list[SubscriptionEvent]:
-        """Process a message from the broker, and return the resulting events.
+        """Apply a WebSocket message from the broker to the subscriptions, and return the events for their callbacks.
 
         Raises:
             BrokerMisbehaved: The message is invalid. The results may now be wrong, so the runner must reconnect.
@@ -312,7 +321,10 @@ class SubscriberSession:
         return self._apply_notification(subscription, message)
 
     def _match_subscribe_response(self, message: Notification) -> LiveQuery | None:
-        """Return the subscription whose request a notification answers, or None for a late one of an ended subscription."""
+        """Return the subscription whose subscribe request a notification answers, and record the ID the broker gave it.
+
+        Return None for any other notification, such as a late one for a subscription that has ended.
+        """
         subscription = self._subscriptions_by_alias.get(message.alias or "")
         if subscription is None or subscription.state is SubscriptionState.LIVE:
             return None
@@ -370,7 +382,7 @@ class SubscriberSession:
         return [self._fail_subscription(subscription, failure_to_exception(failure))]
 
     def _retry_with_new_token(self, subscription: LiveQuery, failure: Failure) -> bool:
-        """Handle a 401 by waiting for another token. Return False if another token cannot help."""
+        """Make a subscription that got a 401 wait for a new bearer token. Return False if a new token cannot help."""
         self._last_token_refusal = failure
         if subscription.state is SubscriptionState.LIVE:
             return self._token_state.is_authenticated and self._suspend_until_new_token(subscription)
@@ -429,7 +441,10 @@ class SubscriberSession:
             self.handle_token_renewal_unsupported()
 
     def _resubscribe_with_new_ids(self, subscriptions: list[LiveQuery]) -> None:
-        """Subscribe again, and unsubscribe the old IDs. Notifications for the old IDs are ignored from now on."""
+        """Subscribe to each of `subscriptions` again, and unsubscribe the ID that the broker gave it before.
+
+        Notifications for the old IDs are ignored from now on.
+        """
         for subscription in subscriptions:
             self._subscriptions_awaiting_token.pop(subscription.wire_alias, None)
             if subscription.state is not SubscriptionState.LIVE or subscription.spuid is None:
@@ -501,7 +516,7 @@ class SubscriberSession:
             self._outgoing_messages.append(encode_client_message(message))
 
     def _finish_subscribe_and_send_next(self, subscription: LiveQuery) -> None:
-        """Stop counting a subscription's request as in flight, and send the next queued request."""
+        """Stop counting a subscribe request against the limit of unanswered ones, and send the next queued request."""
         self._subscribes_in_flight.pop(subscription.wire_alias, None)
         self._send_queued_subscribes()
 

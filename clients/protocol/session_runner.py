@@ -43,7 +43,7 @@ _NO_OP_DEFAULT_CALLBACKS = {method for name, method in vars(Callbacks).items() i
 
 
 class _SessionTimerKind(Enum):
-    """An action that the runner schedules while a connection is open."""
+    """The purpose of a timer that runs while the WebSocket is open, such as renewing the token or retrying."""
 
     RETRY_SUBSCRIBES = auto()  # those that the broker was too busy for
     RETRY_TOKEN_FETCH = auto()
@@ -94,7 +94,9 @@ class SubscriberSessionRunner:
         self.socket = await self._open_socket()
 
     async def run(self) -> None:
-        """Serve the session until the runner is closed, or a connection is lost and reconnecting is disabled.
+        """Exchange messages with the broker and call the subscriptions' callbacks until `is_closed` is set.
+
+        A lost connection is reopened. If reconnecting is disabled, the method returns instead.
 
         If `connect` was not called before, wait for the broker as long as it takes.
         """
@@ -134,7 +136,7 @@ class SubscriberSessionRunner:
             await socket.close()
 
     async def send_outgoing_messages(self) -> None:
-        """Send the session's outgoing messages, or raise `ConnectionLost`."""
+        """Send the messages that are queued for the broker over the WebSocket, or raise `ConnectionLost`."""
         # The messages belong to this connection, even if another one replaces it during an `await`.
         socket = self.socket
         for text in self._session.pop_outgoing_messages():
@@ -144,7 +146,7 @@ class SubscriberSessionRunner:
             await socket.send(text)
 
     async def deliver_events_to_callbacks(self, events: Iterable[SubscriptionEvent]) -> None:
-        """Call the callbacks of each event in order, then wake the caller that waits for its subscription."""
+        """Call the callbacks of each subscription event in order, then wake any waiting `subscribe` or `unsubscribe`."""
         for event in events:
             subscription = event.subscription
             if self.is_closed:
@@ -188,7 +190,7 @@ class SubscriberSessionRunner:
                 logger.info("still not connected: %s", error)
 
     async def _exchange_messages_until_closed(self, socket: ClientWebSocket) -> ConnectionLost:
-        """Exchange messages until the connection ends, and return the reason."""
+        """Exchange messages with the broker until the connection ends, and return a `ConnectionLost` that says why."""
         self._deadlines_by_timer.clear()
         try:
             self._session.handle_connected()
@@ -210,7 +212,7 @@ class SubscriberSessionRunner:
         return ConnectionLost("the subscriber was closed")
 
     async def _handle_next_message_or_timer(self, socket: ClientWebSocket) -> None:
-        """Handle the next message or the next timer."""
+        """Wait for a broker message or the earliest timer, then run the message's callbacks or the timer's action."""
         self._update_timer_deadlines()
         timer = min(self._deadlines_by_timer, key=self._deadlines_by_timer.__getitem__)
         deadline = self._deadlines_by_timer[timer]
@@ -228,7 +230,7 @@ class SubscriberSessionRunner:
                 self._handle_expired_timer(timer)
 
     async def _fetch_token(self) -> None:
-        """Pass a token to the session. If the token endpoint is unavailable, schedule a retry."""
+        """Fetch a bearer token for the subscriptions. Retry later after a temporary error, or else fail them all."""
         source, refused = self._session.token_source, self._session.refused_token
         try:
             token = source.known(refused) or await source.token_async(refused)

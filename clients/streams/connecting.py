@@ -39,7 +39,10 @@ _STATUSES_WORTH_ANOTHER_RELAY = REDIRECT_STATUSES | {401, 403, 404}
 
 
 class StreamConnector:
-    """Opener of connections to a stream. `resume_parameters` returns the query parameters to resume with at a URL."""
+    """Connector that tries a stream's servers in turn, following redirects, until one sends the stream.
+
+    `resume_parameters` maps a server's URL to the query parameters with which the consumer resumes there.
+    """
 
     def __init__(  # noqa: PLR0913 - all but two are keywords
         self,
@@ -133,7 +136,7 @@ class StreamConnector:
                 return reply, None if 200 <= reply.status < 300 else self._build_refusal_error(reply, route)
 
     def _might_other_relay_accept(self, reply: HttpReply, route: RequestRedirectChain) -> bool:
-        """Return whether another relay might accept the request that this relay refused."""
+        """Return whether a refusal may be specific to the server that sent it, so that another relay is worth trying."""
         status = reply.status
         if status == 404 and route.was_redirected and self.has_connected:
             return True  # The relay has left the stream.

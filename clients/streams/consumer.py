@@ -60,11 +60,11 @@ class _BaseStreamConsumer:
 
     @property
     def last_seen(self) -> str | None:
-        """The ID of the last event that was processed."""
+        """The ID of the last event that the application has finished with, after which the consumer would resume."""
         return self._session.last_seen
 
     def done(self) -> None:
-        """Mark the most recent event as processed.
+        """Mark the most recent event as processed, so that it is not delivered again after a restart.
 
         Requesting the next event does this implicitly. Call `done` if the program may stop or crash before then.
         """

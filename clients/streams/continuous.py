@@ -57,7 +57,7 @@ class UnacknowledgedEventBuffer:
 
     @property
     def is_queue_full(self) -> bool:
-        """Whether the queue has reached `waiting_items`."""
+        """Whether the number of events that wait for a POST has reached the setting `waiting_items`."""
         return len(self._queued_events) >= self._max_queued_events
 
     @property
@@ -80,7 +80,7 @@ class UnacknowledgedEventBuffer:
 
     @property
     def has_posted_all_events_to_flush(self) -> bool:
-        """Whether a flush is waiting and all of its events are in the current POST."""
+        """Whether a call to `flush` is waiting, and the current POST already contains all events that it waits for."""
         return (
             self.acknowledged_event_count
             < self.flush_until_event_count
@@ -178,7 +178,7 @@ class AsyncContinuousPublisher(AsyncCloseOnExitMixin):
         self._raise_if_failed()
 
     async def close(self, timeout_s: float | None = None) -> None:
-        """Flush and stop the publisher. Events still unacknowledged after `timeout_s` are dropped.
+        """Wait until the server has acknowledged all events, and stop. Events still pending at `timeout_s` are dropped.
 
         The default timeout is `settings.timeout_s`.
 
@@ -265,7 +265,10 @@ class AsyncContinuousPublisher(AsyncCloseOnExitMixin):
         return reply
 
     async def _send_body(self, post: ChunkedPost) -> None:
-        """Resend the events of a failed attempt, then send new events until the POST must end."""
+        """Write events to a chunked POST: first those of a failed attempt, then new ones as they are published.
+
+        Return when the POST reaches its size or time limit, or contains all events that a flush waits for.
+        """
         loop = asyncio.get_running_loop()
         ends_at = loop.time() + self._settings.post_s
         data = self._send_buffer.current_post_body() + self._send_buffer.move_queued_events_to_post()
@@ -283,7 +286,10 @@ class AsyncContinuousPublisher(AsyncCloseOnExitMixin):
             data = self._send_buffer.move_queued_events_to_post()
 
     async def _wait_for_events(self) -> None:
-        """Wait for an event, and then `buffering_s` for more events unless a flush is waiting."""
+        """Wait until an event is queued, and then another `buffering_s` seconds so that more events share its chunk.
+
+        The extra wait is skipped if a call to `flush` is waiting.
+        """
         self._sender_wakeup_event.clear()
         while self._send_buffer.is_queue_empty and not self._send_buffer.has_posted_all_events_to_flush:
             await self._sender_wakeup_event.wait()
@@ -314,5 +320,5 @@ class ContinuousPublisher(CloseOnExitMixin):
         _SHARED_EVENT_LOOP_THREAD.run(self._async_publisher.flush(timeout_s))
 
     def close(self, timeout_s: float | None = None) -> None:
-        """Flush and stop the publisher. See `AsyncContinuousPublisher.close`."""
+        """Block until the server has acknowledged all events, and stop. See `AsyncContinuousPublisher.close`."""
         _SHARED_EVENT_LOOP_THREAD.run(self._async_publisher.close(timeout_s))

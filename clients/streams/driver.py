@@ -251,7 +251,7 @@ class _ErrorResponseReadLimit:
         self._deadline = time.monotonic() + _error_body_timeout_s(call, settings)
 
     def should_read_more(self, body: bytes) -> bool:
-        """Return whether to continue reading an error response after `body`."""
+        """Return whether the response is an error, and the `body` read so far is within the size and time limits."""
         return (
             self._is_error_response
             and len(body) < _MAX_ERROR_BODY_BYTES

@@ -108,7 +108,9 @@ def any_of(*filters: EventPredicate) -> EventPredicate:
 
 
 def build_filters(parameters: Iterable[tuple[str, str]]) -> list[EventPredicate]:
-    """Build filters from (name, value) pairs. Values of the same name are alternatives; all names must match.
+    """Build one event predicate for each filter name in (name, value) pairs, such as ("source", "sensor-1").
+
+    A predicate accepts an event that matches any value of its name. An event must pass all predicates.
 
     Raises:
         ValueError: A name is not in `FILTER_NAMES`, or a value is invalid.

@@ -106,7 +106,7 @@ class ConsumerHooks:
 
 
 class ConsumerSession:
-    """State of one consumer of one stream, across all of its connections."""
+    """The logic of a stream consumer without I/O: it reconnects, resumes, drops duplicates and reports lost events."""
 
     def __init__(  # noqa: PLR0913 - all but two are keywords
         self,
@@ -122,7 +122,9 @@ class ConsumerSession:
         clock: Callable[[], float] = monotonic_time_s,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
-        """Prepare to consume from any of `urls`, starting with the first. A `state` file overrides `last_seen`.
+        """Prepare to read a stream from any of `urls`, starting with the first.
+
+        A position that is saved in the `state` file overrides `last_seen`.
 
         `clock` returns monotonic time, and `wall_clock` Unix time.
 
@@ -156,11 +158,13 @@ class ConsumerSession:
 
     @property
     def last_seen(self) -> str | None:
-        """The ID of the last event that was processed."""
+        """The ID of the last event that the application has finished with, after which the consumer would resume."""
         return self._stream_progress.last_seen_event_id
 
     def iter_steps(self) -> ConsumerStepGenerator:
-        """Yield I/O steps and batches of events. Return only if the stream ends and `reconnect` is off.
+        """Yield the requests, reads and waits for the caller to perform, and the batches of events that result.
+
+        The generator returns only if the stream ends and the setting `reconnect` is off.
 
         Raises:
             BrokerRefused: The server responded with a 4xx. Among relays that a tracker chose, two did, or the
@@ -201,7 +205,7 @@ class ConsumerSession:
         self._event_being_processed = event
 
     def mark_delivered_events_processed(self) -> None:
-        """Mark all events up to the last delivered event as processed."""
+        """Advance the resume position to the event that was last given to the application, which has finished with it."""
         delivered, self._event_being_processed = self._event_being_processed, None
         while delivered is not None and self._unprocessed_events:
             event = self._unprocessed_events.popleft()
@@ -266,7 +270,7 @@ class ConsumerSession:
         return tuple(event for event in new_events.values() if self._should_deliver_event(event))
 
     def _mark_all_events_processed(self) -> None:
-        """Mark all received events as processed."""
+        """Advance the resume position past all received events, including those that the filters rejected."""
         while self._unprocessed_events:
             self._record_processed_event(self._unprocessed_events.popleft())
 
@@ -285,7 +289,7 @@ class ConsumerSession:
 
 
 def _split_events_at_gap_markers(events: list[Item]) -> Iterator[list[Item]]:
-    """Split events before each gap marker, so that earlier events are processed before `on_gap` is called.
+    """Split a list of events before each marker of lost events, so that `on_gap` is called after the earlier events.
 
     Always yields at least one list, which may be empty.
     """

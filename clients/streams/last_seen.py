@@ -69,7 +69,7 @@ class LastSeenPositionFile:
         return LastSeen(last, before, relay, at)
 
     def save(self, position: LastSeen) -> None:
-        """Replace the saved position."""
+        """Write a consumer's position in the stream to the file as JSON, atomically replacing the previous one."""
         document: dict[str, str | float | None] = {
             "last_seen": position.last_event_id,
             "before": position.previous_event_id,

@@ -34,7 +34,7 @@ _MAX_LAST_SEEN_AGE_S = 999_999_999  # The protocol allows nine digits.
 
 
 class ConsumerProgress:
-    """The position of one consumer in a stream, with the state needed to detect gaps.
+    """A consumer's position in a stream, with the state for dropping duplicates and detecting lost events.
 
     `position` is where a previous process stopped, and `state` the file to save it in. `clock` returns
     monotonic time, and `wall_clock` Unix time.
@@ -69,12 +69,12 @@ class ConsumerProgress:
         self._origin_streams_with_possible_gap: set[str] = set()  # Their first event may also follow a gap.
 
     def __contains__(self, event_id: str) -> bool:
-        """Return whether the event was processed and is still remembered."""
+        """Return whether `event_id` is among the remembered IDs of the events that the consumer has already processed."""
         return event_id in self._seen_events
 
     @property
     def last_seen_event_id(self) -> str | None:
-        """The ID of the last event that was processed."""
+        """The ID of the last event that the application has finished with, after which the consumer would resume."""
         return self._last_seen_position.last_event_id if self._last_seen_position is not None else None
 
     def build_resume_query_parameters(self, url: str) -> QueryParameters:
@@ -113,7 +113,10 @@ class ConsumerProgress:
         )
 
     def on_connected(self, reply: HttpReply) -> None:
-        """Record a new connection that was opened with the most recent `build_resume_query_parameters`."""
+        """Determine from a new connection's response headers whether events may have been lost while reconnecting.
+
+        The connection must have been opened with the most recent `build_resume_query_parameters`.
+        """
         last_position, resume_point = self._last_seen_position, self._resume_point
         overlap_header = reply.headers.get(_REPLAY_OVERLAP_HEADER)
         # If the server knows the `last-seen` event, it also has all later events.
@@ -142,12 +145,15 @@ class ConsumerProgress:
             self._last_seen_position = LastSeen(unquote(position_header))
 
     def on_data_received(self) -> None:
-        """Record the arrival time of the events that are added next."""
+        """Record the current time as the arrival time of the events in the chunk that was just received."""
         self._seen_events.on_data_received()
         self._chunk_received_at = self._wall_clock()
 
     def may_have_missed_events_before(self, event: Item, *, is_duplicate: bool) -> bool:
-        """Return whether events may be missing before `event`. Must be called for every event except gap markers."""
+        """Return whether events before `event` may have been lost while the consumer reconnected.
+
+        This must be called for every received event except gap markers.
+        """
         first_may_follow_gap, self._first_event_may_follow_gap = self._first_event_may_follow_gap, False
         origin = _get_origin_stream_id(event)
         is_outside_overlap = origin in self._origin_streams_with_possible_gap
@@ -155,7 +161,10 @@ class ConsumerProgress:
         return not is_duplicate and (first_may_follow_gap or is_outside_overlap)
 
     def record_processed_event(self, event: Item) -> None:
-        """Record an event as processed."""
+        """Remember an event's ID in order to drop duplicates, and make the event the position to resume after.
+
+        Commands and gap markers are remembered, but do not change the position.
+        """
         if parse_gap_marker(event) is not None:
             self._seen_events.add_gap_marker_id(
                 event.event_id
@@ -167,7 +176,7 @@ class ConsumerProgress:
             self._last_seen_position = LastSeen(event.event_id, self.last_seen_event_id, relay)
 
     def save_position(self) -> None:
-        """Write the position to the state file if it has changed."""
+        """Write the ID of the last processed event to the consumer's state file, if there is one and the ID has changed."""
         position = self._last_seen_position
         if self._state_file is not None and position is not None and position != self._saved_position:
             age_s = self._seen_events.max_resume_event_age_s() if position.relay_url is not None else math.inf
@@ -185,7 +194,7 @@ class ConsumerProgress:
         return delay_s + self._publisher_clock_skew_s
 
     def _saved_position_age_s(self) -> float:
-        """Return the age of the position that a previous process saved, or infinity if it is unknown."""
+        """Return the seconds since the last event that a previous process saw was published, or infinity if unknown."""
         timestamp = self._last_seen_position.published_at if self._last_seen_position is not None else None
         age_s = self._wall_clock() - timestamp if timestamp is not None else math.inf
         return age_s if age_s >= 0 else math.inf  # Negative if the clock was set back.
@@ -201,5 +210,8 @@ def parse_event_timestamp(event: Item) -> float | None:
 
 
 def _get_origin_stream_id(event: Item) -> str:
-    """Return the ID of the stream where an event was first published. All relays order one origin's events alike."""
+    """Return the ID of the stream to which an event was first published.
+
+    All relays deliver the events that were first published to the same stream in the same order.
+    """
     return event.aggregator_ids[0] if event.aggregator_ids else event.source_id

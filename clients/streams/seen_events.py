@@ -52,7 +52,11 @@ def monotonic_time_s() -> float:
 
 
 class RelayResumePoint(NamedTuple):
-    """Position to resume at: `replay_before_event_s` seconds before the event `event_id`, which arrived at `event_received_at`."""
+    """The position from which a consumer asks another relay to replay a stream: some seconds before a known event.
+
+    The replay starts `replay_before_event_s` seconds before the event `event_id`, which arrived at
+    `event_received_at`.
+    """
 
     event_id: str
     replay_before_event_s: float
@@ -60,7 +64,10 @@ class RelayResumePoint(NamedTuple):
 
 
 class SeenEvents:
-    """The IDs and arrival times of the last `max_ids` processed events. `clock` returns monotonic time."""
+    """The IDs and arrival times of a consumer's recent events, for dropping duplicates and choosing where to resume.
+
+    At most `max_ids` IDs are remembered. `clock` returns monotonic time.
+    """
 
     def __init__(
         self,
@@ -69,7 +76,10 @@ class SeenEvents:
         previous_ids: Iterable[str] = (),
         age_s: float = math.inf,
     ) -> None:
-        """Start with the `previous_ids` that an earlier process handled `age_s` seconds ago (infinite if unknown)."""
+        """Start with the IDs of the events that the consumer processed before a restart, `age_s` seconds ago.
+
+        `age_s` is infinite if it is unknown.
+        """
         self._max_remembered_event_ids = max_ids
         self._clock = clock
         self._last_event_before_restart_at = clock() - age_s
@@ -95,7 +105,10 @@ class SeenEvents:
         return event_id in self._arrival_and_publish_times_by_id or event_id in self._gap_marker_ids
 
     def on_connected(self, age_s: float | None = None) -> None:
-        """Record a new connection that resumes after an event of age `age_s`, or starts afresh if that is None."""
+        """Record when a new connection was opened, and how late the events that it replays may be.
+
+        The connection resumes after an event that is `age_s` seconds old, or starts afresh if `age_s` is None.
+        """
         now = self._chunk_received_at = self._clock()
         self._resume_event_published_at = now - (age_s or 0.0)
         if age_s is None:
@@ -113,11 +126,15 @@ class SeenEvents:
             self._all_events_remembered_since = now - delay_s
 
     def on_data_received(self) -> None:
-        """Record the current time as the arrival time of the events that are added next."""
+        """Record the current time as the arrival time of the events in the chunk that was just received."""
         self._chunk_received_at = self._clock()
 
     def add(self, event_id: str, origin: str = "", delay_s: float = math.inf) -> None:
-        """Remember an event from `origin` that was published at most `delay_s` before it arrived (infinite if unknown)."""
+        """Remember a processed event's ID and arrival time, and forget the oldest IDs if there are too many.
+
+        `origin` is the stream to which the event was first published, at most `delay_s` seconds before it arrived
+        (infinite if unknown).
+        """
         now = self._last_event_received_at = self._chunk_received_at
         self._last_event_published_at = now - delay_s
         if event_id not in self._arrival_and_publish_times_by_id:
@@ -149,7 +166,10 @@ class SeenEvents:
             self._gap_marker_ids.popitem(last=False)
 
     def choose_resume_point(self, overlap_s: float) -> RelayResumePoint | None:
-        """Return the position to resume at on another relay, or None if no event has arrived yet."""
+        """Choose a recent event, and how many seconds before it another relay should start replaying the stream.
+
+        `overlap_s` is the desired number of seconds. Return None if no event has arrived yet.
+        """
         if (
             self._last_event_received_at is None
             or self._all_events_remembered_since is None
@@ -217,7 +237,7 @@ class SeenEvents:
         return 0.0
 
     def origin_streams_idle_since(self, since: float) -> set[str]:
-        """Return the IDs of the recently active origin streams that have sent no event since the time `since`.
+        """Return the IDs of the streams that recent events were first published to, but none after the time `since`.
 
         An event's origin is the stream to which it was first published.
         """
@@ -228,7 +248,7 @@ class SeenEvents:
         }
 
     def _most_idle_origin_last_event_at(self) -> float:
-        """Return when the last event arrived from the origin stream that has been silent for the longest time.
+        """Return when the last event arrived from the longest-silent of the streams that events are first published to.
 
         Origins that have been idle for too long are evicted first.
         """

@@ -161,10 +161,13 @@ def _strip_query_parameters(url: str, names: frozenset[str]) -> str:
 
 
 class StreamServerSelector:
-    """The servers that one consumer can connect to. `current_relay_url` is the current or most recent one, or None."""
+    """Selector of the order in which a consumer tries a stream's servers, and of the failed relays to avoid.
+
+    `current_relay_url` is the URL of the current or most recent server, or None.
+    """
 
     def __init__(self, urls: Sequence[str], settings: StreamSettings, relay_url: str | None = None) -> None:
-        """Start with the user's `urls`, and with the `relay_url` that a previous process used.
+        """Start with the stream `urls` that the user configured, and the `relay_url` that was in use before a restart.
 
         Raises:
             ValueError: An entry of `settings.trusted_redirects` is not a server URL.
@@ -190,7 +193,7 @@ class StreamServerSelector:
 
     @property
     def was_relay_chosen_by_tracker(self) -> bool:
-        """Whether a tracker chose the current relay, and can therefore offer another one."""
+        """Whether the current server was chosen by a tracker, which redirects clients and can offer another server."""
         return (
             self._last_successful_redirect_chain is not None
             and self._last_successful_redirect_chain.url == self.current_relay_url
@@ -198,7 +201,11 @@ class StreamServerSelector:
         )
 
     def iter_servers_to_try(self) -> Iterator[RequestRedirectChain]:
-        """Yield a new redirect chain that starts at each server, in the order in which to try the servers."""
+        """Yield the servers in the order in which to try them, each as an object that tracks the request's redirects.
+
+        The order is the first configured URL, the target of the last successful redirect, and the other configured
+        URLs.
+        """
         first, *others = self._configured_urls
         yield RequestRedirectChain(first, self._token_forwarding_policy)
         last_route = self._last_successful_redirect_chain
@@ -217,7 +224,7 @@ class StreamServerSelector:
         return route.start_url == self._configured_urls[-1]
 
     def response_timeout_s(self, route: RequestRedirectChain) -> float | None:
-        """Return the timeout for the response head on a route, or None for no special limit.
+        """Return how long to wait for the response headers from `route.url`, or None to use the normal read timeout.
 
         Trackers and their relays respond immediately. Some other servers respond only when they have an event.
         """
@@ -225,7 +232,10 @@ class StreamServerSelector:
         return self._tracker_timeout_s if is_tracker_or_relay else None
 
     def tracker_query_parameters(self, route: RequestRedirectChain) -> tuple[tuple[str, str], ...]:
-        """Return the `region` and `avoid` query parameters if the route leads to a tracker, and otherwise none."""
+        """Return the query parameters that tell a redirecting server (tracker) the preferred region and failed relays.
+
+        They are `region` and `avoid`. The result is empty if `route.url` is not a tracker's URL.
+        """
         if not is_tracker_url(route.url):
             return ()
         region = (("region", self._preferred_relay_region),) if self._preferred_relay_region else ()
@@ -239,14 +249,17 @@ class StreamServerSelector:
             self._last_successful_redirect_chain = route
 
     def record_connection_failure(self, route: RequestRedirectChain) -> None:
-        """Record that connecting to a relay failed, so that the tracker is asked to choose another relay."""
+        """Remember that the relay to which a request was redirected has failed, so that the next request avoids it."""
         if route.was_redirected:
             self._failed_relays_to_avoid[route.relay_id or _relay_base_url(route.url)] = None
             if len(self._failed_relays_to_avoid) > _MAX_FAILED_RELAYS_TO_AVOID:
                 del self._failed_relays_to_avoid[next(iter(self._failed_relays_to_avoid))]
 
     def clear_avoided_relays(self) -> None:
-        """Allow all relays again. Called when no other relay is available, since a failed relay may have recovered."""
+        """Forget which relays have failed, so that the consumer may be redirected to them again.
+
+        This is called when no other relay is available, since a failed relay may have recovered.
+        """
         self._failed_relays_to_avoid.clear()
 
     def record_disconnect(self) -> None:

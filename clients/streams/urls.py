@@ -11,7 +11,10 @@ _ALL_STREAM_ENDPOINTS = {*CONSUME_ENDPOINTS, "long-polling", "publish", "publish
 
 
 def consume_url(url: str, endpoint: str = "compressed") -> str:
-    """Return `url` if it already ends in one of `CONSUME_ENDPOINTS`, and otherwise the stream's URL for `endpoint`.
+    """Return the URL to read a stream from, given any of the stream's URLs.
+
+    A `url` that already ends in one of `CONSUME_ENDPOINTS` is returned unchanged. Otherwise the result ends in
+    `endpoint`.
 
     Raises:
         ValueError: `url` is not the http or https URL of a stream.
@@ -29,7 +32,7 @@ def publish_url(url: str, endpoint: str = "publish") -> str:
 
 
 def is_tracker_url(url: str) -> bool:
-    """Return whether a URL is a tracker's redirect to a relay, such as /consume/NAME/compressed under any prefix."""
+    """Return whether a URL ends like /consume/NAME/compressed, the path at which a tracker redirects to a relay."""
     return _TRACKER_URL_PATH_PATTERN.search(urlsplit(url).path) is not None
 
 

@@ -62,11 +62,11 @@ class CountingListener(ChatListener):
         self.totals.received += 1
 
     def on_receipt_seen_by_sender(self, _: NamedNode) -> None:
-        """Count a message whose recipient has learned that the sender saw the receipt."""
+        """Count a message whose recipient saw the sender delete it, which confirms that the sender knows it arrived."""
         self.totals.known += 1
 
     def on_message_delivered(self, _: NamedNode) -> None:
-        """Count a delivery receipt."""
+        """Count a message whose sender has learned that it reached its recipient."""
         self.totals.delivered += 1
 
     def on_message_deleted(self, _: NamedNode) -> None:

@@ -109,7 +109,7 @@ class ChatClient(AsyncCloseOnExitMixin):
 
 
 class _MessageReactingAgent(AsyncAggregator):
-    """Aggregator that runs one idempotent update for each message that appears in its query's results."""
+    """A subscriber that runs one idempotent SPARQL update for each chat message that appears in its query's results."""
 
     def __init__(
         self,
@@ -125,11 +125,14 @@ class _MessageReactingAgent(AsyncAggregator):
         self._stopping_event = asyncio.Event()
 
     async def on_first_results(self, rows: list[Solution]) -> None:
-        """Process the messages that arrived while the user was offline like new messages."""
+        """Run the agent's update for each message in the initial results, which arrived while the user was offline."""
         await self._run_update_for_new_messages(rows)
 
     async def on_notification(self, notification: Notification) -> None:
-        """Process added rows before removed rows, so that renaming a sender does not make its messages vanish."""
+        """Run the agent's update for each new message, and report the messages that have left the results.
+
+        Added rows come before removed rows, so that renaming a sender does not make its messages vanish.
+        """
         self._listener.on_broker_notification()
         delta = notification.delta
         await self._run_update_for_new_messages(rows_to_solutions(delta.vars, delta.added.elements()))
@@ -150,7 +153,7 @@ class _MessageReactingAgent(AsyncAggregator):
         self._listener.on_error(error)
 
     async def close(self) -> None:
-        """Close both connections, abandoning any update that is waiting for a retry."""
+        """Close the subscription and update connections, abandoning any update that is waiting for a retry."""
         self._stopping_event.set()
         await super().close()
 
@@ -174,7 +177,7 @@ class MessageReceiver(_MessageReactingAgent):
         self._listener.on_message(ChatMessage.from_row(row))
 
     def on_message_left_results(self, message: NamedNode) -> None:
-        """Report that the sender has deleted a message, and has therefore seen the receipt."""
+        """Tell the listener that the sender has deleted an incoming message, and so knows that it was delivered."""
         self._listener.on_receipt_seen_by_sender(message)
 
 

@@ -41,10 +41,10 @@ class ChatListener:
         """Handle an incoming message."""
 
     def on_receipt_seen_by_sender(self, message: NamedNode) -> None:
-        """Handle the confirmation that the sender of an incoming message has seen its delivery receipt."""
+        """React to the sender deleting an incoming message, which confirms that the sender knows it was delivered."""
 
     def on_message_delivered(self, message: NamedNode) -> None:
-        """Handle the delivery receipt of an outgoing message."""
+        """React to the confirmation that an outgoing message has reached its recipient."""
 
     def on_message_deleted(self, message: NamedNode) -> None:
         """Handle the deletion of an outgoing message from the store."""

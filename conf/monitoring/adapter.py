@@ -57,7 +57,7 @@ class MqttAdapter:
         self._warned_topics: set[str] = set()
 
     async def run(self) -> None:
-        """Process MQTT messages until canceled.
+        """Update the mapped observations with the numbers in incoming MQTT messages, until canceled.
 
         Raises:
             ClientError: The broker is unreachable at startup or rejects the subscription.

@@ -28,7 +28,10 @@ _QUEUE_DRAIN_TIMEOUT_S = 10.0  # time to store the queued rows at shutdown
 
 
 class ObservationHistoryWriter(MonitoringConsumer):
-    """Agent that runs STORE_OBSERVATION for each row added to the results of OBSERVATIONS_VALUES."""
+    """An agent that copies each new observation value from the broker to the SPARQL endpoint that keeps the history.
+
+    It runs STORE_OBSERVATION for each row added to the results of OBSERVATIONS_VALUES.
+    """
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "OBSERVATIONS_VALUES", settings=settings)
@@ -38,7 +41,7 @@ class ObservationHistoryWriter(MonitoringConsumer):
         self._queued_rows: asyncio.Queue[Solution] = asyncio.Queue(MAX_QUEUED_ROWS)
 
     async def run(self) -> None:
-        """Store values until canceled, then drain the queue for a limited time.
+        """Copy observation values to the history endpoint until canceled, then store queued ones for a limited time.
 
         Raises:
             ClientError: The broker is unreachable at startup or rejects the subscription.

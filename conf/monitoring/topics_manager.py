@@ -22,7 +22,10 @@ MAPPINGS_JSAP_KEY_PATH = "extended.semantic-mappings"
 
 @dataclass(frozen=True, slots=True)
 class TopicToObservationMapping:
-    """Link from the name of a reading to an observation. IRIs may be prefixed names from the profile."""
+    """A mapping from the name of a sensor reading, by default its MQTT topic, to the observation that it updates.
+
+    IRIs may be prefixed names from the profile.
+    """
 
     topic: str
     observation: str
@@ -52,7 +55,7 @@ class TopicToObservationMapping:
         )
 
     def to_sparql_bindings(self) -> dict[str, object]:
-        """Return the forced bindings for the ADD_OBSERVATION update."""
+        """Return the mapping's fields as values for the variables of the ADD_OBSERVATION update."""
         return {**asdict(self)}
 
 
@@ -83,14 +86,14 @@ class TopicToObservationIndex(MonitoringConsumer):
         return tuple(self._observations_by_topic.get(name, ()))
 
     def on_added(self, rows: list[Solution]) -> None:
-        """Add new mappings to the index."""
+        """Index the mappings from reading names to observations that the subscription reports as added."""
         for row in rows:
             match row:
                 case {"topic": Literal(value=topic), "observation": NamedNode() as observation}:
                     self._observations_by_topic[topic].add(observation)
 
     def on_removed(self, rows: list[Solution]) -> None:
-        """Remove deleted mappings from the index."""
+        """Drop the mappings from reading names to observations that the subscription reports as removed."""
         for row in rows:
             match row:
                 case {"topic": Literal(value=topic), "observation": NamedNode() as observation}:

@@ -46,7 +46,7 @@ class ObservationValuesDisplay(MonitoringConsumer):
             await self.stay_subscribed()
 
     def on_added(self, rows: list[Solution]) -> None:
-        """Display new values."""
+        """Show new observation values in the table, or print one line for each if the output is not a terminal."""
         for row in rows:
             cells = [_format_term(row[name]) for name in DISPLAY_COLUMN_NAMES]
             self._table_cells_by_row_key[_row_key(row)] = cells

@@ -39,7 +39,7 @@ class WebhookBodyTemplate:
     """A compiled template for the body of a webhook request. `variables` has the names of its placeholders."""
 
     def __init__(self, path: str, template: str, content_type: str) -> None:
-        """Compile the template of the setting at `path`.
+        """Compile `template` for bodies of `content_type`. `path` is the setting's name, for error messages.
 
         Raises:
             ConfigError: If the template is malformed, or values cannot be escaped for the content type.
@@ -79,7 +79,7 @@ class WebhookBodyTemplate:
                 raise ConfigError(f"{path} is not JSON, as content_type says: {error}") from error
 
     def render(self, row: Mapping[str, SparqlJsonTerm]) -> bytes:
-        """Fill the template with the values of a row. An unbound variable is empty, or `null` in JSON."""
+        """Fill the template with the values of a query result row. An unbound variable is empty, or `null` in JSON."""
         filled = "".join(
             literal + encode(row.get(name)) for literal, name, encode in self._text_and_placeholder_parts
         )

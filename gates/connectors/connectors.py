@@ -45,7 +45,7 @@ class Connectors:
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Run all outputs and inputs until the `async with` block ends.
+        """Run all configured MQTT, Kafka and webhook connectors until the `async with` block ends.
 
         Raises:
             ConfigError: A connector's settings are invalid.
@@ -70,7 +70,7 @@ class Connectors:
             await asyncio.gather(*(connector.close() for connector in self._all_connectors()))
 
     def health(self) -> dict[str, Any]:
-        """Return the totals, and the state of each output and input by name."""
+        """Return the message counters and current error of each connector by name, with totals for outputs and inputs."""
         outputs = {name: connector.health() for name, connector in self._output_connectors.items()}
         inputs = {name: connector.health() for name, connector in self._input_connectors.items()}
         return {
@@ -81,7 +81,7 @@ class Connectors:
         }
 
     def describe_failing_connectors(self) -> dict[str, str]:
-        """Describe the first failing output and the first failing input. A description is empty if none fails."""
+        """Return the name and error of the first failing connector under "outputs" and "inputs", or "" if none fails."""
         return {
             section: next(
                 (

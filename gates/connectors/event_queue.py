@@ -33,7 +33,9 @@ _MAX_BATCH_BYTES = 4 * 1024 * 1024
 
 
 class UndeliveredEventQueue(ConnectorStateFile):
-    """An SQLite file with an output's undelivered events, and the query results that the receiver has once all are delivered.
+    """An SQLite queue of the changes in a query's results that await delivery to a webhook, MQTT or Kafka.
+
+    The file also holds the query results that the receiver will have once all events are delivered.
 
     Each change updates both in one transaction. If changes were missed, because the broker was killed, the
     queue was full or the subscription ended, the difference between the stored and the current results is sent as one
@@ -49,7 +51,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
     """
 
     def __init__(self, path: Path | None, config: OutputConfig, variables: Collection[str] = ()) -> None:
-        """Open or create the queue. `variables` are those of the body templates, which the results must have.
+        """Open or create the queue file. `variables` are the query variables that the webhook's body templates need.
 
         Raises:
             StoreError: If the file cannot be used, or another process has it open.
@@ -88,7 +90,9 @@ class UndeliveredEventQueue(ConnectorStateFile):
         return self.queued_bytes <= self.config.waiting_bytes // 2
 
     def enqueue_result_changes(self, changes: Sequence[QueryResultsChange]) -> None:
-        """Queue events for changes in the results, in order. Initial results are compared with the stored results first.
+        """Convert changes in a query's results to events, and append them to the queue in order.
+
+        The complete results of a new subscription are first reduced to their difference from the stored results.
 
         Raises:
             RequestError: The results lack a variable of the key or of a body template.
@@ -156,7 +160,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
         self.queued_bytes -= stored_bytes
 
     def split_oversized_event(self, event: OutputEvent, max_bytes: int, *, must_shrink: bool) -> bool:
-        """Replace the first event by events whose rows take at most `max_bytes`. Return whether there are several.
+        """Split the oldest queued event into events with at most `max_bytes` of rows. Return False if it stays whole.
 
         With `must_shrink`, the limit is at most half the size of the event's rows.
 
@@ -202,7 +206,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
         return True
 
     def move_to_dead_letter_file(self, event: OutputEvent, reason: str) -> None:
-        """Move the first event to the file of undeliverable events, which is rotated at `waiting_bytes`.
+        """Move the oldest queued event to the file of undeliverable events, which is rotated at `waiting_bytes` bytes.
 
         Raises:
             StoreError: If a file cannot be written. The event then stays in the queue.
@@ -247,7 +251,10 @@ class UndeliveredEventQueue(ConnectorStateFile):
     def _compute_result_deltas_to_send(
         self, change: QueryResultsChange, previous_variables: tuple[str, ...], *, is_first: bool
     ) -> Iterator[QueryResultsChange]:
-        """Yield the deltas to send for a change. Initial results are reduced to their difference from the stored results."""
+        """Yield the added and removed rows that the receiver needs in order to catch up with `change`.
+
+        The complete results of a new subscription are reduced to their difference from the stored results.
+        """
         if not change.is_initial_results:
             if change:
                 yield change

@@ -31,7 +31,10 @@ class QueryResultsChange:
 
     @classmethod
     def from_notification(cls, notification: Notification) -> QueryResultsChange:
-        """Convert a notification to a change. The first notification of a subscription holds the initial results."""
+        """Convert a subscription's notification to its added and removed rows, each serialized as JSON.
+
+        The first notification of a subscription holds the initial results.
+        """
         delta = notification.delta
         added, removed = _serialize_rows(delta.vars, delta.added), _serialize_rows(delta.vars, delta.removed)
         return cls(delta.vars, added, removed, is_initial_results=not notification.sequence)
@@ -52,7 +55,10 @@ def _serialize_rows(variables: tuple[str, ...], rows: Mapping[Row, int]) -> Coun
 
 @dataclass(frozen=True, slots=True)
 class OutputMessageRows:
-    """The rows of a change that go into one message. `partition_key` is the value of the key variable that these rows share."""
+    """The added and removed query result rows that are sent in one webhook, MQTT or Kafka message.
+
+    `partition_key` is the value that these rows share for the query variable named in the setting `key`.
+    """
 
     partition_key: str | None
     removed: list[str] = field(default_factory=list)
@@ -60,7 +66,7 @@ class OutputMessageRows:
 
     @property
     def cloud_event_type(self) -> str:
-        """The CloudEvents `cloud_event_type` attribute, which says whether rows were added, removed or both."""
+        """The CloudEvents `type` attribute, which says whether rows were added, removed or both."""
         if self.removed:
             return "triplewire.changed" if self.added else "triplewire.removed"
         return "triplewire.added"
@@ -81,7 +87,7 @@ class OutputMessageRows:
 def split_change_by_key_and_size(
     change: QueryResultsChange, key: str, max_bytes: int
 ) -> Iterator[OutputMessageRows]:
-    """Split a change into parts: one for each value of the variable `key`, and none much larger than `max_bytes`.
+    """Split changed result rows into messages, by the value of the variable `key` and to about `max_bytes` each.
 
     Removed rows come before added rows. An empty change yields one empty part.
     """
@@ -97,7 +103,7 @@ def split_change_by_key_and_size(
 
 
 def split_rows_by_size(original: OutputMessageRows, max_bytes: int) -> Iterator[OutputMessageRows]:
-    """Split a part into parts whose rows take at most `max_bytes`. A larger row gets a part of its own."""
+    """Split one message's rows into messages with at most `max_bytes` of rows. A larger row is sent on its own."""
     part, size = OutputMessageRows(original.partition_key), 0
     for position, row in enumerate((*original.removed, *original.added)):
         length = len(row.encode())
@@ -121,7 +127,7 @@ def term_text(term: Mapping[str, Any]) -> str:
 
 
 class OutputEvent(NamedTuple):
-    """A queued message of an output. Its `id` stays the same when delivery is retried."""
+    """A change in a query's results, queued as a message for a webhook, MQTT or Kafka. Its `id` survives retries."""
 
     sequence: int
     id: str
@@ -146,7 +152,7 @@ class OutputEvent(NamedTuple):
     def parse_added_and_removed_rows(
         self,
     ) -> tuple[tuple[str, ...], list[dict[str, Any]], list[dict[str, Any]]]:
-        """Parse the body into the variables, the removed rows and the added rows."""
+        """Parse the event's JSON body, and return the query variables, the removed rows and the added rows."""
         notification = json.loads(self.body)["notification"]
         removed, added = notification["removedResults"], notification["addedResults"]
         return tuple(added["head"]["vars"]), removed["results"]["bindings"], added["results"]["bindings"]

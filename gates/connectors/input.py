@@ -86,7 +86,7 @@ class InputConnector:
         self._conversion_thread_pool = ThreadPoolExecutor(1, f"input {name}")
 
     def health(self) -> dict[str, Any]:
-        """Return the counters and the current problem, for `/health`."""
+        """Return the connector's message counters and its current error, for `/health`."""
         last_error = self._last_error or self._message_source.last_error
         return {
             **asdict(self._statistics),
@@ -95,7 +95,7 @@ class InputConnector:
         }
 
     async def run(self) -> None:
-        """Process messages until cancelled."""
+        """Receive messages, apply them as SPARQL updates and acknowledge them, until cancelled."""
         while True:
             try:
                 if messages := await self._message_source.receive():
@@ -107,7 +107,7 @@ class InputConnector:
                 self._backoff.reset()
 
     async def close(self) -> None:
-        """Close the source and the state file."""
+        """Disconnect from the MQTT or Kafka server, and close the connector's state file."""
         await self._message_source.close()
         await asyncio.get_running_loop().run_in_executor(self._conversion_thread_pool, self._state_file.close)
         self._conversion_thread_pool.shutdown(wait=False)
@@ -127,7 +127,7 @@ class InputConnector:
     async def _convert_messages_to_updates(
         self, messages: Sequence[InputMessage]
     ) -> list[_MessageWithPendingUpdates]:
-        """Convert messages to updates with idempotency keys, and account for the messages that yield none."""
+        """Convert messages to SPARQL updates with idempotency keys. Messages that yield no update are only counted."""
         loop = asyncio.get_running_loop()
         while True:
             try:
@@ -182,7 +182,7 @@ class InputConnector:
                     self._count_message_without_effect(pending.message)
 
     async def _submit_with_retries(self, batch: Sequence[_MessageWithPendingUpdates]) -> UpdateResult | None:
-        """Submit messages as one update, and retry until it is applied or fails for good."""
+        """Submit the updates of several messages as one, and retry until it is applied or fails permanently."""
         key = next(
             (pending.idempotency_key.text for pending in reversed(batch) if pending.idempotency_key.text), ""
         )
@@ -261,7 +261,7 @@ def _group_messages_into_batches(
 
 
 def combine_updates(updates: Sequence[Update]) -> Update:
-    """Join updates that differ only in their forced bindings into one atomic update that applies them in order."""
+    """Join updates filled in from the same template into one atomic update that applies them in order."""
     if len(updates) == 1:
         return updates[0]
     first = updates[0].sparql

@@ -19,14 +19,17 @@ _MIN_RETAINED_IDEMPOTENCY_KEYS = 10_000
 
 
 class IdempotencyKey(NamedTuple):
-    """An idempotency key, which is empty for QoS 0. With a reused key, the update may have been applied already."""
+    """The key that keeps a message's update from being applied twice. It is empty for MQTT messages with QoS 0.
+
+    If the key is from an earlier delivery, the update may have been applied already.
+    """
 
     text: str
     is_from_earlier_delivery: bool = False
 
 
 class InputConnectorStateFile(ConnectorStateFile):
-    """The idempotency keys of an input's recent messages, and its MQTT subscriptions.
+    """An SQLite file with the idempotency keys of recently received messages, and the subscribed MQTT topics.
 
     The store applies an update with a known key only once, even after a crash. A message's key is persisted before its
     update is submitted, so a redelivered message gets the same key.
@@ -65,7 +68,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         return keys
 
     def record_pending_mqtt_subscription(self, topic: str) -> tuple[list[str], bool]:
-        """Record that the session is about to subscribe to `topic`.
+        """Record that the connector's MQTT session is about to subscribe to `topic`.
 
         Returns:
             The other filters that the session may have, and whether it is known to have `topic` alone.
@@ -80,7 +83,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         return stale_topics, bool(confirmed[topic]) and not stale_topics
 
     def confirm_mqtt_subscription(self, topic: str) -> None:
-        """Record that `topic` is the only filter of the session.
+        """Record that the connector's MQTT session is now subscribed to `topic` and to nothing else.
 
         Raises:
             StoreError: If the file cannot be written.

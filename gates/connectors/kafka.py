@@ -41,7 +41,7 @@ class KafkaSink:
     def __init__(
         self, path: str, source: str, config: OutputConfig, address: TopicAddress, transactional_id: str
     ) -> None:
-        """Prepare the sink of the settings at `path`.
+        """Configure the Kafka producer without connecting. `path` names the settings section in error messages.
 
         Raises:
             ConfigError: A file that the settings name cannot be used.
@@ -150,7 +150,7 @@ class KafkaSource:
     acknowledges_without_round_trip = False
 
     def __init__(self, path: str, config: InputConfig, address: TopicAddress, group: str) -> None:
-        """Prepare the source of the settings at `path`.
+        """Configure the Kafka consumer without connecting. `path` names the settings section in error messages.
 
         Raises:
             ConfigError: A file that the settings name cannot be used.
@@ -183,7 +183,7 @@ class KafkaSource:
         ]
 
     async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
-        """Commit the offsets after the processed messages."""
+        """Commit the consumer group's offsets past `messages`, so that Kafka does not deliver them again."""
         next_offsets = {
             TopicPartition(message.topic, message.ack_handle[0]): message.ack_handle[1] + 1
             for message in messages

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 @dataclass(frozen=True, slots=True)
 class InputMessage:
-    """An MQTT message or a Kafka record that an input has received.
+    """A received MQTT message or Kafka record, which is to be converted to a SPARQL update.
 
     Attributes:
         timestamp: The time of arrival, or Kafka's timestamp. None if the timestamp is invalid.
@@ -30,11 +30,11 @@ class InputMessage:
 
 
 class SourceUnavailable(Exception):
-    """The server of a source is unreachable or refuses the client."""
+    """The MQTT or Kafka server from which messages are read is unreachable or refuses the client."""
 
 
 class MessageSource(Protocol):
-    """The origin of an input's messages. A source connects on first use, and again after each failure.
+    """The interface for receiving MQTT or Kafka messages. It connects on first use, and again after each failure.
 
     Attributes:
         acknowledges_without_round_trip: Whether `acknowledge` returns without waiting for the server, so that it can
@@ -51,7 +51,7 @@ class MessageSource(Protocol):
         """
 
     async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
-        """Acknowledge processed messages.
+        """Tell the server that `messages` have been processed, so that it does not deliver them again.
 
         Raises:
             SourceUnavailable: If the acknowledgment fails. The messages are then delivered again.

@@ -48,7 +48,9 @@ _PERSISTENT_SESSION_EXPIRY_S, _TRANSIENT_SESSION_EXPIRY_S = 7 * 24 * 3600, 60
 
 
 class MqttSink:
-    """A sink that publishes events in order with QoS 1. With MQTT 5, their attributes are user properties.
+    """A publisher of events to an MQTT topic, in order and with QoS 1.
+
+    With MQTT 5, the events' CloudEvents attributes are sent as user properties.
 
     Many servers object to a message by closing the connection. After a lost connection, the sink therefore sends the
     affected events one at a time, which shows whether one of them is the cause.
@@ -57,7 +59,7 @@ class MqttSink:
     max_batch_size = 100
 
     def __init__(self, path: str, source: str, config: OutputConfig, address: TopicAddress) -> None:
-        """Prepare the sink of the settings at `path`.
+        """Configure the MQTT publisher without connecting. `path` names the settings section in error messages.
 
         Raises:
             ConfigError: If a file that the settings name cannot be used.
@@ -123,7 +125,7 @@ class MqttSink:
     def _build_topic_and_properties(
         self, client: MqttClient, event: OutputEvent
     ) -> tuple[str, Properties | None]:
-        """Build the topic and the properties of an event.
+        """Return the MQTT topic to which an event is published, and its MQTT 5 properties (None for older versions).
 
         Raises:
             Rejected: If MQTT or the server's maximum packet size does not allow the message.
@@ -188,14 +190,17 @@ class MqttSink:
 
 
 class MqttSource:
-    """A source that subscribes to a topic filter with QoS 1, in a session that the server keeps under the input's name."""
+    """A receiver of the messages on an MQTT topic filter, with QoS 1 and a session that outlasts reconnects.
+
+    The server keeps the session under the client ID in the connector's state file.
+    """
 
     acknowledges_without_round_trip = True
 
     def __init__(
         self, path: str, config: InputConfig, address: TopicAddress, state: InputConnectorStateFile
     ) -> None:
-        """Prepare the source of the settings at `path`.
+        """Configure the MQTT subscriber without connecting. `path` names the settings section in error messages.
 
         Raises:
             ConfigError: If a file that the settings name cannot be used.
@@ -304,7 +309,10 @@ def _percent_encode(text: str, unsafe: re.Pattern[str]) -> str:
 
 
 def _convert_mqtt_message(received: MqttMessage) -> InputMessage:
-    """Convert a message. A redelivery has the same packet identifier, and the DUP flag (MQTT 5, 3.3.1.1)."""
+    """Convert an MQTT message to an `InputMessage`, with an ID by which a redelivery is recognized.
+
+    A redelivery has the same packet identifier, and the DUP flag (MQTT 5, 3.3.1.1).
+    """
     delivery_id = ""
     if received.qos:
         digest = hashlib.blake2b(received.topic.encode() + b"\0" + received.payload, digest_size=16)

@@ -41,7 +41,7 @@ _MAX_RETRY_AFTER_S = 3600.0  # upper limit for the delay that a receiver request
 
 
 class OutputConnector(InternalSubscription):
-    """A running output, which subscribes to a query and delivers the changes in its results to a sink."""
+    """A connector that subscribes to a query and sends the changes in its results to a webhook, MQTT or Kafka."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class OutputConnector(InternalSubscription):
         self._queue_file_executor = ThreadPoolExecutor(1, f"output {name}")
 
     def health(self) -> dict[str, Any]:
-        """Return the counters and the current problem, for `/health`."""
+        """Return the numbers of sent, queued and undeliverable events, and the current error, for `/health`."""
         return {
             "sent": self.sent_event_count,
             "waiting": self._undelivered_events.event_count,

@@ -26,7 +26,7 @@ _INVALID_DOTTED_PATH_PATTERN = re.compile(r"""(^|\.)(\*?(\.|$)|["'])|\[(-?[0-9]*
 
 @dataclass(frozen=True, slots=True)
 class MessagePathContext:
-    """The message and JSON element in which a path looks up a value.
+    """A received message and its current JSON element, from which the values of an update's variables are read.
 
     Without the setting `each`, the element is the whole JSON document.
     """
@@ -60,7 +60,9 @@ _MESSAGE_METADATA_GETTERS: dict[str, Callable[[MessagePathContext], Any]] = {
 def compile_variable_value_path(
     path: str, address: TopicAddress | None, *, has_elements: bool
 ) -> MessageValuePath:
-    """Compile the path of one variable, for messages from `address`.
+    """Compile a path such as `$topic.1` or `sensor.temp` into a getter that reads that value from a message.
+
+    `address` is the topic that the messages come from.
 
     Raises:
         ValueError: If the path is malformed or can never match.
@@ -91,7 +93,9 @@ def compile_variable_value_path(
 
 
 def compile_json_elements_path(path: str) -> Callable[[Any], list[tuple[str | int, Any]]]:
-    """Compile the path of `each` into a function that returns the names and values of a document's elements.
+    """Compile the path in the setting `each` into a function that lists the JSON elements found at that path.
+
+    Each element is returned with its member name or array index.
 
     The function raises ValueError if the path leads to neither an array nor an object.
 
@@ -150,7 +154,10 @@ def _compile_json_value_getter(path: str) -> Callable[[Any], Any]:
 
 
 def _compile_json_pointer(path: str, dotted_names: list[str]) -> Callable[[Any], Any]:
-    """Compile a JSON Pointer (RFC 6901). Where it matches nothing, the slash is taken as part of a member's name."""
+    """Compile a JSON Pointer (RFC 6901) into a function that returns the value it points to, or None.
+
+    If the pointer matches nothing, it is read as a dotted path whose names contain slashes.
+    """
     if re.search(r"~(?![01])", path):
         raise ValueError("in a JSON Pointer, ~ must be followed by 0 or 1")
     names = [name.replace("~1", "/").replace("~0", "~") for name in path.split("/")[1:]]
@@ -167,7 +174,10 @@ def _compile_json_pointer(path: str, dotted_names: list[str]) -> Callable[[Any],
 
 
 def _follow_dotted_json_path(value: Any, names: Sequence[str]) -> Any:
-    """Follow a dotted path. A dot separates two names if that leads to a value, and is part of a name otherwise."""
+    """Return the JSON value at a dotted path such as `rx.0.rssi`, already split into `names`, or None.
+
+    A dot separates two names if that leads to a value, and is part of a name otherwise.
+    """
     if not names:
         return value
     for count in range(1, len(names) + 1):

@@ -32,7 +32,9 @@ _FIELD_TYPES = {
 
 
 def resolve_senml_records(pack: Iterable[Any], received_at: datetime | None) -> list[dict[str, Any]]:
-    """Apply the base fields to each record. `t` becomes an xsd:dateTime, and `bn` stays available.
+    """Return the records of a SenML pack with the base name, unit, time and value applied to each (RFC 8428, 4.6).
+
+    The time `t` becomes an xsd:dateTime, and the base name `bn` stays available.
 
     Raises:
         ValueError: If the pack is not valid SenML.

@@ -32,11 +32,17 @@ class EventDeliveryError(Exception):
 
 
 class EventRejectedError(EventDeliveryError):
-    """The receiver objects to `event` itself. After several rejections, the output splits it or sets it aside."""
+    """The receiver refused one particular event because of its content or size.
+
+    After several rejections, the connector splits the event or moves it to the dead-letter file.
+    """
 
 
 class EventTooLargeError(EventRejectedError):
-    """`event` is certainly too large. Its rows should be cut into parts of `max_bytes_after_split`; by default, halves."""
+    """An event is too large for the receiver, so its rows should be split over several events.
+
+    `max_bytes_after_split` limits their size. By default, the event is halved.
+    """
 
     def __init__(self, reason: str, event: OutputEvent, max_bytes: int | None = None) -> None:
         super().__init__(reason, event=event, may_be_too_large=True)
@@ -48,7 +54,10 @@ class ReceiverPermanentlyGoneError(EventDeliveryError):
 
 
 class OutputSink(Protocol):
-    """A destination for batches of up to `max_batch_size` events. A sink connects on first use, and after each failure."""
+    """The interface for sending events to a webhook, MQTT or Kafka, in batches of up to `max_batch_size`.
+
+    A sink connects on first use, and after each failure.
+    """
 
     max_batch_size: int
 

@@ -40,14 +40,18 @@ class MessageConversionResult(NamedTuple):
 
 
 class MessageToUpdateConverter:
-    """A converter from messages to updates, which fills the forced bindings of a JSAP update with values from the message.
+    """A converter that fills the variables of a SPARQL update template with values from an MQTT or Kafka message.
+
+    The template is an update in a JSAP file, and the variables are its forced bindings.
 
     A variable without an entry in `bindings` takes the JSON member of the same name. With `each`, the update is
     instantiated once per element.
     """
 
     def __init__(self, path: str, config: InputConfig) -> None:
-        """Compile the settings of the input at `path`.
+        """Load the update template, and compile the paths at which its variables' values are found in a message.
+
+        `path` names the settings section in error messages.
 
         Raises:
             ConfigError: If the update does not exist, or a setting can never apply to a message.
@@ -156,7 +160,7 @@ class MessageToUpdateConverter:
 
 
 def _load_jsap_profile(path: str, config: InputConfig) -> Profile:
-    """Load the profile, and check that it has the update and the variables that the settings name."""
+    """Load the configured JSAP file, and check that it has the update and the variables that the settings name."""
     try:
         profile = Profile.load(config.jsap)
     except ProfileError as error:
@@ -176,7 +180,10 @@ def _load_jsap_profile(path: str, config: InputConfig) -> Profile:
 
 
 def _parse_json(body: bytes) -> tuple[Any, str]:
-    """Parse a body. Return the document, and a remark to append to the error if a value turns out to be missing."""
+    """Parse a message body as JSON. Return the document, or None if it is invalid, and a hint for error messages.
+
+    The hint is appended to the error if a value turns out to be missing.
+    """
     try:
         document = json.loads(body, parse_float=_parse_decimal)
     except (ValueError, RecursionError) as error:

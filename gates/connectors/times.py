@@ -49,10 +49,10 @@ _STRPTIME_DIRECTIVES = {
 
 
 class MessageTimestampParser:
-    """A converter for the values of xsd:dateTime variables."""
+    """A converter from the timestamps in messages, such as Unix times or formatted dates, to xsd:dateTime values."""
 
     def __init__(self, path: str, config: InputConfig) -> None:
-        """Compile the settings of the input at `path`.
+        """Read the accepted time formats and the default time zone. `path` names the settings section in errors.
 
         Raises:
             ConfigError: If a format or the zone is unknown.
@@ -73,7 +73,9 @@ class MessageTimestampParser:
             ) from error
 
     def convert_timestamp(self, value: object, received_at: datetime | None) -> object:
-        """Convert a time. A value in no known format is returned unchanged, for the datatype's own check.
+        """Convert a Unix time or formatted date to a `datetime` or xsd:dateTime text. Return other values unchanged.
+
+        Unchanged values are validated later, against the variable's datatype.
 
         Raises:
             ValueError: If the value is a number but no plausible epoch time, or a local time that does not exist.

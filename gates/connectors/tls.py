@@ -10,7 +10,7 @@ from triplewire.broker.runtime.server_login import load_tls_context
 
 
 def create_tls_context(path: str, config: ConnectorConfig) -> ssl.SSLContext:
-    """Create a context that trusts `ca` and presents `certificate`.
+    """Create a client TLS context that trusts the authorities in `config.ca` and presents `config.certificate`.
 
     Raises:
         ConfigError: If one of the files cannot be used.

@@ -39,7 +39,7 @@ class WebhookSink:
     max_batch_size = 1
 
     def __init__(self, path: str, source: str, config: OutputConfig) -> None:
-        """Prepare the webhook of the settings at `path`.
+        """Create the HTTP client, and load the signing key and body templates. `path` names the settings in errors.
 
         Raises:
             ConfigError: If a template or a file that the settings name cannot be used.
@@ -74,7 +74,7 @@ class WebhookSink:
         await self._http_client.aclose()
 
     def _render_body_template(self, event: OutputEvent) -> bytes | None:
-        """Fill the template for the row of an event. Return None if no template applies."""
+        """Return the request body for an event's one added or removed result row, or None if no template applies."""
         _, removed, added = event.parse_added_and_removed_rows()
         if len(removed) + len(added) > 1:  # it was queued before the templates were configured
             raise EventTooLargeError("a template takes one row", event, max_bytes=0)

@@ -24,7 +24,7 @@ class RequestBodyMemoryBudget:
     body_decoding_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def reserve(self, size: int) -> None:
-        """Reserve `size` more bytes. The reservation always succeeds if no bytes are reserved yet.
+        """Count `size` more bytes of a request body against the budget. Any size is allowed if the budget is unused.
 
         Raises:
             TooManyRequests: The total would exceed `max_bytes`.

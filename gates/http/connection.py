@@ -94,7 +94,7 @@ class HttpConnection(HttpToolsProtocol):
     # Opening and closing
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        """Accept the connection, or reject it if the server or the client's address has too many."""
+        """Accept the connection, or reject it if too many are open in total or from the client's address."""
         super().connection_made(transport)
         self._client_address = self.client[0] if self.client else None
         if len(self.connections) > self._limits.max_connections:
@@ -112,7 +112,7 @@ class HttpConnection(HttpToolsProtocol):
             self._start_header_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Release the timer, the request body and the quota of the closed connection."""
+        """Cancel the header timer of the closed connection, and release its share of body memory and socket quota."""
         self._is_connection_lost = True
         self._cancel_header_timer()
         self._release_body_bytes()
@@ -159,7 +159,7 @@ class HttpConnection(HttpToolsProtocol):
         self._is_reading_headers = True
 
     def on_headers_complete(self) -> None:
-        """Dispatch the request when its head is parsed."""
+        """Start serving the request once its request line and headers are parsed."""
         is_upgrade = self.parser.should_upgrade()
         if is_upgrade and not self._should_upgrade():
             return  # `_handle_upgrade` parses the request again
@@ -175,7 +175,7 @@ class HttpConnection(HttpToolsProtocol):
             super().on_message_complete()
 
     def _limit_incomplete_headers(self, received_bytes: int) -> None:
-        """Enforce the limits of time and size on a head that is still incomplete."""
+        """Start the timeout for request headers that are still arriving, and reject them if they grow too large."""
         self._cancel_keep_alive_timer()
         self._start_header_timer()
         self._received_header_bytes += received_bytes
@@ -249,7 +249,10 @@ class HttpConnection(HttpToolsProtocol):
     # Running the application
 
     def _dispatch_request(self) -> None:
-        """Decide how to serve the request whose head was just parsed. The fast path overrides this."""
+        """Pass the request whose headers were just parsed to the ASGI application.
+
+        `FastPathConnection` overrides this to serve short requests itself.
+        """
         self._start_asgi_application()
 
     def _start_asgi_application(self, *, is_counted: bool = False) -> None:
@@ -269,7 +272,7 @@ class HttpConnection(HttpToolsProtocol):
         scope["extensions"], scope[asgi.RATE_LIMIT_COUNTED_SCOPE_KEY] = extensions, is_counted
 
     def on_response_complete(self) -> None:
-        """Release the request body when the application has sent its response."""
+        """Stop counting the request body against the memory budget, now that the response has been sent."""
         self._release_body_bytes()
         super().on_response_complete()
 
@@ -341,7 +344,7 @@ class HttpConnection(HttpToolsProtocol):
         self.timeout_keep_alive_task = self.loop.call_later(delay_s, self.timeout_keep_alive_handler)
 
     def timeout_keep_alive_handler(self) -> None:
-        """Handle the expiry of the keep-alive timer."""
+        """Close the idle connection when the keep-alive timer expires, or restart the timer after a recent response."""
         self.timeout_keep_alive_task = None
         self._close_if_idle()
 
@@ -365,7 +368,7 @@ def _is_body_complete(cycle: RequestResponseCycle) -> bool:
 
 
 def _send_complete_response(cycle: RequestResponseCycle, response: EncodedResponse) -> bool:
-    """Write a response in one call and finish uvicorn's cycle. Return False if that is not possible now."""
+    """Write a whole response in one call and tell uvicorn that it is complete. Return False if nothing was written."""
     if cycle.flow.write_paused or cycle.disconnected or cycle.response_started or cycle.access_log:
         return False
     close_header = [] if cycle.keep_alive else [(b"connection", b"close")]
@@ -387,7 +390,7 @@ def _disable_chunking(cycle: RequestResponseCycle, size: int) -> None:
 
 
 def _serialize_response(response: EncodedResponse, server_headers: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """Join the status line, the server's headers, and the response's own headers and body."""
+    """Return a response as the bytes to send: status line, `server_headers`, its own headers, and body."""
     server_lines = map(b"%s: %s\r\n".__mod__, server_headers)
     return b"".join(
         (STATUS_LINE[response.status], *server_lines, response.header_lines, b"\r\n", response.body)

@@ -19,10 +19,10 @@ _MAX_GZIP_MEMBERS = 1000
 
 
 class BodyDecompressor:
-    """The decompressor of one request body."""
+    """An incremental gzip or deflate decompressor for one request body."""
 
     def __init__(self, coding: str) -> None:
-        """Select the format by the value of the Content-Encoding header.
+        """Create a decompressor for `coding`, the value of the Content-Encoding header.
 
         Raises:
             UnsupportedMediaType: The value is not exactly one of gzip and deflate.
@@ -58,7 +58,10 @@ class BodyDecompressor:
 
     @staticmethod
     def is_max_size_chunk(chunk: bytes) -> bool:
-        """Return whether `chunk` has the maximum size, which takes about 0.25 ms to produce and may be followed by more."""
+        """Return whether a decompressed chunk has the maximum size, so that more output may follow from the same input.
+
+        Such a chunk takes about 0.25 ms to produce.
+        """
         return len(chunk) == MAX_DECOMPRESSED_CHUNK_BYTES
 
     def check_not_truncated(self) -> None:

@@ -98,7 +98,7 @@ class FastPathConnection(HttpConnection):
         self._is_shutting_down = False
 
     def data_received(self, data: bytes) -> None:
-        """Serve a request with a handler cached for its headers, or else pass the bytes to the HTTP parser."""
+        """Serve a request without parsing it if its exact headers have a cached handler, or else parse the bytes."""
         if self._has_sent_rejection:
             return
         if self._deferred_response is not None:
@@ -118,7 +118,7 @@ class FastPathConnection(HttpConnection):
     # Waiting for the body of a short POST
 
     def _try_to_wait_for_post_body(self, data: bytes) -> bool:
-        """Hold `data` back if it is the head of a short POST without the body. Return whether it was held."""
+        """Buffer `data` briefly if it is the headers of a short POST whose body is yet to come. Return True if so."""
         if len(data) > _MAX_CACHED_HEAD_BYTES or not _SHORT_POST_HEADERS_PATTERN.fullmatch(data):
             return False
         self._cancel_keep_alive_timer()
@@ -202,7 +202,10 @@ class FastPathConnection(HttpConnection):
             self._raw_request_being_parsed = b""  # an idle connection retains no input
 
     def _dispatch_request(self) -> None:
-        """Hold the ASGI call back until it is known whether the body arrived with the head."""
+        """Delay calling the ASGI application until it is known whether the body arrived together with the headers.
+
+        If it did, the request may be served without ASGI.
+        """
         if self._is_reading_body and not self._is_still_responding() and not self._expects_100_continue():
             self._body_chunks = []
         else:
@@ -216,7 +219,7 @@ class FastPathConnection(HttpConnection):
             self._body_chunks.append(body)
 
     def on_message_complete(self) -> None:
-        """Serve the complete request directly if possible, and otherwise fall back to the application."""
+        """Serve the fully received request without ASGI if possible, and otherwise leave it to the ASGI application."""
         if self._body_chunks is not None:
             response = self._cached_handler_refusal or self._create_and_call_request_handler(
                 b"".join(self._body_chunks)
@@ -260,13 +263,13 @@ class FastPathConnection(HttpConnection):
     # Route 3: the fallback
 
     def _on_partial_body(self) -> None:
-        """Fall back to the application, because the body did not arrive with the head."""
+        """Pass the request to the ASGI application, because its body did not arrive together with its headers."""
         if self._body_chunks is not None:
             self._fall_back_to_asgi()
         super()._on_partial_body()
 
     def _fall_back_to_asgi(self, *, is_counted: bool = False) -> None:
-        """Start the ASGI call that was held back, and give it the part of the body that has arrived."""
+        """Pass a request that cannot be served directly to the ASGI application, with the body received so far."""
         chunks, self._body_chunks = self._body_chunks, None
         self._start_asgi_application(is_counted=is_counted)
         for chunk in chunks or ():
@@ -275,7 +278,7 @@ class FastPathConnection(HttpConnection):
     # Closing: a response that is due is written first
 
     def eof_received(self) -> None:
-        """Write the deferred response before the connection closes."""
+        """Write any response that is ready but not yet sent, because the client has closed its side of the connection."""
         self._write_deferred_response()
 
     def connection_lost(self, exc: Exception | None) -> None:

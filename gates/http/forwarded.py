@@ -39,7 +39,9 @@ class ProxyHeadersMiddleware:
         await self._application(scope, receive, send)
 
     def create_fast_path_handler(self, scope: Any) -> FastPathRequestHandler | None:
-        """Return the application's fast-path handler, wrapped to use the client address that a trusted proxy reports.
+        """Return the application's handler for serving a request without ASGI, or None if it has none.
+
+        The handler is wrapped to use the client address that a trusted proxy reports.
 
         Only the address matters, because responses on the fast path do not depend on the request's URL.
         """
@@ -100,7 +102,10 @@ def _parse_forwarded_hops(header: str) -> list[dict[str, str]]:
 
 
 def _parse_x_forwarded_hops(headers: Iterable[tuple[bytes, bytes]]) -> list[dict[str, str]]:
-    """Convert X-Forwarded-* headers to hops. Each proxy appends its client, but there is only one scheme and host."""
+    """Convert X-Forwarded-* headers to one dict per proxy, with the keys of the Forwarded header.
+
+    Each proxy appends its client's address, but there is only one scheme and host, which go into the last dict.
+    """
     headers = list(headers)
     clients = [part.strip() for part in _join_header_values(headers, b"x-forwarded-for").split(",")]
     hops = [{"for": client} for client in clients]
@@ -112,7 +117,10 @@ def _parse_x_forwarded_hops(headers: Iterable[tuple[bytes, bytes]]) -> list[dict
 
 
 def _parse_forwarded_ip_address(node: str) -> str | None:
-    """Return the IP address of an RFC 7239 node without its port and brackets, or None if it is obfuscated or invalid."""
+    """Return the bare IP address in a Forwarded header's `for` value, or None if it is obfuscated or invalid.
+
+    The port and brackets that RFC 7239 allows are removed.
+    """
     address = node.partition("]")[0].removeprefix("[") if node.startswith("[") else node
     if address.count(":") == 1:
         address = address.partition(":")[0]

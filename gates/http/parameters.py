@@ -27,7 +27,7 @@ class UrlParameters:
 
     @classmethod
     def parse(cls, data: bytes, source: str) -> UrlParameters:
-        """Parse and percent-decode `data`. Error messages call it `source`, for example "the URL".
+        """Parse a URL's query string or a form body. `source` names it in error messages, for example "the URL".
 
         Raises:
             MalformedRequest: The parameters are not UTF-8, or there are too many.

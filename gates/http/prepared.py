@@ -33,14 +33,19 @@ class PendingHttpResponse(NamedTuple, Generic[_T]):
 
 
 class FastPathRefusal(Enum):
-    """The result of a fast-path handler that changed no data and leaves the request to the ASGI application."""
+    """A handler's answer that it cannot serve a request directly, so the ASGI application must serve it.
+
+    The handler has changed no data. The value says whether the request was already counted against the rate limits.
+    """
 
     NOT_COUNTED_AGAINST_RATE_LIMIT = auto()
     COUNTED_AGAINST_RATE_LIMIT = auto()  # the request was already counted against the rate limits
 
 
 class FastPathOperation(NamedTuple):
-    """A query or update operation that serves, without ASGI, all requests with the same URL and headers.
+    """A function that runs the SPARQL query or update in a request without ASGI, and the token scope it requires.
+
+    It is built from a request's URL and headers, and reused for all requests that repeat them.
 
     Attributes:
         required_token_scope: The scope that the client needs.
@@ -70,7 +75,9 @@ class FastPathApplication(Protocol):
 
 
 class AuthorizingFastPathHandler:
-    """A handler for requests with the same URL and headers, which checks token and quotas before it runs them.
+    """A handler that checks a request's token and quotas, then runs its query or update without going through ASGI.
+
+    It is built once from a request's URL and headers, and reused for all requests that repeat them.
 
     It also converts exceptions to error responses.
     """
@@ -83,7 +90,7 @@ class AuthorizingFastPathHandler:
         authority: Authority,
         quotas: Quotas,
     ) -> None:
-        """Read the token from the head. `route_scope` is the scope that the path requires, if any.
+        """Read the bearer token from the request's headers. `route_scope` is the scope that the path requires, if any.
 
         Raises:
             Unauthorized: The Authorization header is malformed.

@@ -286,7 +286,7 @@ class HttpRequest:
         return await reader.read(self.http_config.body_timeout_s)
 
     def reserve_client_quota(self, resource: QuotaResource) -> AbstractContextManager[object]:
-        """Return a context manager that counts one `resource` against the client's quota.
+        """Return a context manager that counts one open query, subscription or socket against the client's quota.
 
         Entering it raises TooManyRequests if the quota is exhausted.
         """

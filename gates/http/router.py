@@ -37,7 +37,7 @@ _FALLBACK_APP_HTTP_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
 
 
 def require_token_scope(asgi_scope: Mapping[str, Any], required_scope: Scope) -> Access:
-    """Return the access of the client of a FastAPI route, after checking that it includes `required_scope`.
+    """Return the permissions of the client that calls a FastAPI route, after checking that it has `required_scope`.
 
     Raises:
         Unauthorized: The request has no valid token.
@@ -76,7 +76,7 @@ class TracedGate:
         self._tracer = tracer
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Serve a request through the wrapped gate, and record its trace and any failure."""
+        """Serve a request with the wrapped handler, and record its trace and any failure."""
         trace = self._tracer.start_trace(request.header("traceparent"), request.header("tracestate"))
         if trace is None:
             await self._wrapped_gate.serve(request, response)
@@ -129,7 +129,7 @@ class _Route(NamedTuple):
 
 
 class Router:
-    """The ASGI application of the HTTP port, which authorizes each request and passes it to the gate for its path.
+    """The ASGI application of the HTTP port, which authorizes each request and passes it to its path's handler.
 
     Args:
         http: The settings of the HTTP port.
@@ -168,7 +168,7 @@ class Router:
         *,
         with_subpaths: bool = False,
     ) -> None:
-        """Route `path`, and the same path under /secure, to `gate`.
+        """Register `gate` as the request handler for `path`, and for the same path under /secure.
 
         Args:
             path: The path to serve.
@@ -258,14 +258,17 @@ class Router:
         await self._fallback_app(request.scope, request.receive, _wrap_send_with_cors(request))
 
     async def _authenticate_optionally(self, request: HttpRequest) -> Access | None:
-        """Return the client's access, or None if the request has no valid token."""
+        """Return the client's identity and permissions, or None if the request has no valid token."""
         try:
             return await self._authenticate(request)
         except BrokerError:
             return None
 
     async def _authorize(self, request: HttpRequest, scope: Scope | None) -> bool:
-        """Set `request.access` and return True if the client has `scope`. Otherwise send an error and return False."""
+        """Authenticate the client and return True if it has `scope`. Otherwise send an error and return False.
+
+        The client's permissions are stored in `request.client_access`.
+        """
         try:
             request.client_access = await self._authenticate(request)
             if not request.is_counted_against_rate_limit:

@@ -302,7 +302,7 @@ def parse_basic_credentials(request: Request) -> list[tuple[str, str]]:
 
 
 def invalid_client_error() -> Unauthorized:
-    """Return the error of RFC 6749 for an unknown client or a wrong secret, which does not distinguish the two."""
+    """Return the `invalid_client` error of RFC 6749, which is the same for an unknown client and a wrong secret."""
     return _unauthorized_error("the client or its secret is wrong", "invalid_client")
 
 

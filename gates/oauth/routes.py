@@ -130,7 +130,10 @@ def _format_timestamp(timestamp: float) -> str:
 
 
 class OAuthMetadata:
-    """The route handlers for the public documents. Their URLs are based on the issuer, never on the request."""
+    """The route handlers that publish the OAuth server's metadata and public keys.
+
+    The URLs in these documents are based on the issuer, never on the request.
+    """
 
     def __init__(self, server: AuthorizationServer, paths: PathsConfig) -> None:
         self._authorization_server = server

@@ -30,7 +30,7 @@ _MAX_WAITING_DATABASE_CALLS = 1000
 
 
 class _ReservedPoolThread:
-    """The right to use one thread of a pool, for one call after another."""
+    """A reservation of one thread in a `BoundedThreadPool`, on which its holder can run several calls in turn."""
 
     def __init__(self, pool: ThreadPoolExecutor) -> None:
         self._pool = pool
@@ -153,7 +153,9 @@ class AuthorizationServer:
         self.database_thread_pool.close()
 
     async def register_client(self, identity: str, address: str, *, local: bool = False) -> tuple[str, str]:
-        """Register an identity as a client. Return its client_id and its secret, of which only a hash is stored.
+        """Register an OAuth client named `identity`, and return its client_id and a new secret.
+
+        Only a hash of the secret is stored.
 
         `local` means that the request comes from this machine.
 
@@ -198,7 +200,9 @@ class AuthorizationServer:
     async def authenticate(
         self, candidates: list[tuple[str, str]], address: str
     ) -> AuthenticatedClient | None:
-        """Authenticate a client by one of several interpretations of its client_id and secret. Return None if that fails.
+        """Verify a client's ID and secret, and return the client, or None if they are wrong.
+
+        `candidates` are the possible decodings of the credentials, as pairs of client_id and secret.
 
         A client that recently presented the right secret is accepted even if its address has too many failed
         attempts. Otherwise an attacker could lock out all clients behind the same proxy.

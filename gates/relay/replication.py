@@ -65,10 +65,10 @@ class Replicator(Protocol):
         """
 
     def is_stream_available(self, stream: str) -> bool:
-        """Return whether the stream is replicated here, and not cut off from its overlay for over `relay.dial_s`."""
+        """Return whether the stream is replicated here, and not cut off from the other relays for over `relay.dial_s`."""
 
     async def publish_events(self, stream: str, events: Sequence[Item]) -> None:
-        """Send events to the overlay, and return once they have been sent.
+        """Send events to the other relays that carry the stream, and return once they have been sent.
 
         The events are numbered before the first `await`, so concurrent calls keep their order.
 
@@ -97,7 +97,7 @@ class _PendingPublish:
 
 
 class ReplicatedStreamFeed(FeedWrapper):
-    """A feed that sends locally published events to an overlay, and stores the overlay's events in `feed`."""
+    """A stream wrapper that sends locally published events to other relays, and stores their events in `feed`."""
 
     def __init__(
         self,
@@ -139,7 +139,7 @@ class ReplicatedStreamFeed(FeedWrapper):
         return len(self._unsent_events)
 
     def is_available(self) -> bool:
-        """Return whether the overlay's events arrive and can be stored. A full disk, for example, prevents that."""
+        """Return whether other relays' events arrive and can be stored. A full disk, for example, prevents that."""
         since = self._event_storage_started_at
         if since is not None and asyncio.get_running_loop().time() - since > self._event_storage_timeout_s:
             return False
@@ -152,7 +152,7 @@ class ReplicatedStreamFeed(FeedWrapper):
             self._replicator.set_consumer_count(self.name, self.consumer_count)
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
-        """Store events locally, and return once they have also been sent to the overlay.
+        """Store events locally, and return once they have also been sent to the other relays.
 
         Raises:
             BrokerError: The feed refused the events, or they could not be sent. Events that were stored are retried.
@@ -190,7 +190,7 @@ class ReplicatedStreamFeed(FeedWrapper):
         await self._store_events(valid_events, publisher)
 
     async def report_lost_events(self, chain: str, publisher: str, first: int, last: int) -> None:
-        """Publish a gap marker that tells consumers which events of a chain are lost."""
+        """Publish a marker event that tells consumers that a publisher's events `first` to `last` are lost."""
         self.event_counts.gaps += 1
         log.warning("%s: events %d to %d of chain %s are lost", self.name, first, last, chain)
         marker = create_gap_marker(MissingEvents(chain, publisher, first, last), self.source_id)
@@ -206,7 +206,7 @@ class ReplicatedStreamFeed(FeedWrapper):
             self._checkpoints.stop_updating()  # It is unknown whether the events were stored.
 
     async def close(self) -> None:
-        """Stop accepting events, wait briefly for the accepted ones to be sent, and leave the overlay."""
+        """Stop accepting events, wait briefly for the accepted ones to be sent, and leave the stream's relay network."""
         if self._is_closing:
             return
         self._is_closing = True
@@ -221,7 +221,7 @@ class ReplicatedStreamFeed(FeedWrapper):
         await self._replicator.remove_stream(self.name)
 
     def _on_batch_stored(self, batch: StreamEntryBatch) -> None:
-        """Pick the locally published events out of a batch that the stream has stored, and send them."""
+        """Send other relays the locally published events of a batch that the stream has just stored."""
         if self._checkpoints is not None:
             for entry in batch.entries:
                 if entry.event.command != HEARTBEAT_COMMAND:  # Such commands are not stored.
@@ -299,7 +299,7 @@ class ReplicatedStreamFeed(FeedWrapper):
             )
 
     def _find_entries_from_before_restart(self, events: Sequence[Item]) -> list[StreamEntry]:
-        """Return the entries among `events` that an earlier process stored, and may never have sent or acknowledged."""
+        """Return the stored copies of those `events` that the stream accepted before a restart and may never have sent."""
         if not self._last_event_number_before_restart:
             return []
         history = self._wrapped_feed.history
@@ -331,7 +331,10 @@ class ReplicatedStreamFeed(FeedWrapper):
 def replicate_stream(
     stream: Stream, feed: Feed, replicator: Replicator, config: RelayConfig, folder: Path | None
 ) -> ReplicatedStreamFeed:
-    """Connect `feed`, which is `stream` or a wrapper of it, to the overlay. Checkpoints go into `folder`, if given."""
+    """Wrap `feed` so that it exchanges its events with other relays. Checkpoints go into `folder`, if given.
+
+    `feed` is `stream` itself or a wrapper of it.
+    """
     checkpoints = None
     if folder is not None:
         path = folder / f"{stream.name}.places"

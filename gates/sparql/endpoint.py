@@ -15,14 +15,14 @@ METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 
 
 class QueryAndUpdateGate:
-    """A gate that passes each request to the query gate or the update gate, depending on its content."""
+    """The HTTP handler of /sparql, which passes each request to the handler for queries or the one for updates."""
 
     def __init__(self, query_gate: QueryGate, update_gate: UpdateGate) -> None:
         self._query_gate = query_gate
         self._update_gate = update_gate
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Serve a query or an update. Each operation checks its own scope.
+        """Serve a SPARQL query or update, provided that the client's token has the scope for that operation.
 
         Raises:
             BrokerError: The request failed before the response started.

@@ -180,7 +180,10 @@ class GraphStoreGate:
         base: str,
         convert: Callable[[list[RdfDocument], str, int], str],
     ) -> tuple[str, str]:
-        """Return the converted body, and the fingerprint of the request if it has an idempotency key."""
+        """Return the RDF in the body as serialized by `convert`, and a hash by which a retry of the request is known.
+
+        The hash is empty if the request has no idempotency key.
+        """
         body = await request.read_body()
         content_type, nesting = request.header("content-type"), request.limits.nesting
         has_key = read_idempotency_key(request) is not None
@@ -202,7 +205,10 @@ class GraphStoreGate:
         response: HttpResponse,
         location: str | None = None,
     ) -> None:
-        """Apply a write and respond. `location` is the name of the graph, if the broker has generated it."""
+        """Apply a change to a graph or the dataset, and respond 201 or 204.
+
+        `location` is the IRI of the graph, if the broker has generated it.
+        """
         key = read_idempotency_key(request)
         if key is not None:
             write = key.attach_to_write_request(write, request.client_access, fingerprint)

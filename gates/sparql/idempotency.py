@@ -32,7 +32,7 @@ _Write = TypeVar("_Write", Update, GraphStoreWrite)
 
 
 class RequestIdempotencyKey(NamedTuple):
-    """The idempotency key of a request, with the original client and fingerprint if another broker forwarded it."""
+    """The Idempotency-Key of a request. If another broker forwarded it, also the original client and request hash."""
 
     text: str
     original_client_id: str = ""
@@ -52,7 +52,7 @@ class RequestIdempotencyKey(NamedTuple):
 
 
 def read_idempotency_key(request: HttpRequest) -> RequestIdempotencyKey | None:
-    """Return the key of a request, which may be in quotes, or None if it has no key.
+    """Return the Idempotency-Key header of a request without any quotes, or None if the header is absent.
 
     Raises:
         MalformedRequest: The key is empty, too long, or not printable ASCII.
@@ -77,7 +77,7 @@ def read_idempotency_key(request: HttpRequest) -> RequestIdempotencyKey | None:
 
 
 def build_forwarding_headers(write: Update | GraphStoreWrite) -> dict[str, str]:
-    """Return the headers that pass the key of a write on to another broker."""
+    """Return the HTTP headers that pass a write's idempotency key, client and request hash on to another broker."""
     if not write.idempotency_key:
         return {}
     escaped = write.idempotency_key.replace("\\", "\\\\").replace('"', '\\"')
@@ -88,7 +88,7 @@ def build_forwarding_headers(write: Update | GraphStoreWrite) -> dict[str, str]:
 
 
 def compute_request_fingerprint(parts: Iterable[str | bytes]) -> str:
-    """Compute a digest of the parts of a request that determine its effect."""
+    """Hash the values that determine a request's effect, to tell a retry from another request with the same key."""
     digest = hashlib.blake2b(digest_size=16)
     for part in parts:
         data = part.encode(errors="surrogatepass") if isinstance(part, str) else part
@@ -98,11 +98,14 @@ def compute_request_fingerprint(parts: Iterable[str | bytes]) -> str:
 
 
 def fingerprint_update(update: Update) -> str:
-    """Compute the fingerprint of an update, which is the same for a form and for a direct POST."""
+    """Hash an update's text and graph parameters, to tell a retry from another update with the same idempotency key.
+
+    The hash is the same for a form and for a direct POST.
+    """
     graphs = (str(len(update.using_graphs)), *update.using_graphs, *update.using_named_graphs)
     return compute_request_fingerprint(("update", update.sparql, *graphs))
 
 
 def build_replayed_response_headers(updated: UpdateResult) -> list[tuple[str, str]]:
-    """Return the header that marks the response to a repeated request, if the request is one."""
+    """Return the Idempotent-Replayed header if the write is a retry that was already applied, or else no headers."""
     return [(IDEMPOTENT_REPLAYED_HEADER, "true")] if updated.was_already_applied else []

@@ -36,7 +36,7 @@ _SUCCESS_BODY_WITH_NOTIFIED_COUNT = (
 
 
 class WriteExecutor(Protocol):
-    """The component that applies writes: the local scheduler, or a forwarder to the leader."""
+    """The interface for applying updates, either in this broker or by forwarding them to the broker it replicates."""
 
     async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
         """Apply a write and return its result. A rejected write raises `BrokerError`, as does a failed fsync."""
@@ -191,7 +191,7 @@ def _choose_changed_quads_encoder(request: HttpRequest) -> Callable[[QuadDelta],
 
 
 async def read_update(request: HttpRequest) -> Update:
-    """Read the update of a request, restricted to the client's rights.
+    """Read the SPARQL update in a POST request, and attach the client's graph permissions to it.
 
     Raises:
         MethodNotAllowed: The method is not POST.
@@ -210,7 +210,7 @@ async def read_update(request: HttpRequest) -> Update:
 
 
 def update_from_form(form: UrlParameters, access: Access) -> Update:
-    """Build the update in a form, restricted to the rights of `access`.
+    """Build an `Update` from the fields of a form, with the graph permissions of `access`.
 
     Raises:
         MalformedRequest: The form does not contain exactly one update.

@@ -55,7 +55,7 @@ _NO_BUFFERING_HEADERS = (
 
 
 class ServerSentEventsGate:
-    """The gate of the subscribe path for clients that accept `text/event-stream`."""
+    """The HTTP handler that subscribes a client to a query and streams the notifications as server-sent events."""
 
     def __init__(
         self,
@@ -192,7 +192,7 @@ class ServerSentEventsGate:
 
 
 def _parse_last_event_id(request: HttpRequest) -> SubscriptionResumePoint | None:
-    """Return the position from which the client wants to resume, or None if it sent no valid event ID."""
+    """Return the subscription ID and sequence number in Last-Event-ID, or None if it is absent or invalid."""
     event_id = request.header("last-event-id") or request.url_parameters().get_single("last-event-id") or ""
     spuid, separator, sequence = event_id.rpartition("#")
     if not separator or not (sequence.isascii() and sequence.isdigit()):

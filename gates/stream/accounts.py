@@ -54,11 +54,14 @@ class QuotaAccounts(ABC):
 
     @abstractmethod
     def acquire_resource(self, key: QuotaUsageKey) -> Awaitable[None] | None:
-        """Count one open socket or subscription. Raise `TooManyRequests`, immediately or from the awaitable."""
+        """Count one open socket or subscription against its quota.
+
+        If the quota is exceeded, `TooManyRequests` is raised, either immediately or from the awaitable.
+        """
 
     @abstractmethod
     def release_resource(self, key: QuotaUsageKey) -> None:
-        """Release a socket or subscription that was acquired."""
+        """Stop counting a closed socket or subscription against its quota."""
 
 
 class LocalQuotaAccounts(QuotaAccounts):
@@ -69,7 +72,7 @@ class LocalQuotaAccounts(QuotaAccounts):
         self._quotas = quotas
 
     def charge_request(self, client: str, address: str | None) -> None:
-        """Count one request, or raise `TooManyRequests`."""
+        """Count one request against the client's and the address's quotas, or raise `TooManyRequests`."""
         self._quotas.count_request(client, address)
 
     def charge_received_bytes(self, client: str, address: str | None, size: int) -> None:
@@ -81,7 +84,7 @@ class LocalQuotaAccounts(QuotaAccounts):
         self._quotas.acquire_resource(*key)
 
     def release_resource(self, key: QuotaUsageKey) -> None:
-        """Release a socket or subscription that was acquired."""
+        """Stop counting a closed socket or subscription against its quota."""
         self._quotas.release_resource(*key)
 
 
@@ -94,7 +97,7 @@ class RemoteQuotaAccounts(QuotaAccounts):
         self._main_process_calls = calls
 
     def charge_request(self, client: str, address: str | None) -> Awaitable[None] | None:
-        """Ask the main process to count one request."""
+        """Ask the main process to count one request against the client's and the address's quotas, if any apply."""
         return (
             self._main_process_calls.call(ChargeRequestCall(client, address))
             if self.has_limits_for(client, address)
@@ -158,7 +161,10 @@ class StreamQuotaReservation:
     __slots__ = ("_acquire_future", "_is_released", "_quota_accounts", "_quota_key")
 
     def __init__(self, accounts: QuotaAccounts, key: QuotaUsageKey) -> None:
-        """Request the reservation. A refusal raises `TooManyRequests` either here or in `wait_acquired`."""
+        """Ask `accounts` to count one socket or subscription against the quota that `key` identifies.
+
+        A refusal raises `TooManyRequests` either here or in `wait_acquired`.
+        """
         self._quota_accounts = accounts
         self._quota_key = key
         self._is_released = False

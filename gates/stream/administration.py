@@ -34,7 +34,10 @@ _STREAM_LIST_OPENAPI_RESPONSES: dict[int | str, dict[str, Any]] = {
 
 
 class StreamAdministration:
-    """Handlers that list, create and remove streams. They expect the router's `Access` in the request's scope."""
+    """HTTP handlers that list, create and remove streams.
+
+    They expect the router to have stored the client's permissions (`Access`) in the request's ASGI scope.
+    """
 
     def __init__(
         self, hub: StreamHub, directory: StreamListRenderer, stream_port_url: Callable[[str | None, str], str]

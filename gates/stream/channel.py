@@ -4,14 +4,14 @@
 
     main -> worker                                     worker -> main
       StartWorker      settings and addresses            WorkerReady     the port is open
-      StreamOpened     a stream and its history          CallRequest     publish, authorize, or check a quota
-      EventsAdded      newly accepted events             SendTimeReport  time spent writing a batch
+      StreamOpened     a stream and its history          WorkerCallRequest     publish, authorize, or check a quota
+      EventsAdded      newly accepted events             BatchSendTimeReport  time spent writing a batch
       BatchSent        send pending events as a batch    WorkerStats     counters; also the heartbeat
       StreamClosed     a stream has ended                BytesReceived   bytes that a client sent
-      IsolatedStreams  streams to refuse consumers for   ReleaseQuota    a socket or subscription closed
-      AccessChanged    validate all tokens again
-      CallResponse     result of a CallRequest
-      RefuseClients    respond to new clients with 503
+      CutOffStreamsMessage  streams to refuse consumers for   ReleaseQuota    a socket or subscription closed
+      AccessRightsChanged    validate all tokens again
+      WorkerCallResponse     result of a WorkerCallRequest
+      RefuseNewClientsMessage    respond to new clients with 503
       StopWorker       end all responses and exit
 
 A message is a length prefix and a pickle, which is safe because both ends are the same program run by the
@@ -61,7 +61,10 @@ class StreamOpened(NamedTuple):
 
 
 class EventsAdded(NamedTuple):
-    """Message with newly accepted events, in order. Some may already have been part of `StreamOpened`."""
+    """Message that gives a worker the events that a stream has just accepted, in order.
+
+    The worker may already have received some of them with the history in `StreamOpened`.
+    """
 
     stream_name: str
     entries: tuple[StreamEntry, ...]
@@ -81,7 +84,7 @@ class StreamClosed(NamedTuple):
 
 
 class CutOffStreamsMessage(NamedTuple):
-    """Message that lists all streams for which the other relays have long been unreachable."""
+    """Message that tells a worker which streams have long been unable to reach the other brokers that relay them."""
 
     stream_names: frozenset[str]
 
@@ -144,7 +147,7 @@ class PublishCall(NamedTuple):
 
 
 class AuthorizeCall(NamedTuple):
-    """A worker's request to validate a token. The result is an `Access`."""
+    """A worker's request to validate a token. The result is an `Access` with the token's permissions."""
 
     token: str | None
 
@@ -239,7 +242,7 @@ class WorkerChannel(asyncio.Protocol):
         self.write_paused_at = None
 
     def data_received(self, data: bytes) -> None:
-        """Buffer incoming bytes and dispatch each complete message."""
+        """Buffer incoming bytes, and unpickle each complete message and pass it to `on_message`."""
         buffer = self._read_buffer
         buffer += data
         while len(buffer) >= _LENGTH_PREFIX.size:
@@ -294,7 +297,7 @@ class MainProcessCalls:
             self._result_future_by_call_id.pop(call_id, None)
 
     def complete_call(self, response: WorkerCallResponse) -> None:
-        """Complete the pending call that a response belongs to."""
+        """Pass the result or error in the main process's response to the task that waits for it in `call`."""
         future = self._result_future_by_call_id.pop(response.call_id, None)
         if future is None or future.done():
             return

@@ -56,7 +56,7 @@ _CONTENT_SECURITY_POLICY = (
 
 
 class StreamListRenderer:
-    """Renderer of the list of streams. It reads the live mapping `feeds` on every request."""
+    """Renderer of the list of streams as HTML or JSON-LD. It reads `feeds` on every request, so `feeds` may change."""
 
     def __init__(
         self,
@@ -64,7 +64,11 @@ class StreamListRenderer:
         clock: Callable[[], float] = time.time,
         trackers: Sequence[str] = (),
     ) -> None:
-        """Create the directory. `trackers` are the URLs of the trackers for streams with `overlay`."""
+        """Create a renderer for the streams in `feeds`.
+
+        `trackers` are the URLs of the servers that direct clients to a relay. They are listed for streams with
+        `overlay`.
+        """
         self._feeds_by_stream_name = feeds
         self._clock = clock
         self._tracker_urls = trackers
@@ -98,7 +102,10 @@ class StreamListRenderer:
         ), JSON_LD_MEDIA_TYPE
 
     def _build_tracker_url_property(self, name: str) -> dict[str, Any]:
-        """Return the JSON-LD property with a stream's URL at each tracker, or {} if no relays share the stream."""
+        """Return the JSON-LD property with a stream's URL at each tracker (a server that redirects clients to relays).
+
+        Return {} if there are no trackers, or no relays share the stream.
+        """
         if not (self._tracker_urls and self._feeds_by_stream_name[name].config.overlay):
             return {}
         return {

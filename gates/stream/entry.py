@@ -24,7 +24,7 @@ class StreamEntry:
 
 @dataclass(frozen=True)
 class StreamEntryBatch:
-    """Consecutive entries of one stream, with their encodings cached for all consumers."""
+    """Consecutive events of one stream that are sent together. Their encodings are cached for all consumers."""
 
     stream_name: str
     entries: tuple[StreamEntry, ...]
@@ -34,17 +34,17 @@ class StreamEntryBatch:
 
     @property
     def first_event_number(self) -> int:
-        """The number of the first entry. The batch must not be empty."""
+        """The sequence number in the stream of the batch's first event. The batch must not be empty."""
         return self.entries[0].event_number
 
     @property
     def last_event_number(self) -> int:
-        """The number of the last entry. The batch must not be empty."""
+        """The sequence number in the stream of the batch's last event. The batch must not be empty."""
         return self.entries[-1].event_number
 
     @cached_property
     def ztreamy_format_bytes(self) -> bytes:
-        """The events in Ztreamy's native format, concatenated without separators."""
+        """The events in the native format of the Ztreamy protocol (headers and body), concatenated without separators."""
         return b"".join([encode_event(entry.event) for entry in self.entries])
 
     @cached_property
@@ -58,7 +58,7 @@ class StreamEntryBatch:
         return {}
 
     def slice_after_event_number(self, number: int) -> StreamEntryBatch:
-        """Return a batch of the entries after `number`. It may be empty, or be this same batch."""
+        """Return a batch of the events whose number is greater than `number`. It may be empty, or be this same batch."""
         if not self.entries or self.first_event_number > number:
             return self
         return StreamEntryBatch(

@@ -3,7 +3,7 @@
 A feed is a stream in this process, a worker's copy of one, or a filtered view of one.
 
 **A consumer joins without gaps or duplicates** within one iteration of the event loop. It is sent
-`history.replay` up to `last_sent_event_number`, and then the part of each batch beyond that (`Fanout.add_consumer`). A
+`history.replay` up to `last_sent_event_number`, and then the part of each batch beyond that (`StreamFanout.add_consumer`). A
 consumer without a `last-seen` ID or a limit receives only whole batches. A consumer that has already seen a pending
 event on /priority receives one partial batch.
 
@@ -41,7 +41,7 @@ class PublishEventsResult(NamedTuple):
 
 
 class Feed(Protocol):
-    """Interface of one stream. All methods and callbacks run on the event loop."""
+    """Interface of an event stream, for publishing to it and listening to it. It is used only on the event loop."""
 
     name: str  # as in URLs
     config: StreamConfig
@@ -58,7 +58,7 @@ class Feed(Protocol):
 
     @property
     def is_cut_off_from_relays(self) -> bool:
-        """Whether the stream has been cut off from its other relays for so long that consumers should go elsewhere."""
+        """Whether the other brokers that relay the stream have been unreachable for so long that consumers should leave."""
 
     @property
     def closed(self) -> bool:
@@ -83,7 +83,9 @@ class Feed(Protocol):
         """
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
-        """Accept all of the events or none, and return before they are sent to consumers.
+        """Add all of the events to the stream or none, and return the counts of accepted and dropped events.
+
+        This returns before the events are sent to consumers.
 
         Raises:
             BrokerError: The publisher may not publish an event, the history cannot be written, or the stream
@@ -92,7 +94,7 @@ class Feed(Protocol):
 
 
 class FeedWrapper:
-    """A `Feed` that delegates everything to another feed. Subclasses override parts of it."""
+    """Base class for views of an event stream, which delegates every member of `Feed` to the wrapped stream."""
 
     def __init__(self, feed: Feed) -> None:
         self._wrapped_feed = feed
@@ -108,12 +110,12 @@ class FeedWrapper:
 
     @property
     def heartbeat_interval_s(self) -> float:
-        """The heartbeat interval of the wrapped feed."""
+        """The longest time between two events or heartbeats of the wrapped stream, or 0 if there is no guarantee."""
         return self._wrapped_feed.heartbeat_interval_s
 
     @property
     def is_cut_off_from_relays(self) -> bool:
-        """Whether the wrapped feed is cut off from its other relays."""
+        """Whether the other brokers that relay the wrapped stream have long been unreachable."""
         return self._wrapped_feed.is_cut_off_from_relays
 
     @property
@@ -122,7 +124,7 @@ class FeedWrapper:
         return self._wrapped_feed.closed
 
     def add_batch_listener(self, on_batch: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
-        """Register a listener for batches with the wrapped feed."""
+        """Call `on_batch` with each batch of the wrapped stream's events. Return a function that removes the listener."""
         return self._wrapped_feed.add_batch_listener(on_batch)
 
     def add_event_listener(self, on_entries: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
@@ -138,7 +140,7 @@ class FeedWrapper:
         self._wrapped_feed.adjust_consumer_count(delta)
 
     def record_batch_send_duration(self, seconds: float) -> None:
-        """Report the time for writing a batch to the wrapped feed."""
+        """Tell the wrapped stream how long writing a batch to consumers took, so that it can adapt its batching delay."""
         self._wrapped_feed.record_batch_send_duration(seconds)
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:

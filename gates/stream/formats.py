@@ -23,7 +23,7 @@ MAX_WEBSOCKET_MESSAGE_BYTES = 256 * 1024
 
 @dataclass(frozen=True, slots=True)
 class StreamFormat:
-    """A media type and the function that encodes a batch in it.
+    """A format in which a stream is sent to consumers: its media type, and the encoder for a batch of events.
 
     Attributes:
         ignores_accept_encoding: Whether the format is compressed only at the `/compressed` endpoint.
@@ -89,7 +89,10 @@ def _encode_websocket_batch(
     encode_batch: Callable[[StreamEntryBatch], bytes],
     encode_entry: Callable[[StreamEntry], bytes],
 ) -> bytes:
-    """Encode a batch as few WebSocket messages. A heartbeat becomes a control frame, which web pages do not see."""
+    """Encode a batch of events as WebSocket frames, packing as many events into each message as its size allows.
+
+    A heartbeat becomes a control frame, which web pages do not see.
+    """
     entries = tuple(entry for entry in batch.entries if entry.event.command != HEARTBEAT_COMMAND)
     heartbeat_frame = _HEARTBEAT_FRAME if len(entries) < len(batch) else b""
     if not entries:

@@ -59,7 +59,10 @@ class _ManagedStream:
 
 
 class StreamHub:
-    """Owner of all streams of a broker. It must be used on the running event loop."""
+    """Registry that opens and closes a broker's streams, and runs the tasks that produce and store their events.
+
+    It must be used on the running event loop.
+    """
 
     def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor) -> None:
         self.feeds_by_stream_name: dict[str, Feed] = {}
@@ -72,7 +75,7 @@ class StreamHub:
         self._is_closed = False
 
     def open_configured_streams(self, replicator: Replicator | None = None) -> None:
-        """Create the configured streams in dependency order, and start their sources.
+        """Create the configured streams in dependency order, and start the tasks that produce their events.
 
         `replicator` sends the events of streams with `overlay` to other relays.
 
@@ -136,7 +139,7 @@ class StreamHub:
         self._stream_list_listeners.notify(None)
 
     async def disconnect_from_relays(self) -> None:
-        """Disconnect from the other relays. Streams with `overlay` reject events from then on."""
+        """Stop replicating streams to and from other brokers. The replicated streams reject events from then on."""
         overlays = [
             managed.relay_replicated_feed
             for managed in self._streams_by_name.values()
@@ -176,7 +179,7 @@ class StreamHub:
         }
 
     def describe_first_failing_stream(self) -> str:
-        """Describe the first stream whose history or source is failing, or return "" if all are healthy."""
+        """Return "name: reason" for the first stream that cannot persist or fetch its events, or "" if all are healthy."""
         for name, managed in self._streams_by_name.items():
             source = managed.event_source
             # Only a source that reads from outside the hub can be unavailable.
@@ -253,7 +256,11 @@ class StreamHub:
     def _build_event_source_factory(
         self, name: str, config: StreamConfig
     ) -> Callable[[Feed], MergedStreamsSource | SparqlSubscriptionSource | RemoteStreamSource | None]:
-        """Validate a stream's source and return a factory for it, so that errors occur before the stream is created."""
+        """Return a factory for the object that produces a stream's events from a query, other streams or another server.
+
+        The settings are validated now, so that errors occur before the stream is created. The factory returns None
+        for a stream that clients publish to.
+        """
         limits = self._config.limits
         if config.kind == "subscription":
             query = load_configured_query(f"streams.{name}", config)
@@ -271,7 +278,7 @@ class StreamHub:
 
 
 async def _run_with_restart(run: Callable[[], Any], name: str) -> None:
-    """Run a stream's source or store task, and restart it after any exception."""
+    """Run the task that produces or stores the events of the stream `name`, and restart it after any exception."""
     while True:
         try:
             await run()

@@ -1,8 +1,7 @@
 """Requests on the stream port: their target, format, replay parameters and body.
 
-The rules follow Ztreamy wherever a client could depend on them (docs/reference/stream-protocol.md), but are
-more tolerant:
-a header without a usable value is ignored.
+The rules follow Ztreamy wherever a client could depend on them (docs/reference/stream-protocol.md), but are more
+tolerant: a header without a usable value is ignored.
 """
 
 from __future__ import annotations
@@ -107,7 +106,7 @@ class StreamRequest:
         return tuple(pairs)
 
     def filter_parameters(self) -> tuple[tuple[str, str], ...]:
-        """Return the query parameters that do not belong to the protocol, and may therefore be filters."""
+        """Return the query parameters that may be event filters: all but those for replay, polling and the token."""
         return (
             tuple(pair for pair in self.query_parameters() if pair[0] not in _NON_FILTER_QUERY_PARAMETERS)
             if self.query
@@ -115,7 +114,7 @@ class StreamRequest:
         )
 
     def replay_parameters(self) -> ReplayParameters:
-        """Return the past events that the client requests.
+        """Return the parameters that say which past events the client wants replayed, such as `last-seen`.
 
         Last-Event-ID overrides `last-seen`, because a browser repeats the original URL when it reconnects.
 
@@ -141,7 +140,10 @@ class StreamRequest:
         return dict(self.query_parameters()).get("non-blocking", "0") not in {"", "0"}
 
     def requested_wire_format(self) -> StreamFormat:
-        """Return the format that Accept names, by default the native one. Like Ztreamy, this searches for a substring."""
+        """Return the event format that Accept names: JSON lines, server-sent events, or by default Ztreamy's format.
+
+        Like Ztreamy, this searches the header for a substring.
+        """
         accept = self.headers.get("accept", "")
         if "application/x-ldjson" in accept:
             return LDJSON_FORMAT
@@ -154,12 +156,12 @@ class StreamRequest:
 
     @property
     def accepts_deflate(self) -> bool:
-        """Whether the client accepts deflate at least as much as no compression."""
+        """Whether Accept-Encoding allows deflate, with a weight at least as high as that of no compression."""
         return self._accepts_encoding("deflate")
 
     @property
     def accepts_gzip(self) -> bool:
-        """Whether the client accepts gzip, which is used for long polls, at least as much as no compression."""
+        """Whether Accept-Encoding allows gzip, with a weight at least as high as that of no compression."""
         return self._accepts_encoding("gzip")
 
     def _accepts_encoding(self, coding: str) -> bool:
@@ -258,7 +260,7 @@ class StreamingBody:
         """Yield the chunks of the body as they arrive.
 
         Raises:
-            ClientGone: The client disconnected before the body was complete.
+            ClientDisconnected: The client disconnected before the body was complete.
         """
         while True:
             while self._chunks:

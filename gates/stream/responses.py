@@ -81,7 +81,7 @@ def build_response(  # noqa: PLR0913 - the parts of a response
 def build_error_response(
     error: BrokerError, *, keep_alive: bool = True, head_only: bool = False, publishing: bool = False
 ) -> bytes:
-    """Build the response for an error, with SEPA's flat error object as its body.
+    """Build the HTTP response for an error. Its JSON body has `error`, `status_code` and `error_description`.
 
     Temporary errors become 503, because Ztreamy's consumers never reconnect after a 4xx. Publishers do retry,
     so they get 429 for quotas.

@@ -1,8 +1,7 @@
 """`Stream`, the feed that accepts events, adds them to the history, and notifies its listeners.
 
-Publishing validates, numbers and stores events in a single iteration of the event loop, and then responds to
-the publisher.
-Listeners are notified in a later iteration, so a publisher never waits for consumers.
+Publishing validates, numbers and stores events in a single iteration of the event loop, and then responds to the
+publisher. Listeners are notified in a later iteration, so a publisher never waits for consumers.
 
 All consumers receive the same events in the same order, that of their numbers.
 """
@@ -58,7 +57,10 @@ class StreamCounts:
 
 
 class Stream(FeedListenersMixin):
-    """The `Feed` that accepts events. It continues the numbering of `history`, and must be its only writer."""
+    """An event stream, which numbers published events, adds them to its history, and sends them to its listeners.
+
+    It continues the numbering of `history`, and must be its only writer.
+    """
 
     def __init__(
         self,
@@ -105,7 +107,7 @@ class Stream(FeedListenersMixin):
 
     @property
     def is_cut_off_from_relays(self) -> bool:
-        """Whether the other relays have been unreachable for several heartbeat intervals."""
+        """Whether the other brokers that relay this stream have been unreachable for several heartbeat intervals."""
         since = self._relays_unreachable_since
         is_overdue = (
             since is not None
@@ -117,15 +119,15 @@ class Stream(FeedListenersMixin):
         """Ignore changes in the number of consumers. A local stream runs regardless of them."""
 
     def record_batch_send_duration(self, seconds: float) -> None:
-        """Report how long a worker process took to write the last batch."""
+        """Record how long writing the last batch to consumers took, so that the delay between batches adapts to it."""
         self.batching_window.record_batch_send_duration(seconds)
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
-        """Accept all of the events or none. See `accept_events`."""
+        """Add all of the events to the stream or none, and return how many were new. See `accept_events`."""
         return self.accept_events(events, publisher)
 
     def accept_events(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
-        """Accept all of the events or none, synchronously.
+        """Add all of the events to the stream or none, and return the counts of accepted and dropped events.
 
         An event whose ID is in the history is dropped, because publishers retry when they get no response. An
         event that carries this stream's ID has looped back through relays, and is also dropped.
@@ -196,7 +198,10 @@ class Stream(FeedListenersMixin):
         return [*new_entries.values()], receipt, conflicts
 
     def _report_event_id_conflicts(self, conflicts: list[Item], publisher: str) -> None:
-        """Count and log events that reuse an ID with another body, whether by mistake or to suppress the original."""
+        """Count and log events that were dropped because they reuse an earlier event's ID with a different body.
+
+        That can be a mistake, or an attempt to suppress the original.
+        """
         self.event_counters.conflicts += len(conflicts)
         now = self._loop.time()
         if now - self._id_conflict_logged_at >= _ID_CONFLICT_LOG_INTERVAL_S:
@@ -210,7 +215,10 @@ class Stream(FeedListenersMixin):
             )
 
     def _add_stream_id_and_timestamp(self, event: Item, default_timestamp: str) -> Item:
-        """Return a copy of an event with this stream's ID in Aggregator-Ids, and with a timestamp if it had none."""
+        """Return a copy of an event with this stream's ID added to the streams that it passed through (Aggregator-Ids).
+
+        An event without a timestamp gets `default_timestamp`.
+        """
         return replace(
             event,
             aggregator_ids=(*event.aggregator_ids, self.source_id),
@@ -295,7 +303,7 @@ class Stream(FeedListenersMixin):
 
 
 def create_heartbeat(history: StreamHistory, number: int) -> StreamEntry:
-    """Create a heartbeat entry whose ID identifies the current end of `history`."""
+    """Create a heartbeat event whose ID lets a consumer resume after the newest event in `history`."""
     now = history.clock()
     return StreamEntry(
         number,
@@ -327,7 +335,7 @@ def open_stream(
     folder: Path | None = None,
     heartbeat_after_s: float = _DEFAULT_IDLE_BEFORE_HEARTBEAT_S,
 ) -> Stream:
-    """Create a stream from its settings. If `config.keep` is set, its history is a file in `folder`.
+    """Create a stream from its settings. If `config.keep` is set, its recent events are persisted in `folder`.
 
     Raises:
         StoreError: The history file cannot be read or written.

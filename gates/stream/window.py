@@ -3,11 +3,10 @@
 A batch costs one write per consumer, however many events it has. A stream with many consumers cannot afford a
 batch per event, while a stream with few consumers need not wait at all.
 
-*If events arrive close together, the first one waits for the minimum period.* A fixed tick would also delay
-events, but combine fewer: with a window of 0.5 s and 4 random events per second it sends 1.7 batches per second, and
-this rule 1.4.
-*If the last batch had only one event, the next event is sent immediately*, because the stream is quiet.
-Events that follow within the period wait for its end.
+*If events arrive close together, the first one waits for the minimum period.* A fixed tick would also delay events, but
+combine fewer: with a window of 0.5 s and 4 random events per second it sends 1.7 batches per second, and this rule 1.4.
+*If the last batch had only one event, the next event is sent immediately*, because the stream is quiet. Events that
+follow within the period wait for its end.
 
 *The period is the minimum, or twice the time for writing the last batch* if that is longer, up to the
 maximum. A batch is then written before the next is due, and half of the time remains for publishers and new
@@ -33,7 +32,10 @@ MAX_BATCH_EVENTS = 4096
 
 
 class BatchingWindow:
-    """Policy for when a stream sends its next batch. A maximum period below the minimum is raised to the minimum."""
+    """Policy for how long a stream collects events before it sends them to consumers as one batch.
+
+    The period grows with the time that sending takes. A maximum period below the minimum is raised to the minimum.
+    """
 
     def __init__(self, min_period_s: float, max_period_s: float) -> None:
         self._min_period_s = min_period_s

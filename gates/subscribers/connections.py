@@ -44,7 +44,7 @@ class SubscriberConnections:
     def describe_slowest(
         self, limit: int, count_subscriptions: Callable[[SubscriberId], int]
     ) -> list[dict[str, Any]]:
-        """Describe up to `limit` connections as JSON objects: stalled ones first, then by the length of their backlog."""
+        """Describe up to `limit` connections as JSON objects: those blocked in a write first, then by unsent messages."""
         backlogs = [
             (connection.send_queue.backlog, connection)
             for connection in self._connections_by_subscriber_id.values()

@@ -30,37 +30,37 @@ class CoalescedNotification:
 
     @property
     def vars(self) -> tuple[str, ...]:
-        """The variables of the rows."""
+        """The names of the query variables in the changed result rows."""
         return self._accumulated_delta.vars
 
     @property
     def estimated_bytes(self) -> int:
-        """The approximate memory size in bytes."""
+        """The approximate memory size of the merged changes in bytes."""
         change = self._accumulated_delta
         return ESTIMATED_ROW_BYTES * (
             1 + (len(change) if isinstance(change, CoalescedDelta) else count_changed_rows(change))
         )
 
     def merge_delta(self, delta: BindingsDelta) -> None:
-        """Merge in another delta that has the same variables."""
+        """Merge a later change of the results into this notification. It must have the same query variables."""
         if not isinstance(self._accumulated_delta, CoalescedDelta):
             first_delta, self._accumulated_delta = self._accumulated_delta, CoalescedDelta(delta.vars)
             self._accumulated_delta.add(first_delta)
         self._accumulated_delta.add(delta)
 
     def compute_and_cache_delta(self) -> BindingsDelta:
-        """Return the combined delta, which remains the same object until another delta is added."""
+        """Return the net rows added and removed by the merged changes, and reuse that object until the next merge."""
         self._accumulated_delta = self.combined_delta()
         return self._accumulated_delta
 
     def combined_delta(self) -> BindingsDelta:
-        """Return the combined delta."""
+        """Return the net rows added and removed by all the merged changes."""
         change = self._accumulated_delta
         return change.net_delta() if isinstance(change, CoalescedDelta) else change
 
 
 class SubscriptionDeliveryState:
-    """The delivery state of one subscription in a send queue.
+    """A send queue's record of one subscription: its last sequence number, and its unsent and recently sent changes.
 
     Attributes:
         last_sent_sequence_number: The sequence number of the last notification that was sent.
@@ -94,7 +94,7 @@ class SubscriptionDeliveryState:
         self.changes_while_disconnected: CoalescedDelta | None = None
 
     def assign_next_sequence_number(self, notification: Notification) -> Notification:
-        """Return the notification with its sequence number on the wire, which is one more than the previous number."""
+        """Count a notification as sent, and return it renumbered to directly follow the previously sent one."""
         self.last_sent_sequence_number += 1
         self.has_sent_first_notification = True
         if notification.sequence == self.last_sent_sequence_number:
@@ -113,7 +113,10 @@ class SubscriptionDeliveryState:
             self.has_sent_first_notification = notification.sequence > 0
 
     def record_delta_while_disconnected(self, delta: BindingsDelta) -> int:
-        """Record a delta that occurred while the client was disconnected. Return the change in the number of stored rows."""
+        """Store a change of the results for a disconnected client. Return by how many rows the stored changes grew.
+
+        The number is negative if the change cancels out earlier ones.
+        """
         if self.changes_while_disconnected is None:
             self.changes_while_disconnected = CoalescedDelta(self.vars)
         previous_rows = len(self.changes_while_disconnected)
@@ -129,7 +132,10 @@ class SubscriptionDeliveryState:
         )
 
     def combine_deltas_after_sequence(self, sequence: int) -> BindingsDelta:
-        """Return all changes after `sequence` as one delta. `can_replay_from(sequence)` must be true."""
+        """Merge all changes of the results after the notification numbered `sequence` into one, for a resuming client.
+
+        `can_replay_after_sequence(sequence)` must be true.
+        """
         composition = CoalescedDelta(self.vars)
         for index in range(
             len(self.sent_deltas) - (self.last_sent_sequence_number - sequence), len(self.sent_deltas)

@@ -21,7 +21,9 @@ _MAX_RETRY_DELAY_S = 30.0
 
 
 def load_configured_query(setting_path: str, config: StreamConfig | OutputConfig) -> Query:
-    """Return the query of a stream or output, given directly or in a JSAP file. `setting_path` is for error messages.
+    """Return the SPARQL query that feeds a stream or output connector, from its settings or the JSAP file they name.
+
+    `setting_path` is the name of the settings section, for error messages.
 
     Raises:
         ConfigError: The JSAP file cannot be read, or does not contain the query.
@@ -64,7 +66,10 @@ class InternalSubscription:
         """Wait until the subclass has room for the results of a new subscription."""
 
     async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
-        """Process notifications, each with its encoded text. Raising BrokerError ends the current subscription."""
+        """Receive changes of the query's results, each with its JSON encoding. Subclasses must implement this.
+
+        Raising BrokerError ends the current subscription.
+        """
         raise NotImplementedError
 
     async def run(self) -> None:

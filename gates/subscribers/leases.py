@@ -41,7 +41,7 @@ _AliasAndQuery: TypeAlias = "tuple[str | None, Query]"
 
 
 class _RequestedSubscription(NamedTuple):
-    """The alias and query with which a client requested one subscription."""
+    """The query of one subscription, and the name (alias) that the client gave it."""
 
     alias: str | None
     query: Query
@@ -85,7 +85,9 @@ _SUBSCRIBE_SCOPE_LOST_ERROR = (
 
 
 class SubscriptionTokenGuard:
-    """A wrapper around a connection's send queue that withholds and ends subscriptions whose tokens are no longer valid.
+    """A wrapper around a connection's send queue that stops notifications while a subscriber has no valid token.
+
+    It holds the notifications back, and ends the subscriptions if the token is not renewed in time.
 
     Args:
         authority: Reports revoked tokens and changed permissions.
@@ -127,7 +129,7 @@ class SubscriptionTokenGuard:
     # Requests from the client
 
     def record_subscribe_request(self, access: Access, alias: str | None, query: Query) -> None:
-        """Record a subscribe request, so that the next initial results from the core are attributed to its token."""
+        """Remember the token of a subscribe request, so that the next subscription to start is tied to that token."""
         self._pending_subscribe_request = access, (alias, query)
 
     def end_expired_duplicate_subscription(self, access: Access, alias: str | None, query: Query) -> None:
@@ -139,7 +141,7 @@ class SubscriptionTokenGuard:
                 return
 
     def renew_client_token(self, access: Access, *, is_explicit: bool = False) -> None:
-        """Extend all subscriptions of the client of `access`, and release their withheld notifications.
+        """Apply a client's new token to all its subscriptions, and send the notifications held back since expiry.
 
         `is_explicit` means that the client sent a renew message, so it will not replace its expired subscriptions.
         """
@@ -208,7 +210,7 @@ class SubscriptionTokenGuard:
         self._send_queue.put(message)
 
     def start_resumable(self, notification: Notification) -> None:
-        """Start tracking the token of a resumable subscription, and queue its first notification."""
+        """Queue the first notification of a subscription that can be resumed after a disconnect, and track its token."""
         self._track_subscription(notification)
         self._send_queue.start_resumable(notification)
 
@@ -230,7 +232,10 @@ class SubscriptionTokenGuard:
         return self._send_queue.can_replay_from(spuid, sequence)
 
     def pop_missed_changes(self, spuid: str, sequence: int) -> BindingsDelta | None:
-        """Remove a subscription, and return its changes after notification `sequence`, or None if they are not available."""
+        """Remove a subscription that a client resumes, and return its result changes after notification `sequence`.
+
+        Return None if they are no longer available.
+        """
         return self._send_queue.pop_missed_changes(spuid, sequence)
 
     def _track_subscription(self, notification: Notification) -> None:
@@ -267,7 +272,7 @@ class SubscriptionTokenGuard:
     # Expiry and revocation
 
     def _check_token_expiry(self) -> None:
-        """Withhold or end the subscriptions of clients whose tokens have expired, and restart the timer."""
+        """Pause the subscriptions whose token has expired, end those not renewed in time, and schedule the next check."""
         now = self._wall_clock()
         for holder in tuple(self._client_token_states.values()):
             if holder.expired_at is None:
@@ -280,7 +285,10 @@ class SubscriptionTokenGuard:
         self._restart_expiry_timer()
 
     def _revalidate_tokens(self) -> None:
-        """Check every client's access again, after a revocation or a change of permissions."""
+        """Pause the subscriptions whose token was revoked, and end those whose client's read permissions have changed.
+
+        Subscriptions also end if their client has lost the subscribe scope.
+        """
         for holder in tuple(self._client_token_states.values()):
             access = self._token_authority.revalidate_access(holder.granted_access)
             if access is None:
@@ -332,7 +340,10 @@ class SubscriptionTokenGuard:
         self._unsubscribe(failures)
 
     def _restart_expiry_timer(self) -> None:
-        """Set the timer, and the send queue's deadline, to the next time at which a token or a grace period expires."""
+        """Schedule the next expiry check for when a token expires, or the wait for a token's renewal ends.
+
+        Also tell the send queue when the next token expires.
+        """
         token_expiries = [
             holder.granted_access.expires_at
             for holder in self._client_token_states.values()

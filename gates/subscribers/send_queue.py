@@ -71,7 +71,7 @@ class BatchWriter(Protocol):
 
 
 class SendBacklog(NamedTuple):
-    """The state of a subscriber's unsent messages. `current_write_duration_s` is the duration of the current write."""
+    """How far a subscriber is behind: its unsent messages, and how long the current write has been blocked."""
 
     unsent_message_count: int
     current_write_duration_s: float
@@ -118,7 +118,7 @@ class BoundedSendQueue:
 
     @property
     def backlog(self) -> SendBacklog:
-        """The current number of unsent messages, and whether the client is stalling."""
+        """The number of unsent messages, how long the current write has taken, and whether changes are being merged."""
         stalled_s = 0.0 if self._send_timeout is None else time.monotonic() - self._send_started_at
         return SendBacklog(len(self._queue), stalled_s, self._is_coalescing_notifications)
 
@@ -159,7 +159,11 @@ class BoundedSendQueue:
         self._sender_wakeup_event.set()
 
     def flush(self) -> None:
-        """Write the queued messages now, if `run_send_loop` is idle. Messages added before `run_send_loop` wakes up are then sent together."""
+        """Write one batch of queued messages directly, without waiting for the task in `run_send_loop` to wake up.
+
+        This does nothing unless that task is idle and the connection is writable. After one flush, further messages
+        wait for the task, which sends them together.
+        """
         writer = self._writer_for_immediate_flush
         if writer is None or not self._queue or not writer.is_writable:
             return
@@ -184,7 +188,7 @@ class BoundedSendQueue:
 
         Raises:
             SlowSubscriber: The client does not read fast enough.
-            ResumedElsewhere: The client is now served on another connection.
+            ResumedOnAnotherConnection: The client is now served on another connection.
         """
         while True:
             while self._queue:
@@ -252,7 +256,10 @@ class BoundedSendQueue:
         return state is not None and state.is_resumable and state.can_replay_after_sequence(sequence)
 
     def pop_missed_changes(self, spuid: str, sequence: int) -> BindingsDelta | None:
-        """Remove a subscription, and return its changes after notification `sequence`, or None if they are not available."""
+        """Remove a subscription that a client resumes, and return its result changes after notification `sequence`.
+
+        Return None if they are no longer available.
+        """
         change = (
             self._delivery_states_by_subscription[spuid].combine_deltas_after_sequence(sequence)
             if self.can_replay_from(spuid, sequence)
@@ -368,7 +375,10 @@ class BoundedSendQueue:
             await asyncio.sleep(0)  # let other subscribers send
 
     def _pop_batch(self) -> tuple[MessageBatch, int]:
-        """Remove and encode the next messages, stopping before a large delta. Return them and their accounted size."""
+        """Remove and encode the next messages to send. Return them and the bytes they counted against the queue's limit.
+
+        The batch ends before a notification that is so large that it must be encoded in a thread.
+        """
         batch: MessageBatch = []
         encoded_bytes = released_bytes = 0
         while self._queue and encoded_bytes < MAX_BATCH_BYTES:
@@ -387,7 +397,7 @@ class BoundedSendQueue:
         return batch, released_bytes
 
     def _peek_delta_to_encode_in_thread(self) -> BindingsDelta | None:
-        """Return the delta of the next message if it must first be encoded in a thread."""
+        """Return the changed rows of the next message if they are too many to encode on the event loop, or else None."""
         entry, state, _ = self._queue[0]
         if isinstance(entry, CoalescedNotification):
             if entry.estimated_bytes <= ESTIMATED_ROW_BYTES * MAX_ROWS_ENCODED_ON_EVENT_LOOP:
@@ -402,7 +412,10 @@ class BoundedSendQueue:
         return delta if is_too_large_to_encode_on_loop(delta) else None
 
     def _pop_message(self) -> tuple[SubscriberMessage | TokenRenewedMessage | None, int]:
-        """Remove the next message and number it. Return it, or None if its changes cancelled out, and its accounted size."""
+        """Remove the next message, and return it with the bytes it counted against the queue's limit.
+
+        A notification gets its sequence number here. The message is None if its merged changes cancelled out.
+        """
         entry, state, size = self._queue.popleft()
         if isinstance(entry, CoalescedNotification):
             assert state is not None
@@ -439,12 +452,12 @@ def _estimate_notification_bytes(notification: Notification) -> int:
 
 
 def is_too_large_to_encode_on_loop(delta: BindingsDelta) -> bool:
-    """Return whether a delta is not encoded yet and is too large to encode on the event loop."""
+    """Return whether a change of results is not yet encoded as JSON and has too many rows to encode on the loop."""
     return count_changed_rows(delta) > MAX_ROWS_ENCODED_ON_EVENT_LOOP and not delta.encoded
 
 
 async def encode_delta_in_thread(delta: BindingsDelta) -> None:
-    """Encode a large delta in a thread, once for all its subscribers."""
+    """Encode a large change of results as JSON in a thread, once for all subscribers that receive it."""
     task = _encoding_tasks_by_delta_id.get(id(delta))
     if task is None:
         task = asyncio.create_task(asyncio.to_thread(encode_added_and_removed_rows, delta))

@@ -19,7 +19,9 @@ from .send_queue import BoundedSendQueue
 
 
 class WithheldNotifications:
-    """The withheld changes of one subscription, in order and coalesced where possible.
+    """The result changes of one subscription that are held back until its expired token is renewed.
+
+    They are kept in order, and merged where possible.
 
     `delivery_state` may be None while there are no changes.
     """
@@ -32,11 +34,11 @@ class WithheldNotifications:
 
     @property
     def estimated_bytes(self) -> int:
-        """The approximate memory size in bytes."""
+        """The approximate memory size of the held-back changes in bytes."""
         return sum(change.estimated_bytes for change in self.coalesced_notifications)
 
     def add(self, change: Notification | CoalescedNotification) -> int:
-        """Append a change, and return the resulting growth of `estimated_bytes`."""
+        """Hold back one more change of the results, and return by how much `estimated_bytes` grew."""
         previous_size = self.estimated_bytes
         last = self.coalesced_notifications[-1] if self.coalesced_notifications else None
         delta = change.combined_delta() if isinstance(change, CoalescedNotification) else change.delta
@@ -51,7 +53,10 @@ class WithheldNotifications:
 
 
 class WithholdingSendQueue(BoundedSendQueue):
-    """A send queue that can withhold, release and drop the notifications of individual subscriptions."""
+    """A send queue that can hold back a subscription's notifications while its token is expired.
+
+    The notifications are later either released or dropped.
+    """
 
     def __init__(self, limits: LimitsConfig) -> None:
         super().__init__(limits)
@@ -63,7 +68,7 @@ class WithholdingSendQueue(BoundedSendQueue):
         self._dropped_subscription_ids: set[str] = set()  # ended here, but not yet in the core
 
     def put(self, message: SubscriberMessage) -> None:
-        """Queue a message, unless its subscription is withheld or was dropped."""
+        """Queue a message, unless its subscription has an expired token (hold it back) or was ended here (drop it)."""
         if self._dropped_subscription_ids and message.spuid in self._dropped_subscription_ids:
             if not isinstance(message, Notification):
                 self._dropped_subscription_ids.discard(message.spuid)
@@ -73,7 +78,10 @@ class WithholdingSendQueue(BoundedSendQueue):
             super().put(message)
 
     def mark_lost(self) -> frozenset[str]:
-        """Mark the connection as lost, and keep the withheld changes for resuming. Return the IDs that can be resumed."""
+        """Mark the connection as lost, and return the IDs of the subscriptions that the client can resume.
+
+        Changes that were held back because a token had expired are kept for resuming too.
+        """
         withheld, self._withheld_by_subscription_id = self._withheld_by_subscription_id, {}
         self._unsent_token_expiry_notices.clear()
         for spuid in super().mark_lost() & withheld.keys():
@@ -83,7 +91,10 @@ class WithholdingSendQueue(BoundedSendQueue):
         return self.resumable_subscription_ids
 
     def withhold_notifications(self, failures: Mapping[str, Failure]) -> None:
-        """Withhold the queued and future notifications of subscriptions. `failures` maps each spuid to its expiry notice."""
+        """Hold back the queued and future notifications of subscriptions whose token has expired.
+
+        `failures` maps the ID of each such subscription to the error that tells its client about the expiry.
+        """
         if self._is_connection_lost or self._has_overflowed:
             return
         for spuid, failure in failures.items():
@@ -96,7 +107,7 @@ class WithholdingSendQueue(BoundedSendQueue):
             self._withhold_notification(spuid, entry)
 
     def send_token_expiry_notices(self, spuids: Iterable[str]) -> None:
-        """Queue the expiry notices of these subscriptions, unless they were already sent."""
+        """Queue a "token expired" error for each subscription ID in `spuids`, unless it was already sent."""
         for spuid in spuids:
             failure = self._unsent_token_expiry_notices.pop(spuid, None)
             if failure is not None:
@@ -104,7 +115,7 @@ class WithholdingSendQueue(BoundedSendQueue):
                 self.put_status_message(failure)
 
     def release_withheld_notifications(self, spuids: Collection[str]) -> None:
-        """Queue the withheld changes of these subscriptions, and stop withholding."""
+        """Resume delivery for the subscription IDs in `spuids`, starting with the changes held back since token expiry."""
         for spuid in spuids:
             withheld = self._withheld_by_subscription_id.pop(spuid, None)
             self._unsent_token_expiry_notices.pop(spuid, None)
@@ -120,7 +131,7 @@ class WithholdingSendQueue(BoundedSendQueue):
         self._sender_wakeup_event.set()
 
     def drop_subscriptions(self, failures: Mapping[str, Failure | None]) -> None:
-        """End subscriptions immediately, and ignore the core's messages for them until it confirms their end.
+        """End subscriptions immediately, and ignore further messages for them until the engine confirms their end.
 
         `failures` maps each spuid to the error for the client, or to None if no error is to be sent.
         """
@@ -150,7 +161,7 @@ class WithholdingSendQueue(BoundedSendQueue):
     def _remove_queued_notifications(
         self, spuids: Collection[str]
     ) -> list[tuple[str, Notification | CoalescedNotification]]:
-        """Remove the queued notifications of these subscriptions, and return each with its spuid."""
+        """Remove the queued notifications for the subscription IDs in `spuids`, and return each with its ID."""
         entries, self._queue = self._queue, deque()
         removed: list[tuple[str, Notification | CoalescedNotification]] = []
         for entry, state, size in entries:
@@ -188,7 +199,7 @@ def _get_notification_subscription_id(
     entry: SubscriberMessage | TokenRenewedMessage | CoalescedNotification,
     state: SubscriptionDeliveryState | None,
 ) -> str | None:
-    """Return the spuid of a queue entry, or None if the entry is not a notification."""
+    """Return the subscription ID of a queued notification, or None if `entry` is another kind of message."""
     if isinstance(entry, Notification):
         return entry.spuid
     return state.subscription_id if isinstance(entry, CoalescedNotification) and state is not None else None

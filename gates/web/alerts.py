@@ -22,7 +22,7 @@ _DEFAULT_INSTANCE_LABEL = "this broker"
 
 @dataclass(slots=True)
 class AlertRule:
-    """One alert rule, with the label sets for which its expression is currently true."""
+    """A Prometheus alert rule, with the time series (label sets) for which its condition currently holds."""
 
     name: str
     expression: PromqlExpression
@@ -34,7 +34,7 @@ class AlertRule:
     current_values_by_labels: dict[Labels, float] = field(default_factory=dict)
 
     def evaluate(self, source: AlertEvaluator, now: float) -> None:
-        """Evaluate the rule's expression at time `now`, and record since when each label set has been active."""
+        """Evaluate the rule's condition at time `now`, and record since when it has held for each time series."""
         vector = self.expression(source, now)
         assert isinstance(vector, dict), self.name
         self.current_values_by_labels = vector
@@ -74,7 +74,7 @@ class AlertEvaluator:
         self.rules = [self._compile_rule(document) for document in _load_bundled_rules()]
 
     def _compile_rule(self, document: dict[str, Any]) -> AlertRule:
-        """Parse one rule of alerts.yml, and extend the retention of the metrics that it reads."""
+        """Compile one rule of alerts.yml, and keep samples of the metrics it reads for as long as it looks back."""
         expression, lookback_s = compile_promql(document["expr"])
         for name, span_s in lookback_s.items():
             self._sample_retention_s_by_metric[name] = max(
@@ -129,7 +129,7 @@ def _load_bundled_rules() -> list[dict[str, Any]]:
 
 
 def _render_annotation(template: str, labels: dict[str, str], value: float) -> str:
-    """Substitute labels and the value into an annotation's Prometheus template."""
+    """Fill in `{{ $labels.name }}` and `{{ $value }}` in an alert's summary or description."""
 
     def substitute(match: re.Match[str]) -> str:
         if match[1]:

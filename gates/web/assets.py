@@ -70,7 +70,7 @@ def public_paths() -> frozenset[str]:
 
 
 def build_bundle(named_contents: Iterable[tuple[str, bytes]]) -> AssetBundle:
-    """Bundle (file name, content) pairs under a directory named after their hash."""
+    """Turn (file name, content) pairs into static assets, under a URL path that contains a hash of all of them."""
     contents_by_name = dict(sorted(named_contents))
     digest = hashlib.sha256()
     for name, content in contents_by_name.items():
@@ -82,7 +82,10 @@ def build_bundle(named_contents: Iterable[tuple[str, bytes]]) -> AssetBundle:
 
 
 def bundle_with_shared_assets(shared_names: Iterable[str], package: str, folder: str) -> AssetBundle:
-    """Bundle the files in another package's `folder` with the named files of the broker's web interface."""
+    """Return the static assets for another web page: the files in `folder` of `package`, plus shared files.
+
+    `shared_names` are the files to include from the broker's own web interface.
+    """
     page = files(__package__).joinpath("page")
     return build_bundle(
         [
@@ -103,7 +106,7 @@ def etag_matches(tag: str, if_none_match: str) -> bool:
 
 
 def _read_static_files(folder: Traversable, prefix: str = "") -> Iterator[tuple[str, bytes]]:
-    """Yield the name and content of each file for browsers, skipping build scripts and node_modules."""
+    """Yield the relative path and content of each .js, .css, .svg and .txt file in `folder`, except in node_modules."""
     for entry in folder.iterdir():
         name = f"{prefix}{entry.name}"
         if entry.is_dir():

@@ -162,7 +162,7 @@ class BrokerMetrics:
 
 
 def _collect_component_failure_gauge(problems: Container[str] | None) -> Iterator[Metric]:
-    """Yield a gauge with a sample for every part of the broker, including the healthy ones."""
+    """Yield a gauge that is 1 for each component of the broker named in `problems`, and 0 for the healthy ones."""
     if problems is None:
         return
     gauge = GaugeMetricFamily(

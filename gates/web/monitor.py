@@ -37,7 +37,7 @@ class RecentErrors(logging.Handler):
         self._entries: deque[dict[str, Any]] = deque(maxlen=_MAX_RECENT_ERRORS)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Retain a log record if it is at least a warning, or was logged with `extra=FAILURE`."""
+        """Retain a log record if it is at least a warning, or is marked as a failed request."""
         is_failure = getattr(record, "is_failure", False)
         if record.levelno < logging.WARNING and not is_failure:
             return

@@ -56,7 +56,10 @@ _RDF_MEDIA_TYPES = tuple(format_.media_type for format_ in GRAPH_FORMATS)
 
 
 def install_openapi(app: FastAPI, paths: PathsConfig) -> None:
-    """Replace FastAPI's OpenAPI document with the complete one, which is built on the first request."""
+    """Make `app` serve an OpenAPI document that also covers the SPARQL endpoints, which bypass FastAPI.
+
+    The document is built on the first request.
+    """
 
     @cache
     def get_document() -> OpenApiObject:
@@ -239,7 +242,7 @@ def _describe_graph_store() -> OpenApiObject:
 
 
 def _describe_get_and_head_routes() -> OpenApiObject:
-    """Describe the FastAPI routes that accept both GET and HEAD."""
+    """Return the OpenAPI path entries for the FastAPI routes that accept both GET and HEAD."""
     health_schema: OpenApiObject = {"type": "object", "required": ["status"]}
     pages: list[tuple[str, str, OpenApiObject, tuple[int, ...]]] = [
         ("/", "The web interface", _describe_content(_STRING_SCHEMA, "text/html"), ()),

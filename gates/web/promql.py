@@ -42,7 +42,7 @@ class UnsupportedPromqlError(ValueError):
 
 
 def compile_promql(text: str) -> tuple[PromqlExpression, dict[str, float]]:
-    """Compile an expression, and also return how many seconds of samples it needs of each metric.
+    """Compile a PromQL expression to a function. Also return how many seconds it looks back for each metric.
 
     Raises:
         UnsupportedPromqlError: The expression is outside the supported subset.
@@ -55,7 +55,7 @@ def compile_promql(text: str) -> tuple[PromqlExpression, dict[str, float]]:
 
 
 class _PromqlParser:
-    """Recursive descent parser that builds the function for an expression."""
+    """A recursive descent parser that turns a PromQL expression into a Python function that evaluates it."""
 
     def __init__(self, text: str) -> None:
         self._tokens = _tokenize(text)
@@ -258,7 +258,10 @@ def _build_and_operator(
 def _pair_operands_by_labels(
     left: InstantVector | float, right: InstantVector | float
 ) -> Iterator[tuple[Labels, float, float]]:
-    """Yield the operands of a binary operator. Vectors are matched by labels, and a number matches every sample."""
+    """Yield (labels, left value, right value) for each time series to which a binary PromQL operator applies.
+
+    Vectors are matched by labels, and a number matches every sample.
+    """
     if isinstance(left, dict):
         for labels, value in left.items():
             other = right.get(labels) if isinstance(right, dict) else right

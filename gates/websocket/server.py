@@ -109,7 +109,7 @@ class _WebSocketPortConnection(ServerConnection):
     _is_get_request: bool | None = None
 
     def data_received(self, data: bytes) -> None:
-        """Check the method in the first bytes, and pass the data on to websockets if it is GET."""
+        """Pass the bytes on to the websockets library if the request is a GET, and otherwise respond 426."""
         if self._is_get_request is None:
             self._is_get_request = b"GET ".startswith(data[:4])
             if not self._is_get_request:
@@ -248,7 +248,9 @@ class WebSocketGate:
     async def _wait_until_message_handled(
         self, receive_task: asyncio.Task[None], connection: ServerConnection
     ) -> None:
-        """Wait until a message is handled, so that messages are handled in order, but not for long.
+        """Wait up to a second for a client's message to be handled, so that its messages normally run in order.
+
+        After that, the next message starts while this one is still running.
 
         A slow subscribe must not block later messages or the close frame. If it is slow because the scheduler's
         queue is crowded, however, keep waiting, because the next message would only fill the queue further.
@@ -322,7 +324,7 @@ class _WebSocketWriter:
         self._connection.transport.write(b"".join(protocol.data_to_send()))
 
     def send(self, batch: MessageBatch) -> Awaitable[None] | None:
-        """Write the messages. If the buffer is full or the connection is closed, return an awaitable for the caller.
+        """Write the messages. Return None if more can be written at once, or else an awaitable to wait for first.
 
         The awaitable finishes when the buffer has drained, or raises ConnectionClosed.
         """

@@ -1,8 +1,8 @@
 """One client's session of the Secure Event Protocol, independent of the transport.
 
-Messages are started in the order of their arrival; a slow one holds up the next for about a second. All output
-except the reply to a ping goes through the send queue, so
-the client receives everything in the order in which the core produced it.
+Messages are started in the order of their arrival; a slow one holds up the next for about a second. All output except
+the reply to a ping goes through the send queue, so the client receives everything in the order in which the core
+produced it.
 
 If security is enabled, each message carries its own token and is executed for that token's client.
 """
@@ -45,7 +45,10 @@ _UNSUBSCRIBE_RETRY_DELAY_S = 0.25
 
 
 class WebSocketSession:
-    """The state of one subscriber's connection. It joins the scheduler when created, and leaves it when closed."""
+    """The state of one WebSocket client, which executes its subscribe, unsubscribe and token renewal messages.
+
+    The session registers with the scheduler when created, and unregisters when closed.
+    """
 
     def __init__(  # noqa: PLR0913 - one argument for each dependency
         self,
@@ -94,7 +97,7 @@ class WebSocketSession:
             raise
 
     async def handle_client_message(self, message: str | bytes) -> None:
-        """Handle one message from the client. If it fails, queue an error message for the client."""
+        """Execute a client's subscribe, unsubscribe or token renewal message. If it fails, queue an error in reply."""
         if self._wrong_url_path_message is not None:
             self._send_error(
                 "wrong_path", 404, self._wrong_url_path_message, _extract_subscription_alias(message)
@@ -189,7 +192,10 @@ class WebSocketSession:
 
 
 class BackgroundUnsubscriber:
-    """A task that ends subscriptions on the gate's initiative, and retries while the scheduler is overloaded."""
+    """A task that ends subscriptions without the client asking, for example after its token has expired.
+
+    It retries while the scheduler is overloaded.
+    """
 
     def __init__(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
@@ -241,7 +247,7 @@ def _seconds_until_token_expiry(access: Access) -> int | None:
 
 
 def _extract_subscription_alias(message: str | bytes) -> str | None:
-    """Return the alias in a message, by which the client matches an error to its request."""
+    """Return the client's own name (alias) for the subscription in a message, to include in an error reply."""
     try:
         return decode_client_message(message).alias if isinstance(message, str) else None
     except InvalidClientMessageError as error:

@@ -1,8 +1,7 @@
 """Walks a query's algebra to find its triple patterns, its certainly bound variables, and the keys of each pattern.
 
-A *key* of a pattern is a variable on which a changed quad that matches the pattern agrees with every row that
-it changes.
-Keys are found from the inside out. The changed solutions of the pattern's own group contain the quad, so they
+A *key* of a pattern is a variable on which a changed quad that matches the pattern agrees with every row that it
+changes. Keys are found from the inside out. The changed solutions of the pattern's own group contain the quad, so they
 agree with it on all variables of the pattern. Each enclosing operator then restricts the keys:
 
     A B, A UNION B     No restriction: a changed solution of A is part of the combined solution.
@@ -114,7 +113,11 @@ class GroupPatternAnalysis:
     )
 
     def merge(self, part: GroupPatternAnalysis, keys: set[str] | None = None) -> None:
-        """Add the patterns and properties of a nested part. If `keys` is given, only those keys of its patterns remain."""
+        """Add the triple patterns and variables of a nested graph pattern to this analysis.
+
+        If `keys` is given, only those variables remain keys of the nested patterns, which identify their changed
+        rows.
+        """
         if keys is not None:
             part.restrict_key_variables(keys)
         for pattern in part.triple_patterns:
@@ -129,7 +132,7 @@ class GroupPatternAnalysis:
         self.has_order_sensitive_sub_select |= part.has_order_sensitive_sub_select
 
     def restrict_key_variables(self, keys: set[str]) -> None:
-        """Limit the key variables of each collected pattern, which identify its changed rows, to `keys`."""
+        """Allow only the variables in `keys` to identify the changed rows of each triple pattern collected so far."""
         scope = JoinScope(frozenset(keys), ())
         for pattern in self.triple_patterns:
             pattern.key_variables &= keys
@@ -147,7 +150,7 @@ class GroupPatternAnalysis:
 
 
 class TriplePatternCollector:
-    """Visitor of a query's syntax tree that collects its triple patterns and their keys."""
+    """Visitor that collects a query's triple patterns, each with the variables that identify the rows it affects."""
 
     def __init__(self) -> None:
         self._blank_node_counter = count()
@@ -247,7 +250,10 @@ class TriplePatternCollector:
         outer_variables: set[str],
         bound_variables: set[str] | None = None,
     ) -> None:
-        """Add an expression's variables and EXISTS patterns, which join on `bound_variables` or all certain variables."""
+        """Add an expression's variables, and the triple patterns inside its EXISTS, to `result`.
+
+        Those patterns join on `bound_variables`, which default to all variables that the group always binds.
+        """
         bound_variables = result.always_bound_variables if bound_variables is None else bound_variables
         result.mentioned_variables |= expression.variables
         result.filter_variables |= expression.variables
@@ -466,7 +472,10 @@ class TriplePatternCollector:
         result: GroupPatternAnalysis,
         context: GraphContext,
     ) -> None:
-        """Add the patterns of a repeated path. The ends of a changed match are reached by repeating the path from the quad."""
+        """Add the triple patterns inside a `*`, `+` or `?` path to `result`.
+
+        The ends of a changed match are reached by repeating the path from the changed quad.
+        """
         part = GroupPatternAnalysis()
         first, last = self._new_blank_node(), self._new_blank_node()
         self._visit_property_path(inner, first, last, part, context)
@@ -487,7 +496,10 @@ class TriplePatternCollector:
         result: GroupPatternAnalysis,
         context: GraphContext,
     ) -> None:
-        """Add patterns for a zero-length path, which matches every node of the graph, and a constant only if it is a node."""
+        """Add patterns for the quads that decide whether a path matches with length zero.
+
+        Such a path matches every node of the graph, and a constant only if some quad has it as subject or object.
+        """
         ends = [end for end in (subject, object_) if isinstance(end, Constant)]
         if not ends:
             result.triple_patterns.append(

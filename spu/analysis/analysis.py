@@ -2,13 +2,12 @@
 
     analysis = analyze(Query("SELECT ?value WHERE { ?sensor :value ?value ; :room <urn:kitchen> }"), None, {...})
     analysis.occurrences[0].match_quad(quad)   # Can adding or removing this quad change the results?
-    analysis.occurrences[0].all_keys           # (?sensor, ?value): the changed rows agree with the quad on these.
-    analysis.select_with_keys(keys)            # The query with the keys as columns, for evaluation by key.
+    analysis.occurrences[0].all_key_variables           # (?sensor, ?value): the changed rows agree with the quad on these.
+    analysis.select_with_key_columns(keys)            # The query with the keys as columns, for evaluation by key.
     analysis.parameterized                     # The query template for all rooms, and this query's room.
 
-The analysis is sound: a quad that matches no pattern changes nothing, and rows that disagree with the keys do
-not change.
-If a query is not understood, `is_affected_by_every_write` is true.
+The analysis is sound: a quad that matches no pattern changes nothing, and rows that disagree with the keys do not
+change. If a query is not understood, `is_affected_by_every_write` is true.
 """
 
 from __future__ import annotations
@@ -93,7 +92,7 @@ class NumericCondition(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ParameterizedQuery:
-    """The query template of which a query is an instance, and the values that select this instance.
+    """A query split into a template, with variables in place of its constants, and the values of those constants.
 
     Attributes:
         template_query: The template, whose rows are those of all instances together.
@@ -113,7 +112,7 @@ class ParameterizedQuery:
 
 @dataclass(frozen=True, slots=True)
 class QueryAnalysis:
-    """The facts about one query that decide which writes affect it and which SPU can serve it.
+    """The facts about a query that decide which writes affect it and how its result changes can be computed.
 
     Attributes:
         query: The analyzed query.
@@ -161,7 +160,10 @@ class QueryAnalysis:
     def match_changed_quads(
         self, delta: QuadDelta
     ) -> Iterator[tuple[AnalyzedTriplePattern, Quad | None, dict[Variable, Term]]]:
-        """Yield each pattern that a delta matches, the quad (None for a created or dropped graph), and the key values."""
+        """Yield each triple pattern that a changed quad matches, the quad, and the values that identify affected rows.
+
+        The quad is None for a created or dropped graph.
+        """
         for occurrence in self.triple_patterns:
             for quad in chain(delta.inserted, delta.deleted):
                 if (bindings := occurrence.match_quad(quad)) is not None:
@@ -172,7 +174,7 @@ class QueryAnalysis:
                         yield occurrence, None, {key: bindings[key] for key in occurrence.key_variables}
 
     def select_with_key_columns(self, keys: tuple[Variable, ...]) -> Query:
-        """Rewrite the query as a SELECT that has `keys` among its columns. New columns come last.
+        """Rewrite the query as a SELECT that has the variables `keys` among its columns. New columns come last.
 
         A SELECT keeps its rows, a CONSTRUCT yields the solutions for its template, and an ASK yields only the keys.
         """
@@ -185,7 +187,10 @@ class QueryAnalysis:
 
     @property
     def basic_graph_pattern(self) -> BasicGraphPattern | None:
-        """The WHERE clause without FILTERs as a basic graph pattern in one graph or `GRAPH ?g`, or None if it is more."""
+        """The triple patterns of the WHERE clause, or None if it has more than plain triples and FILTERs.
+
+        The patterns must all be in one graph, or in one `GRAPH ?g`.
+        """
         triples = (
             self._shape_analysis.basic_graph_pattern_triples if self._shape_analysis is not None else None
         )
@@ -218,11 +223,11 @@ class QueryAnalysis:
         return frozenset() if self._shape_analysis is None else self._shape_analysis.syntax_extensions
 
     def walk_syntax_tree(self) -> Iterable[TreeNode]:
-        """Iterate over the tree of the query's shape, whose constants are placeholders."""
+        """Iterate over the nodes of the query's syntax tree, in which constants are replaced by placeholders."""
         return () if self._shape_analysis is None else walk(self._shape_analysis.syntax_tree)
 
     def parse(self) -> ParsedSparql[Select]:
-        """Parse the query itself, with its own constants. Raises RequestError unless it is understood."""
+        """Parse the query's text into a syntax tree with its real constants. Raises RequestError if that fails."""
         return parse_query(self.query.sparql, self._default_prologue)
 
     def _find_now_usage(self) -> NowFunctionUsage | None:
@@ -235,7 +240,7 @@ class QueryAnalysis:
 
     @property
     def simple_aggregates(self) -> tuple[AggregateColumn, ...] | None:
-        """The aggregate columns, if the query only computes simple aggregates per group. Otherwise None."""
+        """The aggregate columns, if the query only groups and applies plain COUNT, SUM, AVG, MIN or MAX; else None."""
         if self._shape_analysis is None or set(self.full_evaluation_reasons) - {
             FullEvaluationReason.UNGROUPED_AGGREGATE
         }:
@@ -253,7 +258,7 @@ class QueryAnalysis:
         )
 
     def without_aggregation(self) -> Query:
-        """Return a query for the solutions that this query aggregates.
+        """Return a SELECT query for this query's solutions before they are grouped and aggregated.
 
         It selects all variables, so that a change of an aggregated value appears as one removed and one added
         solution.
@@ -276,7 +281,7 @@ class QueryAnalysis:
         )
 
     def can_substitute_variables(self, variables: Iterable[Variable]) -> bool:
-        """Check whether all of these variables can be substituted in the store to select the rows that can change."""
+        """Check whether evaluating the query with fixed values for `variables` gives exactly the rows with them."""
         return self._shape_analysis is not None and all(
             variable.value in self._shape_analysis.substitutable_variables for variable in variables
         )
@@ -315,7 +320,7 @@ class QueryAnalysis:
         return KeyRestrictedQuery(replace(query, sparql=rewritten.sparql), rewritten.accepts_values_block)
 
     def describe_incremental_evaluation(self) -> str:
-        """Describe in one line how the query's changed rows are found by key, or why they cannot be."""
+        """Describe in one line which rows are evaluated again after a write, or why the whole query is."""
         if self.full_evaluation_reasons:
             reasons = ", ".join(reason.value for reason in self.full_evaluation_reasons)
             return (
@@ -359,7 +364,9 @@ def analyze_query(
     *,
     union_default_graph: bool = False,
 ) -> QueryAnalysis:
-    """Analyze a query without ever raising. A query that is not understood depends on everything.
+    """Find out which writes can affect a query's results, and how the changed rows can be found.
+
+    This never raises. A query that is not understood counts as affected by every write.
 
     Args:
         query: The query to analyze.

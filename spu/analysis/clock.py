@@ -57,7 +57,7 @@ _DURATION_DATATYPE_SUFFIXES = frozenset({f"^^<{XSD}duration>", f"^^<{XSD}dayTime
 
 
 class TimeThreshold(NamedTuple):
-    """A comparison with NOW() that flips `offset_from_timestamp_ns` nanoseconds after the timestamp in `timestamp_variable`."""
+    """A comparison of NOW() with a timestamp variable, whose result flips at a fixed offset from that timestamp."""
 
     timestamp_variable: str
     offset_from_timestamp_ns: int
@@ -72,7 +72,10 @@ class CalendarPeriod(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class NowFunctionUsage:
-    """All uses of NOW() in a query. The usage is predictable if it consists only of `time_thresholds` and `calendar_periods`."""
+    """A summary of how a query uses NOW(), and of whether the times at which its results change can be predicted.
+
+    They can if all uses are in `time_thresholds` and `calendar_periods`.
+    """
 
     time_thresholds: frozenset[TimeThreshold] = frozenset()
     calendar_periods: frozenset[CalendarPeriod] = frozenset()
@@ -80,7 +83,7 @@ class NowFunctionUsage:
 
 
 class NowComparison(NamedTuple):
-    """The condition `?variable operator NOW() - offset_ns`. `sparql_text` is the query's own condition in normal spelling."""
+    """A FILTER condition of the form `?variable operator NOW() - offset`, with its normalized SPARQL text."""
 
     variable: str
     operator: str
@@ -97,7 +100,7 @@ class _LinearTimeExpression(NamedTuple):
     offset_ns: int = 0
 
     def add_or_subtract(self, other: _LinearTimeExpression, sign: int) -> _LinearTimeExpression | None:
-        """Add or subtract another sum. Return None if both have a variable."""
+        """Add `other` if `sign` is 1, or subtract it if `sign` is -1. Return None if both have a variable."""
         if self.variable and other.variable:
             return None
         return _LinearTimeExpression(
@@ -190,7 +193,7 @@ class _NowUsageFinder:
         )
 
     def _record_expression_change_times(self, expression: Expression) -> bool:
-        """Record when the value of an expression changes with time. Return False if that is not known."""
+        """Record the times at which NOW() changes an expression's value. Return False if they are unpredictable."""
         if (
             difference := _subtract_comparison_sides(expression, self._variables_derived_from_now)
         ) is not None:
@@ -215,7 +218,7 @@ class _NowUsageFinder:
 
 
 def _match_date_part_function(expression: Expression) -> tuple[str | None, Expression | None]:
-    """Recognize a function of a time that keeps its value for a period, and return the period and the time.
+    """Match an expression such as `HOURS(time)`, and return its calendar unit and its `time` argument.
 
     The period is None for a function of the zone. Both are None for any other expression.
     """
@@ -236,7 +239,7 @@ def _match_date_part_function(expression: Expression) -> tuple[str | None, Expre
 def _subtract_comparison_sides(
     expression: Expression, aliases: dict[str, _LinearTimeExpression]
 ) -> _LinearTimeExpression | None:
-    """Return the left side of a comparison minus its right side, if both are sums."""
+    """Return a comparison's left side minus its right side, if both are sums of NOW(), a variable and durations."""
     match expression:
         case BinaryOperationChain([operator], [left, right]) if operator in _COMPARISON_OPERATORS:
             left_sum, right_sum = (
@@ -279,7 +282,7 @@ def _to_linear_time_expression(
 
 
 def parse_duration_ns(text: str) -> int | None:
-    """Return the length of a duration. Return None if it has months or years, or is finer than a nanosecond."""
+    """Parse an xsd:duration into nanoseconds. Return None if it has months or years, or is finer than that."""
     match = _XSD_DURATION_PATTERN.fullmatch(text)
     if match is None or text[-1] in "PT":
         return None

@@ -53,7 +53,10 @@ class GraphContext:
 
 
 class JoinEdge(NamedTuple):
-    """A pattern or path that connects two variables. A repeated edge can be followed any number of times."""
+    """A triple pattern or property path that connects two variables of a query.
+
+    A repeated edge can be followed any number of times.
+    """
 
     source_variable: str
     target_variable: str
@@ -79,14 +82,17 @@ class JoinEdge(NamedTuple):
 
 
 class JoinScope(NamedTuple):
-    """A group around a pattern: the variables that reach it from inside (None for all), and its join edges."""
+    """A group graph pattern around a triple pattern, with its links between variables.
+
+    `exported_variables` are the inner variables that are visible in it, or None for all.
+    """
 
     exported_variables: Collection[str] | None
     join_edges: Sequence[JoinEdge]
 
 
 class JoinPath(NamedTuple):
-    """A chain of join edges from a variable of a triple pattern to a key."""
+    """A route through a query's patterns, from one pattern's variable to a variable that identifies result rows."""
 
     start_variable: str
     edges: tuple[JoinEdge, ...]
@@ -96,7 +102,10 @@ class JoinPath(NamedTuple):
 def property_path_to_join_edges(
     source: object, path: PropertyPath, target: object, context: GraphContext
 ) -> list[JoinEdge]:
-    """Return the join edge for a property path, or no edge if an end is not a variable or the path is too complex."""
+    """Return a list with the edge by which a property path links two variables.
+
+    The list is empty if an end is not a variable or the path is too complex.
+    """
     steps = _path_predicates(path)
     if not isinstance(source, str) or not isinstance(target, str) or steps is None:
         return []
@@ -126,7 +135,10 @@ def _path_predicates(path: PropertyPath) -> tuple[DirectedPredicates, bool] | No
 def find_join_path(
     starts: Iterable[str], scopes: Sequence[JoinScope], key_costs: Mapping[str, int]
 ) -> JoinPath | None:
-    """Find the cheapest join path from one of `starts` to a key in the outermost scope, with Dijkstra's algorithm."""
+    """Find the cheapest route through a query's patterns from a variable in `starts` to one in `key_costs`.
+
+    The route ends in the outermost scope. This uses Dijkstra's algorithm, and returns None if there is no route.
+    """
     tiebreaker = count()
     queue = [(0, next(tiebreaker), 0, start, JoinPath(start, (), start)) for start in starts]
     visited = set[tuple[int, str]]()

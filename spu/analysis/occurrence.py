@@ -63,7 +63,7 @@ class GraphSet:
 
 
 class GraphTraversalStep(NamedTuple):
-    """One step of a key lookup, from a term to its neighbors in the data.
+    """One step through the RDF data, from a term to the terms that certain predicates link it to.
 
     Attributes:
         predicates: Pairs of a predicate (None for any) and whether to follow it backward, from object to subject.
@@ -77,7 +77,10 @@ class GraphTraversalStep(NamedTuple):
 
 
 class KeyVariableLookup(NamedTuple):
-    """The hops that lead from one term of a changed quad (position 0 is the subject) to the values of a key variable."""
+    """The steps through the data from a changed quad to the variable values that identify the affected rows.
+
+    The steps start at the quad's term at `start_position_in_quad`, where 0 is the subject.
+    """
 
     start_position_in_quad: int
     traversal_steps: tuple[GraphTraversalStep, ...]
@@ -89,8 +92,7 @@ class AnalyzedTriplePattern:
     """A triple pattern of a query, with the key variables that identify the rows a matching quad can change.
 
     Every row that a matching quad changes agrees with the quad on `key_variables`, and with one of the terms that
-    `key_variable_lookup` reaches.
-    If the pattern has neither, any row can change.
+    `key_variable_lookup` reaches. If the pattern has neither, any row can change.
     """
 
     subject: TriplePatternTerm
@@ -153,7 +155,9 @@ class AnalyzedTriplePattern:
 
 
 def parse_canonical_term(text: str, base_iri: str | None) -> Term:
-    """Parse a term without prefixed names into the store's canonical form, in which `1.50` becomes `1.5`.
+    """Parse an RDF term and normalize it as the store would, so that `1.50` becomes `1.5`.
+
+    The text must not contain prefixed names.
 
     Raises:
         UnsupportedQuery: The text is not a term.

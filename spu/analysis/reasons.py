@@ -6,7 +6,10 @@ from enum import Enum
 
 
 class FullEvaluationReason(Enum):
-    """A property of a query that rules out evaluation by key. Each value is the description that `/explain` shows."""
+    """A feature of a query that prevents evaluating only the rows that a write affects.
+
+    Each value is the description that `/explain` shows.
+    """
 
     NOT_UNDERSTOOD = "not understood"
     DESCRIBE = "DESCRIBE"

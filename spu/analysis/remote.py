@@ -23,7 +23,10 @@ def analyze_query_for_remote_store(
     *,
     separate_graphs: bool = False,
 ) -> QueryAnalysis:
-    """Analyze a query for a remote store with any SPARQL engine, without ever raising."""
+    """Find out which writes can affect a query at a remote SPARQL endpoint, assuming only standard behavior.
+
+    This never raises.
+    """
     analysis = analyze_query(query, base_iri, prefixes, union_default_graph=not separate_graphs)
     if analysis.is_affected_by_every_write:
         return analysis

@@ -43,7 +43,7 @@ _PARAMETERIZABLE_TERM_KINDS = frozenset({TermKind.IRI, TermKind.STRING, TermKind
 
 @dataclass(frozen=True, slots=True)
 class QueryTextTemplate:
-    """A query text as a sequence of strings and slots. A slot is the index of the constant that belongs there."""
+    """A query text with gaps (slots) for its constants, stored as pieces of text and indexes of constants."""
 
     texts_and_constant_indexes: tuple[str | int, ...]
 
@@ -57,7 +57,10 @@ class QueryTextTemplate:
 def apply_text_edits(
     text: str, slots: Iterable[tuple[int, int, int]], edits: Iterable[TextEdit]
 ) -> QueryTextTemplate:
-    """Apply edits to a text whose constants are at `slots`, each `(start, end, index)`. Slots inside an edit disappear."""
+    """Apply edits to a query text, and return it as a template with a gap for each constant.
+
+    `slots` gives `(start, end, index)` for each constant. Constants inside an edited span disappear.
+    """
     sorted_edits = sorted(edits)
     parts: list[str | int] = []
     offset = 0
@@ -130,7 +133,7 @@ class AggregateColumn(NamedTuple):
 
 
 def find_simple_aggregates(select: Select) -> tuple[AggregateColumn, ...] | None:
-    """Return the aggregate columns of a query that selects only group keys and simple aggregates.
+    """Return a query's aggregate columns, if it selects only GROUP BY variables and COUNT, SUM, AVG, MIN or MAX.
 
     Return None if the query has anything else, such as DISTINCT, HAVING, LIMIT or an expression.
     """
@@ -157,7 +160,9 @@ def find_simple_aggregates(select: Select) -> tuple[AggregateColumn, ...] | None
 
 
 def find_parameterizable_constants(select: Select) -> list[Constant]:
-    """List the constants that can become parameters: those of the mandatory triples outside sub-SELECTs, in text order.
+    """List the constants of a query that variables can replace, so that similar queries share one evaluation.
+
+    These are the constants of the triples that every solution must match, outside sub-SELECTs, in text order.
 
     The ends of a sequence path count too. Other occurrences of the same constant can stay as they are,
     because a row in which the parameter equals the constant is a row of the original query in any case.
@@ -183,7 +188,10 @@ class NumericComparison(NamedTuple):
 
 
 def find_numeric_comparisons(expression: Expression) -> list[NumericComparison]:
-    """List the comparisons of a variable with a number that `&&` joins. The list is empty if there is anything else."""
+    """Split an expression such as `?a > 1 && ?b < 2` into its comparisons of a variable with a number.
+
+    Return an empty list if the expression contains anything else.
+    """
     comparisons = []
     for condition in expression.conjuncts():
         match condition:
@@ -203,7 +211,7 @@ def find_numeric_comparisons(expression: Expression) -> list[NumericComparison]:
 
 
 def find_parameterizable_filters(select: Select, bound: Collection[str]) -> list[Filter]:
-    """List the top-level FILTERs that only compare `bound` variables with numbers. A query with groups has none."""
+    """List the top-level FILTERs that only compare variables in `bound` with numbers; none if the query aggregates."""
     if select.is_aggregate:
         return []
     return [
@@ -232,7 +240,7 @@ def _mandatory_triples(
 
 
 def are_required_triples_connected(where: GroupGraphPattern, parameters_by_offset: Mapping[int, str]) -> bool:
-    """Check whether the mandatory triples are connected by variables, after constants are replaced by parameters.
+    """Check whether shared variables connect all non-optional triple patterns, once constants become variables.
 
     If they are not, the query template would be a Cartesian product.
     """
@@ -261,7 +269,10 @@ def _triple_variables(triple: Triple, parameters_by_offset: Mapping[int, str]) -
 
 
 def _is_rdf_type(path: PropertyPath) -> bool:
-    """Check whether a path is `a`. Classes stay constants, since nearly every subject has one and they select distinct queries."""
+    """Check whether a property path is just the predicate rdf:type.
+
+    Its objects never become parameters, since nearly every subject has a class and classes select distinct queries.
+    """
     return (
         isinstance(path, PredicatePath)
         and isinstance(path.predicate, Constant)

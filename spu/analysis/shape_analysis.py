@@ -72,7 +72,7 @@ class QueryShapeAnalysis:
 
     @property
     def simple_aggregates(self) -> tuple[AggregateColumn, ...] | None:
-        """The aggregate columns, if the shape selects only those and group keys, which include any parameters."""
+        """The aggregate columns, if the query selects only GROUP BY variables and COUNT, SUM, AVG, MIN or MAX."""
         return rewriting.find_simple_aggregates(self.syntax_tree)
 
     @property
@@ -95,7 +95,7 @@ class QueryShapeAnalysis:
         )
 
     def select_with_columns(self, names: tuple[str, ...]) -> QueryTextTemplate:
-        """Rewrite the shape as a SELECT that also has the columns `names`."""
+        """Return the query's text, with gaps for its constants, as a SELECT that also has the columns `names`."""
         implicit_columns = (
             self.in_scope_variables if self.construct_variables is None else self.construct_variables
         )
@@ -110,7 +110,7 @@ class QueryShapeAnalysis:
         )
 
     def with_projection(self, columns: str, modifiers: str) -> QueryTextTemplate:
-        """Rewrite the shape with the same WHERE clause, but other columns and solution modifiers."""
+        """Return the query's text, with gaps for its constants, with other columns and solution modifiers."""
         select = self.syntax_tree
         end = select.star_text_span[1] if select.star_text_span is not None else select.columns[-1].end_offset
         edits = [
@@ -122,7 +122,7 @@ class QueryShapeAnalysis:
 
 @lru_cache(maxsize=1024)
 def analyze_query_shape(shape: SparqlTextShape, defaults: Prologue) -> QueryShapeAnalysis | str:
-    """Return the cached analysis of a shape, or a message that says why the shape is not understood."""
+    """Analyze a query without its constants, and cache the result. If it is not understood, return the reason."""
     try:
         return _build_shape_analysis(shape, defaults)
     except SparqlSyntaxError as error:
@@ -189,7 +189,7 @@ def _build_shape_analysis(shape: SparqlTextShape, defaults: Prologue) -> QuerySh
 def parameterize_query_shape(
     shape: SparqlTextShape, defaults: Prologue, first_equal_indexes: tuple[int, ...]
 ) -> ParameterizedQueryShape | None:
-    """Rewrite a shape as a query template, or return None if that is impossible.
+    """Replace a query's constants by variables, so that similar queries can share it. Return None if impossible.
 
     `first_equal_indexes` gives, for each parameterizable constant, the index of the first constant equal to
     it. Equal constants become one parameter, because two would form a Cartesian product.
@@ -256,7 +256,7 @@ def parameterize_query_shape(
 def _find_cheapest_common_key_variable(
     patterns: Sequence[PlaceholderTriplePattern], key_candidates: set[str]
 ) -> set[str]:
-    """Find the key variable that all triple patterns can reach through the cheapest joins.
+    """Find the variable in `key_candidates` that all triple patterns can reach through the cheapest joins.
 
     Return a set with that variable, or an empty set if no key is reachable from all patterns.
     """
@@ -275,7 +275,9 @@ def _find_cheapest_common_key_variable(
 def _find_join_paths(
     patterns: Sequence[PlaceholderTriplePattern], key_candidates: set[str]
 ) -> Iterator[JoinPath | None]:
-    """Yield for each pattern a join path to a key, or None if the pattern has a key that other patterns use too.
+    """Yield for each triple pattern a route of joins to a variable that identifies result rows (a key).
+
+    Yield None if there is no route, or if the pattern itself has a key that other patterns use too.
 
     A key that no other pattern uses is not enough, because many rows may share its value.
     """
@@ -300,7 +302,7 @@ def _without_filters(group: GroupGraphPattern) -> list[GroupElement]:
 def _find_substitutable_variables(
     select: Select, root: GroupPatternAnalysis, columns: tuple[str, ...]
 ) -> set[str]:
-    """Return the variables that can be substituted in the store to select the rows that can change."""
+    """Return the variables for which evaluating the query with a fixed value gives exactly the rows with it."""
     if select.form == "DESCRIBE":
         return set()
     candidates = {

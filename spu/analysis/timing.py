@@ -39,7 +39,7 @@ from .shape_analysis import QueryShapeAnalysis
 
 
 class VariableProvenance:
-    """Tracer of whether a variable's values are always objects of quads that the query's patterns match.
+    """Tracer of where a query's variables get their values: from matched quads, other variables or computation.
 
     Variables with the same name in different scopes are treated as one.
     """
@@ -154,7 +154,7 @@ class QueryTimeDependence:
 
     @property
     def depends_only_on_timestamps(self) -> bool:
-        """Whether time changes only the rows that belong to a stored timestamp, when that timestamp is due."""
+        """Whether time changes the results only when NOW() passes a stored timestamp plus a fixed offset."""
         return self.has_predictable_change_times and not self.calendar_periods
 
 
@@ -163,7 +163,10 @@ def find_time_dependence(
     shape_analysis: QueryShapeAnalysis | None,
     occurrences: Iterable[AnalyzedTriplePattern],
 ) -> QueryTimeDependence:
-    """Find the stored timestamps that a query compares with NOW(). `shape_analysis` is None if it is not understood."""
+    """Work out when a query's results can change through NOW() alone, and which stored timestamps decide that.
+
+    `shape_analysis` is None if the query is not understood.
+    """
     provenance = None if shape_analysis is None else VariableProvenance(shape_analysis.syntax_tree)
     names: set[str] = set()
     is_predictable = usage.has_predictable_change_times
@@ -192,7 +195,7 @@ def find_time_dependence(
 def find_timestamp_sources(
     names: Collection[str], occurrences: Iterable[AnalyzedTriplePattern]
 ) -> tuple[TimestampSource, ...]:
-    """Return the subjects and predicates of the patterns that have one of these variables as their object."""
+    """Return the subject and predicate of each triple pattern whose object is a timestamp variable in `names`."""
     matching = (
         occurrence
         for occurrence in occurrences

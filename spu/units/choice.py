@@ -45,7 +45,10 @@ _MAX_JOINED_PATTERNS = 16
 
 
 class SpuChoice(NamedTuple):
-    """A new SPU, the key under which other queries can share it, and the analysis that says which writes affect it."""
+    """The evaluator (SPU) chosen for a query, the key by which others share it, and the analysis that it uses.
+
+    The analysis says which writes affect the SPU.
+    """
 
     sharing_key: Hashable
     spu: Spu
@@ -53,7 +56,7 @@ class SpuChoice(NamedTuple):
 
 
 def query_sharing_key(analysis: QueryAnalysis) -> Hashable:
-    """Return a key that is equal for all queries that could share an SPU."""
+    """Return a key that is equal for all queries whose result changes one evaluator could compute together."""
     parameterized = analysis.parameterized_query
     return (
         analysis.query
@@ -65,7 +68,9 @@ def query_sharing_key(analysis: QueryAnalysis) -> Hashable:
 def choose_spu(
     analysis: QueryAnalysis, analyze: QueryAnalyzerFunction, max_changed_rows: int
 ) -> SpuChoice | None:
-    """Create the cheapest exact SPU for an analyzed query, or return None if the query needs full evaluation.
+    """Create the cheapest evaluator (SPU) that computes a query's result changes incrementally and exactly.
+
+    Return None if the query must be evaluated from scratch after each write.
 
     `max_changed_rows` limits the number of rows that one update may change.
     """
@@ -142,7 +147,9 @@ def _try_create_query_template_spu(
     analyze: QueryAnalyzerFunction,
     max_changed_rows: int,
 ) -> QueryTemplateSpu | None:
-    """Create an SPU for a query template, or for a single query if `parameterized` is None. Return None if none fits.
+    """Create an incremental evaluator for queries that differ only in constants, or return None if none fits.
+
+    If `parameterized` is None, the evaluator serves a single query.
 
     A template can lack parameters, if its instances differ only in the numbers that their FILTERs compare with.
     """
@@ -201,7 +208,10 @@ def _try_create_aggregate_spu(
 
 
 def _try_create_rows_by_key_spu(analysis: QueryAnalysis) -> AggregateQuerySpu | None:
-    """Create an SPU that stores the rows by their single key and evaluates the affected keys again, if there is such a key."""
+    """Create an evaluator that stores a query's rows by one variable's value, and reevaluates affected values.
+
+    Return None unless the same single variable identifies the changed rows of all triple patterns.
+    """
     keys = {key for occurrence in analysis.triple_patterns for key in occurrence.all_key_variables}
     if len(keys) != 1 or not _all_patterns_have_key_variables(analysis):
         return None
@@ -230,14 +240,14 @@ def _choose_changed_row_finder(
 
 
 def _all_patterns_have_key_variables(analysis: QueryAnalysis) -> bool:
-    """Check whether the changed rows can be found by key for every pattern of a query."""
+    """Check whether every triple pattern of a query has variables that identify the rows a matching quad affects."""
     return _can_evaluate_by_key_variables(analysis) and all(
         occurrence.all_key_variables for occurrence in analysis.triple_patterns
     )
 
 
 def _can_evaluate_by_key_variables(analysis: QueryAnalysis) -> bool:
-    """Check whether a query can be evaluated only for the values that changed quads give its key variables.
+    """Check whether a query's changes can be found by evaluating it only for values taken from the changed quads.
 
     Some patterns must have keys. Others are assumed to match rarely, except for zero-length paths.
     """

@@ -95,7 +95,7 @@ class StableBlankNodeConstruct:
 
     @classmethod
     def from_query(cls, query: Query) -> StableBlankNodeConstruct | None:
-        """Wrap a CONSTRUCT query that has blank nodes in its template. Return None for queries that the store can handle."""
+        """Wrap a CONSTRUCT query that has blank nodes in its template. Return None for any other query."""
         parts = split_construct_query(query)
         return cls(query, *parts) if parts is not None and parts[1].has_blank_nodes else None
 

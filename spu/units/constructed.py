@@ -28,14 +28,17 @@ class ConstructQueryState(NamedTuple):
 
 
 class ConstructQuerySpu(QueryTemplateSpu):
-    """SPU that incrementally maintains the triples of one CONSTRUCT query."""
+    """Evaluator that incrementally maintains the triples of one CONSTRUCT query."""
 
     stores_current_results = True
 
     def __init__(
         self, query: Query, solutions_query: Query, template: ConstructTemplate, row_finder: ChangedRowFinder
     ) -> None:
-        """Create the SPU. `solutions_query` selects the solutions for `template`, and `row_finder` finds their changes."""
+        """Create the evaluator. `solutions_query` selects the solutions that fill the CONSTRUCT `template`.
+
+        `row_finder` finds the changes of those solutions.
+        """
         super().__init__(row_finder, (), QueryForm.CONSTRUCT)
         self.evaluation_strategy = EvaluationStrategy.CONSTRUCTED
         self._query = query
@@ -50,7 +53,7 @@ class ConstructQuerySpu(QueryTemplateSpu):
         instance: QueryTemplateInstance,  # noqa: ARG002
         dataset: DatasetView,
     ) -> ConstructQueryState:
-        """Evaluate the solutions and count the triples that they produce, unless the SPU already has those counts."""
+        """Evaluate the query and count how many solutions produce each triple, unless those counts are already stored."""
         if self._triple_and_solution_counts is not None:
             return self._triple_and_solution_counts
         try:
@@ -72,7 +75,7 @@ class ConstructQuerySpu(QueryTemplateSpu):
         state: ConstructQueryState,
         dataset: DatasetView,  # noqa: ARG002 - there is one instance
     ) -> Bindings:
-        """Adopt the loaded counts, apply the changes since they were loaded, and return the current triples."""
+        """Store the triple counts from `load_initial_state`, apply the writes since then, and return the triples."""
         if self._triple_and_solution_counts is None:
             self._triple_and_solution_counts = state
             deferred_changes, self._changes_while_loading = self._changes_while_loading, []
@@ -85,7 +88,10 @@ class ConstructQuerySpu(QueryTemplateSpu):
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
     ) -> dict[QueryTemplateInstance, BindingsDelta]:
-        """Return the triples that the write has added and removed. While the counts are loading, defer the change."""
+        """Return the constructed triples that a write added and removed.
+
+        While the initial results are still loading, save the change for later and return nothing.
+        """
         added_solutions, removed_solutions = self.changed_row_finder.after_write(delta, dataset)
         if self._triple_and_solution_counts is None:
             self._changes_while_loading.append(

@@ -51,7 +51,7 @@ _MAX_GROUPS_TO_PRELOAD_TOTALS = 64
 
 
 class _AggregateQueryVariants(NamedTuple):
-    """A query for groups in two forms: for all groups, and for the groups with given keys."""
+    """An aggregate query in two forms: one for all groups, and one for groups with given GROUP BY values."""
 
     all_groups_query: Query
     selected_groups_query: Query
@@ -59,14 +59,14 @@ class _AggregateQueryVariants(NamedTuple):
 
 
 class AggregateQueryState(NamedTuple):
-    """The groups of a template instance at one time, and its ordered results if the query has ORDER BY."""
+    """The groups of one aggregate query at one time, and its ordered results if it has ORDER BY."""
 
     groups_by_key: dict[GroupByValues, StoredAggregateGroup]
     ordered_results: Bindings | None
 
 
 class AggregateQuerySpu(QueryTemplateSpu):
-    """SPU for a query template with aggregates. It stores the results of each subscribed instance, group by group."""
+    """Evaluator that incrementally maintains, group by group, aggregate queries that differ only in constants."""
 
     stores_current_results = True
 
@@ -77,7 +77,10 @@ class AggregateQuerySpu(QueryTemplateSpu):
         row_finder: ChangedRowFinder,
         parameters: tuple[str, ...],
     ) -> None:
-        """Create the SPU. `row_finder` finds the changed solutions that `template` groups by `keys`, or only their keys."""
+        """Create the evaluator for the aggregate query `template`, which groups by the variables `keys`.
+
+        `row_finder` finds the solutions that a write changes, or only their values of `keys`.
+        """
         super().__init__(row_finder, parameters, QueryForm.SELECT)
         aggregates = template.simple_aggregates
         self._aggregate_plan = None if aggregates is None else AggregatePlan(aggregates)
@@ -118,7 +121,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
         self._cost_model = EvaluationCostModel()
 
     def remove_template_instance(self, instance: QueryTemplateInstance) -> None:
-        """Stop computing changes for an instance, and drop its groups."""
+        """Stop computing changes for the query `instance`, and drop its stored aggregates."""
         super().remove_template_instance(instance)
         self._groups_by_template_instance.pop(instance, None)
         self._changes_while_loading.pop(instance, None)
@@ -126,7 +129,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
     def load_initial_state(
         self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
     ) -> AggregateQueryState:
-        """Evaluate an instance's groups unless they are stored, and its ordered results if the query has ORDER BY."""
+        """Evaluate a query's GROUP BY groups unless they are stored, and its ordered results if it has ORDER BY."""
         try:
             groups = (
                 {}
@@ -142,7 +145,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
     def install_initial_state(
         self, instance: QueryTemplateInstance, state: AggregateQueryState, dataset: DatasetView
     ) -> Bindings:
-        """Adopt an instance's loaded groups, apply the changes since they were loaded, and return its current results."""
+        """Store the groups from `load_initial_state`, apply the writes since then, and return the query's results."""
         if instance not in self._groups_by_template_instance:
             self._groups_by_template_instance[instance] = state.groups_by_key
             self._update_groups(instance, self._changes_while_loading.pop(instance, {}), dataset)
@@ -160,7 +163,10 @@ class AggregateQuerySpu(QueryTemplateSpu):
     def _load_all_groups(
         self, instance: QueryTemplateInstance, dataset: DatasetView
     ) -> dict[GroupByValues, StoredAggregateGroup]:
-        """Evaluate all groups of an instance. If there are many, the totals of each are only loaded when it first changes."""
+        """Evaluate all GROUP BY groups of the query `instance` in the store.
+
+        If there are many, the running totals of each group are only loaded when it first changes.
+        """
         groups = (
             {}
             if self.has_only_count_aggregates
@@ -175,7 +181,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
     ) -> dict[QueryTemplateInstance, BindingsDelta]:
-        """Update the groups whose solutions changed, and return the change of each instance's results."""
+        """Update the aggregates whose solutions a write changed, and return the result change of each affected query."""
         if delta is None and isinstance(self.changed_row_finder, AffectedKeyFinder):
             return self._reevaluate_all_groups(dataset)
         added_solutions, removed_solutions = self.changed_row_finder.after_write(delta, dataset)
@@ -192,7 +198,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
         return changes
 
     def describe_evaluation(self, analysis: QueryAnalysis) -> str:
-        """Describe how the groups are kept up to date."""
+        """Describe in one line how the query's aggregates are kept up to date, for `/explain`."""
         keys = " ".join(map(str, self._all_group_variables))
         if analysis.group_by_variables is None:
             return f"rows are stored by {keys}, and evaluated again for the keys that are {self.changed_row_finder.strategy_description}"
@@ -201,7 +207,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
         return f"{subject}{scope} are updated from the changed solutions: {self.changed_row_finder.strategy_description}"
 
     def _reevaluate_all_groups(self, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
-        """Evaluate all groups of all instances again, after a write whose delta is unknown."""
+        """Evaluate all subscribed queries from scratch and return their changes, when the changed quads are unknown."""
         changes = {}
         for instance, stored_groups in self._groups_by_template_instance.items():
             new_groups = self._groups_by_template_instance[instance] = self._load_all_groups(
@@ -218,7 +224,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
     def _group_changed_solutions(
         self, added_solutions: Counter[Row], removed_solutions: Counter[Row]
     ) -> dict[QueryTemplateInstance, dict[GroupByValues, SolutionCountChanges]]:
-        """Sort the added and removed solutions by template instance and group."""
+        """Count the added and removed solutions by the subscribed query and the GROUP BY group that they belong to."""
         changes: dict[QueryTemplateInstance, dict[GroupByValues, SolutionCountChanges]] = {}
         column_indexes = self.changed_row_finder.column_indexes
         # A variable that no solution binds has no column.
@@ -264,7 +270,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
     def _try_update_running_totals(
         self, instance: QueryTemplateInstance, key: GroupByValues, solutions: SolutionCountChanges
     ) -> bool:
-        """Update a group from its changed solutions. Return False if the store must evaluate the group instead."""
+        """Update a group's aggregates from its changed solutions. Return False if the store must be queried instead."""
         plan, stored_groups = self._aggregate_plan, self._groups_by_template_instance[instance]
         if plan is None:
             return False
@@ -292,7 +298,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
         group: StoredAggregateGroup,
         plan: AggregatePlan,
     ) -> None:
-        """Set a group's result row from its totals, or raise NeedsEvaluation."""
+        """Compute and store a group's result row from its running totals, or raise StoreEvaluationRequired."""
         if not group.solution_count and self._non_parameter_group_variables:
             group.result_rows = ()
             return
@@ -308,7 +314,10 @@ class AggregateQuerySpu(QueryTemplateSpu):
     def _reevaluate_groups(
         self, instance: QueryTemplateInstance, group_keys: list[GroupByValues], dataset: DatasetView
     ) -> dict[GroupByValues, StoredAggregateGroup]:
-        """Evaluate these groups in the store, by key if that is cheaper. A group that no longer exists has no rows."""
+        """Query the store for the groups with the GROUP BY values `group_keys`, singly or at once as is cheaper.
+
+        A group that no longer exists has no rows.
+        """
         started_at = time.perf_counter()
         if (
             self._substitutable_group_variables or not self._non_parameter_group_variables
@@ -339,7 +348,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
         key_values: Sequence[Mapping[Variable, Term | None]],
         dataset: DatasetView,
     ) -> dict[GroupByValues, StoredAggregateGroup]:
-        """Evaluate the groups with these key values. A single empty mapping selects all groups of the instance."""
+        """Query the store for the groups whose GROUP BY variables have `key_values`; `[{}]` selects all groups."""
         constants = dict(zip(self._template_parameters, instance.parameter_values, strict=True))
         substitutions = [{**constants, **keys} for keys in key_values]
         if substitutions[0]:
@@ -379,7 +388,10 @@ class AggregateQuerySpu(QueryTemplateSpu):
 
 
 def _order_stored_rows(ordered: Bindings, stored_rows: Counter[Row], keys: Collection[str]) -> Bindings:
-    """Put the stored rows into the order of freshly evaluated results. Rows that differ are matched by their visible keys."""
+    """Sort `stored_rows` into the order of the freshly evaluated results `ordered`.
+
+    Rows that differ between the two are paired by their values of the GROUP BY columns `keys`.
+    """
     key_indexes = [index for index, name in enumerate(ordered.vars) if name in keys]
     differing_rows: dict[Row, list[Row]] = {}
     for row in (stored_rows - ordered.bag()).elements():

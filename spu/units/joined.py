@@ -93,7 +93,10 @@ class _JoinStartPattern(NamedTuple):
 
 
 class ChangedRowJoinFinder:
-    """Row finder for a basic graph pattern, which joins from the changed quads and stores nothing between writes."""
+    """Finder of the solutions that a write adds to or removes from a basic graph pattern.
+
+    It joins outward from the changed quads, and stores nothing between writes.
+    """
 
     evaluation_strategy = EvaluationStrategy.JOINED
 
@@ -260,7 +263,11 @@ class _SinglePatternMatcher:
     """Matcher for a query with one triple pattern, in which each matching quad is a solution and no join is needed."""
 
     def __init__(self, start: _JoinStartPattern, graphs: GraphSet, projected_slots: Iterable[int]) -> None:
-        """Create the matcher. A projected slot that the pattern does not bind is the graph's."""
+        """Create a matcher for the triple pattern `start` in `graphs`.
+
+        `projected_slots` are the indexes of the variables to return. One that the pattern lacks is the graph
+        variable.
+        """
         # The predicate is the most selective.
         self._constants_by_position = sorted(
             start.constants_by_position, key=lambda constant: constant[0] != 1
@@ -364,10 +371,12 @@ class _JoinSearch:
     def extend_solution(  # noqa: C901 - not split, because it runs for every step of a join
         self, slots: PartialSolution, steps: Sequence[_JoinStep], depth: int, graph: GraphName
     ) -> None:
-        """Extend a partial solution with the matches of the steps from `depth` on, and restore `slots` afterwards.
+        """Join the partial solution `slots` with the triple patterns `steps[depth:]`, and record each full solution.
+
+        `slots` is restored afterwards.
 
         Raises:
-            OverBudget: The join takes too many steps for the core.
+            TimeBudgetExceeded: The join takes too many steps for the core.
         """
         self._step_count += 1
         if self._step_count > self._max_steps:
@@ -416,10 +425,12 @@ class _JoinSearch:
         return self._read_quads_within_step_budget(quads) if subject is None and object_ is None else quads
 
     def _read_quads_within_step_budget(self, quads: Iterable[Quad]) -> list[Quad]:
-        """Read the matches of a pattern without a bound subject or object. Counting first is twice as fast as joining.
+        """Read `quads` into a list, and fail early if there are more than the join's step limit still allows.
+
+        This is for patterns without a bound subject or object. Counting first is twice as fast as joining.
 
         Raises:
-            OverBudget: There are more matches than remaining steps.
+            TimeBudgetExceeded: There are more matches than remaining steps.
         """
         remaining_steps = self._max_steps - self._step_count
         # A comprehension lets other threads take the GIL, and `list` does not.
@@ -439,7 +450,10 @@ class _JoinSearch:
         depth: int,
         graph: GraphName,
     ) -> None:
-        """Extend a partial solution with the cached objects of a step, each paired with whether its quad has changed."""
+        """Continue a join by matching the pattern `steps[depth]` against `objects` instead of querying the store.
+
+        Each object is paired with whether its quad has changed.
+        """
         step = steps[depth]
         position = step.object
         bound_object = position.term if position.variable_index < 0 else slots[position.variable_index]
@@ -489,7 +503,9 @@ def _has_repeated_variable_mismatch(
 def _subject_properties_after_write(
     changed: ChangedQuadsBySubject, deleted: AbstractSet[Quad], match: QuadMatcher
 ) -> dict[SubjectAndGraph, SubjectProperties | None]:
-    """Compute the properties that the subjects of inserted quads will have after the write, or None if they are many.
+    """Predict the objects, by predicate, that each subject of an inserted quad will have after the write.
+
+    A subject with too many quads to read at once gets None.
 
     Doing this before the write is cheaper: a new subject has no quads to read yet.
     """
@@ -538,7 +554,10 @@ def _number_pattern_variables(
 def _plan_join_from_each_pattern(
     patterns: Sequence[_NumberedVariablePattern],
 ) -> list[tuple[Term | None, _JoinStartPattern]]:
-    """Plan a join that starts at each pattern, paired with the pattern's predicate or None if that is a variable."""
+    """Plan, for each triple pattern, the join to run when a changed quad matches that pattern.
+
+    Each plan is paired with the pattern's predicate, or with None if that is a variable.
+    """
     starts: list[tuple[Term | None, _JoinStartPattern]] = []
     groups: dict[object, list[_NumberedVariablePattern]] = {}
     for index, pattern in enumerate(patterns):
@@ -576,7 +595,10 @@ def _plan_join_from_each_pattern(
 def _plan_join_steps(
     patterns: Sequence[_NumberedVariablePattern], start_indexes: range
 ) -> tuple[_JoinStep, ...]:
-    """Order the lookups that follow the patterns at `start_indexes`. Earlier patterns must skip changed quads."""
+    """Choose the order in which to join the other triple patterns after those at `start_indexes`.
+
+    Patterns before the start must skip changed quads, so that no solution is found twice.
+    """
     bound_slots = {position.variable_index for index in start_indexes for position in patterns[index]}
     remaining = [index for index in range(len(patterns)) if index not in start_indexes]
     steps: list[_JoinStep] = []

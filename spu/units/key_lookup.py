@@ -22,13 +22,13 @@ _MAX_VISITED_TERMS = 200_000  # takes about a tenth of a second
 
 
 class LookupLimitExceeded(Exception):
-    """A key lookup would have to visit more terms than it may."""
+    """The search from the changed quads to the affected result rows would visit too many RDF terms."""
 
 
 def find_affected_key_values(
     analysis: QueryAnalysis, delta: QuadDelta, match: QuadMatcher, max_terms: int
 ) -> Iterator[dict[Variable, Term]]:
-    """Yield the key values of the rows that a delta can change. An empty mapping means that any row can change.
+    """Yield variable bindings that select the result rows a write can change. An empty mapping selects all rows.
 
     Raises:
         LookupLimitExceeded: The lookups would visit more than `max_terms` terms.
@@ -43,7 +43,10 @@ def find_affected_key_values(
 
 
 class AffectedKeyFinder:
-    """Row finder for a query with a single key, which reports each affected key value as an added row."""
+    """Finder of the values of one variable (the key) that identify the result rows a write can change.
+
+    It reports each value as an added row.
+    """
 
     evaluation_strategy = EvaluationStrategy.KEYED
     strategy_description = "found by lookup"
@@ -54,7 +57,10 @@ class AffectedKeyFinder:
         self.column_indexes = {key.value: 0}
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
-        """Look up the key values that a delta affects, or raise OverBudget if there are too many."""
+        """Find the values of the key variable whose rows `delta` can change.
+
+        Raises TimeBudgetExceeded if the search would take too long.
+        """
         self._affected_key_values = Counter()
         if delta is None:
             return  # any key can be affected, so `AggregateQuerySpu` evaluates all groups
@@ -69,7 +75,7 @@ class AffectedKeyFinder:
             raise TimeBudgetExceeded("more rows may have changed than the core has time for") from error
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:  # noqa: ARG002 - the key values were found before the write
-        """Return the affected key values as added rows, and no removed rows."""
+        """Return the variable values that `before_write` found as added one-column rows, and no removed rows."""
         return self._affected_key_values, Counter()
 
 
@@ -90,7 +96,7 @@ class KeyValueGraphWalker:
         self._inserted_quads_by_object: dict[Term, list[Quad]] = {}
 
     def find_key_values_from_quad(self, quad: Quad, lookup: KeyVariableLookup) -> Iterable[Term]:
-        """Return the key values that a lookup reaches from a changed quad.
+        """Follow the steps of `lookup` through the data from a changed quad, and return the terms at their end.
 
         Raises:
             LookupLimitExceeded: The lookup visits too many terms.
@@ -116,7 +122,7 @@ class KeyValueGraphWalker:
         return terms
 
     def _transitively_linked_terms(self, hop: GraphTraversalStep, term: Term) -> Iterable[Term]:
-        """Return a term and all terms that repeating a hop reaches from it."""
+        """Return `term` and all terms reachable from it by following the predicates of `hop` any number of times."""
         visited = {term: None}
         pending = [term]
         while pending:

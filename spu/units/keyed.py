@@ -30,7 +30,11 @@ _MOVING_AVERAGE_SAMPLE_WEIGHT = 0.2  # in the moving average of the costs
 
 
 class KeyedChangedRowFinder:
-    """Row finder that evaluates a query for the changed key values. Between writes it stores only timing statistics."""
+    """Finder of changed rows that evaluates a query before and after a write, only for the affected values.
+
+    Those are the values that the changed quads give the query's key variables. Between writes it stores only timing
+    statistics.
+    """
 
     evaluation_strategy = EvaluationStrategy.KEYED
 
@@ -62,18 +66,18 @@ class KeyedChangedRowFinder:
 
     @property
     def strategy_description(self) -> str:
-        """A description of the keys of each pattern."""
+        """A description, for `/explain`, of the variables by whose values the changed rows are found."""
         return self._query_analysis.describe_incremental_evaluation()
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
-        """Find the key values of a delta, and evaluate their rows before the write."""
+        """Find the variable values whose result rows `delta` can change, and evaluate those rows on the old data."""
         self._affected_key_bindings = (
             None if delta is None else self._find_affected_key_bindings(delta, dataset)
         )
         self._rows_before_write = self._evaluate_affected_rows(dataset)
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:  # noqa: ARG002 - the key values were found before the write
-        """Evaluate the same key values after the write, and return the added and the removed rows."""
+        """Evaluate the rows that `before_write` selected on the new data, and return the added and the removed rows."""
         old_rows, self._rows_before_write = self._rows_before_write, Counter()
         new_rows = self._evaluate_affected_rows(dataset)
         return new_rows - old_rows, old_rows - new_rows
@@ -81,7 +85,7 @@ class KeyedChangedRowFinder:
     def _find_affected_key_bindings(
         self, delta: QuadDelta, dataset: DatasetView
     ) -> list[KeyVariableBindings] | None:
-        """Return the key values to evaluate for a delta, or None if the whole query should be evaluated."""
+        """Return variable bindings that select the rows `delta` can change, or None to evaluate the whole query."""
         distinct_values: dict[tuple[tuple[Variable, Term], ...], KeyVariableBindings] = {}
         try:
             for keys in find_affected_key_values(
@@ -102,7 +106,7 @@ class KeyedChangedRowFinder:
     def _keep_only_subject_bindings(
         self, key_values: Collection[KeyVariableBindings]
     ) -> list[KeyVariableBindings]:
-        """Keep only the subject of each key value, if all patterns have the same subject and several were matched."""
+        """Reduce each set of bindings to its subject, if all triple patterns share it and several of them matched."""
         if self._common_subject_variable is None or len({tuple(keys) for keys in key_values}) == 1:
             return list(key_values)
         return [
@@ -159,22 +163,26 @@ def _remove_subsumed_key_bindings(key_values: list[KeyVariableBindings]) -> list
 
 
 class EvaluationCostModel:
-    """Moving averages of evaluation times, for choosing between evaluation by key and full evaluation."""
+    """Moving averages of query times, for choosing between evaluating only the affected rows and all rows."""
 
     def __init__(self, full_cost_in_keys: int = DEFAULT_BREAK_EVEN_KEY_COUNT) -> None:
-        """Create the model. Until it has measurements, a full evaluation is assumed to cost `full_cost_in_keys` keys."""
+        """Create the model without any measurements.
+
+        Until it has some, evaluating the whole query is assumed to cost as much as evaluating it for
+        `full_cost_in_keys` sets of variable values.
+        """
         self._break_even_key_count = full_cost_in_keys
         self._seconds_per_key: float | None = None
         self._full_evaluation_seconds: float | None = None
 
     def is_per_key_evaluation_cheaper(self, key_count: int) -> bool:
-        """Check whether evaluating `key_count` key values is cheaper than one full evaluation."""
+        """Check whether evaluating the query for `key_count` sets of variable values beats evaluating all of it."""
         if self._full_evaluation_seconds is None or self._seconds_per_key is None:
             return key_count <= self._break_even_key_count
         return key_count * self._seconds_per_key <= self._full_evaluation_seconds
 
     def record_per_key_duration(self, key_count: int, seconds: float) -> None:
-        """Record the duration of an evaluation of `key_count` key values."""
+        """Record how long it took to evaluate the query for `key_count` sets of variable values."""
         if key_count:
             self._seconds_per_key = _moving_average(self._seconds_per_key, seconds / key_count)
 

@@ -16,10 +16,10 @@ from .unit import Spu
 
 
 class NaiveSpu(Spu):
-    """SPU for any query, at the cost of one full evaluation per write and the memory for the results."""
+    """Evaluator for any query, which stores the results, reruns the query after each write, and compares them."""
 
     def __init__(self, query: Query, results: Bindings | None = None) -> None:
-        """Create the SPU. Pass `results` to continue from results that subscribers already have."""
+        """Create the evaluator for `query`. Pass `results` to continue from results that subscribers already have."""
         self._query = query
         self._stable_blank_node_construct = StableBlankNodeConstruct.from_query(query)
         self._results = results

@@ -52,14 +52,17 @@ def split_off_order_by_and_limit(parsed: ParsedSparql[Select]) -> tuple[str, Ord
 
 
 class OrderedLimitState(NamedTuple):
-    """The results of a query at one time, and its top rows, which are None if their values have different kinds."""
+    """The results of an ORDER BY and LIMIT query at one time, and its top rows including the runners-up.
+
+    The top rows are None if their sort values cannot be compared in Python.
+    """
 
     results: Bindings
     top_rows: TopValues[Row] | None
 
 
 class OrderedLimitSpu(QueryTemplateSpu):
-    """SPU that incrementally maintains the results of one query with ORDER BY and LIMIT."""
+    """Evaluator that incrementally maintains the results of one query with ORDER BY and LIMIT."""
 
     stores_current_results = True
 
@@ -70,7 +73,11 @@ class OrderedLimitSpu(QueryTemplateSpu):
         unlimited: QueryAnalysis,
         row_finder: ChangedRowFinder,
     ) -> None:
-        """Create the SPU. `unlimited` is the query without modifiers but with the sort column, which `row_finder` watches."""
+        """Create the evaluator for `query`.
+
+        `unlimited` is the query without ORDER BY and LIMIT but with the sort column. `row_finder` finds its changed
+        rows.
+        """
         super().__init__(row_finder, (), QueryForm.SELECT)
         self.evaluation_strategy = EvaluationStrategy.SLICED
         self._query = query
@@ -91,7 +98,7 @@ class OrderedLimitSpu(QueryTemplateSpu):
     def load_initial_state(
         self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
     ) -> OrderedLimitState:
-        """Evaluate the query and the reserve of rows that follow its results, unless the SPU already has them."""
+        """Evaluate the query and some runner-up rows beyond its LIMIT, unless the results are already stored."""
         if self._results is not None:
             return OrderedLimitState(self._results, None)
         results = dataset.evaluate(query)
@@ -121,7 +128,7 @@ class OrderedLimitSpu(QueryTemplateSpu):
     def install_initial_state(
         self, instance: QueryTemplateInstance, state: OrderedLimitState, dataset: DatasetView
     ) -> Bindings:
-        """Adopt the loaded rows, apply the changes since they were loaded, and return the current results."""
+        """Store the rows from `load_initial_state`, apply the writes since then, and return the current results."""
         if self._results is None:
             self._results, self._top_rows = state
             deferred_changes, self._changes_while_loading = self._changes_while_loading, Counter()
@@ -158,7 +165,10 @@ class OrderedLimitSpu(QueryTemplateSpu):
     def _apply_row_changes(
         self, instance: QueryTemplateInstance, row_changes: Counter[Row], dataset: DatasetView
     ) -> Bindings:
-        """Return the results after these changes of row counts, querying the store if the reserve does not suffice."""
+        """Apply added and removed rows to the stored top rows, and return the query's new results.
+
+        If too few runner-up rows are stored, query the store again.
+        """
         current_rows = frozenset(() if self._results is None else self._results.rows)
         if self._top_rows is not None:
             column_indexes = self.changed_row_finder.column_indexes

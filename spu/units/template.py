@@ -41,7 +41,10 @@ _MAX_INTERNED_PROJECTIONS = 16
 
 
 class QueryTemplateSpu(Spu):
-    """SPU for the SELECT or ASK queries of one query template. It is also the base of the SPUs that store results."""
+    """Evaluator that computes the result changes of many SELECT or ASK queries that differ only in constants.
+
+    It is also the base class of the SPUs that store results.
+    """
 
     def __init__(self, row_finder: ChangedRowFinder, parameters: tuple[str, ...], form: QueryForm) -> None:
         self.changed_row_finder = row_finder
@@ -55,7 +58,10 @@ class QueryTemplateSpu(Spu):
         self._ask_results: dict[QueryTemplateInstance, tuple[Query, bool]] = {}
 
     def template_instance_for(self, analysis: QueryAnalysis, *, shared: bool) -> QueryTemplateInstance:
-        """Return the template instance for a query. If the SPU is not shared, the instance has no parameters."""
+        """Return the constants and columns that distinguish a query from the others that this evaluator serves.
+
+        Unless `shared` is true, the instance has no constants.
+        """
         parameterized = analysis.parameterized_query
         if parameterized is None or not shared:
             return QueryTemplateInstance(
@@ -70,38 +76,38 @@ class QueryTemplateSpu(Spu):
     def _intern_projection(
         self, columns: tuple[Variable | Term, ...], projected: tuple[Variable, ...]
     ) -> Projection:
-        """Return the columns and their names as objects that all instances with the same projection share."""
+        """Return a query's columns and their names, reusing the tuples of earlier queries with the same columns."""
         projection = columns, tuple(variable.value for variable in projected)
         if len(self._interned_projections) < _MAX_INTERNED_PROJECTIONS:
             return self._interned_projections.setdefault(projection, projection)
         return self._interned_projections.get(projection, projection)
 
     def add_template_instance(self, instance: QueryTemplateInstance) -> None:
-        """Start distributing changed rows to an instance."""
+        """Start reporting result changes for the query `instance`."""
         self._template_instance_index.add(instance)
 
     def remove_template_instance(self, instance: QueryTemplateInstance) -> None:
-        """Stop distributing changed rows to an instance."""
+        """Stop reporting result changes for the query `instance`."""
         self._template_instance_index.remove(instance)
         self._ask_results.pop(instance, None)
 
     def initial_results(
         self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
     ) -> Bindings:
-        """Evaluate an instance's query, and remember the result if it is an ASK."""
+        """Evaluate `query` for a new subscriber, and remember the result if it is an ASK."""
         results = super().initial_results(query, instance, dataset)
         if self._query_form is QueryForm.ASK:
             self._ask_results[instance] = query, results.rows == (_ASK_TRUE_ROW,)
         return results
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
-        """Let the row finder read the dataset before the write."""
+        """Read from the dataset, before a write, whatever is needed to find the changed rows afterwards."""
         self.changed_row_finder.before_write(delta, dataset)
 
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
     ) -> dict[QueryTemplateInstance, BindingsDelta]:
-        """Find the template's changed rows, and return the change of each instance that they belong to."""
+        """Find the rows that a write changed, and return the result change of each subscribed query that has any."""
         added, removed = self.changed_row_finder.after_write(delta, dataset)
         if not added and not removed:
             return {}
@@ -122,7 +128,7 @@ class QueryTemplateSpu(Spu):
         return self.changed_row_finder.strategy_description
 
     def _assign_rows_to_instances(self, *bags: Counter[Row]) -> dict[QueryTemplateInstance, list[int]]:
-        """Return for each instance the indexes of its rows, counting through all bags."""
+        """Map each subscribed query to the indexes of the rows that belong to it, numbering across all `bags`."""
         column_indexes, match_row = (
             self.changed_row_finder.column_indexes,
             self._template_instance_index.find_instances_for_row,
@@ -139,7 +145,9 @@ class QueryTemplateSpu(Spu):
         rows: list[tuple[Row, int]],
         added_count: int,
     ) -> dict[QueryTemplateInstance, BindingsDelta]:
-        """Build the delta of each instance. The first `added_count` of `rows` were added, and the others removed.
+        """Build each subscribed query's added and removed rows from the shared list `rows`.
+
+        The first `added_count` of `rows` were added, and the others removed.
 
         Instances with the same rows and projection share one delta object, so that it is encoded only once.
         """
@@ -163,7 +171,7 @@ class QueryTemplateSpu(Spu):
         return deltas
 
     def _get_row_projector(self, columns: tuple[Variable | Term, ...]) -> Callable[[Row], Row]:
-        """Return a projector, reusing the last one unless the columns or the row finder's column indexes have changed."""
+        """Return a function that reduces a changed row to `columns`, reusing the previous function if it still fits."""
         last, column_indexes = self._cached_row_projector, self.changed_row_finder.column_indexes
         if last is None or last[0] is not columns or last[1] is not column_indexes:
             last = self._cached_row_projector = (

@@ -28,7 +28,7 @@ _FILTER_EVALUATION_STORE = Store()
 
 
 class NowFilteredRowFinder:
-    """Row finder that joins a basic graph pattern and filters the rows by comparisons with NOW()."""
+    """Finder of the changed rows of a basic graph pattern whose FILTERs compare timestamps with NOW()."""
 
     evaluation_strategy = EvaluationStrategy.JOINED
 
@@ -52,7 +52,7 @@ class NowFilteredRowFinder:
         (self._fallback_row_finder if delta is None else self._join_row_finder).before_write(delta, dataset)
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:
-        """Return the added and removed rows that satisfy the conditions, after a write or after time has passed."""
+        """Return the added and removed rows that pass the FILTERs on NOW(), after a write or after time has passed."""
         if delta is None:
             changes = self._fallback_row_finder.after_write(delta, dataset)
             self.column_indexes = self._fallback_row_finder.column_indexes
@@ -98,7 +98,10 @@ def _filter_terms_by_now_comparison(
 
 
 def _filter_terms_in_oxigraph(terms: list[Term], condition: NowComparison, now_ns: int) -> set[Term | None]:
-    """Let Oxigraph select the terms that satisfy a comparison. It returns their indexes, as it may normalize a term."""
+    """Return the terms that satisfy a comparison with NOW(), as evaluated by Oxigraph.
+
+    The query selects the terms' indexes, because Oxigraph may normalize a term.
+    """
     name = condition.variable
     values = " ".join(f"({index} {term})" for index, term in enumerate(terms))
     query = translate_query_for_oxigraph(

@@ -39,7 +39,7 @@ RUNNER_UP_VALUE_COUNT = 64  # values stored beyond the cutoff; at twice as many,
 
 
 class StoreEvaluationRequired(Exception):
-    """A result cannot be derived from the stored state, so the caller must query the store."""
+    """An aggregate or a top row cannot be derived from the values in memory, so the caller must query the store."""
 
 
 class OrderKey(NamedTuple):
@@ -50,7 +50,7 @@ class OrderKey(NamedTuple):
 
 
 def comparable_type_expression(name: str) -> str:
-    """Return a SPARQL expression that computes the same kind for a variable's value as `to_order_key` does."""
+    """Return a SPARQL expression for the type within which `?name` can be sorted, as `to_order_key` names it."""
     return (
         f'IF(DATATYPE(?{name}) IN ({XSD_INTEGER}, {XSD_DECIMAL}), "{_EXACT_NUMBER_TYPE_NAME}",'
         f' CONCAT(STR(DATATYPE(?{name})), COALESCE(IF(TZ(?{name}) = "", " local", ""), "")))'
@@ -58,7 +58,10 @@ def comparable_type_expression(name: str) -> str:
 
 
 def to_order_key(term: Term | None) -> OrderKey:
-    """Return the kind and sort key of a term, or raise NeedsEvaluation if only the store can order it."""
+    """Return an RDF term's comparable type and its sort value within that type.
+
+    Raises StoreEvaluationRequired if only the store can order the term.
+    """
     if not isinstance(term, Literal) or term.language is not None:
         raise StoreEvaluationRequired
     datatype = term.datatype.value
@@ -85,7 +88,7 @@ def _date_time_order_key(text: str, datatype: str) -> OrderKey:
 
 
 def to_scaled_integer(term: Term | None) -> int:
-    """Return an integer or decimal term as a multiple of 10^-18. Raise NeedsEvaluation for any other term."""
+    """Return an integer or decimal literal's value times 10^18. Raise StoreEvaluationRequired for other terms."""
     try:
         parsed = parse_number(term)
     except ValueError:
@@ -111,7 +114,11 @@ class TopValues(Generic[ItemT]):
     )
 
     def __init__(self, *, greatest: bool, kind: str | None = None, cutoff: Term | None = None) -> None:
-        """Create the state for a bag whose values are all of `kind` and no better than `cutoff`, or for an empty bag."""
+        """Start tracking the greatest or the least values of a bag, which is empty by default.
+
+        For an existing bag, `kind` is the comparable type of all its values, and none of them may be better than
+        `cutoff`.
+        """
         self._wants_greatest = greatest
         self._comparable_type = kind
         self._cutoff_sort_value = None if cutoff is None else to_order_key(cutoff).sort_value
@@ -120,7 +127,10 @@ class TopValues(Generic[ItemT]):
         self._items_at_cutoff: dict[ItemT, int] = {}  # a subset of them, with lower bounds of their counts
 
     def update_item_count(self, term: Term | None, item: ItemT, count: int) -> None:
-        """Add `count` copies of an item with the value `term`, or remove them if it is negative. Raises NeedsEvaluation."""
+        """Add `count` copies of an item with the sort value `term`, or remove them if `count` is negative.
+
+        Raises StoreEvaluationRequired if `term` cannot be compared with the other values.
+        """
         kind, key = to_order_key(term)
         if self._comparable_type is None and self._cutoff_sort_value is None:
             self._comparable_type = kind
@@ -134,7 +144,7 @@ class TopValues(Generic[ItemT]):
             self._update_item_equal_to_cutoff(item, count)
 
     def _update_item_equal_to_cutoff(self, item: ItemT, count: int) -> None:
-        """Update the count of an item whose value equals the cutoff. Such counts are only lower bounds."""
+        """Update the count of an item that ties with the worst value still tracked. Such counts are lower bounds."""
         new_count = self._items_at_cutoff.pop(item, 0) + count
         if new_count > 0 and len(self._items_at_cutoff) < RUNNER_UP_VALUE_COUNT:
             self._items_at_cutoff[item] = new_count
@@ -155,7 +165,7 @@ class TopValues(Generic[ItemT]):
                 self._tighten_cutoff()
 
     def _tighten_cutoff(self) -> None:
-        """Move the cutoff so that the worse half of the entries is dropped."""
+        """Drop the worse half of the tracked items, and stop tracking values that are worse than the rest."""
         self._cutoff_sort_value = self._entries_better_than_cutoff[
             -RUNNER_UP_VALUE_COUNT if self._wants_greatest else RUNNER_UP_VALUE_COUNT
         ][0]
@@ -172,7 +182,10 @@ class TopValues(Generic[ItemT]):
         ]
 
     def best_items(self, limit: int, preferred: Collection[ItemT] = ()) -> list[ItemT]:
-        """Return up to `limit` best items, choosing `preferred` ones among ties. Raises NeedsEvaluation if too few are known."""
+        """Return the first `limit` items in sort order, choosing `preferred` ones among ties.
+
+        Raises StoreEvaluationRequired if too few items are known.
+        """
         items: list[ItemT] = []
         groups = groupby(self._entries_better_than_cutoff, itemgetter(0))
         ties = [[(item, count) for _, item, count in tied] for _, tied in groups]

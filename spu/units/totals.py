@@ -35,7 +35,7 @@ _TOTALS_COLUMN_PREFIX = "size_of_group"
 
 
 class RunningTotals:
-    """The count, sum and extremes of one variable's values in one group.
+    """The count, sum, minimum and maximum of one variable's values in one GROUP BY group.
 
     An attribute is None if the query does not need it, or if it cannot be maintained exactly.
     """
@@ -92,7 +92,10 @@ class RunningTotals:
         self.greatest_values = _update_min_or_max_tracker(self.greatest_values, term, count)
 
     def compute_aggregate(self, function: str, group_size: int) -> Term | None:
-        """Return an aggregate's value for a group of `group_size` solutions, or None if unbound. Raises NeedsEvaluation."""
+        """Return the value of the aggregate `function` for a group of `group_size` solutions, or None if unbound.
+
+        Raises StoreEvaluationRequired if the totals cannot give the exact value.
+        """
         if function == "COUNT":
             return Literal(self.bound_value_count)
         if self.bound_value_count < group_size:
@@ -130,7 +133,10 @@ def running_totals_expressions(functions: frozenset[str], name: str) -> list[str
 
 
 def divide_scaled_decimal(total: int, count: int) -> int:
-    """Divide a scaled decimal by an integer as Oxigraph does: with as many digits as fit into 128 bits, truncating."""
+    """Divide a fixed-point decimal (scaled by 10^18) by an integer, truncating exactly as Oxigraph does.
+
+    Oxigraph uses as many digits as fit into 128 bits.
+    """
     dividend, divisor, shift = abs(total), count * DECIMAL_SCALE, -18
     while dividend and dividend * 10 <= _MAX_INT128:
         dividend *= 10
@@ -185,7 +191,7 @@ def _update_min_or_max_tracker(extreme: ExtremeValues | None, term: Term, count:
 
 @dataclass(slots=True, eq=False)
 class StoredAggregateGroup:
-    """The result rows of a group as subscribers have them, and its size and totals once those have been loaded."""
+    """One GROUP BY group: its result rows as sent to subscribers, and its size and running totals once loaded."""
 
     result_rows: tuple[Row, ...] = ()
     solution_count: int | None = None
@@ -210,7 +216,7 @@ class AggregatePlan:
         ]
 
     def build_projection(self, keys: Iterable[str]) -> str:
-        """Return a SELECT clause with the keys, the query's aggregates, the group size and the totals."""
+        """Return SELECT columns for the GROUP BY variables `keys`, the aggregates, the group size and running totals."""
         aggregate_columns = [
             f"({aggregate.function}({aggregate.argument if aggregate.argument == '*' else f'?{aggregate.argument}'}) AS ?{aggregate.column_name})"
             for aggregate in self.aggregates
@@ -227,7 +233,7 @@ class AggregatePlan:
         return " ".join([*(f"?{key}" for key in keys), *aggregate_columns, *totals_columns])
 
     def build_group_from_results(self, rows: tuple[Row, ...], totals_values: Row) -> StoredAggregateGroup:
-        """Create a group from its result rows and the values of the columns that follow the query's aggregates."""
+        """Create the stored state of a GROUP BY group from its result rows and its queried size and running totals."""
         size, *remaining = totals_values
         totals = []
         for functions in self._functions_by_variable:
@@ -237,11 +243,11 @@ class AggregatePlan:
         return StoredAggregateGroup(rows, _parse_count(size), tuple(totals))
 
     def empty_group(self) -> StoredAggregateGroup:
-        """Create a group without solutions."""
+        """Create the stored state of a GROUP BY group that has no solutions."""
         return StoredAggregateGroup((), 0, tuple(map(RunningTotals, self._functions_by_variable)))
 
     def compute_aggregates(self, group: StoredAggregateGroup) -> tuple[Term | None, ...]:
-        """Return the values of the query's aggregate columns for a group. Raises NeedsEvaluation."""
+        """Compute the query's aggregate columns from a group's running totals, or raise StoreEvaluationRequired."""
         if group.solution_count is None:
             raise StoreEvaluationRequired
         return tuple(

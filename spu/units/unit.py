@@ -37,7 +37,9 @@ class EvaluationStrategy(Enum):
 
 
 class Spu(ABC):
-    """Base class of the objects that compute the changes of a query's results. All methods but `load_initial_state` run on the core.
+    """Base class of subscription processing units (SPUs), which compute how writes change a query's results.
+
+    All methods but `load_initial_state` run on the core thread.
 
     Every method that takes a dataset raises BrokerError if the query cannot be evaluated.
 
@@ -64,14 +66,17 @@ class Spu(ABC):
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
     ) -> Mapping[QueryTemplateInstance, BindingsDelta]:
-        """Return the change of each instance whose results the write has changed. After an error the SPU is unusable."""
+        """Return the added and removed rows of each subscribed query whose results the write has changed.
+
+        After an error the SPU is unusable.
+        """
 
     # --- initial results ----------------------------------------------------------------------------------------
 
     def initial_results(
         self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
     ) -> Bindings:
-        """Return the current results of an instance for a new subscriber, in the query's order."""
+        """Return the current results of `query` for a new subscriber, in the query's order."""
         return self.install_initial_state(
             instance, self.load_initial_state(query, instance, dataset), dataset
         )
@@ -96,24 +101,30 @@ class Spu(ABC):
 
     @property
     def stored_results(self) -> Bindings | None:
-        """The results that all subscribers have, if a background evaluation can continue from them. Otherwise None."""
+        """The complete results that subscribers currently have, or None if this evaluator cannot provide them.
+
+        A background evaluation continues from them.
+        """
         return None
 
     # --- template instances -------------------------------------------------------------------------------------
 
     def template_instance_for(self, analysis: QueryAnalysis, *, shared: bool) -> QueryTemplateInstance:
-        """Return the instance that represents an analyzed query. `shared` is true if the SPU serves a query template."""
+        """Return the object that identifies an analyzed query among those that this evaluator serves.
+
+        `shared` is true if the SPU serves many queries that differ only in constants.
+        """
         del analysis, shared
         return UNPARAMETERIZED_QUERY_INSTANCE
 
     def add_template_instance(self, instance: QueryTemplateInstance) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
-        """Start computing changes for an instance, which has got its first subscription."""
+        """Start computing result changes for the query `instance`, which now has its first subscription."""
 
     def remove_template_instance(self, instance: QueryTemplateInstance) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
-        """Stop computing changes for an instance, whose last subscription has ended."""
+        """Stop computing result changes for the query `instance`, whose last subscription has ended."""
 
     def describe_evaluation(self, analysis: QueryAnalysis) -> str:
-        """Describe in one line how the SPU evaluates the analyzed query, for `/explain`."""
+        """Describe in one line how the analyzed query's results are kept up to date, for `/explain`."""
         return analysis.describe_full_evaluation()
 
 

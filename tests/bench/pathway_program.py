@@ -1,9 +1,8 @@
 """Pathway side of test_streams_of_observations.py. It runs in its own interpreter and prints one JSON object.
 
 Usage: `python pathway_program.py QUERY PRELOADED STREAMED SINGLE`. Triples are rows of strings. PRELOADED
-observations
-come first. STREAMED observations are then fed as fast as possible, with Pathway's autocommit. Finally, each of SINGLE
-observations is committed and awaited.
+observations come first. STREAMED observations are then fed as fast as possible, with Pathway's autocommit. Finally,
+each of SINGLE observations is committed and awaited.
 """
 
 from __future__ import annotations

@@ -1,10 +1,8 @@
 """Savings and CPU cost of stream compression by zlib level, batch window and event rate.
 
-Microblog posts of about 880 bytes, as in Ztreamy's paper, arrive as a Poisson process and are batched through
-the shared
-compressor. Each batch is compressed once, so the cost per consumer is that time divided by their number. No
-sockets are
-involved; see `test_stream_fanout.py` for those.
+Microblog posts of about 880 bytes, as in Ztreamy's paper, arrive as a Poisson process and are batched through the
+shared compressor. Each batch is compressed once, so the cost per consumer is that time divided by their number. No
+sockets are involved; see `test_stream_fanout.py` for those.
 
 The plot is written to build/bench/compression.png and .svg. TRIPLEWIRE_ITEMS sets the number of events.
 """

@@ -1,9 +1,7 @@
 """Cost and delay of an overlay of real nodes that share a few processes. The tests assert the acceptance targets.
 
-Delays between regions come from Table 1 of the Streamr paper and are injected into loopback links. A busy
-machine adds
-delay at each hop, so the fastest of several events per pair is judged, with medians next to it. The run takes
-about 15
+Delays between regions come from Table 1 of the Streamr paper and are injected into loopback links. A busy machine adds
+delay at each hop, so the fastest of several events per pair is judged, with medians next to it. The run takes about 15
 minutes on two processors.
 """
 

@@ -1,12 +1,9 @@
 """Simulated delays of the tracker's overlays, with 16 to 2,048 nodes in 16 regions, compared with published figures.
 
-The paper is "The Streamr Network: Performance and Scalability" (2020). Its algorithm and delay table
-reproduce its links,
-duplicates and hops, and its delays up to 64 nodes. They do not reproduce its delays for large networks: 295
-ms at 2,048
-nodes, against its 189. In a random graph that ignores regions, each doubling adds 27 ms, while the published
-figures grow
-by 3. Those would follow if three times as many links stayed in their region as chance gives.
+The paper is "The Streamr Network: Performance and Scalability" (2020). Its algorithm and delay table reproduce its
+links, duplicates and hops, and its delays up to 64 nodes. They do not reproduce its delays for large networks: 295 ms
+at 2,048 nodes, against its 189. In a random graph that ignores regions, each doubling adds 27 ms, while the published
+figures grow by 3. Those would follow if three times as many links stayed in their region as chance gives.
 
 TRIPLEWIRE_PICTURES=1 also draws build/bench/overlay-delays.svg. The run takes two minutes on one processor.
 """

@@ -103,8 +103,7 @@ def time_updates(connection, numbers):
 def test_cost_of_unrelated_updates():
     """One broker has a timed subscription. Two have none, and their ratio shows the noise.
 
-    They alternate every few milliseconds, since a machine's speed varies within seconds. The first updates
-    are reported
+    They alternate every few milliseconds, since a machine's speed varies within seconds. The first updates are reported
     separately: a subscription forks a reader process, after which each written page is copied once.
     """
     times = [datetime.now(UTC) + timedelta(seconds=3600 + number / 100) for number in range(MANY_SENSORS)]

@@ -1,10 +1,8 @@
 """Stream fan-out to thousands of consumers, compared with other servers: the experiments of Ztreamy's paper.
 
-It measures CPU time, delay and bytes per delivery, and memory per consumer. The other servers are nginx with
-nchan, Faye,
-ZeroMQ and Mosquitto, if they are installed. Results are appended to build/bench/fanout.jsonl and plotted like
-the paper's
-figures 3, 5 and 6. Environment variables, with their defaults:
+It measures CPU time, delay and bytes per delivery, and memory per consumer. The other servers are nginx with nchan,
+Faye, ZeroMQ and Mosquitto, if they are installed. Results are appended to build/bench/fanout.jsonl and plotted like the
+paper's figures 3, 5 and 6. Environment variables, with their defaults:
 
     TRIPLEWIRE_CONSUMERS   list of consumer counts; 2000
     TRIPLEWIRE_ITEMS       events per measurement; 32
@@ -120,9 +118,8 @@ def delivery_faults(record):
 def targets(records):
     """Yield the name, value and limit of each performance target.
 
-    nchan is the reference only from 2,000 consumers on. With 500, the fixed cost per event is a fifth of the
-    total, and the
-    ratios are 1.0 to 1.1 without a window and 0.47 to 0.55 with one.
+    nchan is the reference only from 2,000 consumers on. With 500, the fixed cost per event is a fifth of the total, and
+    the ratios are 1.0 to 1.1 without a window and 0.47 to 0.55 with one.
     """
     plain, window, deflate = (records.get(("triplewire", str(mode))) for mode in MODES.values())
     nchan = records.get(("nchan", str(MODES["plain"])))

@@ -1,11 +1,9 @@
 """Observations that stream into standing queries: Triplewire, Pathway (differential dataflow), and full re-evaluation.
 
 All start with 25,000 observations of four triples. Triplewire takes SPARQL updates and produces notification texts.
-Pathway takes rows of strings and calls back with Python values. Its throughput is measured with autocommit
-(100 ms), and
-its latency with one commit per observation. TRIPLEWIRE_PATHWAY_PYTHON names an interpreter with Pathway;
-otherwise it is
-installed under build/. It runs without network access if possible.
+Pathway takes rows of strings and calls back with Python values. Its throughput is measured with autocommit (100 ms),
+and its latency with one commit per observation. TRIPLEWIRE_PATHWAY_PYTHON names an interpreter with Pathway; otherwise
+it is installed under build/. It runs without network access if possible.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Installation of third-party programs under build/foreign/, which git ignores.
 
-Installations are cached, and locked against concurrent test processes. If a registry is unreachable, the
-tests that need
-it are skipped, except in CI, where they fail.
+Installations are cached, and locked against concurrent test processes. If a registry is unreachable, the tests that
+need it are skipped, except in CI, where they fail.
 """
 
 from __future__ import annotations

@@ -1,12 +1,10 @@
 """The continuous queries of two public benchmarks for RDF streams, over few enough observations to check one by one.
 
-SRBench queries weather stations, and CityBench a city's traffic, weather, parking and people. Their windows
-are written as
-comparisons of the observations' times with NOW(). Each query comes with its expected results at several times.
+SRBench queries weather stations, and CityBench a city's traffic, weather, parking and people. Their windows are written
+as comparisons of the observations' times with NOW(). Each query comes with its expected results at several times.
 
-All 17 queries of SRBench and all 12 of CityBench are included, in shorter vocabularies. A few invented places
-and storms
-replace the data that SRBench takes from GeoNames and DBpedia.
+All 17 queries of SRBench and all 12 of CityBench are included, in shorter vocabularies. A few invented places and
+storms replace the data that SRBench takes from GeoNames and DBpedia.
 """
 
 from __future__ import annotations

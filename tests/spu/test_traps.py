@@ -1,8 +1,7 @@
 """Pitfalls of incremental evaluation: the SPUs avoid each one, and the equivalence check detects each deliberate mistake.
 
-A trap consists of a query, updates, and a mistake: a patch that makes an SPU or the analysis wrong in a
-plausible way. The
-comparison with `NaiveSpu` must pass without the patch and fail with it.
+A trap consists of a query, updates, and a mistake: a patch that makes an SPU or the analysis wrong in a plausible way.
+The comparison with `NaiveSpu` must pass without the patch and fail with it.
 """
 
 from __future__ import annotations
@@ -244,7 +243,7 @@ JOINED, KEYED = (
     f"{TEMPLATE} of {ChangedRowJoinFinder.__name__}",
     f"{TEMPLATE} of {KeyedChangedRowFinder.__name__}",
 )
-GROUPED = "Grouped"
+GROUPED = "AggregateQuery"
 TRAPS = [
     Trap(
         "bags_not_sets",

@@ -1,7 +1,6 @@
 """On the queries and data of the W3C test suites, every subscription gets exactly the changes that `NaiveSpu` computes.
 
-Each dataset is loaded into a core. The test subscribes to the dataset's queries, to others from the same
-folder, and to
+Each dataset is loaded into a core. The test subscribes to the dataset's queries, to others from the same folder, and to
 variants with other constants. It then applies random updates that are built from their terms.
 
     TRIPLEWIRE_PAIRS=1000000 pytest -s tests/spu/test_w3c_equivalence.py    compare this many pairs of query

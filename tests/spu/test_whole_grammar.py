@@ -1,8 +1,7 @@
 """Seeded queries that place each construct wherever the grammar allows, compared with `NaiveSpu`.
 
-They include EXISTS in any expression, sub-SELECTs with grouping and LIMIT, unbound variables, and invalid
-queries. They run
-over values of several kinds, datasets that a request names, and graphs that the client may not read.
+They include EXISTS in any expression, sub-SELECTs with grouping and LIMIT, unbound variables, and invalid queries. They
+run over values of several kinds, datasets that a request names, and graphs that the client may not read.
 TRIPLEWIRE_EXAMPLES sets the number of queries.
 """
 

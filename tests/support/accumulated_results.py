@@ -17,8 +17,7 @@ def assert_changes_match_results(analyse, data, texts, updates, alike=lambda bag
     """Subscribe to the queries `texts`, apply the updates, and compare the accumulated results with fresh ones.
 
     `analyse` is the broker's query analyzer. `alike` normalizes result bags that the store may return in several
-    equivalent forms. Even then, a notification may only remove rows that were sent earlier, and a later
-    subscriber must
+    equivalent forms. Even then, a notification may only remove rows that were sent earlier, and a later subscriber must
     get the same results.
     """
     store = embedded()

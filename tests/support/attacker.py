@@ -114,9 +114,8 @@ class AttackerLink:
 class Attacker:
     """A node that links with its assigned neighbors and joins the stream, but forwards nothing.
 
-    The smaller ID of a pair dials, and no other test node's ID starts with `a`, so the attacker needs no
-    port. `names` holds every neighbor that it
-    was ever assigned, with the ticket. `says` overrides fields of its stream status.
+    The smaller ID of a pair dials, and no other test node's ID starts with `a`, so the attacker needs no port. `names`
+    holds every neighbor that it was ever assigned, with the ticket. `says` overrides fields of its stream status.
     """
 
     def __init__(

@@ -2,10 +2,8 @@
 
 A block's language and classes (```{ .sh .follows }) determine how it is handled:
 
-- `sh` runs in bash and must exit with 0; exported variables persist. `triplewire serve` starts a broker, and
-  its ports
-  (default or given as options) are replaced by free ports throughout the page. The same applies to
-      `triplewire tracker`
+- `sh` runs in bash and must exit with 0; exported variables persist. `triplewire serve` starts a broker, and its ports
+  (default or given as options) are replaced by free ports throughout the page. The same applies to `triplewire tracker`
   and `triplewire relay`. `.follows` runs in the background. `.elsewhere` cannot run here (systemctl, a cluster), so
   only its syntax and its `triplewire` options are checked. `mosquitto` starts an MQTT broker on a free port.
 - `python` runs as a separate program, in the background with `.follows`. `.file` is only saved under its title.

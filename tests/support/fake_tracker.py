@@ -14,9 +14,8 @@ from .quiet_server import QuietServer
 class FakeTracker:
     """Fake tracker, used as a context manager. `relays` has the relay names and base URLs in order of preference.
 
-    `asked` records each request's parameters, and `tokens` its Authorization header. Scripted `replies`
-    (status, headers)
-    are sent first, in order.
+    `asked` records each request's parameters, and `tokens` its Authorization header. Scripted `replies` (status,
+    headers) are sent first, in order.
     """
 
     def __init__(self, relays: dict[str, str] | None = None) -> None:

@@ -53,9 +53,9 @@ class RunningProvider:
     def control(self, **told) -> None:
         """Change the provider's behavior; a value of None resets an option.
 
-        The options are `rotate=True`, `issuer` and `jwks_uri` (in the discovery document), `padding` (bytes
-        in the JWKS),
-        `compress`, `redirect` (a URL), `status`, `delay` (seconds), and the `claims` and `audience` of future tokens.
+        The options are `rotate=True`, `issuer` and `jwks_uri` (in the discovery document), `padding` (bytes in the
+        JWKS), `compress`, `redirect` (a URL), `status`, `delay` (seconds), and the `claims` and `audience` of future
+        tokens.
         """
         with urlopen(f"{self.issuer}/control", data=json.dumps(told).encode(), timeout=30) as response:
             response.read()

@@ -1,8 +1,7 @@
 """Nodes, relays and consumers spread over several processes, for overlays that are too large for one event loop.
 
-`OverlayHost` is the content of one process, and `HostProcesses` controls several of them through pipes. Times
-come from `time.perf_counter`, which
-is the same clock in all processes of a machine.
+`OverlayHost` is the content of one process, and `HostProcesses` controls several of them through pipes. Times come from
+`time.perf_counter`, which is the same clock in all processes of a machine.
 """
 
 from __future__ import annotations

@@ -3,8 +3,7 @@
     lines, broken = plain_mapping(rows, mapping)                # one source: broken has (row index, reason)
     lines, broken = map_sources({name: rows}, mapping)          # several: broken has (source name, row index, reason)
 
-Rows are dicts of str, int, float, bool and None, plus dicts and lists for JSON. The code favors readability
-over speed.
+Rows are dicts of str, int, float, bool and None, plus dicts and lists for JSON. The code favors readability over speed.
 It shares only the plan and the rejection reasons with the engine: Oxigraph validates IRIs, and Python parses times.
 """
 

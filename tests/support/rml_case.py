@@ -5,13 +5,12 @@
         case.check(tmp_path, evaluate)
 
 `evaluate(mapping)` receives the plan, whose sources are files under `tmp_path`, and returns the N-Quads lines and the
-number of rejected rows. `check` compares the quads as RDF datasets up to blank node isomorphism, after
-turning skolem IRIs
-back into blank nodes. If the case specifies an error, it expects an exception or a rejected row.
+number of rejected rows. `check` compares the quads as RDF datasets up to blank node isomorphism, after turning skolem
+IRIs back into blank nodes. If the case specifies an error, it expects an exception or a rejected row.
 
-For debugging, `case.write(directory)` writes the files, `case.mapping(directory)` returns the plan,
-`rows(source)` reads
-a source, and `case.expected()` returns the quads. `EXCEPTIONS` lists the cases that are expected to fail, and how.
+For debugging, `case.write(directory)` writes the files, `case.mapping(directory)` returns the plan, `rows(source)`
+reads a source, and `case.expected()` returns the quads. `EXCEPTIONS` lists the cases that are expected to fail, and
+how.
 """
 
 from __future__ import annotations

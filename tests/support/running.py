@@ -27,9 +27,8 @@ def free_port() -> int:
 class RunningBroker(RunningProgram):
     """`triplewire serve` process on free ports.
 
-    `http` is the base URL, `ws` the WebSocket subscribe URL, and `streams` the base URL of the stream port.
-    `https`, `wss`
-    and `streams_tls` are their TLS counterparts, which are "" without a certificate.
+    `http` is the base URL, `ws` the WebSocket subscribe URL, and `streams` the base URL of the stream port. `https`,
+    `wss` and `streams_tls` are their TLS counterparts, which are "" without a certificate.
     """
 
     http: str

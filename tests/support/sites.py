@@ -1,8 +1,7 @@
 """Simulated sites on one machine: Linux network namespaces joined by a bridge, which a test can partition.
 
-This requires root and `ip` (iproute2). Code in a site runs on a dedicated thread and sees only that site's
-network, as do
-the processes it starts. A partition drops packets silently.
+This requires root and `ip` (iproute2). Code in a site runs on a dedicated thread and sees only that site's network, as
+do the processes it starts. A partition drops packets silently.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Hypothesis strategies for datasets, queries and updates over a vocabulary so small that they often match.
 
-Generation follows the grammar, so nearly every text is valid SPARQL. A text that Oxigraph rejects is rejected
-by every
+Generation follows the grammar, so nearly every text is valid SPARQL. A text that Oxigraph rejects is rejected by every
 implementation under test.
 """
 

@@ -210,9 +210,8 @@ class LineJsonConsumer(_ThirdPartyConsumer):
 class LineConsumer(_ThirdPartyConsumer):
     """Line-based client that reads `name: value` headers, a blank line, and a body that runs into the next item's header.
 
-    It joins the lines of a body with CRLF and treats Body-Length as a character count. It cannot detect the
-    end of a body
-    that ends with a line break.
+    It joins the lines of a body with CRLF and treats Body-Length as a character count. It cannot detect the end of a
+    body that ends with a line break.
     """
 
     def _headers(self):

@@ -14,9 +14,8 @@ ROWS = {"head": {"vars": ["x"]}, "results": {"bindings": [{"x": {"type": "litera
 class StubEndpoint:
     """SPARQL endpoint that returns a scripted response and records requests.
 
-    `answer` is (status, content type, text), or a function that computes these from the request body.
-    `headers` are added
-    to the response.
+    `answer` is (status, content type, text), or a function that computes these from the request body. `headers` are
+    added to the response.
     """
 
     def __init__(self):

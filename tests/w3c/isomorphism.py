@@ -1,9 +1,7 @@
 """Comparison of two bags of rows up to the names of blank nodes.
 
-Each blank node is colored by its neighbors in its rows, repeatedly, until no color class splits. If several
-nodes still
-share a color, one of them is paired with each possible partner in turn. A pairing counts only if the renamed
-bag equals
+Each blank node is colored by its neighbors in its rows, repeatedly, until no color class splits. If several nodes still
+share a color, one of them is paired with each possible partner in turn. A pairing counts only if the renamed bag equals
 the other bag, so a hash collision costs time but never changes the result.
 """
 

@@ -1,9 +1,8 @@
 """Reader for the W3C's manifests of query, update and syntax tests.
 
-The suites are not part of this project; see `support.requirements`. If they are missing there are no cases,
-so every test
-that uses them needs the mark `needs_data("w3c")`. IRIs are those under which the W3C publishes the suites, so nothing
-depends on the location of the folder.
+The suites are not part of this project; see `support.requirements`. If they are missing there are no cases, so every
+test that uses them needs the mark `needs_data("w3c")`. IRIs are those under which the W3C publishes the suites, so
+nothing depends on the location of the folder.
 """
 
 from __future__ import annotations
@@ -51,9 +50,8 @@ class DatasetFiles:
 class W3cCase:
     """One test of a manifest.
 
-    `sparql` and `result` are IRIs of files; for an update, `result` is a dataset. With `lax`, duplicates are
-    ignored (REDUCED).
-    `services` pairs each remote endpoint with its data file.
+    `sparql` and `result` are IRIs of files; for an update, `result` is a dataset. With `lax`, duplicates are ignored
+    (REDUCED). `services` pairs each remote endpoint with its data file.
     """
 
     name: str

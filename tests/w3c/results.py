@@ -1,9 +1,8 @@
 """SPARQL results in any format as bags of rows, and their comparison.
 
-An ASK result is one row over `boolean`. A graph is a set of rows over `subject predicate object`, and a
-dataset also has
-`graph`. Rows are compared up to the names of blank nodes, and literals by value within a datatype: a store may write
-`"1.0"^^xsd:decimal` for `"1.00"^^xsd:decimal`.
+An ASK result is one row over `boolean`. A graph is a set of rows over `subject predicate object`, and a dataset also
+has `graph`. Rows are compared up to the names of blank nodes, and literals by value within a datatype: a store may
+write `"1.0"^^xsd:decimal` for `"1.00"^^xsd:decimal`.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ C = TypeVar("C", bound="Callable[..., object]")
 
 @dataclass(frozen=True, slots=True)
 class RelayCommandOptions:
-    """The command-line options that configure a relay's part in an overlay."""
+    """The options of `triplewire relay`: its streams, its ports, and the trackers through which it finds peers."""
 
     trackers: tuple[str, ...] = ()
     streams: tuple[str, ...] = ()
@@ -69,7 +69,7 @@ class RelayCommandOptions:
 
 
 def overlay_options(command: C) -> C:
-    """Add the overlay options to a command, passed to it as one argument `overlay`."""
+    """Add the options for running a relay to a click command, which gets them as one argument named `overlay`."""
 
     @functools.wraps(command)
     def with_overlay(*args: Any, **given: Any) -> object:

@@ -44,7 +44,10 @@ _SMALL_SPARK_JOB_MAX_BYTES = 4 << 20
 
 @dataclass(frozen=True, slots=True)
 class _MappingJob:
-    """Inputs and outputs of one mapping run. `temporary_folder` is None if the user asked for the parts with --out."""
+    """Inputs and outputs of one conversion of source files to N-Quads.
+
+    `temporary_folder` is None if the user chose the output folder with --out.
+    """
 
     mapping_file: Path
     mapping: MappingPlan
@@ -169,7 +172,7 @@ def print_mapping_preview(mapping: MappingPlan, paths: Named[str, str], spark: S
 
 
 def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark: SparkOptions) -> None:
-    """Run the mapping, unless parts from the same inputs already exist."""
+    """Convert the source files to N-Quads, unless the output folder already has the result for the same inputs."""
     inputs = InputFingerprintFile(job.output_folder, os.environ)
     inputs_fingerprint = fingerprint_mapping_inputs(
         job.mapping_file, job.source_paths, job.mapping.base_iri, str(job.rejected_row_limit)
@@ -184,7 +187,7 @@ def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark:
 
 
 def _read_manifest_hash(out: str, spark: SparkOptions) -> str:
-    """Return the hash of the manifest in `out`, or an empty string if there are no parts."""
+    """Return the hash of the manifest that lists the N-Quads files in `out`, or an empty string if there is none."""
     try:
         return open_part_files(out, spark.start_session).manifest_hash
     except PartFilesError:
@@ -243,7 +246,9 @@ def _read_mapping_or_exit(file: Path, base: str) -> MappingPlan:
 def _parse_source_arguments(
     mapping: MappingPlan, sources: tuple[str, ...], spark: SparkOptions
 ) -> dict[str, str]:
-    """Return the paths by source name. Paths without a name belong to the mapping's only source.
+    """Parse the command's `PATH` and `NAME=PATH` arguments into one path or glob for each source of the mapping.
+
+    Paths without a name belong to the mapping's only source.
 
     Raises:
         click.UsageError: A path has no name, and the mapping has several sources.
@@ -286,7 +291,10 @@ def _combine_into_glob(paths: list[str]) -> str:
 def _choose_temporary_folder(
     mapping_file: Path, paths: Named[str, str], destination: LoadDestination
 ) -> Path:
-    """Return the folder that holds the parts until they are loaded. The same command gets the same folder."""
+    """Return the folder that holds the mapped N-Quads files until they are loaded.
+
+    The same command gets the same folder, so that it can resume.
+    """
     identity = (
         str(mapping_file.resolve()),
         *sorted(paths.items()),

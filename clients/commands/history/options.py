@@ -81,12 +81,12 @@ class TimeParam(click.ParamType):  # type: ignore[type-arg]  # generic from clic
 
 
 class FractionParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
-    """Click type for a share, written as `1%` or `0.01`."""
+    """Click type for a fraction between 0 and 1, written as `1%` or `0.01`."""
 
     name = "share"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
-        """Parse a share between 0 and 1."""
+        """Parse a percentage or a decimal number as a fraction between 0 and 1."""
         text = str(value).strip()
         try:
             share = float(text.removesuffix("%")) / (100 if text.endswith("%") else 1)
@@ -135,7 +135,7 @@ class SparkOptions:
 
 @dataclass(frozen=True, slots=True)
 class LoadPacingOptions:
-    """Options that control how a load shares a running broker with other clients."""
+    """Options for a load into a running broker: the size of each update, the retry time, and whether to resume."""
 
     chunk_settings: UploadChunkSettings
     retry_timeout_s: float
@@ -158,7 +158,7 @@ class LoadDestination:
         return self.url if self.data is None else str(self.data)
 
     def load_part_files(self, directory: str, pace: LoadPacingOptions, spark: SparkOptions) -> None:
-        """Load the parts in a directory, with a progress bar and a final summary on standard error.
+        """Load the N-Quads files in `directory`, with a progress bar and a final summary on standard error.
 
         Raises:
             ClientError, BrokerError, JournalDamaged, OSError: The load failed. The message says what to do.

@@ -43,7 +43,10 @@ def mirror(from_url: str, to_url: str, *, access: StreamAccessOptions, state: st
 
 
 def run_mirror(from_url: str, to_url: str, access: StreamAccessOptions, state: str | None) -> None:
-    """Copy events until Ctrl-C or SIGTERM. The checkpoint advances only after the target has accepted an event."""
+    """Copy the events of the stream at `from_url` to the stream at `to_url`, until Ctrl-C or SIGTERM.
+
+    The position in the `state` file advances only after the target has accepted an event.
+    """
     settings = access.settings
     consumer = AsyncStreamConsumer(
         consume_url(from_url, "priority"),

@@ -85,11 +85,14 @@ class ArchiveManifest:
 
     @classmethod
     def create_initial(cls, position: JournalPosition, since_ms: int) -> ArchiveManifest:
-        """Create the first manifest of an archive, after the initial dataset has been written as generation 0."""
+        """Create the first manifest of an archive, which lists only the files of the initial dataset (generation 0)."""
         return cls(uuid.uuid4().urn, 1, position, since_ms, (0,))
 
     def with_next_generation(self, position: JournalPosition) -> ArchiveManifest:
-        """Return a manifest that lists the current generation as compacted and starts a new one after `position`."""
+        """Return the manifest to publish once the current generation of Parquet files has been compacted.
+
+        It lists that generation as compacted, and starts a new one after the journal position `position`.
+        """
         compacted = (*self.folded, self.generation)
         return replace(self, generation=self.generation + 1, place=position, folded=compacted)
 
@@ -120,7 +123,10 @@ class ArchiveManifest:
 
 
 class Archive:
-    """An archive at any path that Spark can access. Only one process at a time may write to it."""
+    """A folder of Parquet files that stores every change to a broker's dataset.
+
+    It may be at any path that Spark can access. Only one process at a time may write to it.
+    """
 
     def __init__(self, spark: SparkSession, path: str) -> None:
         self.spark = spark
@@ -199,7 +205,9 @@ class Archive:
         return datetime.fromtimestamp(self.require_manifest().since_ms / 1000, UTC)
 
     def read_changes(self) -> DataFrame:
-        """Return every archived change exactly once, with the columns of the journal source and `day`.
+        """Return one row for each archived addition or removal of a quad, with the journal source's columns and `day`.
+
+        Each change appears exactly once.
 
         Raises:
             HistoryError: There is no archive at the path.
@@ -235,7 +243,7 @@ class Archive:
 
 
 def uncompacted_generation_folder(generation: int) -> str:
-    """Return the folder that holds a generation's files until they are compacted."""
+    """Return the folder into which Spark streams the changes between two compactions (one generation)."""
     return f"live/{generation:08}"
 
 

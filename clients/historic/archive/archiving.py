@@ -57,7 +57,7 @@ _PARQUET_ROW_GROUP_BYTES: Final = 16 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class ArchiveSettings:
-    """Settings of an `JournalArchiver`.
+    """Settings for copying a broker's journal into a Parquet archive.
 
     Attributes:
         poll_interval_s: Interval between polls of the journal. None archives the current content once and returns.
@@ -71,7 +71,7 @@ class ArchiveSettings:
 
 
 class JournalArchiver:
-    """Copies the changes of one journal into one archive."""
+    """A job that copies the changes in a broker's journal into an archive of Parquet files."""
 
     def __init__(self, archive: Archive, options: JournalSourceOptions, settings: ArchiveSettings) -> None:
         self._archive = archive

@@ -44,7 +44,7 @@ _OBSERVATIONS_PER_UPDATE: Final = 500
 
 @dataclass(frozen=True, slots=True)
 class RollupSettings:
-    """Choice of the rollups to compute.
+    """Settings for computing hourly or daily statistics (rollups) of archived sensor values.
 
     Attributes:
         period: Length of one period.
@@ -67,7 +67,7 @@ class ComputedRollups:
     settings: RollupSettings
 
     def write_part_files(self, out: str) -> PartsManifest:
-        """Write the rollups as parts into the directory `out`, replacing any existing parts.
+        """Write the statistics as N-Quads files into the directory `out`, replacing any earlier output.
 
         Raises:
             HistoryError: The directory cannot be written.
@@ -88,7 +88,7 @@ class ComputedRollups:
         self.statistics_per_period.unpersist()
 
     def iter_observation_values(self) -> Iterator[tuple[str, float]]:
-        """Yield the IRI and the numeric result of each rollup observation."""
+        """Yield each hourly or daily statistic as the IRI of its observation and its numeric value."""
         for row in select_observation_values(self.statistics_per_period, self.settings).toLocalIterator():
             yield row.observation, row.number
 
@@ -188,7 +188,7 @@ class _RollupTermColumns:
         )
 
     def observation_iri(self, statistic: Statistic) -> Column:
-        """Return the IRI of the observation for one statistic of the sample."""
+        """Return a column with the IRI of the observation that holds `statistic` for a row's sensor and period."""
         return self._hashed_iri("rollup", *self._sensor_period_key_columns, F.lit(statistic))
 
     def _hashed_iri(self, kind: str, *key_columns: Column) -> Column:
@@ -202,7 +202,7 @@ class _RollupTermColumns:
         return self._iri_under_base(F.lit("instant/"), text)
 
     def statistic_procedure_iri(self, every: str, statistic: str) -> str:
-        """Return the IRI of the procedure that computes `statistic` for each period."""
+        """Return the IRI of the sosa:Procedure that stands for a statistic, such as the mean of an hour."""
         return format_iri_term(f"{self.base_iri}procedure/{statistic}-of-{every}")
 
     def _iri_under_base(self, *parts: Column) -> Column:
@@ -267,7 +267,10 @@ def _format_timestamp(time: Column) -> Column:
 
 
 def select_observation_values(samples: DataFrame, rollup: RollupSettings) -> DataFrame:
-    """Return the IRI and the numeric result of each rollup, for deleting results that a late observation has outdated."""
+    """Return a frame with the observation IRI and the numeric value of each hourly or daily statistic.
+
+    It is used to delete stored values that late observations have made outdated.
+    """
     terms = _RollupTermColumns(rollup)
     pairs = [
         F.struct(
@@ -295,7 +298,9 @@ def build_outdated_value_deletes(results: Iterable[tuple[str, float]], graph: st
 def delete_outdated_rollup_values(
     client: SparqlClient, results: Iterable[tuple[str, float]], graph: str | None
 ) -> None:
-    """Delete the rollup results that late observations have changed. Unchanged results stay and cause no notification.
+    """Delete from the broker the hourly or daily statistics whose stored value differs from that in `results`.
+
+    Late observations cause such differences. Unchanged values stay and cause no notification.
 
     A rollup's IRI does not depend on its result, so the old and the new result would otherwise both be stored.
 

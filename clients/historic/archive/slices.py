@@ -51,7 +51,9 @@ _INVALID_IRI_CHARACTER: Final = re.compile(r'[\x00-\x20<>"{}|^`\\]')
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ArchiveQueryFilter:
-    """Selection of values from an archive. Times have a time zone, `start` is inclusive, and `end` is exclusive.
+    """The time range, and the sensor or subject, whose values an archive query returns.
+
+    Times have a time zone, `start` is inclusive, and `end` is exclusive.
 
     A slice selects either observations, optionally of one `sensor` and one `property`, or the values of
     `predicate` of `subject`. IRIs have no angle brackets.
@@ -107,7 +109,7 @@ def _iter_rows_translating_errors(rows: Iterator[Sequence[Any]]) -> Iterator[Seq
 def select_archived_values(
     changes: DataFrame, selection: ArchiveQueryFilter, archive_start_day: dt.date
 ) -> DataFrame:
-    """Return one unordered row for each selected value, with terms in N-Triples syntax.
+    """Return one unordered row for each archived value that matches `selection`, with terms in N-Triples syntax.
 
     The columns are time, sensor, property, observation, value and sequence. `sequence` identifies the change
     that completed the observation.
@@ -150,7 +152,10 @@ def downsample(rows: DataFrame, every: DownsamplingPeriod) -> DataFrame:
 def _filter_candidate_days(
     changes: DataFrame, selection: ArchiveQueryFilter, archive_start_day: dt.date
 ) -> DataFrame:
-    """Keep only the days that can contain changes of the selected observations."""
+    """Keep only the changes of days at most `selection.within` from the queried time range, if that is set.
+
+    The archive's first day is always kept, because it holds the initial dataset.
+    """
     if selection.within is None:
         return changes
     first_day, last_day = (

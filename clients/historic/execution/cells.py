@@ -72,7 +72,10 @@ class CellToLexicalConverter:
     def convert(
         self, value: Column, type_: T.DataType, value_format: ValueFormat | None
     ) -> LexicalFormColumns:
-        """Convert a value of the Spark type `type_`. A null stays null and does not reject the row."""
+        """Convert a cell of the Spark type `type_` to the lexical form of an RDF literal.
+
+        A null stays null and does not reject the row.
+        """
         if isinstance(type_, T.VariantType):
             return self._convert_json(value, value_format)
         if isinstance(type_, T.TimestampType | T.TimestampNTZType | T.DateType) and isinstance(
@@ -98,7 +101,10 @@ class CellToLexicalConverter:
         return self._convert_number(text, is_native_number, value_format, flags)
 
     def _convert_json(self, value: Column, value_format: ValueFormat | None) -> LexicalFormColumns:
-        """Convert a JSON value by RML's natural mapping, or parse its string or number with `value_format`."""
+        """Convert a JSON value to a literal's lexical form, by its JSON type or by parsing it with `value_format`.
+
+        Without a format, this is RML's natural mapping.
+        """
         json_type = self.store_intermediate_column(1, "type", F.schema_of_variant(value))
         text = self.store_intermediate_column(1, "raw", F.try_variant_get(value, "$", "string"))
         is_composite = F.coalesce(json_type.rlike("^(?:OBJECT|ARRAY)"), F.lit(False))
@@ -131,7 +137,10 @@ class CellToLexicalConverter:
         value_format: NumberFormat,
         flags: tuple[RowRejectionCondition, ...],
     ) -> LexicalFormColumns:
-        """Parse a number. `is_native_number` means that the source stored a number, so no separators have to be handled."""
+        """Parse a text as a number, and return its canonical XSD form. An invalid number rejects the row.
+
+        `is_native_number` means that the source stored a number, which has no separators to remove.
+        """
         is_double = self.target_datatype in FLOAT_DATATYPES
         normalized = text if is_native_number is True else normalize_number_text(text, value_format)
         if isinstance(is_native_number, Column):
@@ -194,7 +203,7 @@ class CellToLexicalConverter:
 
 
 def _apply_r2rml_natural_mapping(value: Column, type_: T.DataType) -> LexicalFormColumns:
-    """Convert a typed value by R2RML's natural mapping (section 10.2)."""
+    """Return the lexical form and XSD datatype that a value's Spark type implies (R2RML 10.2, natural mapping)."""
     if isinstance(type_, _SPARK_INTEGER_TYPES):
         return LexicalFormColumns(value.cast("string"), f"{XSD}integer")
     if isinstance(type_, T.DecimalType):

@@ -77,7 +77,7 @@ class MappedRows:
 
 
 def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
-    """Build the columns that apply a source's rules to its rows.
+    """Build the Spark columns that turn each row of `table` into quads, or reject it, by the mapping's rules.
 
     Raises:
         SourceError: A rule refers to a missing column.
@@ -148,7 +148,10 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
 
 
 def _collect_rejection_messages(table: SourceTable, explanations: list[Column]) -> Column:
-    """Return an array of the distinct non-null explanations, with a hint for an unparsable CSV line."""
+    """Return an array of the distinct messages that explain why a source row was rejected.
+
+    A CSV line that cannot be parsed also gets a hint about unclosed quotes.
+    """
     if table.mapping_source.format == "csv" and not table.mapping_source.multiline:
         explanations = [
             *explanations,
@@ -224,7 +227,10 @@ def _build_terms_from_own_row(builder: RdfTermColumnBuilder, rule: QuadMappingRu
 
 
 def _rule_preconditions_met(builder: RdfTermColumnBuilder, rule: QuadMappingRule) -> Column | None:
-    """Return whether a row has a value for each of the rule's preconditions, or None if the rule has none."""
+    """Return a column that is true if a row has values in all of the rule's `skip_if_null_fields`.
+
+    Return None if the rule has no such fields.
+    """
     if not rule.skip_if_null_fields:
         return None
     return builder.text_builder.get_or_build(
@@ -305,7 +311,10 @@ def _evaluate_join_rule(
 def _select_join_parent_objects(
     parent_builder: RdfTermColumnBuilder, rule: QuadMappingRule, join: SourceJoin
 ) -> DataFrame:
-    """Return the join keys and objects of the parent's rows, skipping rows whose subject is invalid."""
+    """Return the join keys of each row of the joined (parent) source, and the object that it gives the quad.
+
+    Rows that cannot be parsed, or whose term is invalid, are skipped.
+    """
     object_term = parent_builder.build(rule.object)
     keys = _alias_columns_with_numbers(
         "key",

@@ -53,7 +53,10 @@ def normalize_number_text(text: Column, number_format: NumberFormat) -> Column:
 
 
 def multiply_exactly(text: Column, factor: str) -> Column:
-    """Multiply a normalized number by `factor`, with at most nine fractional digits. Other texts stay unchanged."""
+    """Multiply the text of a number by `factor` in decimal arithmetic. Non-numeric texts stay unchanged.
+
+    The number is first rounded to nine fractional digits.
+    """
     product = text.try_cast("decimal(26,9)") * F.lit(Decimal(factor))
     digits = F.regexp_replace(product.cast("string"), r"\.?0+\z", "")
     product_text = F.when(product.cast("string").contains("."), digits).otherwise(product.cast("string"))
@@ -125,7 +128,7 @@ def _shortest_round_trip_text(text: Column) -> Column:
 
 
 def canonical_double_in_spark_lambda(text: Column) -> Column:
-    """Return `canonical_double` for use inside a Spark lambda, where no columns can be stored.
+    """Return the canonical xsd:double form of a text, inside a Spark lambda, where no columns can be stored.
 
     The text is bound by another lambda. Otherwise Spark would copy its expression at each use, and the plan
     would explode.

@@ -64,7 +64,10 @@ def read_rdf_table(spark: SparkSession, source: MappingSource) -> SourceTable:
 
 
 def parse_lines_to_quad_records(table: SourceTable, base_iri: str) -> DataFrame:
-    """Return one record for each line: the quad in canonical form, or a rejected row."""
+    """Parse each line of an N-Triples or N-Quads source into a row with its quad, or with why it was rejected.
+
+    The quads are written in canonical N-Quads.
+    """
     blank_node_prefix = skolem_iri_prefix(base_iri)
     base = find_common_path_prefix(table.dataframe.sparkSession, table.mapping_source.path)
 

@@ -62,11 +62,11 @@ class SubjectQuadsColumns:
         ]
 
     def when(self, condition: Column) -> SubjectQuadsColumns:
-        """Return a record that has these values if `condition` is true, and nulls otherwise."""
+        """Return a copy in which every column is null for the rows where `condition` is not true."""
         return SubjectQuadsColumns(*[F.when(condition, column) for column in self._list_columns()])
 
     def otherwise(self, other: SubjectQuadsColumns) -> SubjectQuadsColumns:
-        """Complete a record from `when` with the values of `other` for rows that fail the condition."""
+        """Return a copy that takes the columns of `other` for the rows that fail the condition of an earlier `when`."""
         return SubjectQuadsColumns(
             *[
                 column.otherwise(fallback)
@@ -86,7 +86,7 @@ class SubjectQuadsColumns:
 
 
 def build_rejected_row_record(description: Column) -> SubjectQuadsColumns:
-    """Return the record of a row that produces no quads. `description` is a JSON object."""
+    """Return the output columns for a rejected source row: no quads, and its JSON `description` as the subject."""
     null = F.lit(None)
     return SubjectQuadsColumns(description, null, F.lit(0), null, null, null)
 
@@ -112,7 +112,10 @@ def record_from_nquads_line(line: Column) -> SubjectQuadsColumns:
 
 
 def records_from_nquads_lines(lines: DataFrame, rows: int = 0) -> DataFrame:
-    """Convert the column `line`, which holds N-Quads or JSON rejections, to records that each count for `rows` source rows."""
+    """Convert each N-Quads line in the column `line` to a row with its subject, quad and observation metadata.
+
+    A line may instead be the JSON description of a rejected row. Each line counts as `rows` source rows.
+    """
     line = F.col(NQUADS_LINE_COLUMN)
     record = (
         record_from_nquads_line(line).when(line.startswith("<")).otherwise(build_rejected_row_record(line))

@@ -63,7 +63,9 @@ class DaylightSavingTransitionRow:
 
 
 def resolve_repeated_dst_hours(table: SourceTable, mapping: MappingPlan) -> SourceTable:
-    """Return the table with a column that marks the rows in the second occurrence of a repeated hour.
+    """Return the table with a column that marks the rows in the hour that repeats when daylight saving time ends.
+
+    Only the rows in the second occurrence of that hour are marked.
 
     Raises:
         SourceError: Too many rows are near a transition.
@@ -121,7 +123,9 @@ def find_rows_in_second_occurrence(
 def group_rows_into_index_ranges(
     rows: Iterable[DaylightSavingTransitionRow], second_hour_rows: set[DaylightSavingTransitionRow]
 ) -> dict[str, list[tuple[int, int, int]]]:
-    """Group adjacent rows from a repeated hour's second occurrence into ranges of row indexes, by file.
+    """Compress `second_hour_rows` into ranges of adjacent row indexes, by file.
+
+    These rows are in the second occurrence of the hour that repeats when daylight saving time ends.
 
     Each range is (split offset, first index, last index).
     """
@@ -156,7 +160,9 @@ def _group_rows_by_dst_night(
 def _disambiguate_dst_night(
     night: list[DaylightSavingTransitionRow],
 ) -> tuple[list[DaylightSavingTransitionRow], list[DaylightSavingTransitionRow]]:
-    """Return the rows in the second occurrence of one night's repeated hour, and the rows that stay ambiguous.
+    """Use the row order to find the rows in the second occurrence of the hour that daylight saving time repeats.
+
+    Return these rows, and the rows that stay ambiguous.
 
     The file may list its newest row first.
     """

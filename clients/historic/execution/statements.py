@@ -31,32 +31,38 @@ _LINE_SEPARATOR: Final = "\n"
 
 @dataclass(frozen=True, slots=True)
 class QuadColumns:
-    """The subject, predicate, object and graph of one rule. A row produces the quad only if it satisfies `emit_condition`."""
+    """Spark columns for the subject, predicate, object and graph of the quad that one mapping rule produces.
+
+    A source row produces the quad only if it satisfies `emit_condition`.
+    """
 
     terms: tuple[RdfTermColumn, ...]
     emit_condition: Column | None = None
 
     def build_nquads_line(self) -> Column:
-        """Return the quad as a line or an array of lines, or null if the row does not produce it."""
+        """Return a column with the quad as an N-Quads line or an array of lines, or null if a row produces no quad."""
         line = join_terms_into_nquads(self.terms)
         return line if self.emit_condition is None else F.when(self.emit_condition, line)
 
     @property
     def constant_text_after_subject(self) -> str:
-        """The text that follows the subject in every row."""
+        """The constant text that follows the subject in the quad's N-Quads line, usually the predicate."""
         first_piece = _merge_adjacent_constant_terms(self.terms[1:])[0]
         return first_piece if isinstance(first_piece, str) else ""
 
     @property
     def is_emitted_for_every_row(self) -> bool:
-        """Whether every row that has the subject produces this quad."""
+        """Whether a source row needs only a non-null subject to produce the quad.
+
+        This is so if there is no condition and all other terms are constant.
+        """
         return self.emit_condition is None and all(term.constant_term is not None for term in self.terms[1:])
 
 
 def build_subject_quads_record(
     subject: Column, quads: Sequence[QuadColumns], steps: IntermediateSparkColumns, key: Hashable
 ) -> SubjectQuadsColumns:
-    """Return the record with all quads that a row produces for `subject`."""
+    """Return Spark columns with the sorted, distinct quads that a source row produces for `subject`."""
     if any(_has_array_term(quad.terms) for quad in quads):
         return _build_record_by_sorting_quads(subject, quads, steps, key)
     ordered = sorted(quads, key=lambda quad: quad.constant_text_after_subject.encode())
@@ -69,7 +75,10 @@ def build_subject_quads_record(
 
 
 def join_terms_into_nquads(terms: Sequence[RdfTermColumn]) -> Column:
-    """Join terms into a line, or into an array with a line for each combination. The result is null if any term is null."""
+    """Join RDF terms into an N-Quads line. The result is null if any term is null.
+
+    If some terms are arrays, the result is an array with a line for each combination.
+    """
     if not _has_array_term(terms):
         return F.concat(
             *[
@@ -168,7 +177,7 @@ def _literal_to_epoch_micros(term: Column) -> Column:
 
 
 def _merge_adjacent_constant_terms(terms: Sequence[RdfTermColumn]) -> list[str | Column]:
-    """Return the pieces of a line, with adjacent constants merged into one string."""
+    """Return the strings and columns to concatenate into an N-Quads line, with adjacent constants merged."""
     pieces: list[str | Column] = [""]
     for term in terms:
         piece = term.constant_term if term.constant_term is not None else term.term

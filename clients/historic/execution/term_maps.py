@@ -71,13 +71,13 @@ class RdfTermColumn:
 
 @dataclass(frozen=True)
 class RdfTermColumnBuilder:
-    """Builds the term columns for the rows of one source."""
+    """A builder of the Spark columns that compute RDF terms from the rows of one source."""
 
     text_builder: StringColumnBuilder
     base_iri: str
 
     def build(self, term: TermMap) -> RdfTermColumn:
-        """Return the column for a term map. The result is cached."""
+        """Return the Spark column of the RDF terms that an R2RML term map produces. The result is cached."""
         return self.text_builder.get_or_build(("made", term), lambda: self._build_uncached(term))
 
     def _build_uncached(self, term: TermMap) -> RdfTermColumn:
@@ -110,7 +110,7 @@ class RdfTermColumnBuilder:
         return RdfTermColumn(F.array_compact(terms), tuple(flags.items()), is_array=True)
 
     def row_has_value(self, reference: SourceFieldReference) -> Column:
-        """Return whether the row has a value for `reference`."""
+        """Return a column that is true if a row has a non-null value in the source field that `reference` names."""
         if None in reference.json_path_steps:
             return F.size(self.text_builder.read_wildcard_values(reference)) > 0
         value, type_, _ = self.text_builder.read_cell(reference)
@@ -118,7 +118,7 @@ class RdfTermColumnBuilder:
         return is_present & ~F.is_variant_null(value) if isinstance(type_, T.VariantType) else is_present
 
     def _try_constant_term(self, term: TermMap) -> str | None:
-        """Return the term of a constant term map, or None if the map is not constant or its term is invalid."""
+        """Return the N-Quads text of `term` if it is the same in every source row and is valid, and otherwise None."""
         if not isinstance(term.expression, ConstantTerm) or not isinstance(term.datatype, str | None):
             return None
         if term.language is not None and not isinstance(term.language, ConstantTerm):
@@ -255,7 +255,7 @@ def _is_term_rejected_for_reason(
 
 
 def _find_wildcard_references(term: TermMap) -> set[SourceFieldReference]:
-    """Return the references with `[*]` in a term map."""
+    """Return the JSON paths with the wildcard `[*]` that a term map reads for its value, language or datatype."""
     expressions = (term.expression, term.language, term.datatype)
     return {
         reference

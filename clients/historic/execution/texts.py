@@ -62,7 +62,10 @@ class IntermediateSparkColumns:
         ]
 
     def store(self, step: int, key: Hashable, column: Column) -> Column:
-        """Store `column` under `key` unless the step already has that key, and return a reference to the stored column."""
+        """Register `column` to be computed in the select numbered `step`, and return a reference to it by name.
+
+        If the step already has a column under `key`, that column is used instead.
+        """
         columns = self._columns_by_select_step[step]
         if key not in columns:
             columns[key] = (f"_{step}_{len(columns)}", column)
@@ -78,7 +81,10 @@ class IntermediateSparkColumns:
 
 @dataclass(frozen=True)
 class StringColumnBuilder:
-    """Builds the string columns for the rows of one source. Results are cached, because each expression costs calls to Java."""
+    """A builder of the Spark columns that evaluate a mapping's fields, templates and lookups as strings.
+
+    It serves one source. Results are cached, because each expression costs calls to Java.
+    """
 
     source_table: SourceTable
     intermediate_columns: IntermediateSparkColumns = field(default_factory=IntermediateSparkColumns)
@@ -88,7 +94,10 @@ class StringColumnBuilder:
     def build(
         self, expression: MappingExpression, encoding: PercentEncoding, term: TermMap | None = None
     ) -> LexicalFormColumns:
-        """Return the text of an expression. `term` is the term map that supplies its value format and datatype."""
+        """Return the Spark columns that evaluate a mapping's constant, field, template or lookup as text.
+
+        `term` is the term map that supplies the value format and the datatype.
+        """
         if isinstance(expression, ConstantTerm):
             return LexicalFormColumns(F.lit(expression.value), constant_prefix=expression.value)
         if isinstance(expression, LookupTableExpression):
@@ -118,7 +127,7 @@ class StringColumnBuilder:
     def read_cell(
         self, reference: SourceFieldReference
     ) -> tuple[Column, T.DataType, tuple[RowRejectionCondition, ...]]:
-        """Return the Spark column and type of the source field that `reference` names, and when it rejects a row.
+        """Return a source field's Spark column, its type, and the conditions under which its value rejects the row.
 
         A reference to several fields, such as a date and a time, gives their concatenated text.
         """

@@ -35,7 +35,10 @@ ISO_VARIANT_REPLACEMENTS: Final = (
 
 
 def make_leading_zeros_optional(pattern: str) -> str:
-    """Return a pattern that reads numbers with or without a leading zero. The hour field `k` (1 to 24) becomes `H`."""
+    """Rewrite a Spark datetime pattern to accept days, months and hours with or without a leading zero.
+
+    The hour field `k` (1 to 24) becomes `H`.
+    """
     tokens = _tokenize_pattern(pattern)
     relaxed_tokens = []
     for index, token in enumerate(tokens):

@@ -73,7 +73,10 @@ def normalize_time_text(text: Column, time_format: TimeFormat) -> Column:
 
 
 def parse_with_each_format(text: Column, time_format: TimeFormat) -> list[ParsedTime]:
-    """Parse a normalized text with each format in order. A result is null if the text does not match that format."""
+    """Parse a time text with each pattern of `time_format`, or as ISO 8601, and return one result per pattern.
+
+    The text must come from `normalize_time_text`. A result is null if the text does not match that pattern.
+    """
     if time_format.formats:
         return [_parse_with_pattern(text, pattern) for pattern in time_format.formats]
     return [ParsedTime(_parse_iso_time(text), text.rlike(_ENDS_WITH_UTC_OFFSET_PATTERN))]
@@ -172,7 +175,10 @@ def _parse_with_pattern(text: Column, pattern: str) -> ParsedTime:
 
 
 def _parse_epoch_time(text: Column, unit_exponent: int) -> Column:
-    """Parse a count since 1970, truncated to microseconds. A count that is too large for its unit is read in a finer unit."""
+    """Parse a Unix time in seconds, milliseconds, microseconds or nanoseconds, truncated to microseconds.
+
+    A number that is too large for its unit is read in a finer unit.
+    """
     fraction = r"(?:\.[0-9]+)?" if unit_exponent == 0 else ""
     number = F.when(text.rlike(rf"^-?[0-9]{{1,19}}{fraction}\z"), text).try_cast("decimal(38,9)")
     result: Column | None = None
@@ -185,7 +191,10 @@ def _parse_epoch_time(text: Column, unit_exponent: int) -> Column:
 
 
 def _wall_time_to_instant(wall_time: Column, zone: str, is_second_hour: Column | None) -> Column:
-    """Convert a wall-clock time in `zone` to an instant, or to null in a skipped hour. A repeated time defaults to the first."""
+    """Convert a wall-clock time in `zone` to an instant, or to null if daylight saving time skips that time.
+
+    A time that occurs twice means its first occurrence, unless `is_second_hour` is true.
+    """
     instant = F.to_utc_timestamp(wall_time, zone)
     if is_second_hour is not None:
         instant = F.when(is_second_hour, _wall_time_to_latest_instant(wall_time, zone)).otherwise(instant)

@@ -53,7 +53,7 @@ class HttpJournalSource(ReadableJournalSource):
         self._settings = settings
 
     def find_oldest_state(self) -> OldestJournalState:
-        """Return the oldest position that the broker retains, and its newest snapshot."""
+        """Return the position before the oldest journal record that the broker retains, and its newest snapshot."""
         head = self._read_snapshot_header()
         with self._create_client() as client:
             try:
@@ -80,7 +80,10 @@ class HttpJournalSource(ReadableJournalSource):
         raise JournalUnavailable(f"{self._base_url}: the broker ended the connection")
 
     def find_batch_end(self, after: JournalPosition, max_bytes: int) -> JournalPosition:
-        """Return the end of the next batch. The records are downloaded to find the end, and again when they are read."""
+        """Return the journal position after about `max_bytes` of new records, or `after` if there are none.
+
+        The records are downloaded to find this position, and again when they are read.
+        """
         last_sequence, size = after.sequence, 0
         with self._open_record_stream(after) as (response, messages):
             epoch = response.headers.get(_EPOCH_HEADER, "")
@@ -94,7 +97,7 @@ class HttpJournalSource(ReadableJournalSource):
         return JournalPosition(last_sequence, epoch) if last_sequence > after.sequence else after
 
     def read_records(self, after: JournalPosition, upto: int) -> Iterator[JournalRecord]:
-        """Stream the records after `after`, up to and including `upto`."""
+        """Stream the journal records from the position `after` up to and including the sequence number `upto`."""
         if after.sequence >= upto:
             return
         with self._open_record_stream(after) as (response, messages):

@@ -65,7 +65,7 @@ class QuadChangeRow(NamedTuple):
 
 
 def split_nquads_into_terms(lines: bytes) -> Iterator[SerializedQuadTerms]:
-    """Yield the terms of each quad in canonical N-Quads.
+    """Split N-Quads, as Oxigraph writes them, into the graph, subject, predicate and object of each line.
 
     Raises:
         SyntaxError: A line is not valid N-Quads.
@@ -86,7 +86,10 @@ def _serialize_quad_terms(quad: Quad) -> SerializedQuadTerms:
 
 
 def iter_change_rows(record: JournalRecord) -> Iterator[QuadChangeRow]:
-    """Yield the rows of a record, removals first. A record that changes only empty graphs has no rows."""
+    """Yield one row for each quad that a journal record removes or adds, removals first.
+
+    A record that changes only empty graphs has no rows.
+    """
     for added, lines in ((False, record.deleted_nquads), (True, record.inserted_nquads)):
         for quad in split_nquads_into_terms(lines):
             yield QuadChangeRow(record.sequence_number, record.time_ms, record.client, added, quad)

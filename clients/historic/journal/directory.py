@@ -41,7 +41,7 @@ class DirectoryJournalSource(ReadableJournalSource):
         self._last_segment_reader: SegmentReader | None = None
 
     def find_oldest_state(self) -> OldestJournalState:
-        """Return the oldest position in the directory, and the newest complete snapshot.
+        """Return the position before the oldest journal record in the directory, and the newest complete snapshot.
 
         Raises:
             JournalReadError: There is no journal, or a snapshot is needed and none is complete.
@@ -83,7 +83,10 @@ class DirectoryJournalSource(ReadableJournalSource):
         return None
 
     def find_batch_end(self, after: JournalPosition, max_bytes: int) -> JournalPosition:
-        """Return the end of the next batch. Closed segments are included whole, and only the newest segment is scanned."""
+        """Return the journal position after about `max_bytes` of new records, or `after` if there are none.
+
+        Only the newest segment file is scanned. Older segments are included whole.
+        """
         epochs = self._read_epochs()
         if after.epoch and epochs is not None and not epochs.contains_record(after.epoch, after.sequence):
             raise JournalGap(
@@ -113,7 +116,7 @@ class DirectoryJournalSource(ReadableJournalSource):
         )
 
     def wait_until_records_irrevocable(self) -> None:
-        """Wait until the records that exist now can no longer be undone."""
+        """Wait until the journal's current records are too old for the broker to undo them after a failed write."""
         time.sleep(self._min_record_age_s)
 
     def _segment_size(self, first: int) -> int:
@@ -169,13 +172,13 @@ class DirectoryJournalSource(ReadableJournalSource):
         return last_sequence
 
     def split_record_range(self, after: JournalPosition, upto: int) -> list[tuple[JournalPosition, int]]:
-        """Split a range of records at the segment boundaries."""
+        """Split a range of journal records into one range per segment file, so that they can be read in parallel."""
         starts = [first - 1 for first in list_segment_start_sequences(self._directory)]
         bounds = [after.sequence, *(start for start in starts if after.sequence < start < upto), upto]
         return [(JournalPosition(start, after.epoch), end) for start, end in pairwise(bounds) if start < end]
 
     def read_records(self, after: JournalPosition, upto: int) -> Iterator[JournalRecord]:
-        """Yield the records after `after`, up to and including `upto`."""
+        """Yield the journal records from the position `after` up to and including the sequence number `upto`."""
         last_sequence = after.sequence
         try:
             with JournalReader(self._directory, after.sequence) as reader:

@@ -52,7 +52,10 @@ class _KafkaRecordPosition(NamedTuple):
 
 
 class KafkaJournalSource(ReadableJournalSource):
-    """A journal in Kafka. The topic has one partition, and every committed record is final."""
+    """A reader of the journal that brokers keep in a Kafka topic.
+
+    The topic has one partition, and every committed record is final.
+    """
 
     def __init__(self, config: JournalConfig) -> None:
         """Prepare access to the topics.
@@ -94,7 +97,10 @@ class KafkaJournalSource(ReadableJournalSource):
             )
 
     def find_batch_end(self, after: JournalPosition, max_bytes: int) -> JournalPosition:
-        """Return the end of the next batch. The records are fetched to find the end, and again when they are read."""
+        """Return the journal position after about `max_bytes` of new records, or `after` if there are none.
+
+        The records are fetched to find this position, and again when they are read.
+        """
         last_position, size = after, 0
         with contextlib.closing(self._iter_records_after(after)) as records:
             for bookmark, record in records:
@@ -105,7 +111,7 @@ class KafkaJournalSource(ReadableJournalSource):
         return last_position
 
     def read_records(self, after: JournalPosition, upto: int) -> Iterator[JournalRecord]:
-        """Yield the records after `after`, up to and including `upto`."""
+        """Yield the journal records from the position `after` up to and including the sequence number `upto`."""
         if after.sequence >= upto:
             return
         with contextlib.closing(self._iter_records_after(after)) as records:
@@ -128,7 +134,7 @@ class KafkaJournalSource(ReadableJournalSource):
     def _iter_records_after(
         self, after: JournalPosition
     ) -> Generator[tuple[_KafkaRecordPosition, JournalRecord], None, None]:
-        """Yield the records that currently follow a position, each with its bookmark.
+        """Yield the journal records from `after` to the topic's current end, each with its position in Kafka.
 
         Raises:
             JournalGap: Records have expired, or the topic was recreated.

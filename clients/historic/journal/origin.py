@@ -23,7 +23,7 @@ class JournalUnavailable(JournalReadError):
 
 
 class JournalPosition(NamedTuple):
-    """The position after the record `sequence`, or before all records if `sequence` is 0.
+    """A position in a broker's journal: just after the record numbered `sequence`, or at the start if that is 0.
 
     `epoch` identifies the opening of the journal in which the position is valid, and is empty if unknown. The
     field names are stored in checkpoints and manifests.
@@ -59,7 +59,10 @@ class ReadableJournalSource(Protocol):
     """Read access to a journal. Reading between two positions always gives the same records, or raises an error."""
 
     def find_oldest_state(self) -> OldestJournalState:
-        """Return the oldest readable position, and a snapshot that stays available for some time."""
+        """Return the oldest readable journal position, and a snapshot from which to rebuild the dataset at that point.
+
+        The snapshot stays available for some time.
+        """
         ...
 
     def find_batch_end(self, after: JournalPosition, max_bytes: int) -> JournalPosition:
@@ -73,7 +76,10 @@ class ReadableJournalSource(Protocol):
         ...
 
     def wait_until_records_irrevocable(self) -> None:
-        """Wait until `find_batch_end` can see all records that exist now. The default does not wait."""
+        """Wait until the broker can no longer undo the current journal records, so that `find_batch_end` sees them.
+
+        The default does not wait.
+        """
         return
 
     def split_record_range(self, after: JournalPosition, upto: int) -> list[tuple[JournalPosition, int]]:
@@ -81,7 +87,7 @@ class ReadableJournalSource(Protocol):
         return [(after, upto)] if after.sequence < upto else []
 
     def read_records(self, after: JournalPosition, upto: int) -> Iterator[JournalRecord]:
-        """Yield the records after `after`, up to and including `upto`.
+        """Yield the journal records from the position `after` up to and including the sequence number `upto`.
 
         Raises:
             JournalGap: Some of the records have expired.
@@ -94,7 +100,7 @@ class ReadableJournalSource(Protocol):
         return [str(snapshot)]
 
     def read_snapshot_part(self, snapshot: int, part: str) -> Iterator[bytes]:
-        """Yield one part of a snapshot as chunks of N-Quads.
+        """Yield the N-Quads of the piece of a dataset snapshot that `part` names (see `list_snapshot_parts`).
 
         Raises:
             JournalGap: A newer snapshot has replaced the requested snapshot.

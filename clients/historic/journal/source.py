@@ -51,7 +51,7 @@ class JournalDataSource(DataSource):
         return JOURNAL_SPARK_FORMAT_NAME
 
     def schema(self) -> str:
-        """Return the schema of the change rows."""
+        """Return the Spark schema of the rows, each of which describes one added or removed quad."""
         return CHANGE_ROW_SCHEMA
 
     def reader(self, schema: Any) -> JournalBatchReader:  # noqa: ARG002 - Spark's signature
@@ -64,7 +64,7 @@ class JournalDataSource(DataSource):
 
 
 class SnapshotDataSource(DataSource):
-    """Spark data source with the quads of a snapshot, as added rows with the time 0."""
+    """Spark data source with one row for each quad of a dataset snapshot, marked as an addition at time 0."""
 
     @classmethod
     def name(cls) -> str:
@@ -101,12 +101,12 @@ class JournalBatchReader(DataSourceReader):
         return [RecordRangePartition(start, end) for start, end in origin.split_record_range(after, upto)]
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
-        """Return the change rows of one partition as Arrow batches."""
+        """Return the added and removed quads of one partition's journal records, as Arrow batches."""
         return read_partition(self._options, partition)
 
 
 class SnapshotBatchReader(DataSourceReader):
-    """Batch reader for one snapshot. Each part of the snapshot is one partition."""
+    """Spark's batch reader for the quads of a dataset snapshot, with one partition for each snapshot file."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
         """Parse the source's options.
@@ -118,14 +118,14 @@ class SnapshotBatchReader(DataSourceReader):
         self._snapshot_sequence = parse_integer_option(options, "snapshot")
 
     def partitions(self) -> Sequence[InputPartition]:
-        """Return one partition for each part of the snapshot."""
+        """Return one Spark partition for each file of the snapshot, or a single one if it is read over the network."""
         return [
             InputPartition(part)
             for part in self._options.create_journal_source().list_snapshot_parts(self._snapshot_sequence)
         ]
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
-        """Return the quads of one part as Arrow batches."""
+        """Return the quads of one partition of the snapshot as Arrow batches."""
         chunks = self._options.create_journal_source().read_snapshot_part(
             self._snapshot_sequence, partition.value
         )
@@ -138,7 +138,9 @@ class SnapshotBatchReader(DataSourceReader):
 
 
 class JournalStreamReader(DataSourceStreamReader, SupportsTriggerAvailableNow):
-    """Streaming reader that starts after the record `after` of `epoch`, or at the start of the journal.
+    """Spark's streaming reader, which follows a broker's journal as new records arrive.
+
+    It starts after the position in the options `after` and `epoch`, or at the start of the journal.
 
     A batch has about `batch_bytes` of records. Offsets are positions such as `{"sequence": 17, "epoch":
     "…"}`, so a batch is the same each time it is read. If the records after an offset have expired, or their
@@ -167,7 +169,10 @@ class JournalStreamReader(DataSourceStreamReader, SupportsTriggerAvailableNow):
         return ReadMaxBytes(self._batch_bytes)
 
     def prepareForTriggerAvailableNow(self) -> None:  # noqa: N802
-        """Limit the query to the records that exist now. Their end is looked up once the start offset is known."""
+        """Make the streaming query stop after the journal records that exist now.
+
+        The last of these records is looked up later, once the start offset is known.
+        """
         self._get_journal_source().wait_until_records_irrevocable()
         self._stops_after_existing_records = True
 
@@ -192,7 +197,7 @@ class JournalStreamReader(DataSourceStreamReader, SupportsTriggerAvailableNow):
         return [RecordRangePartition(after, upto) for after, upto in ranges]
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
-        """Return the change rows of one partition as Arrow batches."""
+        """Return the added and removed quads of one partition's journal records, as Arrow batches."""
         return read_partition(self._options, partition)
 
     def _get_journal_source(self) -> ReadableJournalSource:
@@ -203,7 +208,7 @@ class JournalStreamReader(DataSourceStreamReader, SupportsTriggerAvailableNow):
 
 
 def parse_start_position(options: Mapping[str, str]) -> JournalPosition | None:
-    """Return the position in the options `after` and `epoch`, or None if `after` is not set.
+    """Return the journal position at which the Spark options `after` and `epoch` say to start, or None if unset.
 
     Raises:
         JournalReadError: `after` is not a number.
@@ -238,7 +243,7 @@ class RecordRangePartition(InputPartition):
 
 
 def read_partition(options: JournalSourceOptions, partition: InputPartition) -> Iterator[pa.RecordBatch]:
-    """Return the change rows of a partition as Arrow batches. This runs on an executor."""
+    """Return the added and removed quads of a partition's journal records as Arrow batches, on a Spark executor."""
     if not isinstance(partition, RecordRangePartition):
         return iter(())  # Spark passes a placeholder if there are no partitions.
     records = options.create_journal_source().read_records(

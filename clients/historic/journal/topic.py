@@ -36,7 +36,9 @@ READ: Final[Mapping[str, str]] = MappingProxyType(
 
 
 def changes_of(messages: DataFrame) -> DataFrame:
-    """Convert Kafka messages that were read with `READ` to the rows of the source `triplewire-journal`.
+    """Convert Kafka messages that hold journal records to one row for each added or removed quad.
+
+    The messages must have been read with the options `READ`. The rows are those of the source `triplewire-journal`.
 
     A streaming frame gives a streaming frame. The Spark job fails if a message is not a journal record.
     """

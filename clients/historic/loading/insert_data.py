@@ -56,12 +56,12 @@ class UnloadableLineError(ValueError):
 
 
 def build_insert_updates(lines: Sequence[bytes], default_graph: str | None = None) -> list[bytes]:
-    """Build the updates that add these quads: one update for each graph, or a single update if the graphs are small.
+    """Convert N-Quads lines to INSERT DATA updates: one per graph, or a single one if the graphs are small.
 
     Triples without a graph go into `default_graph`.
 
     Raises:
-        UnloadableLine: A line is invalid or has a blank node.
+        UnloadableLineError: A line is invalid or has a blank node.
     """
     default_graph_term = b"" if default_graph is None else b"<" + default_graph.encode() + b">"
     triples_by_graph = _group_by_graph(lines, default_graph_term)

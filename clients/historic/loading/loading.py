@@ -29,10 +29,12 @@ _JAVA_FILE_NOT_FOUND = "java.io.FileNotFoundException"
 
 
 def open_part_files(directory: str, spark: Callable[[], SparkSession] | None = None) -> NQuadsPartFiles:
-    """Open the parts in a directory. `spark` is called for a session only if the directory is not local.
+    """Open the N-Quads files (parts) that a mapping wrote into `directory`.
+
+    `spark` is called for a session only if the directory is not local.
 
     Raises:
-        PartsError: The directory has no parts, or the parts are incomplete.
+        PartFilesError: The directory has no parts, or the parts are incomplete.
     """
     if is_local_path(directory) or spark is None:
         return NQuadsPartFiles(directory)
@@ -48,7 +50,9 @@ def load_into_broker(  # noqa: PLR0913 - three of them have defaults
     restart: bool = False,
     on_progress: Callable[[int], None] = lambda _: None,
 ) -> LoadSummary:
-    """Load the lines that are not yet loaded into the broker at `url`. See `OnlineLoader.run` for the exceptions.
+    """Send the N-Quads in `files` to the running broker at `url`, resuming where an earlier load stopped.
+
+    See `OnlineLoader.run` for the exceptions.
 
     `restart` ignores the saved progress. `on_progress` receives the total number of loaded lines.
     """
@@ -68,7 +72,7 @@ def load_into_data_directory(
     graph: str | None = None,
     on_progress: Callable[[int], None] = lambda _: None,
 ) -> float:
-    """Load all parts into the data directory of a stopped broker with Oxigraph's bulk loader, and return the seconds taken.
+    """Bulk-load the N-Quads files into the data directory of a stopped broker, and return the seconds taken.
 
     A new directory gets one snapshot. An existing directory gets journal records for the new quads only.
     `on_progress` receives the total number of bytes read. An interrupted load starts from the beginning and
@@ -77,7 +81,7 @@ def load_into_data_directory(
     Raises:
         StoreError: A broker uses the directory, or the directory cannot be written.
         JournalDamaged: The directory's journal is damaged.
-        PartsError: The parts cannot be read. Nothing was loaded.
+        PartFilesError: The parts cannot be read. Nothing was loaded.
     """
     # Imported here, so that loading into a running broker does not import the store.
     from triplewire.broker.dataset.offline import OfflineRdfLoader  # noqa: PLC0415

@@ -38,7 +38,7 @@ _MAX_LOAD_ATTEMPTS = 5
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UploadChunkSettings:
-    """Limits for the size and duration of one chunk."""
+    """Limits for the size and duration of each chunk of N-Quads lines that a load sends to the broker."""
 
     # Target time for the broker to apply one chunk, and so the usual longest wait of other clients. The exception
     # is when in-memory Oxigraph doubles its hash tables; a smaller chunk makes fewer tables grow at the same time.
@@ -126,11 +126,14 @@ class _PreparedChunk:
 
 
 class _AcknowledgedDataLost(Exception):
-    """The broker has none of the lines that it last acknowledged."""
+    """A signal that the broker has lost the quads that it last acknowledged, so the load must start again."""
 
 
 class OnlineLoader:
-    """Loads one set of parts into a running broker. `on_progress` receives the total number of loaded lines."""
+    """A resumable loader that sends N-Quads files to a running broker as small INSERT DATA updates.
+
+    `on_progress` receives the total number of loaded lines.
+    """
 
     def __init__(  # noqa: PLR0913 - the caller creates each dependency
         self,
@@ -159,13 +162,13 @@ class OnlineLoader:
         self.summary = LoadSummary()
 
     def run(self) -> LoadSummary:
-        """Load the lines that are not yet loaded.
+        """Send the N-Quads lines that the broker has not yet acknowledged, and return statistics of the load.
 
         Raises:
             LoadInterrupted: The broker was unavailable for longer than `retry_timeout_s`.
             ConnectionLost: The broker was unreachable from the start.
             BrokerRefused: The broker rejected an update, for example because the token lacks the scope.
-            PartsError: The parts do not match their manifest, or have a line that cannot be sent.
+            PartFilesError: The parts do not match their manifest, or have a line that cannot be sent.
             HistoryError, OSError: The progress file cannot be used.
         """
         started_at = time.monotonic()
@@ -261,7 +264,10 @@ class OnlineLoader:
             raise PartFilesError(f"{location}: {error}; {self._describe_progress()}") from error
 
     def _prepare_next_chunk(self, lines: Iterator[bytes]) -> _PreparedChunk | None:
-        """Read and convert the next chunk. This runs in a worker thread while the main thread waits for a response."""
+        """Read the next chunk of N-Quads lines and build its INSERT DATA updates, or return None at the end.
+
+        This runs in a worker thread while the main thread waits for a response.
+        """
         max_lines, size = self._chunk_sizer.next_chunk_line_count, 0
         chunk: list[bytes] = []
         for line in islice(lines, max_lines):

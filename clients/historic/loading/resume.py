@@ -24,7 +24,10 @@ _MAX_STATE_FILE_BYTES = 64 * 1024
 
 @dataclass(frozen=True, slots=True)
 class LoadPosition:
-    """Progress of a load: the number of finished parts, and of loaded lines in the next part. Both names are JSON keys."""
+    """Progress of a load: the number of finished N-Quads files, and of loaded lines in the next file.
+
+    Both field names are JSON keys.
+    """
 
     part: int = 0
     lines: int = 0
@@ -45,7 +48,9 @@ class LoadProgressFile:
         self._destination = destination
 
     def read(self) -> LoadPosition:
-        """Return the position at which to resume: the start if the file is missing or belongs to other parts.
+        """Return the saved position at which to resume the load.
+
+        Return the start if the progress file is missing, or was written for other N-Quads files.
 
         Raises:
             HistoryError: The file is malformed, or belongs to another destination.
@@ -85,7 +90,7 @@ class LoadProgressFile:
 def locate_progress_file(
     directory: str, manifest: str, destination: str, environment: Mapping[str, str]
 ) -> LoadProgressFile:
-    """Return the progress file for these parts and this destination.
+    """Return the file that records how much of the N-Quads in `directory` has been loaded into `destination`.
 
     The file is beside the parts if they are in a writable local folder, and otherwise in the user's state directory.
 
@@ -172,14 +177,17 @@ def _expand_source_path(source: str) -> Iterator[Path]:
 
 
 class InputFingerprintFile:
-    """A file with the fingerprint of a mapping run's inputs, so that a resumed load can reuse its output."""
+    """A file with a hash of the mapping and source files of a run, so that a resumed load can reuse its output."""
 
     def __init__(self, directory: str, environment: Mapping[str, str]) -> None:
         name = short_hash(directory.rstrip("/"))
         self._path = ensure_state_folder(environment) / f"inputs-{name}.json"
 
     def matches_fingerprint(self, fingerprint: str, manifest: str) -> bool:
-        """Return whether the parts with this manifest were mapped from the inputs with this fingerprint."""
+        """Return whether the existing N-Quads files were mapped from the same inputs, and so can be reused.
+
+        `fingerprint` is the hash of the inputs, and `manifest` is the hash of the output's manifest.
+        """
         try:
             with self._path.open("rb") as file:
                 document = json.loads(file.read(_MAX_STATE_FILE_BYTES))
@@ -188,9 +196,9 @@ class InputFingerprintFile:
         return bool(document == {"inputs": fingerprint, "manifest": manifest})
 
     def save(self, fingerprint: str, manifest: str) -> None:
-        """Record that the parts with this manifest were mapped from the inputs with this fingerprint."""
+        """Record the hash of a mapping run's inputs (`fingerprint`) with the hash of its output's manifest."""
         self._path.write_text(json.dumps({"inputs": fingerprint, "manifest": manifest}), encoding="utf-8")
 
     def remove(self) -> None:
-        """Delete the file, after the parts have been removed."""
+        """Delete the saved hash of the inputs, once the N-Quads files that were mapped from them are gone."""
         self._path.unlink(missing_ok=True)

@@ -59,7 +59,10 @@ _GRAND_TOTAL_GROUPING_ID: Final = 0b11
 
 @dataclass(frozen=True, slots=True)
 class PartsManifest:
-    """The list of parts, the hash of the mapping that produced them, and the source paths. The field names are JSON keys."""
+    """The list of N-Quads files (parts) that a mapping wrote, with the mapping's hash and the source paths.
+
+    The field names are JSON keys.
+    """
 
     parts: tuple[PartFileManifestEntry, ...]
     mapping: str = ""
@@ -69,7 +72,7 @@ class PartsManifest:
 
     @property
     def total_lines(self) -> int:
-        """The number of lines in all parts."""
+        """The number of lines in all N-Quads files together."""
         return sum(part.lines for part in self.parts)
 
     def to_json(self) -> bytes:
@@ -79,7 +82,10 @@ class PartsManifest:
 
 @dataclass(frozen=True, slots=True)
 class PartFileSettings:
-    """Settings for writing parts. `target_file_bytes` is the approximate uncompressed size of one part."""
+    """Settings for writing a mapping's output as N-Quads files (parts).
+
+    `target_file_bytes` is the approximate uncompressed size of one file.
+    """
 
     compression: str = "gzip"
     target_file_bytes: int = DEFAULT_PART_FILE_BYTES
@@ -94,7 +100,10 @@ class PartFileSettings:
 
 @dataclass(frozen=True, slots=True)
 class MappingRunOutput:
-    """The folder that one run wrote. `has_oversized_subjects` means that some subjects were too large to merge in memory."""
+    """The folder into which one mapping run wrote its quads, rejected rows and statistics.
+
+    `has_oversized_subjects` means that some subjects had too many quads to merge in memory.
+    """
 
     folder: HadoopFolder
     subfolder_name: str
@@ -105,17 +114,20 @@ class MappingRunOutput:
         return f"{self.folder.path}/{self.subfolder_name}/kind={kind}"
 
     def has_output_kind(self, kind: str) -> bool:
-        """Return whether the run wrote any output of this kind."""
+        """Return whether the mapping run wrote any files of `kind`: quads, rejected rows, or subject statistics."""
         return self.folder.exists(f"{self.subfolder_name}/kind={kind}")
 
     def remove_output_kind(self, kind: str) -> None:
-        """Remove all output of one kind."""
+        """Delete the mapping run's files of `kind`: quads, rejected rows, or subject statistics."""
         self.folder.remove(f"{self.subfolder_name}/kind={kind}")
 
     def list_part_files(
         self, sizes_by_partition: Mapping[int, tuple[int, int]]
     ) -> tuple[PartFileManifestEntry, ...]:
-        """Return the parts in order. `sizes_by_partition` maps a partition number to its count of lines and bytes."""
+        """Return a manifest entry for each N-Quads file that the mapping run wrote, in order.
+
+        `sizes_by_partition` maps a partition number to its count of lines and bytes.
+        """
         names = self.folder.list_names(f"{self.subfolder_name}/kind={QUADS_COLUMN}", "part-")
         numbered = sorted((parse_partition_number(name), name) for name in names)
         return tuple(
@@ -141,7 +153,9 @@ def parse_partition_number(name: str) -> int:
 def write_sorted_quad_records(
     records: DataFrame, out: str, settings: PartFileSettings, sample: PartitioningSample | None
 ) -> MappingRunOutput:
-    """Write the distinct quads in sorted order, and the rejected rows. Without a sample, the quads form one part.
+    """Write the distinct quads as sorted N-Quads files into `out`, together with the rejected source rows.
+
+    `sample` decides where the quads are split into files. Without a sample, there is one file.
 
     A row of statistics is written for each subject; `summarize_mapping_output` reads these rows.
     """
@@ -171,7 +185,10 @@ def write_sorted_quad_records(
 
 @contextmanager
 def _configure_spark_to_sort_once(spark: SparkSession) -> Iterator[None]:
-    """Configure Spark to sort only once: it aggregates records in sorted order, and a task keeps a file of each kind open."""
+    """Change Spark's settings within the block, so that one sort serves both the aggregation and the writing.
+
+    Spark then aggregates in sorted order, and a task keeps one file open for each kind of output.
+    """
     overrides = {
         "spark.sql.execution.useObjectHashAggregateExec": "false",
         "spark.sql.maxConcurrentOutputFileWriters": "8",
@@ -199,7 +216,9 @@ def write_nquads_part_files(
     mapping: str = "",
     sources: tuple[str, ...] = (),
 ) -> PartsManifest:
-    """Write the column `line` as parts with a manifest. The lines are N-Quads without line ends or blank nodes.
+    """Write the column `line` into `out` as sorted N-Quads files without duplicates, and return their manifest.
+
+    The lines must have no line ends and no blank nodes.
 
     Raises:
         HistoryError: `out` already has parts and `overwrite` is not set, or `out` cannot be written.
@@ -306,7 +325,10 @@ def _aggregate_by_file_and_sensor(subjects: DataFrame) -> DataFrame:
 
 
 def _read_subject_statistics(texts: DataFrame, *, has_large_subjects: bool) -> DataFrame:
-    """Return one row of statistics for each subject, merging the per-line rows of very large subjects."""
+    """Parse the statistics that a mapping run wrote, and return one row of counts for each RDF subject.
+
+    A subject with very many quads has one row for each quad, and these rows are merged.
+    """
     statistics = parse_subject_statistics(texts)
     if not has_large_subjects:
         return statistics

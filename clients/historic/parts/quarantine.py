@@ -36,7 +36,7 @@ _MAX_EXAMPLE_ROW_CHARS: Final = 60
 
 
 class RejectedRowQuarantine:
-    """The rejected rows of one mapping run."""
+    """The source rows that a mapping run could not convert to quads, for counting and for writing to a folder."""
 
     def __init__(self, spark: SparkSession, output: MappingRunOutput, tables: Sequence[SourceTable]) -> None:
         self._spark = spark
@@ -74,7 +74,7 @@ class RejectedRowQuarantine:
         )
 
     def read_example_per_reason(self, path: str) -> dict[str, str]:
-        """Return a description of the first row for each reason, read from the quarantine at `path`."""
+        """Return one example row for each rejection reason, as `file:line: problem`, from the rows saved at `path`."""
         examples: dict[str, str] = {}
         folder = HadoopFolder(self._spark, path)
         for name in folder.list_names(prefix="part-"):
@@ -106,7 +106,9 @@ def _count_rows_by_rejection_reason(rows: DataFrame) -> dict[str | None, int]:
 
 
 def add_line_numbers(rows: DataFrame, table: SourceTable) -> DataFrame:
-    """Add a 1-based column `line` to rows that have `file`, `block` and `place`. It is null if the line cannot be determined.
+    """Add a column `line` with each row's 1-based line number in its source file, or null if that is unknown.
+
+    The rows must have the location columns `file`, `block` and `place`.
 
     Counting lines during the first read would limit each file to one task. So a row records only the byte
     offset of its split and a consecutive index within the split. This function counts the lines of the
@@ -133,7 +135,7 @@ def add_line_numbers(rows: DataFrame, table: SourceTable) -> DataFrame:
 
 
 def _add_multiline_row_line_numbers(rows: DataFrame, lines: DataFrame) -> DataFrame:
-    """Number rows that can span several lines, by adding up the heights of all preceding rows."""
+    """Add the line number at which each row starts, for files whose rows can span several lines."""
     preceding = (
         Window.partitionBy(FILE_URI_COLUMN)
         .orderBy(ROW_INDEX_COLUMN)

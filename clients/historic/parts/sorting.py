@@ -53,7 +53,7 @@ _FIELD_SEPARATOR: Final = "\t"
 
 @dataclass(frozen=True, slots=True)
 class PartitioningSample:
-    """A sample of records, and the fraction of all records that it represents."""
+    """A sample of the mapped quads, used to choose where to split the output, and the fraction that it covers."""
 
     dataframe: DataFrame
     sampled_fraction: float
@@ -61,7 +61,10 @@ class PartitioningSample:
 
 @dataclass(frozen=True, slots=True)
 class SubjectRangePartitioning:
-    """The sorted subjects at which each part after the first starts, and the subjects that are too large to merge."""
+    """A division of the sorted quads into output files, given by the subject at which each later file starts.
+
+    `oversized_subjects` have too many quads to merge in memory.
+    """
 
     boundary_subjects: Sequence[str] = ()
     oversized_subjects: Sequence[str] = ()
@@ -79,7 +82,10 @@ def choose_sample_fraction(size: int) -> float:
 def choose_partitioning_from_sample(
     sample: PartitioningSample | None, part_bytes: int, cores: int
 ) -> SubjectRangePartitioning:
-    """Choose the part boundaries from a sample. Without a sample, there is one part."""
+    """Choose the subjects at which to split the sorted quads into files of about `part_bytes` each.
+
+    Without a sample, there is one file.
+    """
     if sample is None:
         return SubjectRangePartitioning()
     size = F.octet_length(QUADS_COLUMN) + 1
@@ -108,7 +114,7 @@ def choose_partitioning_from_sample(
 
 
 def find_subject_partition_number(subject: Column, boundaries: Sequence[str]) -> Column:
-    """Return the number of the part that a subject belongs to, by binary search in `boundaries`."""
+    """Return the number of the output file for a subject's quads, by binary search in the sorted `boundaries`."""
     return _binary_search_boundaries(subject, boundaries, 0, len(boundaries))
 
 
@@ -176,7 +182,7 @@ def sort_and_deduplicate_quads(records: DataFrame, partitioning: SubjectRangePar
 
 
 def parse_subject_statistics(texts: DataFrame) -> DataFrame:
-    """Parse the statistics rows that `sort_and_deduplicate_quads` wrote.
+    """Parse the tab-separated counts that `sort_and_deduplicate_quads` wrote for each RDF subject into columns.
 
     Each row has a subject's `file`, its `lines` and `bytes` there, its duplicate quads (`again`), its source
     `rows`, and `typed`, `sensor` and `time`. The subject itself is included only if it has several statistics
@@ -197,7 +203,10 @@ def parse_subject_statistics(texts: DataFrame) -> DataFrame:
 def _split_oversized_subjects(
     records: DataFrame, partitioning: SubjectRangePartitioning
 ) -> tuple[DataFrame, list[str]]:
-    """Split the records of very large subjects into single lines. Return the records and the extra grouping keys."""
+    """Give each quad its own row, for the subjects that have too many quads to merge in memory.
+
+    Return the new frame, and the names of the extra columns to group by.
+    """
     if not partitioning.oversized_subjects:
         return records, []
     is_large = F.coalesce(F.col(SUBJECT_COLUMN).isin(list(partitioning.oversized_subjects)), F.lit(False))
@@ -214,7 +223,10 @@ def _split_oversized_subjects(
 
 
 def _merge_distinct_quads(grouped: DataFrame, extra_keys: list[str]) -> DataFrame:
-    """Merge each subject's distinct quads into one `text`, and count its `lines`. Equal records need no sorting."""
+    """Merge each subject's distinct quads into one sorted `text`, and count its `lines`.
+
+    Sorting is skipped if all source rows gave the subject the same quads.
+    """
     are_records_equal = F.size("each") <= 1
     all_lines = F.flatten(F.transform("each", lambda quads: F.split(quads, _LINE_SEPARATOR)))
     with_sorted = grouped.withColumn(

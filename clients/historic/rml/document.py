@@ -72,7 +72,7 @@ class RmlNode:
         return name if self.role_in_mapping == "triples map" else f"{self.role_in_mapping} {name}"
 
     def validate_properties(self) -> None:
-        """Check that the node has only the properties that its role allows.
+        """Raise an error if the RML node has a property that its role, such as `object map`, does not allow.
 
         Raises:
             MappingProblem: A property is unknown or unsupported.
@@ -117,7 +117,7 @@ class RmlNode:
         return None if term is None else term.value
 
     def get_children(self, name: str, role: str) -> list[RmlNode]:
-        """Return the values of a property as nodes in the given role.
+        """Return the values of the property `name` as RML nodes, validated for a `role` such as `object map`.
 
         Raises:
             MappingProblem: A value is a literal, or has a property that the role does not allow.
@@ -125,7 +125,7 @@ class RmlNode:
         return [self.create_child_node(term, name, role) for term in self.get_property_values(name)]
 
     def get_child(self, name: str, role: str) -> RmlNode | None:
-        """Return the single value of a property as a node in the given role, or None.
+        """Return the only value of the property `name` as an RML node, validated for `role`, or None if absent.
 
         Raises:
             MappingProblem: There are several values, or the value is not valid in the role.
@@ -134,7 +134,7 @@ class RmlNode:
         return None if term is None else self.create_child_node(term, name, role)
 
     def create_child_node(self, term: RmlTerm, name: str, role: str) -> RmlNode:
-        """Wrap `term`, a value of the property `name`, as a validated node in the given role.
+        """Wrap `term`, a value of the property `name`, as an RML node, validated for a `role` such as `object map`.
 
         Raises:
             MappingProblem: The term is a literal, or has a property that the role does not allow.

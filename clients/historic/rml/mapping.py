@@ -35,7 +35,7 @@ _RDF_TYPE_PREDICATE_MAP = constant_iri_term_map(RDF + "type")
 
 
 def read_rml(path: Path, base_iri: str = "http://localhost/") -> MappingPlan:
-    """Parse the RML or R2RML document at `path` into a plan.
+    """Parse the RML or R2RML document at `path` into its sources and the rules that turn their rows into quads.
 
     `base_iri` applies to generated IRIs without a scheme, and to relative IRIs in the document.
 
@@ -57,7 +57,10 @@ def read_rml(path: Path, base_iri: str = "http://localhost/") -> MappingPlan:
 
 
 class _TriplesMapParser:
-    """Converts the triples maps of a document, which can refer to each other, to rules."""
+    """A parser that converts an RML document's triples maps to rules, each of which produces one quad per row.
+
+    The triples maps can refer to each other.
+    """
 
     def __init__(
         self, nodes: dict[RmlTerm, RmlNode], sources: LogicalSourceRegistry, problems: MappingProblemCollector
@@ -68,7 +71,10 @@ class _TriplesMapParser:
         self._problem_collector = problems
 
     def add_rules_of_triples_map(self, node: RmlNode) -> None:
-        """Add the rules of a triples map. A problem in one predicate-object map is recorded, and parsing continues."""
+        """Add a rule to `quad_rules` for each combination of predicate, object and graph in an RML triples map.
+
+        A problem in one predicate-object map is recorded, and parsing continues.
+        """
         node.validate_properties()
         context = _parse_triples_map_context(node, self._source_registry.register(node))
         for class_ in context.subject_classes:
@@ -153,7 +159,7 @@ class _TriplesMapParser:
 
 @dataclass(frozen=True, slots=True)
 class _TriplesMapContext:
-    """The parts that all rules of one triples map share."""
+    """The source, subject, graphs and classes that all rules of one RML triples map share."""
 
     source: MappingSource
     term_parser: TermMapParser
@@ -184,7 +190,7 @@ def _parse_triples_map_context(node: RmlNode, source: MappingSource) -> _Triples
 
 
 def _parse_graph_maps(node: RmlNode, term_parser: TermMapParser) -> list[TermMap | None]:
-    """Return the graph maps of a node. None is the default graph."""
+    """Parse the target graphs of an RML subject map or predicate-object map. None in the list is the default graph."""
     graphs: list[TermMap | None] = []
     for term in node.get_property_values("graph"):
         if isinstance(term, BlankNode):  # The older RML allows a graph map here.

@@ -94,7 +94,7 @@ class LogicalSourceRegistry:
         )
 
     def _resolve_path(self, node: RmlNode) -> tuple[str, str, RmlNode | None]:
-        """Return the path as written, the resolved path, and the access description if there is one."""
+        """Return an RML source's file path as written, its resolved path, and the node that describes the file, if any."""
         if isinstance(node.get_single_property_value("source"), Literal):
             declared_path, access = node.get_property_text("source") or "", None
             root = _RML_ROOT_DIRECTORY_NAMES[0]

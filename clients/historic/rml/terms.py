@@ -90,7 +90,7 @@ class TermMapParser:
         )
 
     def parse_constant(self, term: RmlTerm, role: str) -> TermMap:
-        """Return the term map for a constant or a constant shortcut in the given role.
+        """Return a term map that always produces `term`, which must be allowed in a `role` such as `subject map`.
 
         Raises:
             MappingProblem: The constant is a blank node, or is not allowed in the role.
@@ -107,7 +107,9 @@ class TermMapParser:
         return TermMap(ConstantTerm(term.value), type_, datatype=datatype, language=language)
 
     def parse_join_key(self, node: RmlNode, shortcut_name: str, map_name: str) -> MappingExpression:
-        """Parse one side of a join condition, such as `child` or `childMap`. The shortcut is a reference.
+        """Parse the expression that one side, child or parent, of an RML join condition compares.
+
+        It is given either as a field name (`child`) or as a term map (`childMap`).
 
         Raises:
             MappingProblem: The side is missing or occurs twice.
@@ -156,7 +158,10 @@ class TermMapParser:
         return self.parse_reference(text)
 
     def _parse_term_type(self, node: RmlNode, name: str) -> tuple[TermType, PercentEncoding]:
-        """Return the declared term type, or the default of R2RML 7.4: a literal for column or typed objects, and otherwise an IRI."""
+        """Return the kind of RDF term that a term map produces (IRI, blank node, literal), and its percent-encoding.
+
+        Without a declared type, R2RML 7.4 applies: a literal for column or typed objects, and otherwise an IRI.
+        """
         declared_type = node.get_single_property_value("termType")
         if declared_type is None:
             is_typed = bool(node.get_property_values("datatype", "datatypeMap", "language", "languageMap"))
@@ -243,7 +248,10 @@ class TermMapParser:
 def _value_format_for_datatype(
     expression: MappingExpression, datatype: str | SourceFieldReference | StringTemplate | None
 ) -> ValueFormat | None:
-    """Return the format that rejects ill-typed numbers and times (R2RML 10.3). A time without a zone stays without one."""
+    """Return the number or time format with which to parse a source field of `datatype`, or None for other types.
+
+    Parsing rejects ill-typed values (R2RML 10.3). A time without a zone stays without one.
+    """
     if not isinstance(expression, SourceFieldReference) or not isinstance(datatype, str):
         return None
     if datatype in _NUMERIC_DATATYPES:

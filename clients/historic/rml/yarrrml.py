@@ -258,7 +258,10 @@ class _YarrrmlTranslator:
     def _emit_referencing_object_maps(
         self, triples_map: _YarrrmlTriplesMap, table: ConfigTable
     ) -> list[BlankNode]:
-        """Emit object maps for the subjects of another mapping, from matching rows or, without a condition, from the same row."""
+        """Emit the RML object maps for a YARRRML object that refers to the subjects of another mapping.
+
+        The subjects come from the rows that meet the join condition or, without a condition, from the same row.
+        """
         name = table.get_string("mapping")
         if name not in self._triples_maps_by_name:
             raise MappingProblem(f"there is no mapping {name!r}")

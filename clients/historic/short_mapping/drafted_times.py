@@ -89,7 +89,7 @@ class DetectedTimeColumns:
 
 
 def detect_time_columns(sheet: CsvSample) -> DetectedTimeColumns | None:
-    """Detect the time columns of a sheet and any zone that it states. Return None if it has no times."""
+    """Detect which columns of a CSV sample hold times, with their format and zone. Return None if none does."""
     columns = [sheet.column_cells(index) for index in range(len(sheet.column_names))]
     times = _detect_timestamp_columns(sheet.column_names, columns) or _detect_date_part_columns(
         sheet.column_names, columns
@@ -153,7 +153,7 @@ def _prefer_utc_column(names: Sequence[str], indexes: Sequence[int]) -> int:
 
 
 def _detect_time_of_day_format(name: str, cells: Sequence[str]) -> str:
-    """Return the format of a column that has only a time of day or an hour, and an empty string for other columns."""
+    """Return the datetime pattern of a column that holds only a time of day or an hour, or else an empty string."""
     filled = [cell for cell in cells if cell]
     matches = [_TIME_OF_DAY_REGEX.fullmatch(cell) for cell in filled]
     if filled and matches[0] is not None and all(matches):
@@ -267,7 +267,7 @@ def _detect_cell_time_format(text: str) -> str | None:
 
 
 def _is_plausible_date(match: re.Match[str]) -> bool:
-    """Return whether the fields form a date in some order. `18.00.00` does not, so it must be a time."""
+    """Return whether three matched fields can be a day, a month and a year in some order, unlike `18.00.00`."""
     if len(match["a"]) > 2:
         return match["b"].isdigit()
     if match["b"].isalpha():
@@ -311,7 +311,10 @@ def _sum_gaps_between_dates(matches: Sequence[re.Match[str]], day: str, month: s
 
 
 def _add_detected_time_zone(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTimeColumns:
-    """Add the zone that a header such as `Date Time, GMT-04:00`, a zone column, or the file's metadata states."""
+    """Return `times` with the time zone that the CSV file states in a header, a zone column or its metadata.
+
+    An example of such a header is `Date Time, GMT-04:00`.
+    """
     candidates = [sheet.column_names[index] for index in times.indexes]
     for index, name in enumerate(sheet.column_names):
         if _TIME_ZONE_HEADER_REGEX.match(name):
@@ -338,7 +341,10 @@ def _add_detected_time_zone(times: DetectedTimeColumns, sheet: CsvSample) -> Det
 
 
 def _parse_time_zone(text: str) -> str:
-    """Return the zone that a text names, or an empty string. The `Etc/GMT` names invert the sign of the offset."""
+    """Return the IANA name of the time zone or UTC offset that a text mentions, or an empty string.
+
+    The `Etc/GMT` names invert the sign of the offset.
+    """
     if gmt_match := _GMT_OFFSET_REGEX.search(text):
         hours = int(gmt_match[2] or 0)
         if int(gmt_match[3] or gmt_match[4] or 0) or hours > 14:

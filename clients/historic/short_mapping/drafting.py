@@ -37,7 +37,7 @@ _POINT_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-
 
 
 def draft_mapping_from_csv(path: Path) -> str:
-    """Return the TOML text of a short mapping for a CSV file.
+    """Guess how a CSV file's columns map to sensor observations, and return that mapping as TOML text.
 
     Raises:
         SourceError: The file cannot be read, or has no rows with a time and a number.
@@ -144,7 +144,10 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns) -> list[st
 def _draft_observation_section(
     sheet: CsvSample, index: int, roles: ColumnRoles, used_properties: set[str]
 ) -> list[str]:
-    """Draft one `[[observation]]`. `used_properties` keeps the names distinct if a quantity appears in two units."""
+    """Return the TOML lines of the `[[observation]]` table that maps the CSV column `index`.
+
+    `used_properties` keeps the property names distinct if a quantity appears in two units.
+    """
     name = sheet.column_names[index]
     label, symbol = _split_name_and_unit(name)
     if symbol not in UNIT_IRI_BY_SYMBOL:
@@ -193,7 +196,7 @@ def _draft_observation_section(
 
 
 def _draft_number_separators(sheet: CsvSample, cells: Sequence[str]) -> list[str]:
-    """Guess the decimal and grouping separators of a column.
+    """Guess a column's decimal and thousands separators from its cells, and return the TOML lines that set them.
 
     1,013 means a thousand if commas delimit the cells, and so does 1.013 if other numbers have a decimal comma.
     """
@@ -222,7 +225,10 @@ def _draft_number_separators(sheet: CsvSample, cells: Sequence[str]) -> list[str
 
 
 def _guess_unit_from_column_name(name: str) -> str:
-    """Return a word of a column name that may be its unit, as in `Peak W`. It may also be wrong, as in `Phase A`."""
+    """Return the word of a column name that looks like a unit symbol, as in `Peak W`, or an empty string.
+
+    The guess may be wrong, as in `Phase A`.
+    """
     *words, last = re.split(r"[ _.]", name)
     return (
         last

@@ -79,7 +79,7 @@ _NUMERIC_PREDICATE_BY_KEY = {
 
 
 def read_toml_mapping(path: Path) -> MappingPlan:
-    """Parse the short mapping at `path` into a plan.
+    """Parse a TOML mapping of sensor files into its sources and the rules that turn their rows into quads.
 
     Raises:
         MappingError: The file cannot be read or is invalid. The error lists all problems, each with its key.
@@ -179,7 +179,9 @@ def _parse_single_character_setting(table: ConfigTable, name: str, default: str,
 def _parse_description_sections(
     document: ConfigTable, resolver: ResourceIriResolver, directory: Path
 ) -> tuple[list[MappingSource], list[QuadMappingRule]]:
-    """Return the sources and rules of all `[[description]]` tables. Problems are recorded in the document.
+    """Parse the `[[description]]` tables of a TOML mapping into extra sources and rules that describe sensors.
+
+    Problems are recorded in the document.
 
     A description adds facts about sensors, stations or other things, from the same rows or from a separate file::
 

@@ -62,7 +62,10 @@ IriPathParts: TypeAlias = tuple[str | SourceFieldReference | LookupTableExpressi
 
 @dataclass(frozen=True, slots=True)
 class ResourceIriSpec:
-    """The expression for a resource's IRI, and the key that represents the resource inside observation IRIs."""
+    """A description of how to build the IRI of a sensor, property or other resource from a source row.
+
+    It also has the path segments that stand for the resource inside the IRIs of observations.
+    """
 
     iri_expression: MappingExpression
     observation_iri_parts: IriPathParts
@@ -79,7 +82,10 @@ PARSE_ERROR_PLACEHOLDER_IRI = ResourceIriSpec(ConstantTerm("urn:nothing"), ("not
 
 @dataclass(frozen=True, slots=True)
 class ResourceIriResolver:
-    """Resolves the names in a short mapping against its base and prefixes, for the rows of one source."""
+    """A resolver from the resource names in a TOML mapping to IRIs, using the mapping's base IRI and prefixes.
+
+    Column names refer to the rows of `mapping_source`.
+    """
 
     base_iri: str
     prefixes: dict[str, str]

@@ -51,7 +51,7 @@ _VALID_SPARK_TIME_FORMAT_REGEX = re.compile(r"(?:'(?:[^']|'')*'|[yuMLdHhkKmsSaEX
 
 @dataclass(frozen=True, slots=True)
 class _SharedObservationSettings:
-    """The settings that all observations of a short mapping share."""
+    """The time, graph and IRI settings that all `[[observation]]` tables of a TOML mapping share."""
 
     iri_resolver: ResourceIriResolver
     target_graph_map: TermMap | None
@@ -61,7 +61,10 @@ class _SharedObservationSettings:
 
 
 def parse_observation_sections(document: ConfigTable, resolver: ResourceIriResolver) -> list[QuadMappingRule]:
-    """Return the rules of all `[[observation]]` tables. Problems are recorded in the document."""
+    """Parse the `[[observation]]` tables of a TOML mapping into rules that turn rows into SOSA observations.
+
+    Problems are recorded in the document.
+    """
     time_table = document.get_table("time")
     shared = _SharedObservationSettings(
         resolver,
@@ -197,7 +200,11 @@ def _property_iri_path_parts(table: ConfigTable, property_: ResourceIriSpec) -> 
 
 
 def _feature_iri_path_parts(feature: ResourceIriSpec | None, sensor: ResourceIriSpec) -> IriPathParts:
-    """Return the feature's part of the observation IRI. It is needed if one sensor observes several features at once."""
+    """Return the path segments that identify the feature of interest in an observation's IRI.
+
+    They are needed if one sensor observes several features at once. A constant feature, or one that is named by the
+    same columns as the sensor, has none.
+    """
     if (
         feature is None
         or isinstance(feature.iri_expression, ConstantTerm)
@@ -214,7 +221,10 @@ def _build_qudt_quantity_rules(
     shared: _SharedObservationSettings,
     key: IriPathParts,
 ) -> Iterator[QuadMappingRule]:
-    """Yield the rules for a QUDT quantity with its unit. The simple result is also written, because it is easier to query."""
+    """Yield the mapping rules that give an observation a qudt:QuantityValue result, if it has a unit.
+
+    The simple result is also written, because it is easier to query.
+    """
     if unit is None:
         return
     node = _build_iri_with_timestamp("result/", key, shared)
@@ -246,7 +256,10 @@ def _build_phenomenon_time_rules(
 
 
 def _build_iri_with_timestamp(kind: str, key: IriPathParts, shared: _SharedObservationSettings) -> TermMap:
-    """Return the term map for an IRI of the base, `kind`, `key` and the time, which is in UTC so that it is unique."""
+    """Return a term map for IRIs that concatenate the base IRI, `kind`, the segments in `key`, and the row's time.
+
+    The time is in UTC, so that each instant has only one IRI.
+    """
     parts: list[str | SourceFieldReference | LookupTableExpression] = []
     for part in (
         f"{shared.iri_resolver.base_iri}{kind}",

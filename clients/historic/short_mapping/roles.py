@@ -52,7 +52,10 @@ _NUMERIC_IDENTIFIER_REGEX: Final = re.compile(r"0[0-9]+|[0-9]{13,}")
 
 @dataclass(frozen=True, slots=True)
 class ColumnRoles:
-    """The indexes of a sheet's columns by role. `sensor_column` and `observed_property_column` are None if the sheet has no such column."""
+    """The indexes of the CSV columns that hold measurements, units, the sensor and the observed property.
+
+    `sensor_column` and `observed_property_column` are None if the file has no such column.
+    """
 
     measurement_columns: tuple[int, ...]
     unit_columns: tuple[int, ...]
@@ -78,7 +81,10 @@ class ColumnRoles:
 
 
 def detect_column_roles(sheet: CsvSample, time_indexes: Sequence[int]) -> ColumnRoles:
-    """Detect the roles of all columns except the time columns."""
+    """Guess which CSV columns hold measurements, units, the sensor and the observed property.
+
+    The time columns in `time_indexes` are skipped.
+    """
     candidates = [
         index
         for index in range(len(sheet.column_names))
@@ -223,7 +229,9 @@ def _is_row_number_column(cells: Sequence[str]) -> bool:
 
 
 def find_missing_value_markers(cells: Sequence[str], file_codes: Sequence[Decimal] = ()) -> list[str]:
-    """Return the TOML values for a column's `nulls`: words, and codes such as -999 that are far from all measurements.
+    """Find the words and numbers, such as -999, that mean "no value" in a column, and return them as TOML values.
+
+    A number counts only if it is far from all measurements. The result is for the column's `nulls` setting.
 
     `file_codes` from other columns are included if no measurement is near them, because they may occur later
     in this column.

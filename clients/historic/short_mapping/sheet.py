@@ -66,7 +66,7 @@ class CsvSample:
 
 
 def read_csv_sample(path: Path) -> CsvSample:
-    """Detect the table at the start of a file.
+    """Read the start of a CSV file, and detect its encoding, delimiter, header and data rows.
 
     Raises:
         SourceError: The file cannot be read, or contains no table.
@@ -118,7 +118,11 @@ def _read_rows_after_layout_sample(text: str, sheet: CsvSample) -> Iterator[tupl
 
 
 def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample:
-    """Parse the text with one delimiter. The most common width selects the rows, and the fullest line above them is the header."""
+    """Parse CSV text with one candidate delimiter, and find its header and data rows.
+
+    The data rows are those with the most common number of cells. The header is the line above them with the most
+    filled cells.
+    """
     try:
         reader = create_csv_reader(text.splitlines(keepends=True), delimiter)
         records = [
@@ -175,7 +179,10 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample
 
 
 def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
-    """Find the first row with a number and with a time in the table's time column. A meter number above can resemble a time."""
+    """Return the index of the first row that has a number, and a time in the column with the most distinct times.
+
+    The column matters, because a meter number above the table can resemble a time.
+    """
     time_columns_by_row = {
         index: _find_time_cells(record)
         for index, record in enumerate(records)
@@ -194,7 +201,11 @@ def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
 
 
 def _score_header_candidate(record: Sequence[str]) -> tuple[bool, int]:
-    """Rank a line as a header. A rule of dashes, or one device name above every column, ranks below any other line."""
+    """Return a sort key by which the CSV line that is most likely the header ranks highest.
+
+    More filled cells rank higher. A rule of dashes, or one device name above every column, ranks below any other
+    line.
+    """
     filled = [cell.strip() for cell in record if cell.strip(" \t-=_*")]
     return len(set(filled)) > 1 or len(filled) == 1, len(filled)
 

@@ -11,7 +11,10 @@ T = TypeVar("T")
 
 
 class ConfigTable:
-    """One table of a mapping document, at the key path `key_path`. Invalid values are recorded in `problems` and not raised."""
+    """A validating reader for one table of a TOML or YAML mapping file, found at `key_path`.
+
+    Invalid values are recorded in `problems` and not raised.
+    """
 
     def __init__(self, values: dict[str, Any], path: str, problems: MappingProblemCollector) -> None:
         self.key_path = path
@@ -20,7 +23,7 @@ class ConfigTable:
         self._known_keys: list[str] = []
 
     def __contains__(self, name: str) -> bool:
-        """Return whether the key has a value, and mark the key as valid."""
+        """Return whether the key has a value, and exempt the key from `reject_unknown_keys`."""
         return self.get(name) is not None
 
     def full_key_path(self, name: str) -> str:
@@ -32,7 +35,7 @@ class ConfigTable:
         self._problem_collector.add(self.full_key_path(name), problem)
 
     def reject_unknown_keys(self) -> None:
-        """Record a problem for each key that was never requested."""
+        """Record a problem for each key of the table that the parser has not asked for, such as a misspelled one."""
         for name in self._values:
             if name not in self._known_keys:
                 self.add_validation_problem(
@@ -41,7 +44,7 @@ class ConfigTable:
                 )
 
     def get(self, name: str) -> Any:
-        """Return the raw value of a key, or None, and mark the key as valid."""
+        """Return the unvalidated value of a key, or None, and exempt the key from `reject_unknown_keys`."""
         if name not in self._known_keys:
             self._known_keys.append(name)
         return self._values.get(name)
@@ -124,7 +127,7 @@ class ConfigTable:
         ]
 
     def list_keys_and_mark_valid(self) -> list[str]:
-        """Return all keys and mark them as valid, for a table whose keys the user chooses."""
+        """Return all keys and exempt them from `reject_unknown_keys`, for a table whose keys the user chooses."""
         self._known_keys += [name for name in self._values if name not in self._known_keys]
         return list(self._values)
 

@@ -65,7 +65,7 @@ class _FileDialect:
 
 @dataclass(slots=True)
 class _FilesWithSameDialect:
-    """The files that have the same dialect."""
+    """A group of CSV files with the same columns, delimiter and encoding, which Spark reads as one frame."""
 
     uris: list[str] = field(default_factory=list)
     preamble_lines: dict[str, None] = field(default_factory=dict)
@@ -152,7 +152,10 @@ def _read_file_groups_as_dataframe(
     names: list[str],
     fraction: float | None,
 ) -> DataFrame | None:
-    """Parse all lines, or only `fraction` of them. Return None if sampling would be as slow as reading everything."""
+    """Parse all groups of CSV files into one frame with the columns `names`, or sample `fraction` of their lines.
+
+    Return None if sampling would be as slow as reading everything.
+    """
     frames = []
     for dialect, files in groups.items():
         dialect_source = replace(source, delimiter=dialect.delimiter, encoding=dialect.encoding)
@@ -171,7 +174,7 @@ def _read_file_groups_as_dataframe(
 def _detect_file_layout(
     source: MappingSource, uri: str, file_head: bytes, encoding: str, expected: ExpectedColumns
 ) -> CsvLayout:
-    """Find the header and the preamble of one file."""
+    """Detect a CSV file's columns and delimiter, and the lines before its data (titles, header and units)."""
     if not source.header:
         return CsvLayout(source.columns, source.delimiter)
     text = codecs.getincrementaldecoder(encoding)("replace").decode(file_head).removeprefix(_BOM)
@@ -319,7 +322,10 @@ def _read_files_with_multiline_cells(
 
 
 def _join_preamble_cells(cells: Sequence[str], count: int) -> str:
-    """Join the cells of a preamble line in the same way as Spark does when it reads the line with the table's columns."""
+    """Join the cells of a title, header or unit line into the string by which Spark recognizes and drops that line.
+
+    The cells are padded or cut to `count`, as when Spark reads the line with the table's columns.
+    """
     return re.sub(_WHITESPACE_REGEX_CLASS, "", _SENTINEL_CHARACTER.join([*cells, *[""] * count][:count]))
 
 
@@ -347,7 +353,10 @@ def _build_csv_options(source: MappingSource) -> dict[str, str]:
 def _order_cells_by_column_names(
     source: MappingSource, cells: Column, columns: Collection[str], names: list[str]
 ) -> Column:
-    """Return a struct of the cells in the order of `names`. Spark reads an empty cell as null, which is undone if needed."""
+    """Return a struct of a CSV row's cells in the order of `names`.
+
+    Spark reads an empty cell as null. It becomes an empty string again unless `source.nulls` includes that.
+    """
     ordered = [cells.getField(name) if name in columns else F.lit(None).cast("string") for name in names]
     if "" not in source.nulls:
         ordered = [F.coalesce(cell, F.lit("")) for cell in ordered]

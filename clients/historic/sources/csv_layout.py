@@ -51,7 +51,7 @@ class ExpectedColumns:
 
 @dataclass(frozen=True, slots=True)
 class CsvLayout:
-    """The column names of a CSV file in the mapping's spelling, its delimiter, and its raw preamble lines."""
+    """A CSV file's column names as the mapping spells them, its delimiter, and the lines before its data rows."""
 
     columns: tuple[str, ...]
     delimiter: str
@@ -69,7 +69,10 @@ class _CsvRecord:
 def detect_layout(
     text: str, source: MappingSource, expected: ExpectedColumns = ExpectedColumns()
 ) -> CsvLayout:
-    """Detect the layout from the start of a file. `text` must end with a complete line."""
+    """Detect a CSV file's delimiter, header and other leading non-data lines from `text`, the start of the file.
+
+    `text` must end with a complete line.
+    """
     lines = re.split(r"\r\n?|\n", text, maxsplit=_MAX_PREAMBLE_LINES)[:_MAX_PREAMBLE_LINES]
     candidates = []
     for delimiter in dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS)):
@@ -138,7 +141,10 @@ def _normalize_case_and_separators(name: str) -> str:
 
 
 def _match_column_names(cells: Iterable[str], names: Collection[str]) -> dict[str, int]:
-    """Return the index of each name that occurs once in the header, by exact match or else by loose match."""
+    """Return the column index of each of `names` that matches exactly one header cell.
+
+    An exact match is tried first, then one that ignores case and separators.
+    """
     index_by_name: dict[str, int] = {}
     for normalize in (_normalize_whitespace, _normalize_case_and_separators):
         indexes_by_name: dict[str, list[int]] = {}
@@ -167,7 +173,10 @@ def make_unique_column_names(cells: tuple[str, ...], names: Collection[str] = ()
 
 
 def _count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int:
-    """Count the `names` that a line would provide as a header, including `t (2)`. Empty cells do not count."""
+    """Count how many of the expected column `names` occur in `cells`, to judge whether that line is the header.
+
+    Numbered duplicates such as `t (2)` count, and empty cells do not.
+    """
     return sum(
         name in names
         for cell, name in zip(cells, make_unique_column_names(cells, names), strict=True)
@@ -178,7 +187,10 @@ def _count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int
 def _is_unit_row_below_header(
     cells: tuple[str, ...], columns: tuple[str, ...], expected: ExpectedColumns
 ) -> bool:
-    """Return whether a line below the header has neither a time in a time column nor a number in another mapped column."""
+    """Return whether a line below the CSV header holds units or similar labels rather than data.
+
+    Such a line has neither a time in a time column nor a number in another mapped column.
+    """
     row = dict(zip(columns, cells, strict=False))
     times = [row[name] for name in expected.time_column_names if name in row]
     others = [row[name] for name in expected.names - expected.time_column_names if name in row]

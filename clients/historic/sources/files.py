@@ -213,7 +213,10 @@ def sample_lines(spark: SparkSession, uris: Sequence[str], fraction: float, char
 
 
 def _read_byte_ranges(spark: SparkSession, ranges: Sequence[tuple[str, int]], length: int) -> list[bytes]:
-    """Read byte ranges, each from one byte before its start. All data comes in one Py4J response, because each is slow."""
+    """Read `length` bytes at each (file URI, offset) in `ranges`, plus one byte before and enough to end a line.
+
+    All data comes in one Py4J response, because each response is slow.
+    """
     jvm = get_jvm(spark)
     copy = jvm.org.apache.commons.io.IOUtils.copyLarge
     buffer = jvm.java.io.ByteArrayOutputStream()
@@ -229,7 +232,10 @@ def _read_byte_ranges(spark: SparkSession, ranges: Sequence[tuple[str, int]], le
 
 
 def _extract_lines_in_byte_range(chunk: bytes, length: int, *, is_first: bool) -> list[bytes]:
-    """Return the complete lines that start in a range. The range starts at the chunk's second byte, unless `is_first`."""
+    """Return the complete lines that start within a sampled range of `length` bytes of a file.
+
+    `chunk` begins one byte before the range, unless `is_first` says that the range starts the file.
+    """
     # The text before the first line end belongs to a line that started before the range.
     line_start = 0 if is_first else chunk.find(b"\n") + 1
     if not is_first and not line_start:

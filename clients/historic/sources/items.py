@@ -58,7 +58,9 @@ _ROWS_PER_BATCH: Final = 1000
 
 
 def read_events_table(spark: SparkSession, source: MappingSource) -> SourceTable:
-    """Read the events of all files. The line number of a row is the event's number within its file.
+    """Read files of stream events as a table with one row per event.
+
+    The line number of a row is the event's number within its file.
 
     Raises:
         SourceError: There are no files.

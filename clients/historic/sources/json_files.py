@@ -92,7 +92,9 @@ def _parse_json_lines(lines: DataFrame) -> DataFrame:
 
 
 def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
-    """Read the rows that the iterator selects in each document. The line number of a row is its number within the document.
+    """Read JSON documents as a table, with one row for each value that the JSONPath `source.iterator` selects.
+
+    The line number of a row is its number within the document.
 
     Raises:
         SourceError: There are no files.

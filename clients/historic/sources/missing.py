@@ -14,7 +14,10 @@ DEFAULT_MISSING_VALUE_MARKERS = (
 
 
 def build_missing_value_pattern(markers: Iterable[str]) -> str:
-    """Return a regular expression for the markers. The marker `-999` also matches ` -999.0` and `-999,00`."""
+    """Return a regular expression that matches any of `markers`, the texts that mean "no value" in a cell.
+
+    The marker `-999` also matches ` -999.0` and `-999,00`.
+    """
     alternatives = []
     for text in markers:
         number = parse_finite_number(text)

@@ -71,7 +71,9 @@ class SourceTable:
         return replace(self, dataframe=self.dataframe.limit(rows))
 
     def resolve_field_reference(self, reference: SourceFieldReference) -> tuple[Column, T.DataType]:
-        """Return the column and the type that a reference selects, up to its first `[*]`.
+        """Return the Spark column and type of the source field that `reference` names.
+
+        A JSON path is followed only up to its first `[*]`.
 
         Raises:
             SourceError: The source has no such column.
@@ -135,7 +137,7 @@ def _null_if_missing_value_marker(value: Column, type_: T.DataType, markers: Seq
 
 
 def path_steps_before_wildcard(path: tuple[str | int | None, ...]) -> tuple[str | int, ...]:
-    """Return the steps of a path up to the first `[*]`."""
+    """Return the member names and indexes of a JSON path that precede its first wildcard `[*]`."""
     steps: list[str | int] = []
     for step in path:
         if step is None:
@@ -145,7 +147,9 @@ def path_steps_before_wildcard(path: tuple[str | int | None, ...]) -> tuple[str 
 
 
 def parse_json_with_end_marker(text: Column) -> Column:
-    """Parse a text as the first element of a JSON array that ends with `JSON_END_MARKER`. Invalid JSON gives null.
+    """Parse a text as JSON, wrapped in an array with `JSON_END_MARKER` so that trailing content is detected.
+
+    Invalid JSON gives null.
 
     Spark stops parsing after one value and ignores the rest, so the marker proves that the whole text was
     parsed. NaN and Infinity, which Python and JavaScript libraries write, become null.
@@ -187,7 +191,7 @@ def expand_json_children(values: Column) -> Column:
 
 
 def apply_json_path_step_to_each(values: Column, step: str | int) -> Column:
-    """Apply one path step to each value in an array of JSON values. A missing member gives null."""
+    """Select the member or index `step` from each value in an array of JSON values. A missing one gives null."""
     return F.transform(values, lambda value: get_json_at_path(value, (step,), "variant"))
 
 

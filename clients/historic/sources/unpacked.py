@@ -33,7 +33,9 @@ _EXCEL_CELL_ADDRESS_REGEX: Final = re.compile(r"([A-Z]{1,3})[0-9]+")
 
 @contextmanager
 def unpack_sources(mapping: MappingPlan) -> Iterator[MappingPlan]:
-    """Yield the mapping with each packed source replaced by its unpacked files.
+    """Unpack the zip files, spreadsheets and `.GZ` files among a mapping's sources into temporary folders.
+
+    Yield a copy of the mapping that reads the unpacked files.
 
     Raises:
         SourceError: A source cannot be unpacked.

@@ -150,7 +150,10 @@ def _set_launcher_environment(master: str) -> None:
 
 
 def _quiet_startup_jvm_options() -> list[str]:
-    """Return the Java options that silence Spark before its log level is set, or none if the file's path is unusable."""
+    """Return the Java options that silence Spark's startup logs with a bundled log4j configuration file.
+
+    Return no options if that file is missing or its path has a space.
+    """
     config_file = resources.files("triplewire.conf") / "spark-logging.conf"
     if not isinstance(config_file, Path) or not config_file.is_file() or " " in str(config_file):
         return []

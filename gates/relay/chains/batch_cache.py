@@ -35,7 +35,10 @@ class _CachedBatch:
 
 
 class _ChainBatchCache:
-    """One chain's cached batches, sorted and without overlaps. Evicted entries at the front are deleted lazily."""
+    """The cached event batches of one publishing relay, sorted by event number and without overlaps.
+
+    Evicted batches at the front of the list are deleted lazily.
+    """
 
     __slots__ = ("entries", "start_index")
 
@@ -47,7 +50,7 @@ class _ChainBatchCache:
         return len(self.entries) - self.start_index
 
     def insert(self, entry: _CachedBatch) -> bool:
-        """Insert an entry and return True, or return False if it overlaps a cached batch."""
+        """Insert a batch in order of event number and return True, or return False if it overlaps a cached batch."""
         batch, entries = entry.batch, self.entries
         if not len(self) or entries[-1].batch.last_event_number < batch.first_event_number:
             entries.append(entry)
@@ -93,7 +96,9 @@ class _ChainBatchCache:
 
 
 class BatchCache:
-    """Cache of the newest batches of all chains, limited to `max_bytes` of wire data and to `max_age_s` seconds.
+    """A cache of a stream's newest event batches, limited to `max_bytes` of wire data and `max_age_s` seconds.
+
+    Batches are grouped by chain. A chain is the sequence of numbered events that one relay publishes.
 
     The age limit does not apply to the newest batch of a chain. Times are seconds on a monotonic clock.
     """
@@ -125,12 +130,12 @@ class BatchCache:
         self.evict_over_limits(now)
 
     def find_batches(self, chain: bytes, first: int, last: int) -> list[SignedBatch]:
-        """Return the cached batches that overlap the range, in order."""
+        """Return, in order, a publisher's cached batches that contain any of the events `first` to `last`."""
         chain_cache = self._caches_by_chain_id.get(chain)
         return chain_cache.find_batches(first, last) if chain_cache is not None else []
 
     def get_event_number_range(self, chain: bytes, since: float | None = None) -> tuple[int, int] | None:
-        """Return the first and last cached sequence number of a chain, or None. The range may have holes.
+        """Return the numbers of a publisher's first and last cached events, or None. The range may have holes.
 
         With `since`, only batches that arrived at or after that time count.
         """
@@ -138,7 +143,7 @@ class BatchCache:
         return chain_cache.get_event_number_range(since) if chain_cache is not None else None
 
     def get_first_recent_event_number(self, chain: bytes, since: float) -> int | None:
-        """Return the number of a chain's first event that was cached at or after the time `since`, or None.
+        """Return the number of a publisher's first event that was cached at or after the time `since`, or None.
 
         A batch that is past the age limit, and stays cached only because it is the chain's newest, does not count.
         """
@@ -154,7 +159,7 @@ class BatchCache:
         )
 
     def remove_batches_of_chain(self, chain: bytes) -> None:
-        """Remove all batches of a chain."""
+        """Remove all cached batches of one publisher's chain of events."""
         chain_cache = self._caches_by_chain_id.pop(chain, None)
         if chain_cache is None:
             return
@@ -254,7 +259,7 @@ class UnreplicatedEventTracker:
             self._first_unreplicated_position = batch.chain_id, batch.first_event_number
 
     def pop_unreplicated_batches(self, now: float) -> list[SignedBatch]:
-        """Return the unreplicated batches for a new neighbor, and consider them replicated."""
+        """Return the locally published batches that no other node may have, and consider them handed over."""
         if self._first_unreplicated_position is None:
             return []
         chain, first = self._last_resend_start_position = self._first_unreplicated_position
@@ -266,7 +271,7 @@ class UnreplicatedEventTracker:
         return self._batch_cache.find_batches(chain, max(first, oldest), newest)
 
     def handle_last_neighbor_lost(self, local_chain: bytes | None, now: float) -> None:
-        """Mark the newest events of `local_chain` as unreplicated, because the lost neighbor may not have received them."""
+        """Mark this node's recently published events for resending, because the lost neighbor may have missed them."""
         since = now - self._link_loss_detection_delay_s
         if self._first_unreplicated_position is not None or local_chain is None:
             return
@@ -280,6 +285,6 @@ class UnreplicatedEventTracker:
             self._first_unreplicated_position = local_chain, cached_range[0]
 
     def stop_tracking_chain(self, chain: bytes) -> None:
-        """Stop tracking a chain that has been removed."""
+        """Forget the events that wait for a neighbor, if they belong to the removed chain of events `chain`."""
         if self._first_unreplicated_position is not None and self._first_unreplicated_position[0] == chain:
             self._first_unreplicated_position = None

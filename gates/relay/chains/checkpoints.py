@@ -107,7 +107,7 @@ class PublisherChainCheckpoints:
         return len(self._positions_by_chain_id)
 
     def get_last_stored_event_number(self, chain: bytes) -> int | None:
-        """Return the number of the last stored event of a publisher's chain, or None if there is no position.
+        """Return the number of the last event stored from a publishing relay, or None if there is no checkpoint.
 
         With None, the ranges that neighbors announce decide where the chain starts.
 
@@ -120,7 +120,7 @@ class PublisherChainCheckpoints:
         return None if position[0] == _LOCALLY_PUBLISHED_SENTINEL else position[0] - 1
 
     def find_active_unknown_chain_ids(self, known_chains: Container[bytes], idle_s: float) -> list[bytes]:
-        """Return the remote chains that were active in the last `idle_s` seconds but are not in `known_chains`."""
+        """Return the chain IDs of remote publishers active in the last `idle_s` seconds, except `known_chains`."""
         since = self.wall_clock() - idle_s
         return [
             chain
@@ -129,7 +129,7 @@ class PublisherChainCheckpoints:
         ]
 
     def set_next_event_number(self, chain: bytes, next_number: int) -> None:
-        """Record that all of a chain's events before `next_number` are stored."""
+        """Record that the stream has stored all of a publisher's events before `next_number`."""
         if self._has_stopped_updating:
             return
         self._positions_by_chain_id.pop(chain, None)
@@ -139,7 +139,7 @@ class PublisherChainCheckpoints:
         self._is_dirty = True
 
     def mark_locally_published(self, chain: bytes) -> None:
-        """Record that this node publishes the chain, so that none of its events are ever requested."""
+        """Record that this node itself publishes the events of `chain`, so that they are never requested."""
         self.set_next_event_number(chain, _LOCALLY_PUBLISHED_SENTINEL)
 
     def set_last_stream_event_number(self, number: int) -> None:
@@ -147,18 +147,18 @@ class PublisherChainCheckpoints:
         self._last_event_number = number
 
     def stop_updating(self) -> None:
-        """Stop updating the positions, because the stream may no longer store what it receives."""
+        """Freeze the checkpoints, because the stream may no longer store the events that it receives."""
         self._has_stopped_updating = True
 
     def mark_caught_up(self) -> None:
-        """Record that catching up is complete. From now on, an unknown chain is one that has just started."""
+        """Record that the search for missed events is over, so that an unknown publisher now counts as just started."""
         self.is_file_valid = True
         if self.is_stream_new:
             self.is_stream_new = False
             self._is_dirty = True
 
     def write_if_due(self, *, has_neighbors: bool) -> None:
-        """Write the file if positions have changed or its connection time is stale, at most once a second."""
+        """Write the file, at most once a second, if a checkpoint has changed or the last-connected time is stale."""
         if self._has_stopped_updating:
             return
         now = self.wall_clock()
@@ -197,7 +197,7 @@ class PublisherChainCheckpoints:
             self._is_dirty = self._last_write_failed = False
 
     def _load(self, data: bytes, last: int) -> bool:
-        """Load the file's content, and return whether it is intact and not ahead of the stream."""
+        """Load the checkpoints from `data`. Return False if it is damaged or newer than the stream's last event."""
         body, checksum = data[: -_CHECKSUM_STRUCT.size], data[-_CHECKSUM_STRUCT.size :]
         if len(body) < _FILE_HEADER_STRUCT.size or checksum != _CHECKSUM_STRUCT.pack(
             self._compute_checksum(body)
@@ -224,7 +224,7 @@ class PublisherChainCheckpoints:
 
 
 class MissedEventRange(NamedTuple):
-    """Events of a chain that neighbors claim to exist, and that this node has not received."""
+    """A range of one publisher's events that neighbors have announced, but that this node has not received."""
 
     chain_id: bytes
     first_event_number: int
@@ -233,7 +233,7 @@ class MissedEventRange(NamedTuple):
 
 @dataclass(slots=True)
 class _AnnouncedNewestEventNumbers:
-    """The highest and the lowest number that neighbors have claimed as a chain's newest event."""
+    """The highest and the lowest number that different neighbors have announced for a publisher's newest event."""
 
     highest_event_number: int
     lowest_event_number: int
@@ -311,7 +311,7 @@ class MissedEventRecovery:
         return [], markers
 
     def _find_missed_ranges(self) -> Iterator[MissedEventRange]:
-        """Yield the claimed events that have neither arrived nor been recognized as a gap."""
+        """Yield, for each publisher, the range of events that neighbors announced beyond this node's newest event."""
         for chain, claimed in self._announced_numbers_by_chain_id.items():
             next_number = self._get_next_needed_event_number(chain)
             if next_number is not None and next_number <= claimed.highest_event_number:
@@ -333,7 +333,7 @@ class MissedEventRecovery:
         return markers
 
     def _may_have_missed_expired_chains(self, known_chains: Container[bytes]) -> bool:
-        """Return whether the stream may have missed chains that no node remembers any more."""
+        """Return whether the stream may have missed the events of publishers that all other nodes have forgotten."""
         if self._checkpoints.is_stream_new:
             return False
         if not self._checkpoints.is_file_valid:
@@ -346,7 +346,7 @@ class MissedEventRecovery:
         )
 
     def _finish(self) -> None:
-        """End the recovery. A new stream takes its initial positions from the numbers that neighbors announced."""
+        """End the search for missed events. A new stream starts after the events that its neighbors announced."""
         if self._checkpoints.is_stream_new:
             for chain, claimed in self._announced_numbers_by_chain_id.items():
                 if self._checkpoints.get_last_stored_event_number(chain) is None:

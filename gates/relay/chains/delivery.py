@@ -27,7 +27,7 @@ _CLOSE_TIMEOUT_S: Final = 2.0  # for deliveries that are still queued at shutdow
 
 
 class EventDeliveryQueue:
-    """Bounded queue that passes batches and gap markers to a sink in order."""
+    """A bounded queue that passes event batches and reports of lost events to the local stream, in order."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - one argument for each collaborator
         self,
@@ -71,7 +71,7 @@ class EventDeliveryQueue:
         return len(self._queue) >= self._max_size
 
     def put(self, deliveries: Iterable[BatchSliceOrGapMarker]) -> None:
-        """Append deliveries to the queue."""
+        """Queue event batches and reports of lost events for delivery to the local stream."""
         self._queue.extend(deliveries)
         if self._queue:
             if self._delivery_task is None and not self._is_closed:

@@ -22,7 +22,10 @@ _get_range_first = itemgetter(0)
 
 @dataclass(slots=True, eq=False)
 class _SeenEventNumbers:
-    """The seen sequence numbers of one chain: all up to `highest_seen_number`, except for the sorted, disjoint `unseen_ranges`."""
+    """The numbers of the events seen from one publisher: all up to `highest_seen_number`, except `unseen_ranges`.
+
+    The unseen ranges are sorted and disjoint.
+    """
 
     highest_seen_number: int
     last_used_at: float
@@ -30,7 +33,7 @@ class _SeenEventNumbers:
     unseen_ranges: list[EventNumberRange] = field(default_factory=list)
 
     def find_unseen_ranges(self, first: int, last: int) -> list[EventNumberRange]:
-        """Return the parts of a range that have not been seen."""
+        """Return the ranges of event numbers from `first` to `last` that have not been seen."""
         ranges: list[EventNumberRange] = []
         if first <= self.highest_seen_number and self.unseen_ranges:
             index = bisect_left(self.unseen_ranges, first, key=_get_range_last)
@@ -43,7 +46,7 @@ class _SeenEventNumbers:
         return ranges
 
     def mark_seen(self, first: int, last: int) -> int:
-        """Mark a range as seen, and return the change in the number of gaps."""
+        """Mark the events `first` to `last` as seen, and return the change in the number of unseen ranges."""
         previous_gap_count = len(self.unseen_ranges)
         if first <= self.highest_seen_number and self.unseen_ranges:
             self._remove_from_unseen_ranges(first, last)
@@ -66,7 +69,9 @@ class _SeenEventNumbers:
 
 
 class DuplicateEventFilter:
-    """Records which events of each chain have been seen, for at most `max_chains` chains and `max_gaps` gaps in total.
+    """A record of which events have been seen from each publisher, so that a node forwards every event once.
+
+    It holds at most `max_chains` chains (the numbered events of one publisher) and `max_gaps` gaps in total.
 
     A chain is evicted after `idle_s` seconds without a batch, or earlier if there are too many. Its highest
     number is remembered, for up to `max_chains` evicted chains, so that replayed batches are still recognized. If
@@ -88,7 +93,7 @@ class DuplicateEventFilter:
         self._unseen_range_count = 0
 
     def start_after_event_number(self, chain: bytes, after: int, now: float) -> None:
-        """Treat a chain's events after the number `after` as new, unless a batch of the chain has already been seen.
+        """Treat a publisher's events after the number `after` as new, unless one of its batches has been seen.
 
         By default, everything before a chain's first batch counts as seen. `after` is only a neighbor's
         claim, so a signed first batch with a lower number still counts as new.
@@ -101,11 +106,14 @@ class DuplicateEventFilter:
             seen.highest_seen_number = min(seen.highest_seen_number, after)
 
     def is_duplicate(self, chain: bytes, first: int, last: int) -> bool:
-        """Return whether all events in the range have been seen. This records nothing, because the batch may be forged."""
+        """Return whether all of a publisher's events from `first` to `last` have been seen.
+
+        This records nothing, because the batch may be forged.
+        """
         return not self.find_unseen_ranges(chain, first, last)
 
     def find_unseen_ranges(self, chain: bytes, first: int, last: int) -> list[EventNumberRange]:
-        """Return the sorted parts of the range that have not been seen, without recording anything."""
+        """Return the sorted ranges of a publisher's unseen events from `first` to `last`, without recording anything."""
         seen = self._seen_numbers_by_chain_id.get(chain)
         if seen is not None:
             return [(first, last)] if not seen.has_seen_batch else seen.find_unseen_ranges(first, last)
@@ -138,7 +146,10 @@ class DuplicateEventFilter:
         return new_ranges
 
     def evict_idle_chains(self, now: float) -> None:
-        """Evict the chains that have been idle for too long. Adding a chain also does this."""
+        """Stop tracking the publishers that have been idle for too long, or that exceed the maximum number.
+
+        Adding a publisher's chain also does this.
+        """
         while self._seen_numbers_by_chain_id:
             chain, seen = next(iter(self._seen_numbers_by_chain_id.items()))
             if (

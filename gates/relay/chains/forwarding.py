@@ -3,10 +3,9 @@
 Duplicates are dropped before their signature is checked, but a batch is marked as seen only after the check.
 So a forged batch neither spreads nor hides the real one. Batches that were resent on request are not flooded.
 
-Neighbors receive HEADS, the ranges cached here, when a link opens and when a chain has been quiet for a
-moment. That lets them notice the loss of a chain's last batch. Missing events are requested from the neighbors in
-turn, and finally from the chain's
-*origin*, the node that publishes it.
+Neighbors receive HEADS, the ranges cached here, when a link opens and when a chain has been quiet for a moment. That
+lets them notice the loss of a chain's last batch. Missing events are requested from the neighbors in turn, and finally
+from the chain's *origin*, the node that publishes it.
 
 A new certificate is flooded together with the number at which the chain starts, because the first batches may
 arrive in any order over many paths. Later, a certificate is sent only to the nodes that request it.
@@ -59,7 +58,7 @@ _OWN_CHAIN_IDLE_TIMEOUT_FRACTION: Final = (
 
 @dataclass(slots=True)
 class _NeighborState:
-    """A link that shares the stream, with the ranges that the peer claims and the ranges requested from it."""
+    """The link to one neighbor in a stream, with the event ranges that it has announced and has been asked for."""
 
     link: PeerLink
     announced_ranges_by_chain_id: dict[bytes, AnnouncedEventRange] = field(default_factory=dict)
@@ -237,7 +236,7 @@ class StreamForwarder:
         self._request_or_give_up_due_gaps()
 
     def leave_stream(self) -> None:
-        """Leave the stream. After rejoining, the node behaves like a new one, except that it remembers its positions."""
+        """Leave the stream. After rejoining, the node acts as new, but remembers how far it got with each publisher."""
         self._first_neighbor_added_at = None
         if self._checkpoints is None:
             self._event_sequencer.reset_keeping_positions()
@@ -251,7 +250,9 @@ class StreamForwarder:
         has_events: bool = False,
         earlier_claims: Mapping[PeerLink, AnnouncedEventRange] | None = None,
     ) -> bool:
-        """Add or renew a chain's certificate, and flood it if it is new. Return False if there are too many chains.
+        """Add or renew the certificate that verifies a publisher's events, and send it to the neighbors if it is new.
+
+        Return False if the stream already has the maximum number of chains, that is, of publishers' event sequences.
 
         `sender` is empty for this node's own chain. If the chain already `has_events`, its start at this node
         is taken from the neighbors' claims, including `earlier_claims` that arrived before the certificate.
@@ -308,7 +309,7 @@ class StreamForwarder:
         return True
 
     def _broadcast_new_certificate(self, chain_id: bytes, now: float) -> None:
-        """Send neighbors a chain's certificate and start, before any of its batches are forwarded to them."""
+        """Send neighbors a new publisher's certificate and first event number, before forwarding any of its batches."""
         excluded_peers = self._informed_peers_by_new_chain_id.pop(chain_id, None)
         if excluded_peers is None:
             return
@@ -335,7 +336,7 @@ class StreamForwarder:
                     neighbor.link.send_control_message(message)
 
     def _resume_from_checkpoint(self, chain_id: bytes, now: float) -> None:
-        """Start a chain at its stored position, if the stream is persistent."""
+        """Resume a publisher's events after the last one that the stream has stored, if the stream is persistent."""
         after = self._get_checkpoint_event_number(chain_id)
         if after is not None:
             if after:
@@ -344,7 +345,7 @@ class StreamForwarder:
             self._start_after_event_number(chain_id, after, now)
 
     def _get_checkpoint_event_number(self, chain_id: bytes) -> int | None:
-        """Return the stored sequence number after which the chain resumes, or None if there is none."""
+        """Return the number of the last event stored from a publisher, or None if there is no checkpoint."""
         return (
             self._checkpoints.get_last_stored_event_number(chain_id)
             if self._checkpoints is not None
@@ -356,11 +357,11 @@ class StreamForwarder:
         self._event_sequencer.start_after_event_number(chain_id, after, now)
 
     def is_certificate_expiring(self, chain_id: bytes) -> bool:
-        """Return whether the chain's certificate has expired or will soon, so that its renewal may have been missed."""
+        """Return whether a publisher's certificate has expired or soon will, so that its renewal may have been missed."""
         return time.time() > self._publisher_chains_by_id[chain_id].certificate.expires_at - MAX_CLOCK_SKEW_S
 
     def handle_certificate_request(self, chain_id: bytes, link: PeerLink) -> None:
-        """Send a chain's certificate to a neighbor. Other peers get only the certificate of this node's own chain."""
+        """Send a peer the publisher certificate that it requested. A non-neighbor can get only this node's own."""
         chain = self._publisher_chains_by_id[chain_id]
         if link.peer_id in self._neighbors:
             heads = self._cached_range_announcer.build_announcements({chain_id: chain}, self._loop.time())
@@ -392,7 +393,7 @@ class StreamForwarder:
         return True
 
     def handle_resent_batch(self, batch: SignedBatch, link: PeerLink) -> None:
-        """Verify and sequence a batch that was sent as a reply to a resend request.
+        """Verify a batch that answers a resend request, and queue it for ordered delivery if it is still needed.
 
         A batch beyond the newest known one is also forwarded to the neighbors that have not claimed it.
 
@@ -414,7 +415,7 @@ class StreamForwarder:
         self._cache_and_order_batch(batch)
 
     def _is_batch_needed(self, batch: SignedBatch) -> bool:
-        """Return whether a batch is new, or was seen but evicted from the cache before the sink had room for it."""
+        """Return whether a batch is new, or was evicted from the cache before the local stream had room for it."""
         numbers = batch.chain_id, batch.first_event_number, batch.last_event_number
         if not self._duplicate_filter.is_duplicate(*numbers):
             return True
@@ -423,7 +424,7 @@ class StreamForwarder:
         )
 
     def publish_local_batch(self, batch: SignedBatch) -> None:
-        """Cache and flood a batch of this node's own chain. It is not delivered to the sink."""
+        """Cache a batch that this node publishes, and send it to all neighbors, but not to the local stream."""
         now = self._loop.time()
         chain = self._publisher_chains_by_id[batch.chain_id]
         self._duplicate_filter.mark_seen(
@@ -515,7 +516,7 @@ class StreamForwarder:
         self._request_or_give_up_due_gaps()
 
     def handle_cached_ranges(self, message: CachedEventRangesMessage, link: PeerLink) -> None:
-        """Record which events a neighbor has of this stream's chains, and request the missing ones."""
+        """Record which events of each publisher a neighbor has cached, and request those that this node lacks."""
         now = self._loop.time()
         neighbor = self._neighbors.get(link.peer_id)
         for chain_id, (oldest, newest) in message.ranges_by_chain_id.items():
@@ -559,7 +560,7 @@ class StreamForwarder:
         )
 
     def handle_resend_request(self, request: ResendRequest, link: PeerLink) -> None:
-        """Resend the requested events that are cached. If some are not, say so, and send the chain's cached range.
+        """Resend the requested events that are cached. If some are not, tell the peer so, and which events are cached.
 
         A peer that is not a neighbor is served only this node's own chain.
         """
@@ -687,7 +688,7 @@ class StreamForwarder:
         self._delivery_queue.put(markers)
 
     def _evict_idle_publisher_chains(self, now: float) -> int:
-        """Remove the chains that have been idle for too long, and return how many there were."""
+        """Remove the state of the publishers that have been idle for too long, and return how many were removed."""
         idle_s = self._config.chain_idle_s
         idle_chains = [
             chain_id
@@ -701,7 +702,7 @@ class StreamForwarder:
         return len(idle_chains)
 
     def remove_publisher_chain(self, chain_id: bytes) -> None:
-        """Remove a chain with its cached batches and claims."""
+        """Forget a publisher's chain of events: its certificate, its cached batches, and what neighbors announced."""
         del self._publisher_chains_by_id[chain_id]
         self._cached_range_announcer.stop_announcing_chain(chain_id)
         self._first_deferred_number_by_chain.pop(chain_id, None)
@@ -724,11 +725,11 @@ class StreamForwarder:
         return certified.certificate.publisher_client_id if certified is not None else ""
 
     def list_publisher_chain_ids(self) -> Iterable[bytes]:
-        """Return the IDs of the stream's certified chains."""
+        """Return the IDs of the publishers' event sequences (chains) for which this node has a certificate."""
         return tuple(self._publisher_chains_by_id)
 
     async def close(self) -> None:
-        """Stop recovering gaps, deliver what is queued, and write the checkpoints."""
+        """Stop requesting missing events, deliver the queued ones, and save a persistent stream's checkpoints."""
         if self._gap_deadline_timer is not None:
             self._gap_deadline_timer.cancel()
         self._neighbors.clear()

@@ -47,7 +47,7 @@ class BatchSlice:
 
 @dataclass(frozen=True, slots=True)
 class LostEventsMarker:
-    """Report that the events `first_event_number` to `last_event_number` of a chain could not be recovered.
+    """A report that a publisher's events `first_event_number` to `last_event_number` could not be recovered.
 
     If the marker is not certain, the events were only claimed, and are still delivered if they arrive. A
     marker with an empty chain ID covers everything that was published between the Unix times `first_event_number` and `last_event_number`.
@@ -66,10 +66,10 @@ class EventSink(Protocol):
     """Receiver of the events that other nodes publish in a stream. Calls may take long, and never overlap."""
 
     async def accept_events(self, events: Sequence[Item], publisher: str) -> None:
-        """Store the next events of one chain."""
+        """Store the next events of one publisher, which arrive in order."""
 
     async def report_lost_events(self, chain: str, publisher: str, first: int, last: int) -> None:
-        """Report that the events `first` to `last` of a chain could not be recovered."""
+        """Report that a publisher's events with the numbers `first` to `last` could not be recovered."""
 
 
 @dataclass(slots=True, eq=False)
@@ -115,14 +115,14 @@ class PublisherChainState:
         return max(oldest, self.backfill_start_number)
 
     def set_start_after_event_number(self, after: int) -> None:
-        """Make the chain start after this sequence number, whatever older events the neighbors claim."""
+        """Make delivery start after the event number `after`, even if neighbors announce older events."""
         self.start_after_event_number = (
             after if self.start_after_event_number is None else min(self.start_after_event_number, after)
         )
         self.newest_event_number = self.start_after_event_number
 
     def start_delivery(self, first: int) -> None:
-        """Start delivery at the first received batch, or earlier if a set start or a neighbor's range is earlier."""
+        """Choose the first event to deliver: `first`, or an earlier one that was set as the start or announced."""
         if self.start_after_event_number is not None:
             first = min(first, self.start_after_event_number + 1)
         elif self.announced_ranges_by_peer:
@@ -136,7 +136,7 @@ class PublisherChainState:
         self.newest_event_number = number - 1
 
     def find_peers_with_events(self, first: int, last: int) -> frozenset[str]:
-        """Return the peers that claim to have any event in the range."""
+        """Return the peers that have announced having any of the events `first` to `last`."""
         return frozenset(
             peer
             for peer, (oldest, newest) in self.announced_ranges_by_peer.items()
@@ -156,7 +156,7 @@ class PublisherChainState:
         return True
 
     def get_announced_unreceived_range(self) -> tuple[int, int] | None:
-        """Return the range that neighbors claim beyond the newest received event, or None."""
+        """Return the range of event numbers that neighbors have announced beyond the newest received event, or None."""
         longer_claims = [
             claim
             for claim in self.announced_ranges_by_peer.values()
@@ -168,7 +168,7 @@ class PublisherChainState:
         return max(self.newest_event_number + 1, oldest), max(claim[1] for claim in longer_claims)
 
     def find_overlapping_gaps(self, first: int, last: int) -> list[EventGap]:
-        """Return the gaps that overlap the range, in order."""
+        """Return, in order, the ranges of missing events that overlap the event numbers `first` to `last`."""
         index = bisect_left(self.missing_event_ranges, first, key=_get_last_event_number)
         matching_gaps = []
         while (
@@ -180,7 +180,7 @@ class PublisherChainState:
         return matching_gaps
 
     def mark_events_received(self, first: int, last: int) -> tuple[bool, EventGap | None]:
-        """Remove received events from the gaps.
+        """Remove the received events `first` to `last` from the ranges of missing events.
 
         Returns:
             Whether any of the events were missing, and the new second half of a gap that they split, if any.
@@ -201,7 +201,7 @@ class PublisherChainState:
         return bool(matching_gaps), None
 
     def split_gap_at_event_number(self, number: int) -> EventGap | None:
-        """Split the gap that contains `number` just before it, and return the second half, or None if nothing was split."""
+        """Split the range of missing events just before `number`. Return the second half, or None if nothing was split."""
         matching_gaps = self.find_overlapping_gaps(number, number)
         if not matching_gaps or matching_gaps[0].first_event_number == number:
             return None
@@ -210,7 +210,7 @@ class PublisherChainState:
         return remainder
 
     def buffer_batch(self, batch: SignedBatch) -> None:
-        """Buffer a batch until the gaps before it are filled or given up."""
+        """Buffer a batch until the missing events before it have arrived or been given up as lost."""
         insort(self.buffered_batches, batch, key=_get_first_event_number)
         self.buffered_bytes += len(batch.wire_bytes)
 
@@ -275,7 +275,7 @@ class MissingEventsRequest:
 
 @dataclass(slots=True, eq=False)
 class EventGap:
-    """A range of a chain's events that have not arrived.
+    """A range of one publisher's events that have not arrived, with the state of the requests to resend them.
 
     The gap is proven if a later signed batch shows that the events exist. Otherwise only neighbors' claims say so.
     """
@@ -327,7 +327,7 @@ class EventGap:
 
 
 class ResendRequestSchedule:
-    """Priority queue of gaps, ordered by the time of their next resend request.
+    """A priority queue of the ranges of missing events (gaps), ordered by the time of their next resend request.
 
     A gap is requested `max_attempts` times, and each wait is 1.5 times the previous one. It is given up no
     sooner than 5 seconds after the last attempt. Times are seconds on a monotonic clock.
@@ -345,7 +345,7 @@ class ResendRequestSchedule:
 
     @property
     def first_request_delay_s(self) -> float:
-        """Time to wait before requesting events that no neighbor has claimed."""
+        """Time to wait before requesting missing events that no neighbor has announced, as they may still be in flight."""
         return (
             _WAIT_MULTIPLE_OF_P99_DELAY
             * min(max(self.delivery_delay_p99_ms, _MIN_P99_DELAY_MS), _MAX_P99_DELAY_MS)
@@ -369,20 +369,23 @@ class ResendRequestSchedule:
         return now + self._compute_retry_delay(attempts) * self._rng.uniform(1, 1 + _RETRY_JITTER_FRACTION)
 
     def schedule_gap(self, gap: EventGap) -> None:
-        """Schedule a new gap, or a gap whose due time has moved earlier."""
+        """Schedule the resend request for a range of missing events that is new, or whose due time has moved earlier."""
         heapq.heappush(self._gaps_by_due_time, (gap.next_attempt_at, next(self._heap_tiebreaker), gap))
         if len(self._gaps_by_due_time) > self._heap_compaction_threshold:
             self._remove_resolved_gaps()
 
     def pop_due_gap(self, now: float) -> EventGap | None:
-        """Remove and return a gap that is due, or None. The caller must `schedule_gap` it back for another attempt."""
+        """Remove and return a range of missing events whose next resend request is due, or None.
+
+        The caller must pass it to `schedule_gap` again for another attempt.
+        """
         due = self.next_deadline()
         if due is None or due > now:
             return None
         return heapq.heappop(self._gaps_by_due_time)[2]
 
     def next_deadline(self) -> float | None:
-        """Return the earliest due time of an open gap, or None if there is no open gap."""
+        """Return when missing events are next to be requested or given up, or None if none are missing."""
         while self._gaps_by_due_time:
             due, _, gap = self._gaps_by_due_time[0]
             if not gap.has_events_to_request:

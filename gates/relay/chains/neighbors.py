@@ -50,7 +50,7 @@ class PeerLink(Protocol):
 
 @dataclass(slots=True, eq=False)
 class VerifiedPublisherChain:
-    """A chain whose certificate this node has verified, with the node's progress in it.
+    """One publishing relay's sequence of events: its verified certificate, and how far this node has received it.
 
     Attributes:
         is_known_before_first_event: The certificate arrived before the chain's first event, so all of its events are expected.
@@ -73,17 +73,17 @@ class VerifiedPublisherChain:
 
     @property
     def awaits_first_event(self) -> bool:
-        """Whether the chain is expected from its beginning, and none of its events have arrived."""
+        """Whether this node expects all of the publisher's events from number 1, and has received none yet."""
         return self.is_known_before_first_event and not self.newest_event_number
 
     @property
     def is_certificate_expired(self) -> bool:
-        """Whether the chain's certificate has expired."""
+        """Whether the publisher's certificate has expired."""
         return time.time() > self.certificate.expires_at
 
     @property
     def certificate_message(self) -> bytes:
-        """The chain's certificate, encoded as a link message."""
+        """The publisher's certificate, encoded as a message for other nodes."""
         return encode_message(
             CertificateMessage(self.certificate_jwt, has_published_events=not self.awaits_first_event)
         )
@@ -117,15 +117,15 @@ class CachedRangeAnnouncer:
 
     @property
     def chains_with_unannounced_events(self) -> list[VerifiedPublisherChain]:
-        """The chains that have had a batch since their last announcement."""
+        """The publishers' event chains that have had a new batch since their cached range was last announced."""
         return [*self._chains_with_unannounced_events.values()]
 
     def stop_announcing_chain(self, chain_id: bytes) -> None:
-        """Stop announcing a chain."""
+        """Cancel the pending announcement of a publisher's cached events."""
         self._chains_with_unannounced_events.pop(chain_id, None)
 
     def pop_chains_due_for_announcement(self, now: float) -> dict[bytes, VerifiedPublisherChain]:
-        """Remove and return the chains that have unannounced events and have had no new batch for a moment."""
+        """Remove and return the event chains of publishers that have paused and whose newest events are unannounced."""
         quiet_chains = {
             chain_id: chain
             for chain_id, chain in self._chains_with_unannounced_events.items()
@@ -138,7 +138,7 @@ class CachedRangeAnnouncer:
     def build_announcements(
         self, chains: Mapping[bytes, VerifiedPublisherChain], now: float, *, include_awaited: bool = True
     ) -> Iterator[bytes]:
-        """Encode HEADS messages with each chain's cached range, or with its next number if nothing is cached.
+        """Encode messages that announce each publisher's cached event range, or its next number if nothing is cached.
 
         With `include_awaited`, the range also covers events that this node is still waiting for. Otherwise a
         neighbor that first learns of the chain from this message would start after them.
@@ -244,7 +244,10 @@ class ResendRequestResponder:
     def send_certificate(
         self, chain: VerifiedPublisherChain, link: PeerLink, heads: Iterable[bytes] = ()
     ) -> None:
-        """Send a chain's certificate followed by `heads`, unless it has expired or the peer is over its limit."""
+        """Send a peer a publisher's certificate, followed by the announcements of cached events in `heads`.
+
+        Nothing is sent if the certificate has expired or the peer is over its rate limit.
+        """
         messages = [chain.certificate_message, *heads]
         if not chain.is_certificate_expired and self._try_charge_rate_limit(link, sum(map(len, messages))):
             for message in messages:

@@ -30,7 +30,9 @@ log = logging.getLogger("triplewire.gates.relay")
 
 
 class LocalPublisherChain:
-    """This node's own chain in a stream, which signs events with a new key and passes each batch to `send_batch`.
+    """The sequence of events that this node publishes in a stream, which it numbers, batches and signs.
+
+    Each chain signs with a new key, and passes every batch to `send_batch`.
 
     Attributes:
         public_key: The chain's Ed25519 public key, in base64url.
@@ -122,7 +124,9 @@ class LocalPublisherChain:
 
 
 async def wait_until_sent(sent_futures: Sequence[asyncio.Future[None]]) -> None:
-    """Wait for the futures from `LocalPublisherChain.append`. Cancellation does not affect other callers that wait.
+    """Wait until the batches behind the futures from `LocalPublisherChain.append_events` have been sent.
+
+    Cancellation does not affect other callers that wait.
 
     Raises:
         BrokerError: A batch could not be sent.

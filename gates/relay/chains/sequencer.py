@@ -41,7 +41,7 @@ _UNLINKED_PEER_ANNOUNCEMENT_TTL_S: Final = 10.0  # for claims of a peer that can
 
 @dataclass(frozen=True, slots=True)
 class EventSequencerLimits:
-    """Limits on a sequencer's resend requests, on the batches buffered behind gaps, and on the number of chains."""
+    """Limits on the reordering of events: resend requests, buffered batches, and the number of publishers tracked."""
 
     max_resend_attempts: int = 5
     max_events_per_request: int = 1_000
@@ -110,14 +110,14 @@ class EventSequencer:
         return self._resend_schedule.max_wait_before_giving_up_s
 
     def get_next_event_number(self, chain: bytes) -> int | None:
-        """Return the sequence number of the chain's next event to deliver, or None before its first batch."""
+        """Return the number of a publisher's next event to deliver, or None before its first batch has arrived."""
         state = self._publisher_chains_by_id.get(chain)
         if state is not None:
             return state.next_number_to_deliver if state.has_started_delivery else None
         return self._next_number_by_evicted_chain.get(chain)
 
     def start_after_event_number(self, chain: bytes, after: int, now: float) -> None:
-        """Set a chain to start after the sequence number `after`, unless a batch of it has already arrived.
+        """Deliver a publisher's events starting after the number `after`, unless one of its batches has arrived.
 
         By default a chain starts where neighbors' claims start, or else with its first batch. If the first
         batch has an even lower number, it is still delivered, because it is signed.
@@ -131,7 +131,7 @@ class EventSequencer:
     def record_peer_event_range(  # noqa: PLR0913, PLR0917 - the fields of a claim, its sender and the time
         self, chain: bytes, oldest: int, newest: int, peer: str, now: float, backfill_start: int = 1
     ) -> None:
-        """Record a neighbor's claim to have the chain's events from `oldest` to `newest`, possibly with holes.
+        """Record that a neighbor says it has a publisher's events from `oldest` to `newest`, possibly with holes.
 
         If the neighbor has none, `oldest` is `newest + 1`. For a chain that is new to this node, events
         before `backfill_start` are not requested.
@@ -195,7 +195,7 @@ class EventSequencer:
             )
 
     def add_peer(self, peer: str, now: float) -> None:
-        """Record that a neighbor can now be asked, and soon request the events that it claimed earlier."""
+        """Record that a neighbor is now linked, and soon request the missing events that it announced earlier."""
         self._last_call_at = now
         for chain in self._publisher_chains_by_id.values():
             if chain.announced_unreceived_range is not None and peer in chain.announced_ranges_by_peer:
@@ -205,14 +205,18 @@ class EventSequencer:
                 )
 
     def remove_peer(self, peer: str, now: float) -> None:
-        """Forget which events a disconnected neighbor announced, except in chains whose delivery has not started."""
+        """Forget which events a disconnected neighbor announced, except for publishers with nothing received yet."""
         self._last_call_at = now
         for chain in self._publisher_chains_by_id.values():
             if chain.has_started_delivery and chain.announced_ranges_by_peer.pop(peer, None) is not None:
                 self._update_announced_unreceived_range(chain, now)
 
     def add_batch(self, batch: SignedBatch, now: float) -> list[BatchSliceOrGapMarker]:
-        """Add a batch, and return what can now be delivered. A full buffer may also release events of other chains."""
+        """Add a received batch, and return the batches and reports of lost events that are now ready, in order.
+
+        If the reorder buffer overflows, it gives up waiting for some missing events, which may also release the
+        batches of other publishers.
+        """
         self._last_call_at = now
         chain = self._publisher_chains_by_id.get(batch.chain_id)
         if chain is None:
@@ -229,7 +233,10 @@ class EventSequencer:
         return self._take_ready_deliveries()
 
     def has_missing_events(self, chain: bytes, first: int, last: int) -> bool:
-        """Return whether any event in the range is in a gap, or beyond the newest event of a started chain."""
+        """Return whether any of a publisher's events `first` to `last` is still awaited, once delivery has started.
+
+        An event is awaited if it is in a gap, or beyond the newest received event.
+        """
         state = self._publisher_chains_by_id.get(chain)
         return (
             state is not None
@@ -238,7 +245,7 @@ class EventSequencer:
         )
 
     def mark_events_known_to_exist(self, chain: bytes, first: int, last: int, now: float) -> None:
-        """Record that these events provably exist, so that any of them that have not been added become a gap."""
+        """Record that a publisher's events `first` to `last` exist, so that those not yet added count as missing."""
         self._last_call_at = now
         state = self._publisher_chains_by_id.get(chain) or self._create_publisher_chain_state(chain, now)
         if not state.has_started_delivery:
@@ -252,7 +259,7 @@ class EventSequencer:
             self._update_announced_unreceived_range(state, now)
 
     def pop_ready_deliveries(self, now: float) -> list[BatchSliceOrGapMarker]:
-        """Give up the gaps whose time has run out, and return the markers and batches that this releases."""
+        """Give up the missing events that are overdue, and return the loss reports and batches that this releases."""
         self._retry_or_give_up_due_gaps(now)
         return self._take_ready_deliveries()
 
@@ -275,7 +282,7 @@ class EventSequencer:
         return self._resend_schedule.next_deadline()
 
     def reset_keeping_positions(self) -> None:
-        """Drop all gaps and buffers because the node leaves the stream, but remember each chain's position.
+        """Drop all gaps and buffered batches on leaving the stream, but remember each publisher's next event number.
 
         After rejoining, each chain continues with what the neighbors still have, and a marker reports the rest.
         """
@@ -341,7 +348,10 @@ class EventSequencer:
     def _advance_newest_event_number(
         self, chain: PublisherChainState, batch: SignedBatch, now: float
     ) -> bool:
-        """Advance the chain's newest number, opening gaps for skipped events. Return whether the batch went beyond it."""
+        """Raise a publisher's newest event number to the end of `batch`, and return whether the number rose.
+
+        Events that the batch skips are recorded as gaps.
+        """
         first, last = chain.newest_event_number + 1, batch.first_event_number - 1
         if batch.last_event_number < first:
             return False
@@ -398,7 +408,10 @@ class EventSequencer:
                 self._reschedule_partly_filled_gap(remainder, now)
 
     def _reschedule_partly_filled_gap(self, gap: EventGap, now: float) -> None:
-        """Reschedule a gap whose first events have arrived: wait for the rest of the reply, or request the next part."""
+        """Reschedule the request for a range of missing events whose first ones have arrived.
+
+        Either wait for the rest of the reply, or request the next events at once.
+        """
         if not gap.last_requested_event_number or not gap.has_events_to_request:
             return
         if gap.first_event_number > gap.last_requested_event_number:

@@ -67,11 +67,11 @@ class ControlMessageRouter:
         self._loop = asyncio.get_running_loop()
 
     def __len__(self) -> int:
-        """Return the number of chains whose certificates are being fetched."""
+        """Return the number of publisher certificates that the router is still fetching from neighbors."""
         return len(self._certificate_fetcher)
 
     def handle_certificate(self, message: CertificateMessage, link: PeerLink) -> None:
-        """Verify and add a chain's certificate, and apply the claims that were waiting for it.
+        """Verify a publisher's certificate, and pass it to its stream with the event ranges announced before it came.
 
         Raises:
             ForgedToken: The certificate's signature is wrong.
@@ -117,12 +117,12 @@ class ControlMessageRouter:
         self._certificate_fetcher.send_requests(self._loop.time())
 
     def handle_batch_without_certificate(self, chain: bytes, link: PeerLink) -> None:
-        """Request the certificate of a chain whose batch could not be verified."""
+        """Request a publisher's certificate from the peer that sent a batch which cannot be verified without it."""
         if self._shares_any_stream_with(link):
             self._certificate_fetcher.request_certificate_for_batch(chain, link, self._loop.time())
 
     def route_peer_request(self, message: ResendRequest | CertificateRequest, link: PeerLink) -> None:
-        """Pass on a request for batches or certificates, if the peer has shown a ticket for the chain's stream."""
+        """Pass a peer's request for events or certificates to its stream, if the peer has shown a ticket for it."""
         for chain in (message.chain_id,) if isinstance(message, ResendRequest) else message.chain_ids:
             membership = self._stream_memberships_by_chain_id.get(chain)
             if membership is None or not membership.is_peer_authorized(link):
@@ -133,7 +133,7 @@ class ControlMessageRouter:
                 membership.event_forwarder.handle_certificate_request(chain, link)
 
     def handle_events_unavailable(self, message: EventsUnavailableReply, link: PeerLink) -> None:
-        """Pass on a neighbor's reply that it lacks requested events."""
+        """Pass a neighbor's reply that it lacks requested events to the stream that requested them."""
         membership = self._stream_memberships_by_chain_id.get(message.chain_id)
         if membership is not None:
             membership.event_forwarder.handle_events_unavailable(message, link)
@@ -143,7 +143,7 @@ class ControlMessageRouter:
         self._certificate_fetcher.send_requests(self._loop.time())
 
     def remove_link(self, link: PeerLink) -> None:
-        """Drop a closed link's claims about chains that are not certified yet."""
+        """Stop fetching certificates over a closed link, and drop its announcements that were waiting for them."""
         self._certificate_fetcher.remove_link(link)
 
     def _shares_any_stream_with(self, link: PeerLink) -> bool:
@@ -155,7 +155,7 @@ class ControlMessageRouter:
 
 @dataclass(slots=True)
 class _MissingCertificate:
-    """An uncertified chain, with the links that mentioned it and the range that each claimed, if any."""
+    """A publisher certificate to fetch, with the links that may have it and the event range that each announced."""
 
     announced_ranges_by_link: dict[PeerLink, AnnouncedEventRange | None] = field(default_factory=dict)
     is_requested: bool = False
@@ -163,7 +163,10 @@ class _MissingCertificate:
 
 @dataclass(slots=True)
 class _LinkCertificateRequests:
-    """The certificates to fetch from one link. Both dictionaries map a chain to its number of failed attempts."""
+    """The publisher certificates to fetch over one link, queued or requested, each with its failed attempts.
+
+    Both dictionaries are keyed by chain ID.
+    """
 
     attempts_by_queued_chain_id: dict[bytes, int] = field(default_factory=dict)
     attempts_by_requested_chain_id: dict[bytes, int] = field(default_factory=dict)
@@ -175,7 +178,7 @@ class _LinkCertificateRequests:
 
 
 class CertificateFetcher:
-    """Fetches missing chain certificates from the neighbors that mentioned the chains.
+    """A fetcher of missing publisher certificates, which asks the neighbors that mentioned the publishers' events.
 
     Each certificate is requested from one link at a time, and each link gets a limited number of requests at
     a time. A neighbor's claims about a chain are stored until the certificate arrives. Every link has its own quota
@@ -196,7 +199,7 @@ class CertificateFetcher:
     def queue_certificate_request(
         self, chain: bytes, link: PeerLink, head: AnnouncedEventRange | None = None
     ) -> None:
-        """Record that a link mentioned an uncertified chain. The next `send_requests` asks for its certificate."""
+        """Queue a request to `link` for a publisher's missing certificate. A later `send_requests` sends it."""
         missing = self._missing_certificates.get(chain)
         if missing is not None and link in missing.announced_ranges_by_link:
             missing.announced_ranges_by_link[link] = head or missing.announced_ranges_by_link[link]
@@ -215,7 +218,10 @@ class CertificateFetcher:
             requests.attempts_by_queued_chain_id[chain] = 0
 
     def request_certificate_for_batch(self, chain: bytes, link: PeerLink, now: float) -> None:
-        """Request the certificate for an unverifiable batch, at most once a second per link, since chains can be invented."""
+        """Request the certificate that is needed to verify a received batch, at most once a second for each link.
+
+        The limit is needed because a peer can invent chain IDs.
+        """
         requests = self._get_link_requests(link)
         if now - requests.last_unknown_batch_request_at >= _UNKNOWN_BATCH_REQUEST_INTERVAL_S:
             requests.last_unknown_batch_request_at = now
@@ -238,7 +244,7 @@ class CertificateFetcher:
         return missing.announced_ranges_by_link
 
     def send_requests(self, now: float) -> None:
-        """Send the next request to each link that has none outstanding. A link that timed out moves to the end."""
+        """Send queued certificate requests to each link that has none outstanding. A link that timed out is asked last."""
         for link, requests in tuple(self._requests_by_link.items()):
             if (
                 requests.attempts_by_requested_chain_id
@@ -264,7 +270,7 @@ class CertificateFetcher:
                     link.send_control_message(encode_message(CertificateRequest(chains)))
 
     def remove_link(self, link: PeerLink) -> None:
-        """Drop a closed link with its claims and requests."""
+        """Drop a closed link's certificate requests, and the event ranges that it announced."""
         requests = self._requests_by_link.pop(link, None)
         if requests is not None:
             for chain in requests.attempts_by_requested_chain_id:

@@ -52,7 +52,11 @@ class LinkConnection(Connection):
         self.last_received_at = self.loop.time()
 
     def data_received(self, data: bytes) -> None:
-        """Record that the peer is alive, and abort if it sends too much too early or does not read."""
+        """Parse incoming bytes, and record that the peer is alive.
+
+        The connection is aborted if the peer sends too much before the link has started, or does not read what it is
+        sent.
+        """
         self.last_received_at = self.loop.time()
         if self.link is None:
             self._byte_count_before_link_start += len(data)
@@ -173,7 +177,10 @@ class RelayLink:
             self._connection.loop.call_soon(self._run_scheduled_flush)
 
     def _drop_oldest_batches(self) -> None:
-        """Shrink the send queue to three quarters of its limit. Dropping several batches at once amortizes the scan."""
+        """Drop the oldest event batches until the send queue is down to three quarters of its limit.
+
+        Dropping several batches at once amortizes the scan.
+        """
         target_bytes = self._config.link_bytes * 3 // 4
         remaining: deque[tuple[bytes, bool]] = deque()
         newest = self._send_queue.pop()
@@ -220,7 +227,7 @@ class RelayLink:
             yield message
 
     def handle_frame(self, frame: bytes) -> None:
-        """Process one WebSocket message from the peer. An error closes only this link."""
+        """Pass one WebSocket message from the peer to the `on_frame` callback. An error closes only this link."""
         self.run_or_close_on_error(partial(self._on_frame, self, frame))
 
     def run_or_close_on_error(self, action: Callable[[], None]) -> None:

@@ -67,16 +67,16 @@ class LinkHandler(Protocol):
         """Return the URL and ticket for dialing `peer`, or None if this node should not dial it."""
 
     def on_link_opened(self, link: RelayLink) -> None:
-        """Handle a new link."""
+        """Start using a link to another node that has just opened."""
 
     def on_link_closed(self, link: RelayLink) -> None:
-        """Handle the end of a link."""
+        """Stop using a link that has closed, or that a newer link to the same node has replaced."""
 
     def on_dial_failed(self, peer: str) -> None:
         """Handle a failed attempt to dial `peer`, which is retried as long as the link is wanted."""
 
     def on_frame(self, link: RelayLink, frame: bytes) -> None:
-        """Process a WebSocket message from a link. Raise ProtocolError to close the link."""
+        """Decode and dispatch the messages in a WebSocket frame from a peer. Raise ProtocolError to close the link."""
 
 
 class LinkManager:

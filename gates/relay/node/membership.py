@@ -17,7 +17,7 @@ When the tracker replaces neighbors, the old ones are kept until the new ones ha
 most, so that the stream is not interrupted. An assigned neighbor that does not join within `relay.dial_s` is reported
 as unreachable.
 
-`reconcile` applies all of these timeouts. It runs periodically and after each change.
+`reconcile_neighbors` applies all of these timeouts. It runs periodically and after each change.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class StreamMembership:
         """Start outside the stream. `on_status_changed` is called when the tracker needs a new status for it."""
         self._dial_timeout_s = dial_timeout_s
         self._join_sent_at_by_peer: dict[str, float] = {}  # by peer; only recent JOINs
-        self._links_with_postponed_join: dict[str, PeerLink] = {}  # delayed by _MIN_JOIN_INTERVAL_S
+        self._links_with_postponed_join: dict[str, PeerLink] = {}  # delayed by _MIN_JOIN_MESSAGE_INTERVAL_S
         self._unjoined_since_by_neighbor: dict[str, float] = {}  # assigned neighbors that have not joined yet
         self.stream_name = stream
         self.event_forwarder = forwarder
@@ -131,7 +131,7 @@ class StreamMembership:
                     await asyncio.sleep(_REPLICATION_POLL_INTERVAL_S)
 
     def build_status_report(self) -> NodeStreamStatus:
-        """Build this stream's part of the status for the tracker."""
+        """Build this stream's report for the tracker: neighbors with round-trip times, consumers, and publishing key."""
         rtt_by_peer: dict[str, float | None] = dict.fromkeys(self.unreachable_neighbors)
         rtt_by_peer |= {peer: link.rtt_ms for peer, link in self.event_forwarder.neighbor_links.items()}
         return NodeStreamStatus(
@@ -184,7 +184,7 @@ class StreamMembership:
         self._add_neighbor_if_both_joined(link)
 
     def handle_join_message(self, link: PeerLink) -> None:
-        """Record a peer's verified JOIN, and reply with JOIN if the peer is an assigned neighbor."""
+        """Record a peer's verified offer to share the stream (JOIN), and accept if the peer is an assigned neighbor."""
         self._joins_received_by_peer[link.peer_id] = (link, self._loop.time())
         if self.is_joined and link.peer_id in self.assigned_neighbors:
             self.offer_stream_to_peer(link)
@@ -201,7 +201,7 @@ class StreamMembership:
             self.reconcile_neighbors()
 
     def reconcile_neighbors(self) -> None:
-        """Send postponed JOINs, detect unreachable neighbors, and leave the peers that are not assigned."""
+        """Send delayed offers to share the stream, report unreachable neighbors, and leave peers that are not assigned."""
         now = self._loop.time()
         for peer in [
             peer
@@ -238,7 +238,10 @@ class StreamMembership:
                 self._on_status_changed(self.stream_name)
 
     def _leave_unassigned_peers(self, now: float) -> None:
-        """Leave former neighbors. While replacements are still connecting, leave only as many as have been replaced."""
+        """Stop sharing the stream with peers that the tracker no longer assigns as neighbors.
+
+        While their replacements are still connecting, only as many are left as have been replaced.
+        """
         unassigned = [peer for peer in self._joins_sent_by_peer if peer not in self.assigned_neighbors]
         if not unassigned:
             return
@@ -270,7 +273,7 @@ class StreamMembership:
             self.reconcile_neighbors()
 
     def leave_all_neighbors(self) -> None:
-        """Drop all assignments, and send LEAVE to every peer that has sent or received a JOIN."""
+        """Forget the assigned neighbors, and tell every peer involved that this node no longer shares the stream."""
         self.assigned_neighbors = {}
         self.unreachable_neighbors.clear()
         for link in {

@@ -72,7 +72,10 @@ _LINK_CONGESTION_POLL_INTERVAL_S: Final = 0.005
 
 
 class RelayNode:
-    """The overlay node that replicates this process's streams. It must be created on the event loop."""
+    """A peer-to-peer node that exchanges the events of this process's streams with other relays.
+
+    It must be created on the event loop.
+    """
 
     def __init__(
         self,
@@ -173,7 +176,7 @@ class RelayNode:
         self._tracker_sessions.schedule_status_report()
 
     async def remove_stream(self, stream: str) -> None:
-        """Hand over a stream's unreplicated events, leave its overlay, and unregister it."""
+        """Wait briefly for a neighbor to get the events that only this node has, then leave and unregister the stream."""
         if stream in self._memberships_by_stream:
             await self._memberships_by_stream[stream].wait_until_events_replicated()
         membership = self._memberships_by_stream.pop(stream, None)
@@ -199,7 +202,7 @@ class RelayNode:
             self._tracker_sessions.schedule_status_report(stream)
 
     async def wait_until_allowed_to_publish(self, stream: str) -> None:
-        """Join the stream as a publisher, and wait for the certificate of this node's chain.
+        """Join the stream as a publisher, and wait for the tracker's certificate that lets this node publish.
 
         Raises:
             Forbidden: The tracker refuses this node, or does not let it publish.
@@ -242,7 +245,7 @@ class RelayNode:
         return membership.is_connected and not self._tracker_sessions.get_last_error(stream)[1]
 
     async def publish_events(self, stream: str, events: Sequence[Item]) -> None:
-        """Sign and flood events, and then wait up to `relay.dial_s` while all links are congested."""
+        """Sign events and send them to all neighbors, then wait up to `relay.dial_s` while all links are congested."""
         membership = self._get_stream_membership(stream)
         if membership.join_refusal_reason:
             raise Forbidden(membership.join_refusal_reason)
@@ -271,7 +274,7 @@ class RelayNode:
         return membership
 
     def _drop_expired_certificate(self, membership: StreamMembership) -> None:
-        """Discard the local chain's expired certificate, unless no tracker is available to issue a new one."""
+        """Discard this node's expired publisher certificate, unless no tracker is available to issue a new one."""
         local_chain = membership.local_publisher_chain
         if (
             local_chain is not None
@@ -416,7 +419,7 @@ class RelayNode:
         )
 
     def on_link_opened(self, link: RelayLink) -> None:
-        """Offer a new link every stream in which its peer is an assigned neighbor."""
+        """Offer to share with a newly linked peer each stream in which the tracker has assigned it as a neighbor."""
         self._publisher_resend_requester.on_link_opened(link.peer_id)
         for membership in self._memberships_by_stream.values():
             if membership.is_joined and link.peer_id in membership.assigned_neighbors:
@@ -491,7 +494,9 @@ class RelayNode:
     def _handle_join_or_certificate(
         self, link: RelayLink, message: JoinStreamMessage | CertificateMessage, *, can_fetch_keys: bool
     ) -> None:
-        """Verify and apply a JOIN or a certificate. If its signing key is unknown, queue it and fetch the keys first.
+        """Verify and apply a peer's offer to share a stream, or a publisher's certificate.
+
+        If the signing key of its token is unknown, the message is queued while the trackers' keys are fetched.
 
         Raises:
             ProtocolError: The token is forged. The sender is to blame, because honest nodes never forward

@@ -52,7 +52,7 @@ class TrackerClientCallbacks(Protocol):
     """
 
     def build_status_for_tracker(self, url: str) -> NodeStatus | None:
-        """Build the status to send, or return None if the same tracker is served under another URL."""
+        """Build the node's status report, or return None if the node reports to this tracker under another URL."""
 
     def apply_tracker_instructions(
         self, url: str, instructions: TrackerInstructions, status: NodeStatus | None
@@ -63,7 +63,7 @@ class TrackerClientCallbacks(Protocol):
         """Store a tracker's public keys. Raise ProtocolError if `jwks` is invalid."""
 
     def on_status_report_failed(self, url: str) -> None:
-        """Handle a status that the tracker did not answer, or refused."""
+        """React to a status report that the tracker refused or did not answer, such as by switching trackers."""
 
 
 class TrackerClient:
@@ -313,7 +313,7 @@ class TrackerClient:
         ).trackers[:_MAX_TRACKERS_PER_STREAM]
 
     async def fetch_publisher_url_and_ticket(self, node: str, stream: str, chain: str) -> NeighborContact:
-        """Fetch the address of the node that publishes a chain, with a ticket for a link to it.
+        """Fetch the address of the node that publishes the event sequence `chain`, with a ticket for a link to it.
 
         Raises:
             httpx.HTTPError, ClientError, ProtocolError: The request failed.

@@ -64,14 +64,14 @@ def _load_client_tls_context(ca: str) -> ssl.SSLContext:
 
 
 class _TrackerEpochHistory:
-    """A tracker's current epoch and its past ones, so that late instructions from before a restart are ignored."""
+    """The IDs (epochs) of a tracker's current and past runs, used to ignore instructions from before a restart."""
 
     def __init__(self) -> None:
         self._current_epoch = ""
         self._past_epochs: list[str] = []
 
     def accept_unless_outdated(self, epoch: str) -> bool:
-        """Return False for a past epoch. Otherwise make `epoch` the current one and return True."""
+        """Return False if `epoch` identifies a past run of the tracker. Otherwise make it current and return True."""
         if epoch != self._current_epoch:
             if epoch in self._past_epochs:
                 return False
@@ -134,7 +134,7 @@ class TrackerSessions:
         self._epoch_history_by_url[url] = _TrackerEpochHistory()
 
     def start(self) -> None:
-        """Register the node with its first tracker, and start the periodic failback."""
+        """Register the node with its first tracker, and start periodically moving streams back to preferred trackers."""
         if self._default_tracker_url:
             self._start_session(self._default_tracker_url)
             self._start_task(self._run_failback_loop())
@@ -146,7 +146,7 @@ class TrackerSessions:
         return task
 
     def join_stream(self, stream: str) -> None:
-        """Add a stream to the statuses, and look up whether the registry assigns it other trackers."""
+        """Start reporting a stream to the default tracker, and look up whether the registry assigns it other trackers."""
         if stream not in self._tracker_url_by_stream and self._default_tracker_url:
             self._tracker_url_by_stream[stream] = self._default_tracker_url
             self._start_session(self._default_tracker_url)
@@ -220,7 +220,7 @@ class TrackerSessions:
         return next((candidate for candidate in active_urls if candidate in aliases), url)
 
     def leave_stream(self, stream: str) -> None:
-        """Remove a stream from the statuses, and notify its trackers."""
+        """Stop including a stream in the node's status reports, and send its trackers a new report soon."""
         urls = {
             self._tracker_url_by_stream.pop(stream, ""),
             *(url for name, url in self._report_to_old_tracker_until if name == stream),
@@ -262,7 +262,7 @@ class TrackerSessions:
         self._clients_by_url[url].schedule_status_report()
 
     def build_status_for_tracker(self, url: str) -> NodeStatus | None:
-        """Build the status for the tracker at `url`, or return None if it is served under another of its URLs."""
+        """Build the status report for the tracker at `url`, or return None if another URL of that tracker is in use."""
         active_url = self._resolve_url_alias(url)
         if active_url != url:
             self._default_tracker_url = (
@@ -288,7 +288,7 @@ class TrackerSessions:
     def apply_tracker_instructions(
         self, url: str, instructions: TrackerInstructions, status: NodeStatus | None
     ) -> None:
-        """Pass a tracker's instructions to the node, except those of a past epoch or for another tracker's streams."""
+        """Pass on a tracker's instructions, unless they predate its restart or their stream uses another tracker."""
         if not self._epoch_history_by_url[url].accept_unless_outdated(instructions.epoch):
             self._counters.instructions_ignored += 1
             return
@@ -437,7 +437,7 @@ class TrackerSessions:
         )
 
     async def find_publishing_node(self, stream: str, chain: str) -> NeighborContact | None:
-        """Ask the stream's tracker for the node that publishes a chain. Return None if that fails."""
+        """Ask the stream's tracker how to reach the publisher of the event sequence `chain`. Return None on failure."""
         url = self._tracker_url_by_stream.get(stream)
         if url is None:
             return None

@@ -20,9 +20,8 @@ A region label is only a claim. A node that names its victim's region counts as 
 is measured, and attackers who really are in that region cannot be told from other nodes. Two colluding nodes can make
 their own link look as short as they like. The degree bounds the harm, because no node gets more links than that.
 
-The caller reports only existing links, passes on both nodes' measurements together if it has both, and
-removes links that have ended.
-That bounds the memory used for links.
+The caller reports only existing links, passes on both nodes' measurements together if it has both, and removes links
+that have ended. That bounds the memory used for links.
 """
 
 from __future__ import annotations
@@ -95,7 +94,7 @@ class NodeDelayEstimator:
         self._region_by_node[node] = region
 
     def remove_node(self, node: str) -> None:
-        """Remove a node with all reports by it and about it."""
+        """Forget a node's region, and the round-trip times reported for its links."""
         for peer in list(self._reported_rtts.get(node, ())):
             self.remove_link(node, peer)
         self._reported_rtts.pop(node, None)
@@ -116,7 +115,7 @@ class NodeDelayEstimator:
         self._add_region_sample(node, peer)
 
     def remove_link(self, a: str, b: str) -> None:
-        """Drop the reports about the link between two nodes."""
+        """Drop the round-trip times that two nodes have reported for the link between them."""
         if b in self._reported_rtts.get(a, ()):
             del self._reported_rtts[a][b], self._reported_rtts[b][a]
 

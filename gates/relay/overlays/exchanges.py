@@ -32,7 +32,10 @@ MAX_FAILED_LINK_SWAP_PROPOSALS = 8
 
 
 class LinkSwapBudget(NamedTuple):
-    """Limits for one round of link exchanges: on the attempts, and on the shortest-path searches before the last attempt."""
+    """Limits on one search for a link swap that lowers the delay: attempts, and shortest-path searches.
+
+    The limit on searches is checked before each attempt, so the last attempt may exceed it.
+    """
 
     max_attempts: int
     max_shortest_path_searches: float = math.inf
@@ -42,7 +45,7 @@ SINGLE_LINK_SWAP_BUDGET = LinkSwapBudget(1)
 
 
 class LinkSwapResult(NamedTuple):
-    """The nodes that got new neighbors in a round of link exchanges, and the attempts and searches that it took."""
+    """The outcome of trying to swap the ends of two links: the nodes with new neighbors, and the work that it took."""
 
     nodes_with_new_neighbors: frozenset[str]
     attempt_count: int
@@ -50,7 +53,7 @@ class LinkSwapResult(NamedTuple):
 
 
 def sample_source_nodes(nodes: Sequence[str], rng: Random) -> Sequence[str]:
-    """Return the nodes from which the shortest paths are computed to evaluate an exchange."""
+    """Return the nodes from which delays are computed to evaluate a link swap: all, or a sample if there are many."""
     return (
         nodes if len(nodes) <= 2 * SAMPLED_SOURCE_NODE_COUNT else rng.sample(nodes, SAMPLED_SOURCE_NODE_COUNT)
     )

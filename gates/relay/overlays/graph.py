@@ -72,7 +72,7 @@ class OverlayGraph:
         self.add_link(b, e)
 
     def set_previous_neighbors(self, reported: dict[str, list[str]]) -> None:
-        """Make the next `pop_nodes_with_new_neighbors` compare these nodes with the `reported` neighbors, not their previous ones."""
+        """Use each node's `reported` neighbors as the baseline for the next `pop_nodes_with_new_neighbors`."""
         self._previous_neighbors_by_node |= reported
 
     def pop_nodes_with_new_neighbors(self) -> frozenset[str]:
@@ -87,9 +87,8 @@ class OverlayGraph:
     def find_connected_components(self, roots: Sequence[str]) -> list[list[str]]:
         """Group `roots` by connected component, and return the nodes visited in each component.
 
-        A breadth-first search runs from every root in lockstep, until all have met or at most one can
-        continue. In a connected graph, that
-        visits only a small part of it.
+        A breadth-first search runs from every root in lockstep, until all have met or at most one can continue. In a
+        connected graph, that visits only a small part of it.
         """
         parents = list(range(len(roots)))
         search_by_node = {root: search for search, root in enumerate(roots)}

@@ -1,14 +1,12 @@
 """Detection of assigned neighbors that cannot establish their link, from the statuses of both.
 
-If both nodes report the link as missing, the pair is blocked: at once if one could not reach the other, and
-otherwise after a delay, because
-links break and recover. A report from only one node takes longer to count.
+If both nodes report the link as missing, the pair is blocked: at once if one could not reach the other, and otherwise
+after a delay, because links break and recover. A report from only one node takes longer to count.
 
-Each node may have a few pairs blocked, and after that only one now and then. Otherwise a node could refuse
-links until it is paired with its
-victim, and an unreachable node would make all other nodes change their links. If both nodes report the
-failure, it counts against both, since
-neither is known to be at fault. Beyond the limit, the pair stays assigned.
+Each node may have a few pairs blocked, and after that only one now and then. Otherwise a node could refuse links until
+it is paired with its victim, and an unreachable node would make all other nodes change their links. If both nodes
+report the failure, it counts against both, since neither is known to be at fault. Beyond the limit, the pair stays
+assigned.
 """
 
 from __future__ import annotations
@@ -33,10 +31,16 @@ class _MissingLink:
 
 
 class LinkFailureDetector:
-    """Finds the pairs of neighbors in one stream that cannot link, and blocks them for a while. Times are in seconds."""
+    """A detector of assigned neighbors that cannot link, which keeps such pairs of nodes apart for a while.
+
+    Each detector serves one stream. Times are in seconds.
+    """
 
     def __init__(self, timeout_s: float, block_s: float, burst: int) -> None:
-        """Block a pair for `block_s` once its link has been missing for `timeout_s`, up to `burst` pairs of a node at once."""
+        """Keep two nodes apart for `block_s` seconds once their link has been missing for `timeout_s` seconds.
+
+        At most `burst` pairs of one node can be blocked at once.
+        """
         self._missing_link_timeout_s = timeout_s
         self._pair_block_duration_s = block_s
         self._pair_block_rate_limiter = KeyedRateLimiter(_PAIR_BLOCK_RATE_INTERVAL_S, burst)
@@ -75,13 +79,16 @@ class LinkFailureDetector:
         return blocked_peers
 
     def remove_node(self, node: str) -> None:
-        """Forget a node's missing links. Its count of blocked pairs stays, because it could rejoin to get new neighbors."""
+        """Forget the reports of missing links by and about a node.
+
+        Its count of blocked pairs stays, because the node could otherwise rejoin to get new neighbors.
+        """
         self._missing_links.pop(node, None)
         for missing_links in self._missing_links.values():
             missing_links.pop(node, None)
 
     def pop_unblocked_node_pairs(self, now: float) -> list[tuple[str, str]]:
-        """Remove and return the pairs whose block has expired."""
+        """Remove and return the pairs of nodes that were kept apart after a failed link, and may now link again."""
         pairs: list[tuple[str, str]] = []
         while self._blocked_node_pairs and self._blocked_node_pairs[0][0] <= now:
             _, node, peer = self._blocked_node_pairs.popleft()

@@ -1,6 +1,6 @@
 """The tracker's view of one stream's overlay: its members, their assigned neighbors, and their reports.
 
-`Topology` decides which nodes are neighbors. This module turns its decisions into instructions, and feeds
+`OverlayTopology` decides which nodes are neighbors. This module turns its decisions into instructions, and feeds
 statuses back into it.
 
 *Counters.* Whenever a node's neighbors change, its instructions get the next number of a tracker-wide
@@ -52,14 +52,17 @@ _MAX_NODES_AWAITING_RTT_DIVISOR = 4  # Exchanges pause while a quarter of the no
 
 
 class LinkReportingGracePeriod(NamedTuple):
-    """A period in which a stream's nodes only report their existing links. Times are on the tracker's clock."""
+    """A period in which the tracker assigns no neighbors, but waits for nodes to report their existing links.
+
+    It applies to one stream. Times are on the tracker's clock.
+    """
 
     earliest_end_at: float
     latest_end_at: float
 
     @classmethod
     def for_tracker_failover(cls, config: TrackerConfig, now: float) -> LinkReportingGracePeriod:
-        """Create the period for nodes that arrive one by one from another tracker. It can end as soon as all are here."""
+        """Create the waiting period for nodes that move here from another tracker. It can end once all have arrived."""
         return cls(now + _MIN_FAILOVER_GRACE_PERIOD_S, now + config.return_s)
 
 
@@ -87,7 +90,10 @@ class LinkedNodePairs:
 
 @dataclass(slots=True)
 class OverlayMember:
-    """A node in one stream: its newest status, and its assigned neighbors with the counter and time of that assignment."""
+    """The tracker's record of a node in one stream: its newest status report and its assigned neighbors.
+
+    It also holds the sequence number and the time of that assignment.
+    """
 
     last_reported_status: NodeStreamStatus
     assigned_neighbors: frozenset[str] = frozenset()
@@ -97,7 +103,10 @@ class OverlayMember:
 
 @dataclass(slots=True)
 class LinkSwapBackoff:
-    """Back-off state of the link exchanges in one overlay: the end of a pause, and the attempts since the last success."""
+    """Back-off state of the search for faster links in one stream: the end of a pause, and the failed attempts.
+
+    The attempts are counted since the last success.
+    """
 
     paused_until: float = 0.0
     failed_attempt_count: int = 0
@@ -154,7 +163,10 @@ class StreamOverlay:
     def handle_node_status(
         self, node: str, status: NodeStreamStatus, epoch: str, now: float
     ) -> Collection[str]:
-        """Process a node's status for this stream, adding the node if it is new."""
+        """Record a node's status report, assign neighbors if it is new, and return the nodes that need new instructions.
+
+        Links that the node reports as failed are replaced.
+        """
         member = self.members_by_node_id.get(node)
         if member is None:
             self._start_grace_period_if_needed(status, now)
@@ -196,7 +208,7 @@ class StreamOverlay:
         return self._assign_neighbors_from_topology(changed | member.assigned_neighbors, now)
 
     def apply_timeouts(self, now: float) -> Collection[str]:
-        """End the wait for nodes to report their links if it is over, and let expired blocked pairs link again."""
+        """End the wait for nodes to report their links if it is over, and let nodes link again whose block has expired."""
         if self.link_reporting_grace_period is not None:
             if now < self._next_timeout_check_at or now < self.link_reporting_grace_period.earliest_end_at:
                 return ()
@@ -243,7 +255,7 @@ class StreamOverlay:
         return self._assign_neighbors_from_topology(self.members_by_node_id, now)
 
     def swap_links_to_reduce_delay(self, budget: LinkSwapBudget, now: float) -> LinkSwapResult:
-        """Try to exchange two links for faster ones, leaving out the nodes that have taken part too often."""
+        """Try swapping the ends of two links to lower the delay, sparing nodes whose links were swapped too often."""
         disturbed_at, search_backoff = self.last_non_swap_link_change_at, self.link_swap_backoff
         limiters = (self._link_swap_rate_limiter, self._post_swap_cooldown_limiter)
         excluded_nodes = [
@@ -270,7 +282,7 @@ class StreamOverlay:
         return bool(_get_open_links(self.members_by_node_id[node].last_reported_status))
 
     def is_awaiting_rtt_measurements(self, now: float) -> bool:
-        """Return whether so many nodes have just had links exchanged that the next exchange should wait for measurements."""
+        """Return whether so many nodes have just had links swapped that further swaps should await new round-trip times."""
         self._post_swap_cooldown_limiter.evict_idle_keys(now)
         return _MAX_NODES_AWAITING_RTT_DIVISOR * len(self._post_swap_cooldown_limiter) >= len(
             self.members_by_node_id
@@ -305,7 +317,7 @@ class StreamOverlay:
         )
 
     def _start_grace_period_if_needed(self, status: NodeStreamStatus, now: float) -> None:
-        """Start a grace period if an arriving node has links to nodes that have not arrived yet."""
+        """Pause neighbor assignment if an arriving node has links to nodes that have not reported to this tracker yet."""
         if not self.members_by_node_id or has_previously_assigned_links(status):
             self._last_node_arrival_at = (
                 now  # Nodes without links can arrive at any time, so they do not extend the period.
@@ -333,7 +345,7 @@ class StreamOverlay:
         return changed_nodes
 
     def _assign_neighbors_from_topology(self, nodes: Iterable[str], now: float) -> Collection[str]:
-        """Copy the topology's neighbors to the given members, and return those that need new instructions."""
+        """Assign `nodes` the neighbors that they have in the link graph, and return those that need new instructions."""
         changed_nodes: list[str] = []
         for node in nodes:
             member = self.members_by_node_id.get(node)
@@ -352,7 +364,7 @@ class StreamOverlay:
         return self._assign_new_instruction_numbers(changed_nodes, now)
 
     def _assign_new_instruction_numbers(self, changed_nodes: Collection[str], now: float) -> Collection[str]:
-        """Give the instructions of these nodes new counters, because their neighbors have changed."""
+        """Give the instructions of `changed_nodes` new sequence numbers, because their neighbors have changed."""
         for node in changed_nodes:
             member = self.members_by_node_id[node]
             self.topology_version = member.instruction_sequence_number = next(

@@ -43,11 +43,10 @@ class LinkSwapScheduler:
 
     The optimization runs in rounds, each of which tries to exchange the ends of two links to lower the delay.
 
-    Only overlays without recent changes take part. A round keeps at most one exchange and blocks the event
-    loop for about 10 ms, and all
-    rounds together take at most a tenth of the time. The cost is estimated from the number of searches, not
-    measured, so that the same calls build the same overlays. An overlay without a success for long is paused until
-    nodes join or leave, or for some minutes, because delays change. Times are on the tracker's clock.
+    Only overlays without recent changes take part. A round keeps at most one exchange and blocks the event loop for
+    about 10 ms, and all rounds together take at most a tenth of the time. The cost is estimated from the number of
+    searches, not measured, so that the same calls build the same overlays. An overlay without a success for long is
+    paused until nodes join or leave, or for some minutes, because delays change. Times are on the tracker's clock.
     """
 
     def __init__(self, config: TrackerConfig) -> None:
@@ -58,13 +57,13 @@ class LinkSwapScheduler:
 
     @property
     def has_pending_work(self) -> bool:
-        """Whether another round of exchanges is due soon."""
+        """Whether another round of link swaps, which lower the delay between relays, is due soon."""
         return self._has_pending_work
 
     def pick_overlay_to_optimize(
         self, overlays: Mapping[str, StreamOverlay], now: float
     ) -> StreamOverlay | None:
-        """Return the overlay in which to try exchanges now, or None."""
+        """Return the stream's relay network in which to try swapping links for faster ones now, or None."""
         if not self._config.improve_s or now < self._next_swap_round_at:
             return None
         if not self._streams_to_optimize:
@@ -84,7 +83,7 @@ class LinkSwapScheduler:
 
     @staticmethod
     def compute_swap_budget(overlay: StreamOverlay) -> LinkSwapBudget:
-        """Return the limits for one round of exchanges in `overlay`."""
+        """Return how many attempts and shortest-path searches one round of link swaps in `overlay` may use."""
         node_count = len(overlay.members_by_node_id)
         attempts = min(
             _MAX_FAILED_LINK_SWAPS_PER_NODE * node_count - overlay.link_swap_backoff.failed_attempt_count,
@@ -99,7 +98,7 @@ class LinkSwapScheduler:
         )
 
     def record_swap_result(self, overlay: StreamOverlay, result: LinkSwapResult, now: float) -> None:
-        """Schedule the next round by the cost of this one, and pause the overlay after too many failed attempts."""
+        """Schedule the next round of link swaps by the cost of this one, and pause a stream after many failed attempts."""
         node_count = len(overlay.members_by_node_id)
         spent_s = (
             result.shortest_path_search_count * node_count * _PATH_SEARCH_COST_PER_NODE_S
@@ -180,11 +179,11 @@ class StreamOverlayManager:
         return sorted(self._overlays_by_stream)
 
     def get_overlay(self, stream: str) -> StreamOverlay | None:
-        """Return a stream's overlay, or None if the stream has no nodes."""
+        """Return the network of relays that carry a stream, or None if the stream has no nodes."""
         return self._overlays_by_stream.get(stream)
 
     def get_overlay_or_raise(self, stream: str) -> StreamOverlay:
-        """Return a stream's overlay. Raise NotFound if the stream has no nodes."""
+        """Return the network of relays that carry a stream. Raise NotFound if the stream has no nodes."""
         overlay = self._overlays_by_stream.get(stream)
         if overlay is None:
             raise NotFound(f"there is no node in the stream {stream!r:.200}")
@@ -198,7 +197,10 @@ class StreamOverlayManager:
     def handle_node_status(
         self, node: str, stream: str, status: NodeStreamStatus, now: float
     ) -> Collection[str]:
-        """Process a node's status for a stream, creating the overlay if this is its first node."""
+        """Apply a node's status report to a stream's relay network, and return the nodes that need new instructions.
+
+        The network is created with its first node.
+        """
         overlay = self._overlays_by_stream.get(stream)
         if overlay is None:
             overlay = self._overlays_by_stream[stream] = self._create_overlay(stream, status, now)
@@ -213,7 +215,7 @@ class StreamOverlayManager:
         return changed_nodes
 
     def run_periodic_work(self, now: float) -> list[str]:
-        """Do the periodic work of all overlays, and run a round of link exchanges if one is due."""
+        """Apply every stream's timeouts, try link swaps if due, and return the nodes that need new instructions."""
         changed_nodes = [
             node for overlay in self._overlays_by_stream.values() for node in overlay.apply_timeouts(now)
         ]
@@ -229,13 +231,16 @@ class StreamOverlayManager:
         return changed_nodes
 
     def restart_grace_period(self, now: float) -> None:
-        """Put all overlays into the grace period of a fresh start, because the registry has not been read yet."""
+        """Suspend neighbor assignment in all streams as if the tracker had just started.
+
+        This is needed while the stream registry has not been read yet.
+        """
         self._started_at = now
         for overlay in self._overlays_by_stream.values():
             overlay.link_reporting_grace_period = self._get_startup_grace_period()
 
     def update_neighbors_per_node(self, now: float) -> list[str]:
-        """Apply the degree that the registry now specifies for each stream."""
+        """Apply each stream's number of neighbors per node from the registry. Return the nodes that need instructions."""
         changed_nodes: list[str] = []
         for stream, overlay in self._overlays_by_stream.items():
             degree = self._get_neighbors_per_node(stream) or self._config.degree

@@ -28,9 +28,8 @@ class ShortestRoute(NamedTuple):
 class DelayStatistics:
     """Delivery delays over all ordered pairs of distinct, connected nodes. The field names are keys of `GET /latency`.
 
-    All values are 0 if there are no pairs. `diameter_hops` is the largest minimum number of hops between two
-    nodes; computed from a sample
-    of sources, it may be too low.
+    All values are 0 if there are no pairs. `diameter_hops` is the largest minimum number of hops between two nodes;
+    computed from a sample of sources, it may be too low.
     """
 
     mean_ms: float

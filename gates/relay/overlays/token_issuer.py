@@ -28,7 +28,7 @@ class _IssuedLinkTicket(NamedTuple):
 
 
 class _IssuedCertificate(NamedTuple):
-    """A chain's newest certificate, with the claims that it contains."""
+    """The newest certificate issued to a publishing node, with the JWT claims that it contains."""
 
     node_id: str
     publisher_client_id: str
@@ -38,7 +38,9 @@ class _IssuedCertificate(NamedTuple):
 
 
 class StreamTokenIssuer:
-    """Signs and caches the link tickets and chain certificates of one stream.
+    """The issuer of one stream's JWTs: tickets that let two nodes link, and certificates that let a node publish.
+
+    Signed tokens are cached.
 
     Tokens expire after `lifetime_s` seconds. `wall_clock` returns the Unix time.
     """
@@ -66,7 +68,7 @@ class StreamTokenIssuer:
         ] = {}  # each node's last rejected key and proof
 
     def get_link_ticket(self, a: str, b: str) -> str:
-        """Return a cached ticket for two neighbors, which is valid for at least half of its lifetime."""
+        """Return a cached token that lets two neighbors link, and that is valid for at least half of its lifetime."""
         pair = (a, b) if a < b else (b, a)
         now = self._wall_clock()
         issued = self._link_tickets_by_node_pair.get(pair)
@@ -77,7 +79,7 @@ class StreamTokenIssuer:
         return issued.token
 
     def sign_uncached_link_ticket(self, a: str, b: str) -> str:
-        """Sign a new ticket for two nodes that need not be neighbors."""
+        """Sign a new token that lets two nodes link, whether or not they are assigned neighbors."""
         self._counters.signed += 1
         return self._signing_key.sign_link_ticket(
             self._stream_name, a, b, self._tracker_epoch, self._wall_clock() + self._token_lifetime_s
@@ -90,7 +92,10 @@ class StreamTokenIssuer:
     def get_publisher_certificate(
         self, key: str, proof: str, publisher: str, node: str, links_at: str
     ) -> str:
-        """Return the certificate of a node's chain, or "" if the proof is wrong or the node has too many chains.
+        """Return the certificate that lets a node publish events signed with `key`, or "" if it is refused.
+
+        It is refused if `proof` does not show that the node holds the private key, or if the node has too many
+        certificates.
 
         `key` and `proof` are in base64url.
         """
@@ -122,12 +127,15 @@ class StreamTokenIssuer:
         return token
 
     def find_publishing_node_id(self, chain: str) -> str | None:
-        """Return the node that publishes a chain, or None if the chain is unknown."""
+        """Return the ID of the node that publishes the event sequence `chain`, or None if that is unknown."""
         issued = self._certificates_by_chain_id.get(chain)
         return issued.node_id if issued is not None else None
 
     def _verify_key_possession_proof(self, key: str, proof: str, node: str) -> bool:
-        """Verify a key proof. A rejected proof is remembered, because the node repeats it with every status."""
+        """Return whether `proof` shows that a node holds the private key for the public `key`.
+
+        A rejected proof is remembered, because the node repeats it with every status.
+        """
         if self._rejected_key_proofs_by_node.get(node) == (key, proof):
             return False
         self._counters.proofs += 1

@@ -1,26 +1,20 @@
 """The topology of one stream's overlay: a random regular graph of low degree that prefers links between nearby nodes.
 
-Every node has `degree` links, so a publisher's traffic does not grow with the overlay, and losing a node
-loses no events. Only the tracker
-chooses links, so a node cannot pick a victim as its neighbor.
+Every node has `degree` links, so a publisher's traffic does not grow with the overlay, and losing a node loses no
+events. Only the tracker chooses links, so a node cannot pick a victim as its neighbor.
 
-*Joining.* A new node first takes free slots. Then it is inserted into existing links: the link is removed,
-and both of its ends are linked
-to the new node. That fills two slots at a time and keeps all other degrees. This is the interposition of SWAN
-(Bourassa and Holt, 2003), as
-used by the tracker in "The Streamr Network: Performance and Scalability" (2020).
+*Joining.* A new node first takes free slots. Then it is inserted into existing links: the link is removed, and both of
+its ends are linked to the new node. That fills two slots at a time and keeps all other degrees. This is the
+interposition of SWAN (Bourassa and Holt, 2003), as used by the tracker in "The Streamr Network: Performance and
+Scalability" (2020).
 
-*Leaving.* The former neighbors are paired with each other. If two of them are already linked, they are
-inserted into another link together,
-each taking one end.
+*Leaving.* The former neighbors are paired with each other. If two of them are already linked, they are inserted into
+another link together, each taking one end.
 
-*Choosing the link.* "uniform" is the published algorithm, and picks any link. "detour" samples some links,
-and picks the link p-q for node v
-with a weight of 1/(w(v,p) + w(v,q) - w(p,q) + 1 ms)^2. Nearby nodes thus cluster, while links between regions
-survive, because insertion next
-to either of their ends costs no detour. With a lower exponent, good links wear away as nodes come and go;
-always taking the best link would
-always pick the same one.
+*Choosing the link.* "uniform" is the published algorithm, and picks any link. "detour" samples some links, and picks
+the link p-q for node v with a weight of 1/(w(v,p) + w(v,q) - w(p,q) + 1 ms)^2. Nearby nodes thus cluster, while links
+between regions survive, because insertion next to either of their ends costs no detour. With a lower exponent, good
+links wear away as nodes come and go; always taking the best link would always pick the same one.
 
 These invariants hold after each call, except between `adopt` and `repair`:
 
@@ -127,9 +121,8 @@ class OverlayTopology:
     def add_node_with_reported_links(self, node: str, reported: Iterable[str]) -> None:
         """Add a node with the links that it reports from before the tracker's restart. `repair_links` creates the links.
 
-        A link that only one end reports is kept if both nodes are present and have a free slot. Links that
-        both ends report, or that already
-        existed, take priority, so a false report cannot displace a real link.
+        A link that only one end reports is kept if both nodes are present and have a free slot. Links that both ends
+        report, or that already existed, take priority, so a false report cannot displace a real link.
         """
         if node not in self:
             self._graph.add_node(node)
@@ -181,7 +174,7 @@ class OverlayTopology:
         return self._graph.pop_nodes_with_new_neighbors()
 
     def allow_link(self, node: str, peer: str) -> None:
-        """Allow two blocked nodes to be linked again."""
+        """Allow two nodes that `forbid_link` has kept apart to be linked again."""
         for end, other_end in ((node, peer), (peer, node)):
             self._forbidden_peers_by_node.get(end, {}).pop(other_end, None)
 
@@ -191,11 +184,10 @@ class OverlayTopology:
         budget: LinkSwapBudget = SINGLE_LINK_SWAP_BUDGET,
         excluded_nodes: Collection[str] = (),
     ) -> LinkSwapResult:
-        """Try exchanges of two links until one lowers the total delay by a thousandth, or the budget is spent.
+        """Try swapping the ends of two links until a swap lowers the total delay by 0.1%, or `budget` is spent.
 
-        `excluded_nodes` keep their links. Each exchange is evaluated by shortest paths from all nodes, or
-        from a sample in a large overlay. One
-        search takes about 50 µs with 64 nodes.
+        `excluded_nodes` keep their links. Each exchange is evaluated by shortest paths from all nodes, or from a sample
+        in a large overlay. One search takes about 50 µs with 64 nodes.
         """
         sources = sample_source_nodes(self._graph.nodes, self._rng)
         propose = partial(self._propose_link_swap, frozenset(excluded_nodes))

@@ -87,7 +87,10 @@ DEFAULT_LINK_FRAME_LIMITS: Final = LinkFrameLimits()
 
 @dataclass(frozen=True, slots=True)
 class CertificateMessage:
-    """A chain's certificate as signed by the tracker. `has_published_events` is False if the chain has published nothing yet."""
+    """A message that passes on a publisher's certificate, as signed by the tracker.
+
+    `has_published_events` is False if the publisher has published nothing with this certificate's key yet.
+    """
 
     certificate_jwt: str = field(repr=False)
     has_published_events: bool = False
@@ -110,7 +113,7 @@ class LeaveStreamMessage:
 
 @dataclass(frozen=True, slots=True)
 class CachedEventRangesMessage:
-    """Announcement of the events that the sender has cached, for each chain.
+    """An announcement of the range of events that the sender has cached from each publisher.
 
     Attributes:
         ranges_by_chain_id: Oldest and newest sequence number by chain. If nothing is cached, the oldest is the
@@ -123,7 +126,7 @@ class CachedEventRangesMessage:
 
 
 class AnnouncedEventRange(NamedTuple):
-    """The range of one chain's events that a neighbor has announced in a HEADS message."""
+    """The range of one publisher's events that a neighbor has announced as cached."""
 
     oldest_event_number: int
     newest_event_number: int
@@ -132,7 +135,7 @@ class AnnouncedEventRange(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ResendRequest:
-    """Request to resend the events `first_event_number` to `last_event_number` of a chain."""
+    """A request to resend one publisher's events from `first_event_number` to `last_event_number`."""
 
     chain_id: bytes
     first_event_number: int
@@ -141,7 +144,7 @@ class ResendRequest:
 
 @dataclass(frozen=True, slots=True)
 class EventsUnavailableReply:
-    """Reply to a resend request: the sender has none of the events `first_event_number` to `last_event_number` of the chain."""
+    """A reply to a resend request, saying that the sender has none of a publisher's events in the given range."""
 
     chain_id: bytes
     first_event_number: int
@@ -157,7 +160,7 @@ class ResentBatch:
 
 @dataclass(frozen=True, slots=True)
 class CertificateRequest:
-    """Request for the certificates of chains for which the sender has no valid one."""
+    """A request for the publisher certificates that the sender needs to verify the events of `chain_ids`."""
 
     chain_ids: tuple[bytes, ...]
 
@@ -216,7 +219,7 @@ def encode_message(message: LinkMessage) -> bytes:
 
 
 def split_cached_ranges_message(heads: CachedEventRangesMessage) -> Iterator[CachedEventRangesMessage]:
-    """Split a HEADS message into messages within the size limit. Yield nothing if it is empty."""
+    """Split an announcement of cached events into messages within the size limit. Yield nothing if it is empty."""
     entries = list(heads.ranges_by_chain_id.items())
     for start in range(0, len(entries), _MAX_CACHED_RANGES_PER_MESSAGE):
         ranges = dict(entries[start : start + _MAX_CACHED_RANGES_PER_MESSAGE])

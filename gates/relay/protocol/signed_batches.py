@@ -76,7 +76,10 @@ DEFAULT_BATCH_LIMITS: Final = BatchLimits()
 
 @dataclass(frozen=True, slots=True)
 class SignedBatch:
-    """The events `first_event_number` to `last_event_number` of a chain. `wire_bytes` holds the complete batch, exactly as it is forwarded."""
+    """Consecutive events of one publisher, under one signature.
+
+    `wire_bytes` holds the complete batch, exactly as it is forwarded.
+    """
 
     chain_id: bytes
     first_event_number: int
@@ -101,7 +104,7 @@ class SignedBatch:
 
 
 def derive_chain_id(stream: str, node: str, public_key: bytes) -> bytes:
-    """Derive the 8-byte ID of the chain that `node` publishes in `stream` with an Ed25519 public key.
+    """Derive the 8-byte ID of the event sequence (chain) that `node` publishes in `stream` with an Ed25519 key.
 
     Each chain has its own key. To claim another node's chain, an attacker needs a second preimage, which
     takes 2^64 tries.
@@ -112,7 +115,7 @@ def derive_chain_id(stream: str, node: str, public_key: bytes) -> bytes:
 
 
 def create_key_possession_proof(stream: str, node: str, key: Ed25519PrivateKey) -> bytes:
-    """Sign a proof for the trackers that `node` holds the private key of its chain in `stream`."""
+    """Sign a proof for the trackers that `node` holds the private key with which it signs its events in `stream`."""
     return key.sign(_join_fields_with_nul_bytes(_KEY_PROOF_SIGNATURE_PREFIX, stream, node))
 
 

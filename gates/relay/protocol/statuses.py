@@ -92,7 +92,7 @@ _Base64Signature = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class NodeStreamStatus:
-    """A node's report on one stream that it has joined.
+    """A node's report to its tracker on one stream that it has joined: its links, consumers and publishing key.
 
     Attributes:
         epoch: Epoch of the newest instructions that the node has applied; empty before the first.
@@ -194,7 +194,7 @@ class NeighborContact:
 
 @dataclass(frozen=True, slots=True)
 class StreamInstructions:
-    """A tracker's complete instructions to one node for one stream.
+    """A tracker's complete instructions to one node for one stream, such as which neighbors to link with.
 
     Attributes:
         counter: Sequence number of the instructions within the tracker's epoch.

@@ -104,7 +104,7 @@ class TrackerSigningKey:
     def sign_publisher_certificate(  # noqa: PLR0913, PLR0917 - one argument for each claim
         self, stream: str, key: bytes, publisher: str, node: str, links_at: str, expires: float
     ) -> str:
-        """Sign a certificate for the chain whose batches are verified with the 32-byte Ed25519 public `key`."""
+        """Sign a JWT certifying that `node` publishes in `stream` with the 32-byte Ed25519 public `key`."""
         claims = {
             "stream": stream,
             "key": encode_base64url(key),
@@ -183,7 +183,7 @@ class LinkTicket:
 
 @dataclass(frozen=True, slots=True)
 class PublisherChainCertificate:
-    """A verified statement that batches of `chain_id` signed with `public_key` were published by `publisher_client_id` at `node_id`.
+    """A tracker's verified statement of which client and node publish the events signed with `public_key`.
 
     `publisher_client_id` is a client ID, or empty if the tracker does not authenticate clients. `link_url` is the
     node's link URL.
@@ -262,7 +262,7 @@ class TrustedTrackerKeys:
         )
 
     def verify_certificate(self, token: str, now: float) -> PublisherChainCertificate:
-        """Verify a chain certificate at the Unix time `now`, and return its content.
+        """Verify a publisher's certificate at the Unix time `now`, and return its content.
 
         Raises:
             ForgedToken: The signature is wrong.

@@ -8,11 +8,10 @@
 | has scope `admin`                                   | see all overlays, the metrics and the state         |
 | any client                                          | get the web page, the public keys and basic health  |
 
-A tracker issues no access tokens. It validates them as a broker with `security.provider` does, by the
-issuer's keys, the audience and the
-times. It does not ask the issuer about each token, so a revoked token stays valid here until it expires.
-Changes to the permissions and the
-registry apply at once. A node ID belongs to its client for as long as the node is alive.
+A tracker issues no access tokens. It validates them as a broker with `security.provider` does, by the issuer's keys,
+the audience and the times. It does not ask the issuer about each token, so a revoked token stays valid here until it
+expires. Changes to the permissions and the registry apply at once. A node ID belongs to its client for as long as the
+node is alive.
 """
 
 from __future__ import annotations
@@ -90,7 +89,10 @@ class TrackerAccessControl:
         return ""
 
     def get_publisher_client_id(self, stream: str, access: Access) -> str | None:
-        """Return the client ID for a node's certificate in a stream, "" without authentication, or None if it may not publish."""
+        """Return the client ID to name in a node's publisher certificate, or None if it may not publish in `stream`.
+
+        The ID is "" if clients are not authenticated.
+        """
         current = self.revalidate_access(access)
         if current is None or Scope.PUBLISH not in current.scopes or not current.rights.may_publish(stream):
             return None
@@ -98,7 +100,7 @@ class TrackerAccessControl:
 
     @staticmethod
     def check_can_read_stream(stream: str, access: Access) -> None:
-        """Check that a client may see a stream's overlay and be redirected to its nodes.
+        """Raise Forbidden unless a client may see a stream's relay network and be redirected to its nodes.
 
         Raises:
             Forbidden: The client may not consume the stream, and is not an administrator.
@@ -160,7 +162,10 @@ AccessPolicy: TypeAlias = TrackerAccessControl | AllowAllPolicy
 
 @dataclass(frozen=True, slots=True)
 class TrackerSecurity:
-    """The token authority of a tracker or relay. `reload_permissions` reloads the permissions file, and returns whether that worked."""
+    """The validator of access tokens at a tracker or relay, with a function that reloads its permissions.
+
+    `reload_permissions` reads the permissions file again, and returns whether that worked.
+    """
 
     token_authority: Authority = field(default_factory=AllowAllAuthority)
     reload_permissions: Callable[[], bool] = lambda: True

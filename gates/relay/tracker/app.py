@@ -115,7 +115,7 @@ class TrackerApp:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     def close(self) -> None:
-        """End all instruction streams, so that the nodes fail over or wait for this tracker to return."""
+        """End the event streams that push instructions to nodes, so that they fail over or await this tracker's return."""
         self._instruction_sse_streams.close()
 
     async def _run_periodic_work_loop(self) -> None:
@@ -146,7 +146,7 @@ class TrackerApp:
                 log.exception("failed to estimate the delays")
 
     def _reauthorize_nodes(self) -> None:
-        """Check all nodes again, because the permissions or the registry have changed."""
+        """Recheck which streams each node may join and publish in, because the permissions or the registry changed."""
         self._tracker_state.reauthorize_nodes(self._clock())
         self._periodic_work_wakeup_event.set()
 

@@ -1,8 +1,7 @@
 """Cached estimates of the delivery delays in each stream's overlay, computed in a background thread.
 
-The event loop takes a snapshot of the overlay's links, which costs a few ms for thousands of nodes, and a
-thread computes the shortest paths. Only
-one computation runs at a time, so that many requests cannot monopolize the processor.
+The event loop takes a snapshot of the overlay's links, which costs a few ms for thousands of nodes, and a thread
+computes the shortest paths. Only one computation runs at a time, so that many requests cannot monopolize the processor.
 """
 
 from __future__ import annotations
@@ -112,7 +111,7 @@ class LatencyEstimates:
             return routes
 
     async def refresh(self) -> None:
-        """Recompute the stale statistics, and drop those of streams that have ended."""
+        """Recompute the stale delay statistics of all streams, and drop those of streams that have ended."""
         streams = self._overlay_manager.list_streams()
         for stream in self._statistics_cache.keys() - set(streams):
             del self._statistics_cache[stream]

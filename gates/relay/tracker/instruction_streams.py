@@ -31,7 +31,7 @@ _RESPONSE_HEADERS: Final = (
 
 
 class NodeInstructionStreams:
-    """The open instruction streams of all nodes.
+    """The open server-sent event streams over which a tracker pushes neighbor assignments to its nodes.
 
     A stream sends a comment after `keep_alive_interval_s` idle seconds, and is aborted if a write takes longer than
     `send_timeout_s`.
@@ -56,7 +56,11 @@ class NodeInstructionStreams:
         return len(self._streams_by_node_id)
 
     def open_stream_for_node(self, node: str, instance: str) -> NodeInstructionSseResponse:
-        """Open a node's instruction stream, replacing its previous one. Raise NotFound, Conflict or ShuttingDown."""
+        """Open the event stream that pushes a node's instructions, and end its previous one.
+
+        This raises NotFound if the node is not alive, Conflict if it is alive as another process, and ShuttingDown
+        after `close`.
+        """
         if self._is_closed:
             raise ShuttingDown("the tracker is shutting down")
         record = self._tracker_state.nodes.open_instruction_stream(node, instance)
@@ -67,7 +71,7 @@ class NodeInstructionStreams:
         return stream
 
     def wake_streams_of_nodes(self, nodes: Iterable[str]) -> None:
-        """Wake the streams of nodes that have new instructions or have been removed."""
+        """Make each node's event stream send its current instructions, or end if the node has been removed."""
         for node in nodes:
             if (stream := self._streams_by_node_id.get(node)) is not None:
                 stream.schedule_sending_instructions()

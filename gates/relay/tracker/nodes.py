@@ -31,7 +31,7 @@ _REDIRECT_COUNT_HALF_LIFE_S = (
 
 @dataclass(slots=True)
 class NodeRecord:
-    """The tracker's record of one live node.
+    """The tracker's record of one running relay: its last status report, its streams, and its consumer load.
 
     Attributes:
         client_access: Scopes and rights of the client that runs the node.
@@ -69,7 +69,7 @@ class NodeRecord:
 
 
 class NodeTable:
-    """The live nodes by ID, ordered by the time of their last status."""
+    """The relays that a tracker considers alive, by node ID, ordered by the time of their last status report."""
 
     def __init__(
         self, config: TrackerConfig, delays: NodeDelayEstimator, policy: AccessPolicy | None = None
@@ -101,7 +101,7 @@ class NodeTable:
         return self._nodes.get(node)
 
     def require_node_instance(self, node: str, instance: str) -> NodeRecord:
-        """Return the record of a node that is alive as the process `instance`.
+        """Return a node's record, after checking that `instance` identifies the process that currently runs the node.
 
         Raises:
             NotFound: The node is not alive.
@@ -117,9 +117,8 @@ class NodeTable:
     def enforce_status_rate_limit(self, node: str, access: Access, now: float, site: str = "") -> None:
         """Count a status against the rate limits of its node and its client. The counts outlive the node.
 
-        Node IDs cost nothing, so a client is limited too, to the rate of its live nodes plus one. A node's
-        limit is separate for each `site`, so that
-        requests from elsewhere cannot use it up.
+        Node IDs cost nothing, so a client is limited too, to the rate of its live nodes plus one. A node's limit is
+        separate for each `site`, so that requests from elsewhere cannot use it up.
 
         Raises:
             TooManyRequests: The node or its client sends statuses too often.
@@ -136,12 +135,14 @@ class NodeTable:
     def charge_status_rate_limit(
         self, node: str, access: Access, statuses: int, now: float, site: str = ""
     ) -> None:
-        """Count additional statuses against the limits of a node and its client, for a status that was expensive."""
+        """Count an expensive status report as `statuses` extra reports against the node's and its client's rate limits."""
         self._node_status_rate_limiter.consume_allowance((node, site), statuses, now)
         self._charge_client_rate_limit(get_node_owner(access), statuses, now)
 
     def enforce_request_rate_limit(self, node: str, now: float, site: str = "") -> None:
-        """Count a request other than a status. It has its own rate limit, so that it cannot crowd out heartbeats.
+        """Count a node's request, other than a status report, against its rate limit.
+
+        These requests have their own limit, so that they cannot crowd out heartbeats.
 
         Raises:
             TooManyRequests: The node sends requests too often.
@@ -150,7 +151,9 @@ class NodeTable:
             raise self._build_rate_limit_error(f"the node {node!r:.80}", "sends a request")
 
     def must_replace_node_record(self, status: NodeStatus, access: Access) -> bool:
-        """Check that a status can be accepted, and return whether an outdated record of its node must be removed first.
+        """Return whether a status report shows that its node has restarted or moved, so that its old record must go.
+
+        This also checks that the report can be accepted.
 
         Raises:
             Conflict: Another process is alive under the same node ID.
@@ -176,7 +179,10 @@ class NodeTable:
         return True
 
     def store_status(self, status: NodeStatus, access: Access, now: float) -> tuple[NodeRecord, bool]:
-        """Store a node's status. Return the node's record, and False if the status was late and has been ignored."""
+        """Store a node's status report. Return the node's record, and whether the report was new rather than outdated.
+
+        An outdated report is ignored.
+        """
         record = self._nodes.get(status.node)
         if record is None:
             record = self._nodes[status.node] = NodeRecord(status, access, now)
@@ -214,7 +220,10 @@ class NodeTable:
         return record
 
     def open_instruction_stream(self, node: str, instance: str) -> NodeRecord:
-        """Record that a node has opened an instruction stream. Raise NotFound or Conflict."""
+        """Record that a node has opened the event stream for its instructions, and return the node's record.
+
+        This raises NotFound if the node is not alive, and Conflict if it is alive as another process.
+        """
         record = self.require_node_instance(node, instance)
         record.open_instruction_stream_count += 1
         record.has_opened_instruction_stream = True
@@ -339,11 +348,10 @@ def _build_node_id_in_use_error(node: str) -> Conflict:
 
 
 class StreamNameQuota:
-    """Counts names against quotas, charging each name to the earliest of its current holders.
+    """A count of the stream names that each client uses, which charges a shared name to its earliest current user.
 
-    A client thus pays for the stream names that it invents, even if others join them, and never pays for
-    names that only others hold. A holder can
-    acquire a name several times, and must release it as often.
+    A client thus pays for the stream names that it invents, even if others join them, and never pays for names that
+    only others hold. A holder can acquire a name several times, and must release it as often.
     """
 
     def __init__(self) -> None:
@@ -351,18 +359,18 @@ class StreamNameQuota:
         self._name_counts_by_holder: Counter[Hashable] = Counter()
 
     def count_names_charged_to(self, holder: Hashable) -> int:
-        """Return how many names are charged to `holder`."""
+        """Return how many stream names count against the quota of `holder`."""
         return self._name_counts_by_holder[holder]
 
     def acquire(self, name: str, holder: Hashable) -> None:
-        """Record that `holder` holds `name` once more."""
+        """Record one more use of the stream name `name` by `holder`, who is charged if no one else uses the name."""
         holders = self._holders_by_stream_name.setdefault(name, {})
         if not holders:
             self._name_counts_by_holder[holder] += 1
         holders[holder] = holders.get(holder, 0) + 1
 
     def release(self, name: str, holder: Hashable) -> None:
-        """Record that `holder` holds `name` once less. After its last release, the next holder is charged."""
+        """End one use of the stream name `name` by `holder`. After its last use, any charge passes to the next holder."""
         holders = self._holders_by_stream_name[name]
         holders[holder] -= 1
         if holders[holder]:

@@ -1,10 +1,9 @@
 """Choice of the node to which a consumer is redirected: one that is near and not full.
 
-A node's cost is the delay between the regions plus a queueing penalty for its load. The penalty is small for
-a half-empty node, and exceeds any
-distance for a full one. Redirected consumers count toward a node's load until its next status, and for a
-while afterwards whatever it reports.
-Otherwise a crowd that arrives within a second would all go to one node. Near ties are broken at random.
+A node's cost is the delay between the regions plus a queueing penalty for its load. The penalty is small for a
+half-empty node, and exceeds any distance for a full one. Redirected consumers count toward a node's load until its next
+status, and for a while afterwards whatever it reports. Otherwise a crowd that arrives within a second would all go to
+one node. Near ties are broken at random.
 
 A node without links has no events to deliver, and therefore looks attractively empty. It is chosen last if
 other nodes of the stream have links.
@@ -64,7 +63,10 @@ class ConsumerRedirector:
     def _choose_node_by_priority(
         self, stream: str, region: str, avoided: set[str]
     ) -> tuple[str, NodeRecord] | None:
-        """Prefer a linked member with capacity, then an offering node, then the least overloaded, then an unlinked member."""
+        """Choose a consumer's node, preferring one that is in the stream, has links, and has spare capacity.
+
+        Next come a node that offers to join the stream, the least overloaded node, and a member without links.
+        """
         members, offering_nodes = (
             self._overlay_manager.list_node_ids_in_stream(stream),
             self._node_table.list_nodes_offering_stream(stream),

@@ -1,14 +1,12 @@
 """The stream registry: which streams exist, which clients may publish in them, and which trackers manage them.
 
-The registry is a named graph in a broker, so it is edited with SPARQL and protected by that graph's
-permissions. The tracker subscribes to it
-like any client, so changes apply at once. While the broker is unreachable, the last version stays in force,
-even across restarts if `tracker.data` is set.
+The registry is a named graph in a broker, so it is edited with SPARQL and protected by that graph's permissions. The
+tracker subscribes to it like any client, so changes apply at once. While the broker is unreachable, the last version
+stays in force, even across restarts if `tracker.data` is set.
 
-Until the registry has been read once, no client may publish. Otherwise a tracker that starts while the broker
-is down would bypass it. But no
-node is refused either, because nodes admitted earlier would lose their links. Nodes get no instructions, and
-continue with their last ones.
+Until the registry has been read once, no client may publish. Otherwise a tracker that starts while the broker is down
+would bypass it. But no node is refused either, because nodes admitted earlier would lose their links. Nodes get no
+instructions, and continue with their last ones.
 """
 
 from __future__ import annotations
@@ -88,7 +86,10 @@ class RegistryFile:
 
 
 class StreamRegistry:
-    """A tracker's live view of the stream registry. It must be used on the event loop."""
+    """A tracker's up-to-date copy of the registry that lists the streams, their publishers and their trackers.
+
+    It must be used on the event loop.
+    """
 
     def __init__(self, config: TrackerConfig, paths: PathsConfig) -> None:
         """Prepare the subscription. Without `tracker.registry`, no stream is registered.
@@ -251,7 +252,10 @@ class StreamRegistry:
             await asyncio.to_thread(self._local_copy_file.save, triples)
 
     async def _replace_entries_from_triples(self, triples: RegistryTriples) -> bool:
-        """Make these triples the current registry. Notify the listeners if the entries changed, and return whether they did."""
+        """Replace the registered streams by those in `triples`, and return whether anything changed.
+
+        The listeners are notified of a change.
+        """
         # Parse in a thread, because there may be many thousands of streams.
         entries, problems = await asyncio.to_thread(parse_registry, triples)
         if problems != self.validation_problems:

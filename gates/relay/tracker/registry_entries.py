@@ -12,9 +12,8 @@
         tw:tracker ( <http://one.example:8003> <http://two.example:8003> ) ;      # in order of preference
         tw:degree 4 .
 
-Only listed clients may publish, so removing the last one closes the stream instead of opening it. An invalid
-value is ignored and reported as a
-problem, and the rest of the stream's description still applies.
+Only listed clients may publish, so removing the last one closes the stream instead of opening it. An invalid value is
+ignored and reported as a problem, and the rest of the stream's description still applies.
 """
 
 from __future__ import annotations

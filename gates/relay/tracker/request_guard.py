@@ -117,7 +117,7 @@ class TrackerRequestGuard:
     def charge_rate_limit_for_key_proofs(
         self, request: Request, node_id: str, access: Access, proofs: int
     ) -> None:
-        """Count the key proofs that a status needed against the node's rate limit."""
+        """Count the signatures that the tracker verified for a status report against the node's rate limit."""
         self._charge_status_rate_limit(request, node_id, access, proofs // _KEY_PROOFS_PER_RATE_LIMIT_UNIT)
 
     def _charge_status_rate_limit(

@@ -158,9 +158,8 @@ class OverlayRoutes:
     async def redirect_consumer(self, request: Request) -> Response:
         """Redirect a consumer (307) to the best node for a stream: near `region`, and not listed in `avoid`.
 
-        `avoid` can be repeated, and names a node by its ID or by the base URL of an earlier redirect. Every
-        temporary failure is a 503, because Ztreamy's
-        consumers never retry after a 4xx.
+        `avoid` can be repeated, and names a node by its ID or by the base URL of an earlier redirect. Every temporary
+        failure is a 503, because Ztreamy's consumers never retry after a 4xx.
         """
         stream, mode = request.path_params["stream"], request.path_params["way"]
         try:
@@ -227,7 +226,7 @@ class OverlayRoutes:
         )
 
     async def list_topologies(self, request: Request) -> Response:
-        """Return the overlays of all streams that the client may see."""
+        """Return the relays and links of all streams that the client may see."""
         access = await self._request_guard.authenticate(request)
         visible_streams = self._access_control.filter_visible_streams(
             self._tracker_state.overlay_manager.list_streams(), access

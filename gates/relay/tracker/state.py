@@ -1,8 +1,8 @@
 """A tracker's state machine, which turns statuses into instructions. It does no I/O, and the caller supplies the time.
 
-A status is a node's complete state, and the reply is its complete instructions. Other nodes whose neighbors
-change as a result are notified after a
-short debounce (`pop_nodes_due_for_instructions`), so that a crowd of new nodes does not make each link open and close many times.
+A status is a node's complete state, and the reply is its complete instructions. Other nodes whose neighbors change as a
+result are notified after a short debounce (`pop_nodes_due_for_instructions`), so that a crowd of new nodes does not
+make each link open and close many times.
 
 The same seed and the same calls, with the same times, build the same overlays.
 """
@@ -92,7 +92,9 @@ class TrackerState:
         return self.overlay_manager.tracker_epoch
 
     def handle_node_status(self, status: NodeStatus, access: Access, now: float) -> TrackerInstructions:
-        """Process the status of a node whose client is authorized for it, and return the node's instructions.
+        """Apply a node's status report by joining and leaving its streams, and return the node's instructions.
+
+        The caller has checked that the client may act for the node.
 
         Raises:
             Conflict: Another process is alive under the same node ID.
@@ -140,7 +142,7 @@ class TrackerState:
         return True
 
     def run_periodic_work(self, now: float) -> list[str]:
-        """Remove the nodes that have timed out, do the overlays' periodic work, and return the removed nodes."""
+        """Remove and return the nodes that have timed out, and run the timeouts and link optimization of all streams."""
         dead_nodes = self.nodes.find_dead_nodes(now)
         for node_id in dead_nodes:
             self.remove_node(node_id, now)
@@ -194,7 +196,7 @@ class TrackerState:
                 self._schedule_instruction_pushes([node_id], now)
 
     def find_publishing_node(self, node_id: str, stream: str, chain: str) -> NeighborContact:
-        """Return the node that publishes a chain, with a ticket that lets the member `node_id` link to it.
+        """Return the node that publishes the event sequence `chain`, with a ticket that lets `node_id` link to it.
 
         Raises:
             NotFound: The chain is unknown, or its node is gone.
@@ -216,7 +218,7 @@ class TrackerState:
         )
 
     def describe_topology(self, stream: str) -> dict[str, Any]:
-        """Return a stream's overlay as a JSON document. Raise NotFound if the stream has no nodes."""
+        """Return a stream's relays and links as a JSON document. Raise NotFound if the stream has no nodes."""
         overlay = self.overlay_manager.get_overlay_or_raise(stream)
         links = overlay.get_link_delays()
         nodes: dict[str, Any] = {}

@@ -1,11 +1,9 @@
 """Consumer connections, and sets of consumers that receive the same bytes.
 
-There can be tens of thousands of consumers, so each is only a few words of memory besides its transport: no
-task, timer, buffer or parser. A batch is one bytes object that is written to every socket. If a socket does not
-accept all of it, its transport buffers the rest and calls `pause_writing`. The consumer then counts as slow until
-that buffer is
-empty: it is
-written to through its transport, and its buffer size is checked before each batch.
+There can be tens of thousands of consumers, so each is only a few words of memory besides its transport: no task,
+timer, buffer or parser. A batch is one bytes object that is written to every socket. If a socket does not accept all of
+it, its transport buffers the rest and calls `pause_writing`. The consumer then counts as slow until that buffer is
+empty: it is written to through its transport, and its buffer size is checked before each batch.
 """
 
 from __future__ import annotations
@@ -90,7 +88,7 @@ class HttpConsumer(asyncio.Protocol):
             self.broadcast_set.reclassify_as_fast_or_slow(self)
 
     def resume_writing(self) -> None:
-        """Resume writing now that the buffer is empty: mark the consumer as fast, or send its missed events."""
+        """Resume sending events now that the write buffer is empty, starting with any that the consumer has missed."""
         self.is_writing_paused = False
         if self.broadcast_set is not None:
             self.broadcast_set.reclassify_as_fast_or_slow(self)
@@ -144,7 +142,7 @@ class ConsumerBroadcastSet:
         return [*self.fast_consumers_by_descriptor.values(), *self.tls_consumers, *self.slow_consumers]
 
     def add(self, consumer: HttpConsumer) -> None:
-        """Add a consumer to the set. It receives everything from the next write on."""
+        """Add a consumer, which then receives the data of every later call to `write`."""
         consumer.broadcast_set = self
         if consumer.is_writing_paused:
             self.slow_consumers[consumer] = consumer.transport
@@ -175,7 +173,7 @@ class ConsumerBroadcastSet:
         other.fast_consumers_by_descriptor.clear()
 
     def reclassify_as_fast_or_slow(self, consumer: HttpConsumer) -> None:
-        """Move a consumer between the fast and the slow consumers, after its writing was paused or resumed."""
+        """Mark a consumer as slow if its transport has paused writing, and as fast again once it has resumed."""
         self.remove(consumer)
         self.add(consumer)
 
@@ -244,7 +242,7 @@ class WebSocketConsumer(HttpConsumer):
         self._rate_limit_period_started_at = 0.0
 
     def data_received(self, data: bytes) -> None:
-        """Handle pings and close frames. Fail the connection on data frames or too much input."""
+        """Answer the client's pings and close frames. Fail the connection if it sends data frames or too many bytes."""
         protocol = self._get_websocket_protocol()
         if self._exceeds_input_limit(len(data)):
             if protocol.state is State.OPEN:

@@ -29,7 +29,7 @@ MAX_COMPRESSION_GROUPS = 8
 
 
 class MergeableConsumerSet(Protocol):
-    """Interface of the set of consumers that receive a compression group's output."""
+    """Interface of a set of consumers that all receive the output of one shared compressor."""
 
     def __len__(self) -> int: ...
 
@@ -41,7 +41,10 @@ _ConsumerSetT = TypeVar("_ConsumerSetT", bound=MergeableConsumerSet)
 
 
 class SharedCompressorGroup(Generic[_ConsumerSetT]):
-    """Consumers that share one compressor. `input_bytes_since_restart` is the amount it has compressed since it started."""
+    """A deflate compressor and the consumers that all receive its output.
+
+    `input_bytes_since_restart` is the number of bytes that the compressor was given since it last started.
+    """
 
     __slots__ = ("_compressor", "consumers", "input_bytes_since_restart")
 
@@ -78,7 +81,10 @@ class SharedCompressorPool(Generic[_ConsumerSetT]):
         return len(self._compressor_groups)
 
     def choose_set_for_new_consumer(self) -> _ConsumerSetT:
-        """Return the set that a new consumer should join in order to receive the next batch."""
+        """Return a set of consumers whose compressor has no input yet, so that a newcomer can decode its output.
+
+        If there is no such set, create one, or restart the newest compressor if there are too many.
+        """
         if self._compressor_groups and not self._compressor_groups[-1].input_bytes_since_restart:
             return self._compressor_groups[-1].consumers
         self._drop_empty_groups()
@@ -92,11 +98,11 @@ class SharedCompressorPool(Generic[_ConsumerSetT]):
         return self._compressor_groups[-1].consumers
 
     def list_consumer_sets(self) -> list[_ConsumerSetT]:
-        """Return the set of consumers of each group."""
+        """Return, for each compressor, the set of consumers that receive its output."""
         return [group.consumers for group in self._compressor_groups]
 
     def compress(self, data: bytes) -> list[tuple[_ConsumerSetT, bytes]]:
-        """Compress a batch once for each non-empty group, and return pairs of members and compressed data.
+        """Compress `data` with each compressor that has consumers, and return (consumers, compressed data) pairs.
 
         Members move between groups only in the next call, so the result stays valid until then.
         """

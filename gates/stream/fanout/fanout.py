@@ -38,7 +38,7 @@ _MAX_TEMPORARY_REPLAY_CHUNKS = 16
 
 
 class StreamFanout:
-    """Writer of one stream to all of its consumers, in batches or, with `unbatched`, immediately (/priority).
+    """Writer of one stream's events to all of its consumers: in batches, or immediately if `unbatched` is set.
 
     It listens to the feed until `stop_listening_to_feed`, and calls `on_disconnect` when a consumer leaves.
     """
@@ -104,11 +104,11 @@ class StreamFanout:
         return output.add_consumer(transport, position, head)
 
     def on_consumer_disconnected(self, consumer: HttpConsumer) -> None:
-        """Report a disconnected consumer to the owner of this fan-out."""
+        """Report a disconnected consumer to the `on_disconnect` callback that was given to the constructor."""
         self._on_consumer_disconnect(self, consumer)
 
     def stop_listening_to_feed(self) -> None:
-        """Stop listening to the feed."""
+        """Unregister the callbacks through which the stream reports its new events and its end."""
         self._remove_batch_listener()
         self._remove_close_listener()
 
@@ -185,7 +185,7 @@ class WireFormatBroadcaster:
         )
 
     def add_consumer(self, transport: asyncio.Transport, position: int, head: bytes = b"") -> HttpConsumer:
-        """Add a consumer, and send it the response head and the events after `position`.
+        """Add a consumer, and send it the HTTP response head and the events whose number is greater than `position`.
 
         `head` is required for WebSocket, whose handshake differs for each client. Otherwise it defaults to
         the shared head.

@@ -44,7 +44,7 @@ _FORBIDDEN_KEYWORD_BY_NODE_TYPE = {
 
 @dataclass(frozen=True, slots=True)
 class AskFilter:
-    """A validated ASK query and the number of its triple patterns."""
+    """An event filter that passes the events whose RDF body satisfies a validated SPARQL ASK query."""
 
     query_text: str
     triple_pattern_count: int

@@ -18,7 +18,10 @@ log = logging.getLogger("triplewire.gates.stream")
 
 
 class ConfiguredFilter:
-    """Filter of a derived stream: conditions in URL syntax, and an optional Python plug-in that may keep state."""
+    """The filter, defined in the settings, that selects which events a stream copies from other streams.
+
+    It consists of conditions written like URL parameters, and an optional Python plug-in that may keep state.
+    """
 
     def __init__(self, url_filter: UrlParameterFilter, plugin: Callable[[Item], object] | None) -> None:
         self._url_parameter_filter = url_filter

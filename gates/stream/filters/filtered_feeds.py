@@ -74,7 +74,7 @@ class _EventLoopTimeBudget:
 
 
 class _FilteredHistory(StreamHistory):
-    """History of the events that passed a filter, with their numbers from `full_history`.
+    """History of the events that passed a filter. They keep their sequence numbers from the unfiltered stream.
 
     Events that did not pass can still be used as `last-seen`, because a heartbeat's ID may refer to one.
     """
@@ -93,7 +93,7 @@ class _FilteredHistory(StreamHistory):
         return None if entry is None or entry.event_number < self.first_checked_event_number else entry
 
     def seconds_retained_before_event(self, event_id: str, overlap_s: float) -> float | None:
-        """Return how many of the `overlap_s` seconds before an event the unfiltered history still covers.
+        """Return how many of the `overlap_s` seconds before an event the unfiltered history can still replay.
 
         Events that the filter rejected are not missing. If the filter has checked only part of the history, that part
         is used.
@@ -158,7 +158,11 @@ class FilteredFeed(FeedWrapper):
         return self._close_listeners.add(lambda _: on_close())
 
     def on_events_accepted(self, entries: Sequence[tuple[StreamEntry, ParsedEvent]]) -> None:
-        """Apply the filter to events that the stream has just accepted."""
+        """Filter the stream's newly accepted events, and add the matching ones to this view's history and next batch.
+
+        Event listeners are notified immediately. While past events are still being filtered, the matches are only
+        collected.
+        """
         passed = self._filter_entries(entries)
         if passed and not self._is_backfilled:
             self._backfill_matching_entries.extend(passed)
@@ -170,7 +174,7 @@ class FilteredFeed(FeedWrapper):
                 self._event_listeners.notify(StreamEntryBatch(self.name, tuple(passed)))
 
     def on_batch_sent(self, batch: StreamEntryBatch) -> None:
-        """Send the matching events of one of the stream's batches, or a heartbeat if one is due."""
+        """Pass the events of a batch that match the filter to this view's listeners, or else a heartbeat if one is due."""
         pending_numbers = self._unsent_event_numbers
         passed = tuple(entry for entry in batch.entries if entry.event_number in pending_numbers)
         pending_numbers.difference_update(entry.event_number for entry in passed)
@@ -184,7 +188,10 @@ class FilteredFeed(FeedWrapper):
             self._send_heartbeat_if_due(batch.last_event_number)
 
     def backfill_from_history(self, max_duration_s: float) -> bool:
-        """Apply the filter to the stream's past events for about `max_duration_s`, and return whether it is done."""
+        """Fill this view's history with the stream's past events that match the filter, and return whether it is done.
+
+        One call works for about `max_duration_s` at most. Call it again until it returns True.
+        """
         if self._is_backfilled:
             return True
         self.idle_since = started_at = self._clock()
@@ -270,7 +277,7 @@ class FilteredFeed(FeedWrapper):
 
 
 class _FilteredFeedsOfStream:
-    """All filtered feeds of one stream. The group listens to the stream once for all of them."""
+    """All filtered views of one stream. It listens to the stream once, and passes the events on to every view."""
 
     def __init__(self, feed: Feed, clock: Callable[[], float]) -> None:
         self.unfiltered_feed = feed
@@ -285,7 +292,7 @@ class _FilteredFeedsOfStream:
         ]
 
     def find_feed_for_filter(self, event_filter: UrlParameterFilter) -> FilteredFeed | None:
-        """Return the existing feed for a filter, or None. Raise `Overloaded` if the filter was recently too slow."""
+        """Return the stream's existing view for a filter, or None. Raise `Overloaded` if it was recently too slow."""
         now = self._clock()
         self.refused_until_by_filter_key = {
             key: until for key, until in self.refused_until_by_filter_key.items() if until > now
@@ -337,7 +344,10 @@ class _FilteredFeedsOfStream:
 
 
 class FilteredFeedCache:
-    """The filtered feeds that consumers have requested, at most `stream.selections` at a time."""
+    """Cache of filtered views of streams, so that consumers with the same filter share one view.
+
+    The setting `stream.selections` limits the number of views.
+    """
 
     def __init__(
         self, config: StreamGateConfig, limits: LimitsConfig, clock: Callable[[], float] = time.monotonic
@@ -353,7 +363,7 @@ class FilteredFeedCache:
         return sum(len(group.feeds_by_filter_key) for group in self._filtered_feeds_by_stream.values())
 
     def get_feed(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> Feed:
-        """Return the feed for the filter in a URL's parameters, or `feed` itself if there is no filter.
+        """Return a view of the stream `feed` with the filter in a URL's `parameters`, or `feed` if there is no filter.
 
         Raises:
             RequestError: A parameter is invalid.
@@ -366,7 +376,9 @@ class FilteredFeedCache:
         return filtered_feed
 
     async def create_and_backfill_feed(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> None:
-        """Create and backfill a filtered feed in short steps, so that `get_feed` does not block the event loop.
+        """Create a filtered view of a stream and fill it with the matching past events, yielding to the loop in between.
+
+        A later call to `get_feed` then finds the view ready, and does not block the event loop.
 
         Raises:
             BrokerError: See `get_feed`.

@@ -86,7 +86,7 @@ def parse_filter(parameters: Iterable[tuple[str, str]], limits: LimitsConfig) ->
 
 
 def _build_event_condition(kind: str, values: list[str], limits: LimitsConfig) -> EventCondition:
-    """Build the condition that an event matches at least one of the values of one kind of filter."""
+    """Build a predicate for the events that match any of the `values` of the filter parameter `kind`, such as `ask`."""
     if kind in _HEADER_GETTER_BY_FILTER_NAME:
         get_header, accepted_values = _HEADER_GETTER_BY_FILTER_NAME[kind], frozenset(values)
         return lambda parsed: get_header(parsed.event) in accepted_values

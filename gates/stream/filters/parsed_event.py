@@ -29,7 +29,10 @@ MAX_PARSED_BODY_BYTES = 256 * 1024
 
 
 def rdf_format(syntax: str) -> RdfFormat | None:
-    """Return the RDF format for a Syntax header, ignoring its parameters, or None if the syntax is not RDF."""
+    """Return the RDF format for the media type in an event's Syntax header, or None if the media type is not RDF.
+
+    Parameters of the media type are ignored.
+    """
     return RDF_FORMAT_BY_MEDIA_TYPE.get(syntax.partition(";")[0].strip().lower())
 
 

@@ -45,7 +45,7 @@ _UNLIMITED_EVENT_LIMITS = EventSizeLimits(
 
 
 class HistoryContents(NamedTuple):
-    """Contents of a history file: the stream's Source-Id, its entries, and the last assigned event number."""
+    """Contents of a stream's history file: the stream's ID, its retained events, and the last assigned event number."""
 
     source_id: str
     entries: list[StreamEntry]
@@ -53,7 +53,7 @@ class HistoryContents(NamedTuple):
 
 
 class HistoryFile:
-    """An open history file. One thread may append while another thread syncs or rewrites."""
+    """An open append-only file of a stream's recent events. One thread may append while another syncs or rewrites."""
 
     def __init__(self, path: Path, fd: int, size: int) -> None:
         self.path = path
@@ -65,7 +65,7 @@ class HistoryFile:
 
     @classmethod
     def open(cls, path: Path, source_id: str) -> tuple[HistoryFile, HistoryContents]:
-        """Open a history file, creating it for `source_id` if necessary, and return it with its contents.
+        """Open a history file and return it with its contents. If it is missing, create it for the stream `source_id`.
 
         Raises:
             StoreError: The file cannot be read or written.
@@ -84,7 +84,7 @@ class HistoryFile:
             raise _to_store_error(path, error) from error
 
     def append(self, entries: Sequence[StreamEntry]) -> None:
-        """Append entries to the file.
+        """Append events, with their numbers and acceptance times, to the file.
 
         Raises:
             StoreError: The disk is full or has failed. None of the entries were written.
@@ -184,7 +184,7 @@ def _encode_entry(entry: StreamEntry) -> bytes:
 
 
 def _read_records(file: BinaryIO, size: int) -> Iterator[tuple[int, float, bytes, int]]:
-    """Yield the number, time, payload and end offset of each record, stopping at the first invalid record."""
+    """Yield the event number, acceptance time, payload and end offset of each record, until one is invalid."""
     end = 0
     while end + RECORD_HEADER_BYTES <= size:
         header = file.read(RECORD_HEADER_BYTES)
@@ -224,7 +224,7 @@ def _read_history_contents(path: Path) -> tuple[HistoryContents | None, int]:
 
 
 def _truncate_damaged_file(path: Path, size: int) -> None:
-    """Truncate the file to `size` bytes, saving a copy first if more than one torn record would be lost."""
+    """Truncate a history file to `size` bytes, first saving a copy if more than one incomplete record would be lost."""
     with path.open("rb") as file:
         file.seek(size + 1)
         has_later_records = any(

@@ -31,7 +31,10 @@ _HEARTBEAT_ID_PREFIX = "alive:"
 
 
 class StreamHistory:
-    """The newest entries of one stream, within the limits of `config`. `clock` returns Unix time."""
+    """The most recent events of one stream, retained in memory for replay to consumers that reconnect.
+
+    `config` limits their number, size and age. `clock` returns Unix time.
+    """
 
     def __init__(self, name: str, config: StreamConfig, clock: Callable[[], float] = time.time) -> None:
         self.name = name
@@ -55,7 +58,7 @@ class StreamHistory:
         return len(self._entries) - self._first_retained_index
 
     def __iter__(self) -> Iterator[StreamEntry]:
-        """Iterate over the retained entries, oldest first."""
+        """Iterate over the retained events with their numbers and acceptance times, oldest first."""
         return iter(self._entries[self._first_retained_index :])
 
     @property
@@ -69,7 +72,7 @@ class StreamHistory:
 
     @property
     def exceeds_size_limits(self) -> bool:
-        """Whether the history has too many events or bytes, which happens while entries may not be evicted."""
+        """Whether the history has too many events or bytes, which happens while old events are protected from eviction."""
         return len(self) > self._max_events or self.size_bytes > self._max_bytes
 
     @property
@@ -87,7 +90,7 @@ class StreamHistory:
         ]
 
     def newest_entries(self, max_events: int) -> list[StreamEntry]:
-        """Return the newest `max_events` entries, oldest first."""
+        """Return the newest `max_events` events with their numbers and acceptance times, oldest first."""
         return self._entries[max(self._first_retained_index, len(self._entries) - max_events) :]
 
     def count_events_since(self, timestamp: float) -> int:
@@ -97,12 +100,12 @@ class StreamHistory:
         )
 
     def find_last_seen_event_number(self, event_id: str) -> int | None:
-        """Return the number of the entry that a `last-seen` ID refers to, or None if the ID is unknown."""
+        """Return the sequence number of the event or heartbeat that a consumer last saw, or None if its ID is unknown."""
         entry = self.find_last_seen_entry(event_id)
         return None if entry is None else entry.event_number
 
     def find_last_seen_entry(self, event_id: str) -> StreamEntry | None:
-        """Return the entry of the event or heartbeat that a `last-seen` ID refers to, or None if it is unknown.
+        """Return the history entry of the event or heartbeat that a consumer last saw, or None if its ID is unknown.
 
         For a heartbeat of another relay, this is the event that its ID names.
         """
@@ -112,7 +115,9 @@ class StreamHistory:
         return entry
 
     def new_heartbeat_id(self, up_to: float = math.inf) -> str:
-        """Create an ID for a heartbeat that embeds the preceding event's ID, so that any relay can resume there.
+        """Create a heartbeat ID that embeds the preceding event's ID, so that a consumer can resume from it anywhere.
+
+        This works at every relay of the stream, because all relays know the event's ID.
 
         The ID names the newest event up to number `up_to`. If there is none, it stands for the start of the history.
         """
@@ -125,7 +130,7 @@ class StreamHistory:
         return f"{_HEARTBEAT_ID_PREFIX}{uuid4()}:{next(newest_ids, '')}"
 
     def restore_entries(self, entries: Iterable[StreamEntry], last_number: int) -> None:
-        """Load entries and the last assigned number, after a restart or in a worker's copy.
+        """Load a stream's earlier events and its last assigned event number, after a restart or in a worker process.
 
         Nothing is evicted until the next call, so that the caller can first protect entries that still have
         to be stored.
@@ -134,7 +139,9 @@ class StreamHistory:
         self.last_event_number = max(last_number, self.last_event_number)
 
     def add(self, entries: Iterable[StreamEntry]) -> None:
-        """Append entries and evict old ones. A heartbeat uses up a number but, as in Ztreamy, is not replayed.
+        """Append events to the history, and evict the oldest events that exceed its limits.
+
+        A heartbeat uses up an event number but, as in Ztreamy, is not replayed.
 
         Raises:
             StoreError: A persistent history cannot be written. None of the entries were added.
@@ -157,7 +164,10 @@ class StreamHistory:
         self._replay_batch_cache.clear()
 
     def evict_entries_over_limits(self) -> None:
-        """Evict the entries that exceed the limits, up to `get_last_evictable_event_number`."""
+        """Evict the oldest events until the history is within its count, size and age limits.
+
+        Events after the number that `get_last_evictable_event_number` returns are never evicted.
+        """
         cutoff = self.clock() - self._max_age_s
         max_evictable = self.get_last_evictable_event_number()
         while (
@@ -227,11 +237,14 @@ class StreamHistory:
         return min(seen_entry.accepted_at - self._entries[start].accepted_at, overlap_s)
 
     def entries_after_event_number(self, number: int, *, up_to: int | None = None) -> StreamEntryBatch:
-        """Return the retained entries after `number`. Some are missing if `first_event_number` exceeds `number + 1`."""
+        """Return a batch of the retained events whose number is greater than `number` and at most `up_to`.
+
+        If `first_event_number` exceeds `number + 1`, some of the requested events are missing.
+        """
         return self._batch_between_event_numbers(number, up_to, None)
 
     def _index_range_before_entry(self, seen_entry: StreamEntry, overlap_s: float) -> tuple[int, int]:
-        """Return the start and end index of the entries from `overlap_s` seconds before `seen_entry` up to it.
+        """Return the start and end index of the events that were accepted in the `overlap_s` seconds up to `seen_entry`.
 
         This uses binary search, because thousands of consumers can reconnect at once. If the clock was set
         back, the range may be too long, but never too short.
@@ -250,7 +263,10 @@ class StreamHistory:
         return self._entries[start - 1].event_number if start > self._first_retained_index else 0
 
     def _last_event_number_of_page(self, after: int, max_events: int, up_to: int | None) -> int:
-        """Return the number of the last of `max_events` entries after the number `after`, at most `up_to`."""
+        """Return the number of the last event on a page of `max_events` events that starts after event number `after`.
+
+        The result is at most `up_to`.
+        """
         start = bisect_right(self._entries, after, lo=self._first_retained_index, key=_get_event_number)
         last_number = (
             self._entries[min(start + max_events, len(self._entries)) - 1].event_number

@@ -32,7 +32,9 @@ MIN_FILE_REWRITE_SAVINGS_BYTES = 64 * 1024
 
 
 class PersistentHistory(StreamHistory):
-    """A history that is stored in the file at `path`, which is created if necessary.
+    """A stream's recent events, also written to the file at `path` so that they survive a restart.
+
+    The file is created if necessary.
 
     Raises:
         StoreError: The file cannot be read or written.
@@ -63,7 +65,7 @@ class PersistentHistory(StreamHistory):
         self._file_sync_thread.start()
 
     def add(self, entries: Iterable[StreamEntry]) -> None:
-        """Write entries to the file, and then add them to the history.
+        """Append events to the history file, and then to the history in memory. Heartbeats are not written.
 
         Raises:
             StoreError: The write or an earlier sync failed. None of the entries were added.
@@ -114,7 +116,7 @@ class PersistentHistory(StreamHistory):
             self._pending_rewrite_snapshot = self._snapshot_for_file_rewrite()
 
     def _snapshot_for_file_rewrite(self) -> tuple[HistoryContents, int]:
-        """Return the retained entries together with the current file size that they correspond to."""
+        """Return the contents for a compacted history file, and the number of bytes of the old file that they replace."""
         return HistoryContents(self.source_id, list(self), self.last_event_number), self._file.size_bytes
 
     def _run_sync_and_rewrite_loop(self) -> None:

@@ -79,7 +79,7 @@ class ConnectionRegistry:
         connection.quota_reservation.add_refusal_callback(on_refused)
 
     def _set_send_timeout(self, sock: socket.socket) -> None:
-        """Make the kernel drop the connection if the peer accepts no pending data for `limits.send_s`.
+        """Make the kernel drop the connection if the peer accepts none of the pending data for `limits.send_s` seconds.
 
         That covers dead peers and peers that have stopped reading (see tcp(7)). A timer in the broker would
         have to check tens of thousands of connections.

@@ -31,7 +31,7 @@ class ConsumerRegistry:
     """
 
     def __init__(self, config: StreamGateConfig, expiry: ConsumerTokenExpiryMonitor) -> None:
-        """Create an empty registry. Consumers that disconnect are also removed from `expiry`."""
+        """Create an empty registry. Consumers that disconnect are also removed from the token monitor `expiry`."""
         self.consumer_count = 0
         self.rejected_consumer_count = 0  # consumers over the limit
         self.past_slow_consumer_skip_count = 0
@@ -46,7 +46,7 @@ class ConsumerRegistry:
         return len(self._groups_by_feed_and_endpoint)
 
     def list_consumer_groups(self) -> ValuesView[FanoutOrLongPollGroup]:
-        """Return all fan-outs and long-poll groups."""
+        """Return all groups of clients that read the same stream, as streaming responses or as long polls."""
         return self._groups_by_feed_and_endpoint.values()
 
     @property
@@ -60,7 +60,7 @@ class ConsumerRegistry:
 
     @property
     def slow_consumer_skip_count(self) -> int:
-        """The number of times that a slow consumer was skipped, in all past and present fan-outs."""
+        """The number of times since the start that a batch was not written to a consumer because it read too slowly."""
         skipped_in_open_fanouts = sum(
             group.slow_consumer_skip_count
             for group in self._groups_by_feed_and_endpoint.values()
@@ -84,7 +84,7 @@ class ConsumerRegistry:
         unbatched: bool,
         quota_slots: tuple[StreamQuotaReservation, ...] = (),
     ) -> HttpConsumer:
-        """Turn an HTTP connection into a consumer of `feed`, and return the consumer.
+        """Start streaming the events of `feed` over an HTTP connection, and return the consumer that takes it over.
 
         The consumer holds the given quota reservations, and that of the connection, until it leaves.
         """
@@ -124,7 +124,7 @@ class ConsumerRegistry:
                 group.expire_old_polls(cutoff)
 
     def end_responses_of_cut_off_streams(self) -> None:
-        """End the responses for streams whose other relays are unreachable, so that clients go to another relay."""
+        """End the responses of streams that cannot reach the other brokers relaying them, so that clients go elsewhere."""
         for group in tuple(self._groups_by_feed_and_endpoint.values()):
             if group.feed.is_cut_off_from_relays:
                 group.end_all_responses()
@@ -148,7 +148,10 @@ class ConsumerRegistry:
         self._remove_consumer_group_if_empty(fanout)
 
     def _remove_consumer_group_if_empty(self, group: FanoutOrLongPollGroup) -> None:
-        """Remove a group without clients, so that its filtered feed or closed stream can be freed."""
+        """Remove a group of a stream's readers if it has no clients left, and unregister its listeners from the stream.
+
+        A filtered view or a closed stream can then be freed.
+        """
         if len(group):
             return
         group.stop_listening_to_feed()
@@ -191,7 +194,7 @@ class ConsumerTokenExpiryMonitor:
             self._token_grants_by_consumer[consumer] = _ConsumerTokenGrant(token, access.expires_at, stream)
 
     def untrack_consumer(self, consumer: HttpConsumer) -> None:
-        """Stop tracking a consumer."""
+        """Stop watching a consumer's token for expiry and revocation."""
         self._token_grants_by_consumer.pop(consumer, None)
 
     def disconnect_expired_consumers(self) -> None:
@@ -202,7 +205,10 @@ class ConsumerTokenExpiryMonitor:
                 self._end_consumer_response(consumer)
 
     async def revalidate_tokens(self) -> None:
-        """Validate all tokens again after a revocation or a change of permissions, and end the invalid consumers."""
+        """Validate all consumers' tokens again, and end the responses of those that may no longer read their stream.
+
+        This is called after a revocation or a change of permissions.
+        """
         valid_until: dict[tuple[str | None, str], float] = {}
         for consumer, grant in tuple(self._token_grants_by_consumer.items()):
             key = (grant.token, grant.stream_name)

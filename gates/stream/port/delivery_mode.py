@@ -82,7 +82,9 @@ class DeliveryMode(NamedTuple):
 
 
 def choose_delivery_mode(request: StreamRequest) -> DeliveryMode:
-    """Choose the delivery mode for a request to the endpoint `stream`, `compressed` or `priority`.
+    """Choose the wire format, compression and response head for a request to read a stream.
+
+    The request is for the endpoint `stream`, `compressed` or `priority`.
 
     Raises:
         MalformedRequest: The request is an invalid WebSocket handshake, or the endpoint has no WebSocket.
@@ -133,10 +135,10 @@ def build_response_head(mode: DeliveryMode, feed: Feed, replay: ReplayParameters
 def build_response_preamble(
     mode: DeliveryMode, feed: Feed, replay: ReplayParameters, *, unbatched: bool
 ) -> bytes:
-    """Return the bytes that precede the first event: the response head, and a new consumer's start position.
+    """Return the bytes that precede the first event: the response head, with an ID for a new consumer to resume at.
 
     EventSource cannot read headers, so it gets the position as the ID of an event without data, and sends
-    that ID back when it reconnects. See `Fanout` for `unbatched`.
+    that ID back when it reconnects. See `StreamFanout` for `unbatched`.
     """
     head = build_response_head(mode, feed, replay)
     if replay.last_seen_event_id is not None:

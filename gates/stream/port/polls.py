@@ -21,7 +21,7 @@ _JSON_MEDIA_TYPE = "application/json"
 
 @dataclass(slots=True, eq=False)
 class LongPoll:
-    """A request that waits for the next batch. `started_at` is in the server's monotonic time."""
+    """An HTTP request that waits for a stream's next batch of events. `started_at` is in monotonic time."""
 
     poll_group: LongPollGroup
     connection: StreamPortConnection
@@ -35,7 +35,7 @@ class LongPoll:
 
 
 class LongPollGroup:
-    """The long polls that wait for the next batch of one feed. `on_removed` is called when a poll stops waiting."""
+    """The long polls that wait for one stream's next batch of events. `on_removed` is called when one stops waiting."""
 
     def __init__(self, feed: Feed, on_removed: Callable[[LongPollGroup], None]) -> None:
         self.feed = feed
@@ -48,7 +48,7 @@ class LongPollGroup:
         return len(self._waiting_polls)
 
     def add(self, poll: LongPoll) -> None:
-        """Make a poll wait for the next batch."""
+        """Hold a long-poll request until the stream sends its next batch of events, and count it as a consumer."""
         self._waiting_polls[poll] = None
         self.feed.adjust_consumer_count(1)
         poll.connection.pending_response = poll
@@ -76,7 +76,7 @@ class LongPollGroup:
     abort_all_connections = end_all_responses
 
     def stop_listening_to_feed(self) -> None:
-        """Stop listening to the feed."""
+        """Unregister the callbacks through which the stream reports its batches and its end."""
         self._remove_batch_listener()
         self._remove_close_listener()
 
@@ -113,7 +113,10 @@ def build_poll_response(  # noqa: PLR0913 - all but one are keywords
     head_only: bool = False,
     position: str = "",
 ) -> bytes:
-    """Build the response to a long poll. An empty response reports the `position` to poll from next."""
+    """Build the HTTP response that returns a batch of events to a long poll.
+
+    For an empty batch, the caller gives `position`: the `last-seen` ID for the client's next poll, sent as a header.
+    """
     body = _encode_poll_body(batch, json=json, gzip=gzip)
     headers = [("Cache-Control", "no-store"), ("Vary", "Accept, Accept-Encoding")]
     if gzip:

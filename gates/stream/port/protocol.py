@@ -53,7 +53,10 @@ class PendingResponse(Protocol):
 
 
 class StreamPortConnection(asyncio.Protocol):
-    """One client's HTTP connection. It passes each request to `server`, which aborts the connection at `abort_deadline`."""
+    """A client's HTTP/1.1 connection to the stream server. It parses requests and passes them to `server` in order.
+
+    The server aborts the connection once `abort_deadline` has passed.
+    """
 
     def __init__(self, server: RequestHandler) -> None:
         self._server = server
@@ -87,7 +90,10 @@ class StreamPortConnection(asyncio.Protocol):
             self.abort_deadline = self._server.monotonic_time_s() + self._server.config.header_timeout_s
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
-        """Clean up after a disconnect. Events that were received completely are still published."""
+        """Unregister the connection, cancel a waiting long poll, and drop the queued requests.
+
+        Events that were received completely are still published.
+        """
         self.is_disconnected = True
         self._server.unregister_connection(self)
         if self.pending_response is not None:
@@ -141,7 +147,7 @@ class StreamPortConnection(asyncio.Protocol):
         self._headers[key] = text if previous is None else f"{previous}, {text}"
 
     def on_headers_complete(self) -> None:
-        """Queue the request. Its body is then read at the pace of its handler."""
+        """Queue the request whose head was just parsed. Its body is then read only as fast as its handler consumes it."""
         if self._parser.should_upgrade():
             return
         self._is_parsing_request_head = False

@@ -64,14 +64,14 @@ class JsonDocumentReader:
 
 
 class PublishBodyMemoryBudget:
-    """Limit on the total size of the request bodies in progress. A single body may exceed it."""
+    """Limit on the total size of the publish request bodies in memory. A reservation always succeeds if none exists."""
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
         self.reserved_bytes = 0
 
     def reserve(self, size: int) -> None:
-        """Reserve `size` more bytes.
+        """Count `size` more bytes of a request body against the memory limit.
 
         Raises:
             Overloaded: The total would exceed the limit.
@@ -98,7 +98,7 @@ class PublishHandler:
 
         Raises:
             BrokerError: The request is invalid or too large, or the stream rejected it.
-            ClientGone: The client disconnected before the body was complete.
+            ClientDisconnected: The client disconnected before the body was complete.
         """
         reader = self._create_event_parser(request, continuous=False)
         events: list[Item] = []
@@ -136,7 +136,7 @@ class PublishHandler:
 
         Raises:
             BrokerError: An event is invalid or was rejected. Earlier events were published.
-            ClientGone: The client disconnected. Its complete events were published.
+            ClientDisconnected: The client disconnected. Its complete events were published.
         """
         reader = self._create_event_parser(request, continuous=True)
         reported_bytes = 0
@@ -154,7 +154,7 @@ class PublishHandler:
 
     @staticmethod
     async def _publish_until_invalid_event(feed: Feed, events: list[Item], publisher: str) -> None:
-        """Publish the events that precede the first invalid body, and then raise that body's `ItemError`."""
+        """Publish events up to the first one with an invalid body, and then raise the `ItemError` for that event."""
         body_error: ItemError | None = None
         for index, event in enumerate(events):
             try:
@@ -203,7 +203,10 @@ class PublishHandler:
 
 
 class RequestBodyQuotaMeter:
-    """Meter that charges a request's body to the publisher's quota, at its end or periodically while it continues."""
+    """Meter that charges the bytes of a request body to the publisher's quota.
+
+    It does so when the request ends, and periodically during a continuous upload.
+    """
 
     def __init__(
         self, accounts: QuotaAccounts, client: str, connection: StreamPortConnection, body: StreamingBody

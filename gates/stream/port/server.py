@@ -108,7 +108,7 @@ class StreamServer:
 
     @property
     def slow_consumer_skip_count(self) -> int:
-        """The number of times that a consumer was skipped because it read too slowly."""
+        """The number of times that a batch of events was not written to a consumer because it read too slowly."""
         return self._consumers.slow_consumer_skip_count
 
     @property
@@ -144,7 +144,7 @@ class StreamServer:
         self._is_closing = True
 
     async def close(self) -> None:
-        """Stop listening and end all responses. Clients can reconnect with `last-seen`."""
+        """Stop listening and end all responses. Clients can reconnect later and resume after the last event they saw."""
         self._is_closing = True
         for listener in self._listening_servers:
             listener.close()
@@ -185,7 +185,7 @@ class StreamServer:
     async def serve_request(
         self, connection: StreamPortConnection, request: StreamRequest, body: StreamingBody
     ) -> None:
-        """Handle one request, by sending a response or by turning the connection into a consumer."""
+        """Send the response or error response to one request, or start streaming events over its connection."""
         try:
             response = await self._route_request(connection, request, body)
         except ClientDisconnected:
@@ -223,7 +223,10 @@ class StreamServer:
     async def _route_request(
         self, connection: StreamPortConnection, request: StreamRequest, body: StreamingBody
     ) -> bytes | None:
-        """Handle a request and return its response, or None if the response is streamed or has to wait."""
+        """Authorize a request, pass it to its endpoint's handler, and return the encoded response.
+
+        Return None if the response is streamed, or is a long poll that has to wait.
+        """
         if connection.quota_reservation is not None:
             await connection.quota_reservation.wait_acquired()
         await self._charge_request_to_quota("", connection.client_address)

@@ -31,11 +31,11 @@ class MergedStreamsSource:
 
     @property
     def missed_event_count(self) -> int:
-        """The number of events that the inputs evicted before they were forwarded."""
+        """The number of events that were evicted from the input streams' histories before they could be copied."""
         return sum(reader.missed_event_count for _, reader in self._input_feeds_and_readers)
 
     async def run(self) -> None:
-        """Forward events until all input streams have ended."""
+        """Copy the events that pass the filter from the input streams to the target stream, until all inputs have ended."""
         async with asyncio.TaskGroup() as tasks:
             for feed, reader in self._input_feeds_and_readers:
                 tasks.create_task(self._forward_events(feed, reader))

@@ -14,7 +14,7 @@ from triplewire.gates.stream.feed import Feed
 
 
 class HistoryReader:
-    """Internal reader of one stream, which starts after the event number `last_read_event_number`."""
+    """Iterator through which the broker itself reads a stream's history, starting after the event number `position`."""
 
     def __init__(self, feed: Feed, position: int) -> None:
         self.last_read_event_number = position
@@ -27,7 +27,7 @@ class HistoryReader:
         return self._feed.history.last_event_number - self.last_read_event_number
 
     async def iter_entry_batches(self, max_entries: int) -> AsyncIterator[tuple[StreamEntry, ...]]:
-        """Yield up to `max_entries` entries at a time, in order, until the stream has ended and all are read.
+        """Yield the stream's events in order, up to `max_entries` at a time, until it has ended and all are read.
 
         `last_read_event_number` advances only when the next batch is requested, so a batch in progress counts as backlog.
         """

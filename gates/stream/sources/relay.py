@@ -39,7 +39,9 @@ _RESUME_REPLAY_OVERLAP_S = 10.0
 
 
 def upstream_url(name: str, config: StreamConfig) -> str:
-    """Return the /priority URL of the stream that a relay stream mirrors.
+    """Return the URL from which to read the remote stream that the stream `name` mirrors.
+
+    It is the /priority endpoint, which sends events without batching delay.
 
     Raises:
         ConfigError: The setting `url` is not the URL of a stream.
@@ -134,7 +136,7 @@ class RemoteStreamSource:
         return LastSeen(last_id, previous_id, published_at=self._last_event_published_at)
 
     def _choose_replay_overlap_s(self) -> float:
-        """Return how many seconds of already received events to request again when resuming.
+        """Return how many seconds of already received events to request again when reconnecting to the remote stream.
 
         The time is limited to the span of the local history, which detects the duplicates.
 
@@ -160,7 +162,7 @@ class RemoteStreamSource:
             self._pending_missed_event_markers.append(self._create_missed_events_marker())
 
     def _create_missed_events_marker(self) -> Item:
-        """Create a gap marker for the time since the last accepted event was published."""
+        """Create an event that warns consumers that events published since the last accepted one may be missing."""
         # One of several publishers may have been idle for this long at the previous relay.
         since = self._last_event_published_at - (
             MAX_REPLAY_OVERLAP_S if is_tracker_url(self._upstream_url) else 0.0
@@ -173,5 +175,8 @@ class RemoteStreamSource:
 
 
 def _earliest_event_time(event: Item, accepted_at: float) -> float:
-    """Return the earlier of an event's timestamp and `accepted_at`, which is late if a full disk delayed the event."""
+    """Estimate when an event was published, as the earlier of its Timestamp header and `accepted_at`.
+
+    `accepted_at` alone would be too late if a full disk delayed the event.
+    """
     return min(accepted_at, parse_event_timestamp(event) or accepted_at)

@@ -47,7 +47,7 @@ class SparqlSubscriptionSource(InternalSubscription):
         return self._target_feed.closed
 
     async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
-        """Publish notifications as events."""
+        """Publish each change of the query's results to the target stream, as events in Results JSON or Turtle."""
         events = [
             event for notification, text in notifications for event in self._build_events(notification, text)
         ]

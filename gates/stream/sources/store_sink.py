@@ -1,8 +1,7 @@
 """Sink that adds the RDF of a stream's events to a graph in the store, by ordinary updates.
 
-A publisher gets its response when the stream accepts its events. They are stored afterwards, in order and
-many per update.
-Until then the history retains them, even beyond its limits. A publisher that outpaces the store gets 503 once
+A publisher gets its response when the stream accepts its events. They are stored afterwards, in order and many per
+update. Until then the history retains them, even beyond its limits. A publisher that outpaces the store gets 503 once
 `MAX_UNSTORED_EVENTS` events are waiting or the history exceeds its limits, so the excess is at most one request body.
 Malformed bodies are counted and not stored, but remain in the stream.
 
@@ -51,7 +50,10 @@ _SKOLEM_NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
 
 
 class StoreSink(FeedWrapper):
-    """A stream whose RDF events are also added to the graph `graph`. A persistent stream resumes at `checkpoint`."""
+    """A wrapper of a stream that also adds the RDF in each event to the graph `graph` in the store.
+
+    After a restart, a persistent stream continues storing after the event that `checkpoint` records.
+    """
 
     def __init__(
         self,
@@ -79,7 +81,7 @@ class StoreSink(FeedWrapper):
 
     @property
     def unstored_event_count(self) -> int:
-        """The number of events that have not been processed for the store yet."""
+        """The number of accepted events whose RDF still waits to be added to the store."""
         return self._history_reader.unread_event_count
 
     @property
@@ -88,7 +90,7 @@ class StoreSink(FeedWrapper):
         return self._history_reader.missed_event_count
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
-        """Publish events to the stream, or raise `Overloaded` if the store's backlog is too long."""
+        """Publish events to the stream, or raise `Overloaded` if too many earlier events still wait to be stored."""
         if self.unstored_event_count >= self._max_unstored_events or (
             self.unstored_event_count and self.history.exceeds_size_limits
         ):
@@ -96,7 +98,7 @@ class StoreSink(FeedWrapper):
         return await self._wrapped_feed.publish(events, publisher)
 
     async def run(self) -> None:
-        """Store the stream's events until the stream ends."""
+        """Add the RDF of the stream's events to the target graph, in order, until the stream ends."""
         try:
             async for entries in self._history_reader.iter_entry_batches(_MAX_EVENTS_PER_STORE_UPDATE):
                 if not await self._store_entries(entries):
@@ -108,7 +110,10 @@ class StoreSink(FeedWrapper):
                 self._checkpoint.close()
 
     async def _store_entries(self, entries: Sequence[StreamEntry]) -> bool:
-        """Store a batch of entries. Return False if the stream ended while the store was overloaded."""
+        """Add the RDF of a batch of events to the target graph, skipping malformed or rejected events.
+
+        Return False if the stream ended while the store was overloaded, and True otherwise.
+        """
         texts = [text for entry in entries if (text := await self._entry_to_ntriples(entry))]
         try:
             if texts and not await self._submit_triples(texts):
@@ -171,7 +176,9 @@ class StoreSink(FeedWrapper):
 
 
 class StoredEventsCheckpoint:
-    """File with the number of the last event of a persistent stream that was stored. A crash leaves the old or new number.
+    """File that records the number of a stream's last event whose RDF was added to the store.
+
+    It exists only for persistent streams. A crash leaves either the old or the new number.
 
     ::
 
@@ -202,7 +209,7 @@ class StoredEventsCheckpoint:
         self.save(self.last_stored_event_number)
 
     def save(self, number: int) -> None:
-        """Record that all events up to `number` have been processed.
+        """Write to the file that all events up to `number` have been added to the store or skipped.
 
         A write error is only logged: at worst, events are stored again after a restart.
         """

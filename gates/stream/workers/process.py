@@ -34,16 +34,16 @@ _MAX_CHANNEL_BUFFER_BYTES = 256 * 1024 * 1024
 
 
 class WorkerSupervisor(Protocol):
-    """Interface of the pool that handles the messages of a worker process."""
+    """Interface of the worker pool, to which a worker process's reports, calls and exit are passed."""
 
     def on_batch_send_time_report(self, report: BatchSendTimeReport) -> None:
-        """Record the timing that a worker reports for sending a batch."""
+        """Record how long a worker took to write one batch of events to its consumers."""
 
     def on_bytes_received(self, report: BytesReceived) -> None:
         """Charge the bytes that a worker received to a client's quota."""
 
     async def execute_worker_call(self, call: WorkerCall) -> Any:
-        """Return the result of a worker's request."""
+        """Publish events, validate a token or count a request on behalf of a worker, and return the result."""
 
     def on_worker_lost(self, worker: WorkerProcess) -> None:
         """Replace a worker whose channel has closed."""

@@ -93,13 +93,13 @@ class WorkerFeed(FeedListenersMixin):
         self._main_process_channel.send(BatchSendTimeReport(self.name, seconds))
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
-        """Publish events through the main process and return its receipt."""
+        """Publish events through the main process, and return the counts of accepted and dropped events."""
         receipt = await self._main_process_calls.call(PublishCall(self.name, tuple(events), publisher))
         assert isinstance(receipt, PublishEventsResult)
         return receipt
 
     def add_entries(self, entries: tuple[StreamEntry, ...]) -> None:
-        """Add entries that the main process has accepted, ignoring those that are already known."""
+        """Add events that the main process has accepted to the history and the next batch, ignoring known ones."""
         new_entries = tuple(entry for entry in entries if entry.event_number > self.history.last_event_number)
         if new_entries:
             self.history.add(new_entries)
@@ -107,7 +107,7 @@ class WorkerFeed(FeedListenersMixin):
             self._event_listeners.notify(StreamEntryBatch(self.name, new_entries))
 
     def send_batch(self, last_number: int) -> None:
-        """Send the pending entries up to `last_number` to the batch listeners."""
+        """Pass the unsent events up to the event number `last_number` to the listeners, as one batch."""
         batch_entries = tuple(
             entry for entry in self._next_batch_entries if entry.event_number <= last_number
         )
@@ -124,7 +124,10 @@ class WorkerFeed(FeedListenersMixin):
 
 
 class MainProcessAuthenticatorProxy:
-    """A worker's proxy for the main process's `Authority`. Results are cached until they expire or access changes."""
+    """A worker's token validator, which asks the main process.
+
+    Results are cached until the token expires or access rights change.
+    """
 
     def __init__(
         self,
@@ -140,7 +143,7 @@ class MainProcessAuthenticatorProxy:
         self._rights_change_listeners: ListenerSet[None] = ListenerSet()
 
     def get_cached_token_access(self, token: str) -> Access | None:
-        """Return the cached access for a token, or None if it is not cached or has expired."""
+        """Return the cached permissions of a token, or None if the token is not cached or has expired."""
         key = hash_token(token)
         access = self._access_cache.get(key)
         if access is None:
@@ -152,7 +155,7 @@ class MainProcessAuthenticatorProxy:
         return access
 
     async def verify_token(self, token: str | None) -> Access:
-        """Ask the main process to validate a token, and cache the resulting access.
+        """Ask the main process to validate a token, and cache and return the permissions that it grants.
 
         Raises:
             BrokerError: The main process rejected the token.

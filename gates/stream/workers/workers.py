@@ -56,7 +56,10 @@ _UPTIME_TO_RESET_BACKOFF_S = 10.0
 
 
 class StreamWorkerPool:
-    """Supervisor of the `config.workers` processes that serve `feeds`. `level` is their log level."""
+    """Supervisor that starts the processes that serve the streams, sends them all events, and replaces failed ones.
+
+    It runs `config.workers` processes for the streams in `feeds`. `level` is their log level.
+    """
 
     def __init__(  # noqa: PLR0913, PLR0917 - its dependencies
         self,
@@ -106,7 +109,7 @@ class StreamWorkerPool:
 
     @property
     def slow_consumer_skip_count(self) -> int:
-        """The number of times that the running workers skipped a slow consumer."""
+        """The number of times that the running workers did not write a batch to a consumer because it read too slowly."""
         return sum(worker.stats.slow_consumer_skip_count for worker in self._workers.values())
 
     @property
@@ -190,7 +193,7 @@ class StreamWorkerPool:
         self._quotas.count_received_bytes(*report)
 
     async def execute_worker_call(self, call: WorkerCall) -> Any:
-        """Execute a worker's call to authorize, to count a request, or to publish, and return the result.
+        """Validate a token, count a request against a quota, or publish events for a worker, and return the result.
 
         Raises:
             BrokerError: The call was refused.

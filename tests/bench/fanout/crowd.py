@@ -1,13 +1,10 @@
 """Thousands of consumers in one process, whose bytes are all read, unframed, inflated and searched for events.
 
 Reading must cost less than sending, so the work is shared between consumers that received the same bytes. A
-`StreamState`
-stands for all bytes that a consumer has received, however they were split, and holds the parser state and the events
-seen. A `Step` leads from one state to the next. The first consumer computes it; the others only compare
-bytes. Consumers
-that received different bytes stay in different states, so nothing is assumed, and a server that sends
-everyone different
-bytes is merely more expensive to measure. Unreachable states are evicted periodically.
+`StreamState` stands for all bytes that a consumer has received, however they were split, and holds the parser state and
+the events seen. A `Step` leads from one state to the next. The first consumer computes it; the others only compare
+bytes. Consumers that received different bytes stay in different states, so nothing is assumed, and a server that sends
+everyone different bytes is merely more expensive to measure. Unreachable states are evicted periodically.
 
 A delay ends when the poll that reports the bytes returns, so this process's lag counts against the server, as a slow
 reader's would. About 5 us of a delivery are spent in the kernel, and 0.5 to 1 us here.
@@ -156,8 +153,7 @@ def _bits(numbers: range) -> int:
 class Crowd:
     """Consumers of one stream that share a protocol and a source address.
 
-    `items` counts all deliveries, including warm-up events, and `bytes` counts the bytes after the
-    handshakes. `delays`
+    `items` counts all deliveries, including warm-up events, and `bytes` counts the bytes after the handshakes. `delays`
     covers the events numbered from 1.
     """
 

@@ -1,9 +1,7 @@
 """Consumer process, controlled by JSON lines: `python -m bench.fanout.generator '<plan>'`.
 
-The plan has host, port, protocol, path, source, consumers, rate (connections a second) and join_s. The
-process reports
-when its consumers have connected. `{"count": true}` returns the current counts. `{"report": n}` returns the
-outcome for
+The plan has host, port, protocol, path, source, consumers, rate (connections a second) and join_s. The process reports
+when its consumers have connected. `{"count": true}` returns the current counts. `{"report": n}` returns the outcome for
 events 1 to n and ends the process, as does the end of its input.
 """
 

@@ -1,7 +1,6 @@
 """Consumer handshakes for each protocol, as generators without I/O.
 
-Each yields bytes to send, receives the bytes that arrived, and returns a `Joined`. During the handshake,
-consumers get
+Each yields bytes to send, receives the bytes that arrived, and returns a `Joined`. During the handshake, consumers get
 different bytes (dates, client IDs). Afterwards, all get the same bytes.
 """
 

@@ -1,12 +1,9 @@
 """Publisher process with a fixed schedule: `python -m bench.fanout.publisher '<plan>'`.
 
-Send times follow a seeded Poisson process. No event waits for an earlier response (an open loop), so a slow
-server gets
-the same load. The plan has sink, host, port, path, rate and seed. `{"warm": n}` publishes n events
-immediately, numbered
-from -999. `{"go": n}` publishes events 1 to n on schedule, and replies twice: after the last send, and with
-the response
-times.
+Send times follow a seeded Poisson process. No event waits for an earlier response (an open loop), so a slow server gets
+the same load. The plan has sink, host, port, path, rate and seed. `{"warm": n}` publishes n events immediately,
+numbered from -999. `{"go": n}` publishes events 1 to n on schedule, and replies twice: after the last send, and with
+the response times.
 """
 
 from __future__ import annotations

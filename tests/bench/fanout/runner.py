@@ -1,8 +1,7 @@
 """One fan-out measurement: a server, a number of consumers, and a number of events at a given rate.
 
 After all consumers have connected and the server is idle, one warm-up event pays each connection's first-event cost.
-Compressed streams get more, to fill the compressor's window as in a long-running stream. CPU time is what the
-server's
+Compressed streams get more, to fill the compressor's window as in a long-running stream. CPU time is what the server's
 processes use from the first measured event until the last is delivered.
 """
 

@@ -64,7 +64,7 @@ def keys_for_provider(provider, clock, **settings):
 
 
 def keys_from_stub(stub, keys, clock, **settings):
-    """Create a `IdentityProviderKeyCache` that fetches the JWK Set `keys` from the stub server."""
+    """Create an `IdentityProviderKeyCache` that fetches the JWK Set `keys` from the stub server."""
     stub.answer = (200, "application/json", json.dumps({"keys": keys}))
     config = SecurityConfig(
         provider="https://x.example", provider_jwks=stub.url, provider_timeout_s=30.0, **settings

@@ -22,7 +22,14 @@ def test_empty_and_shipped_profile_give_default_settings():
 
 def test_every_setting_is_read_from_profile():
     same_named = {"host": "mqtt.example", "port": 8884, "username": "anna"}
-    mqtt = {"client": "me", "queue": 6, "topics": ["a/#", "b/+"], "password-file": "secret", "in-flight": 5, "session-s": 7}
+    mqtt = {
+        "client": "me",
+        "queue": 6,
+        "topics": ["a/#", "b/+"],
+        "password-file": "secret",
+        "in-flight": 5,
+        "session-s": 7,
+    }
     tls = {"authority": "ca.pem", "certificate": "me.pem", "key": "me.key"}
     assert MqttSettings.from_jsap_profile(
         {"mqtt": {**same_named, **mqtt, "tls": {"enable": True, **tls}}}

@@ -210,7 +210,14 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
 
     for name in ("hash", "matches"):
         watch(office.parts.secret_hasher, name)
-    for name in ("register_client", "check_can_register", "find_active_client", "list_clients", "revoke_client", "revoke_token"):
+    for name in (
+        "register_client",
+        "check_can_register",
+        "find_active_client",
+        "list_clients",
+        "revoke_client",
+        "revoke_token",
+    ):
         watch(office.clients, name)
     watch(office.tokens, "issue")
     watch(office.keys, "rotate")

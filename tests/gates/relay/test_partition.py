@@ -1,8 +1,7 @@
 """Tests of a network partition that cuts a third of the relays off from the others and from the tracker, and then heals.
 
-The relays are processes in two network namespaces, with HTTP consumers and publishers on both sides. The
-relays of one stream cache events for
-longer than the partition lasts, and those of the other stream do not.
+The relays are processes in two network namespaces, with HTTP consumers and publishers on both sides. The relays of one
+stream cache events for longer than the partition lasts, and those of the other stream do not.
 """
 
 from __future__ import annotations

@@ -222,7 +222,7 @@ def test_repeated_constant_becomes_a_single_parameter():
 def test_constant_column_is_removed_from_the_template_and_restored_per_instance():
     analysis = analyze_text("SELECT (<urn:a> AS ?to) ?m { ?m :to <urn:a> }").parameterized_query
 
-    assert "urn:a" not in analysis.query.sparql
+    assert "urn:a" not in analysis.template_query.sparql
     assert analysis.column_sources == (NamedNode("urn:a"), Variable("m"))
 
 

@@ -1,8 +1,7 @@
 """The analysis is sound for random data, queries and deltas, as checked against Oxigraph.
 
-Each example is a query, a few datasets, and many small exact deltas for each. `COVERAGE_COUNTS` records how
-many examples
-of each kind were seen.
+Each example is a query, a few datasets, and many small exact deltas for each. `COVERAGE_COUNTS` records how many
+examples of each kind were seen.
 """
 
 from __future__ import annotations
