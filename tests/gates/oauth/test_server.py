@@ -232,11 +232,11 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
     verified_hashes = {name: threads.pop(name) for name in ("hash", "matches")}
     assert all(name.startswith("triplewire-secrets") for names in verified_hashes.values() for name in names)
     assert set(threads) == {
-        "add",
+        "register_client",
         "check_can_register",
-        "find",
+        "find_active_client",
         "list_clients",
-        "revoke",
+        "revoke_client",
         "revoke_token",
         "issue",
         "rotate",

@@ -78,7 +78,7 @@ async def test_first_event_after_a_pause_is_sent_at_once_and_later_ones_are_batc
     chain = make_chain(sent, parcel_s=0.05)
     first = chain.append_events(items(1))
     assert len(sent) == 1 and first[0].done()
-    second, third = chain.append_events(items(1)), chain.append(items(2))
+    second, third = chain.append_events(items(1)), chain.append_events(items(2))
     assert len(sent) == 1
     assert second == third
     await wait_until_sent([*second, *third])

@@ -92,7 +92,9 @@ def test_round_budget_shrinks_with_the_overlay_size():
 
 def test_overlay_that_is_measuring_new_links_gets_no_round():
     measuring = []
-    streams = {"S": make_overlay(is_measuring=lambda now: measuring.append(now) or now < 10.5)}
+    streams = {
+        "S": make_overlay(is_awaiting_rtt_measurements=lambda now: measuring.append(now) or now < 10.5)
+    }
     assert count_rounds(LinkSwapScheduler(CONFIG), streams, 0.5, start=10.0)["S"] == 0
     assert measuring
     assert count_rounds(LinkSwapScheduler(CONFIG), streams, 0.5, start=10.5)["S"] > 0

@@ -75,7 +75,7 @@ async def test_disconnected_poll_is_removed_and_expired_poll_gets_empty_response
     assert [len(connection.answers) for connection in connections] == [0, 1, 1]
     assert b"Content-Length: 0\r\n" in connections[2].answers[0]
     assert len(left) == 3
-    polls.stop()
+    polls.stop_listening_to_feed()
 
 
 def test_empty_json_poll_returns_array_and_head_omits_body():
