@@ -128,7 +128,7 @@ def table():
 
 @pytest.mark.parametrize("store", ["memory", "journal"])
 @pytest.mark.parametrize("clients", [by_chat, by_sockets], ids=["chat", "sockets"])
-async def test_chat_latency_between_two_users(clients, store, table, tmp_path):
+async def test_reports_chat_message_latency_between_two_users(clients, store, table, tmp_path):
     data_options = ["--data", str(tmp_path / "data")] if store == "journal" else []
     broker = RunningBroker.start("--set", "log.level=WARNING", *data_options, memory=not data_options)
     try:
@@ -169,7 +169,7 @@ async def median_latency_among(persons, subscriptions):
 
 
 @pytest.mark.timeout(900)
-async def test_chat_latency_with_many_subscribers():
+async def test_reports_chat_message_latency_with_50000_subscribed_users():
     few, many = await median_latency_among(100, 0), await median_latency_among(50_000, 50_000)
     print(
         f"\n100 persons: {few * 1e3:.2f} ms; 50,000, all subscribed: {many * 1e3:.2f} ms; ratio {many / few:.2f}"

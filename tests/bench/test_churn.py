@@ -53,7 +53,7 @@ def replacement(number: int) -> str:
 
 
 @pytest.mark.parametrize("mode", ["memory", "memory+journal", "disk"])
-def test_replacement_cost_over_time(mode, tmp_path):
+def test_reports_latency_and_memory_over_a_million_updates_that_replace_a_value(mode, tmp_path):
     config = StoreConfig(
         data="" if mode == "memory" else str(tmp_path / "data"), engine="disk" if mode == "disk" else "memory"
     )
@@ -97,7 +97,7 @@ def test_replacement_cost_over_time(mode, tmp_path):
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_replacement_cost_of_bare_oxigraph(engine, tmp_path):
+def test_reports_latency_of_value_replacing_updates_in_oxigraph_without_the_broker(engine, tmp_path):
     store = pyoxigraph.Store() if engine == "memory" else pyoxigraph.Store(str(tmp_path / "bare"))
     store.load(background_data().encode(), format=pyoxigraph.RdfFormat.TURTLE)
     store.load(sensor_data().encode(), format=pyoxigraph.RdfFormat.TURTLE)

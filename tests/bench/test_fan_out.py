@@ -170,7 +170,7 @@ def table():
 
 
 @pytest.mark.parametrize("rows", [1, 100])
-def test_latency_to_the_last_subscriber(rows, table):
+def test_reports_time_until_an_update_reaches_the_last_of_thousands_of_subscribers(rows, table):
     broker = RunningBroker.start("--set", "log.level=WARNING")
     try:
         durations, cpu, size = call_in_subprocess(crowd, broker.http, broker.ws, broker.process.pid, rows)

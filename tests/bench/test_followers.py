@@ -15,7 +15,7 @@ RATE, SECONDS = 1000, 20
 HEAD = b"POST /update HTTP/1.1\r\nHost: %s\r\nContent-Type: application/sparql-update\r\nContent-Length: %d\r\n\r\n"
 
 
-async def test_follower_lag_under_load(tmp_path):
+async def test_reports_replication_lag_of_a_follower_at_1000_updates_per_second(tmp_path):
     leader = RunningBroker.start("--data", str(tmp_path / "data"), "--set", "log.level=WARNING", memory=False)
     follower = RunningBroker.start("--follow", leader.http, "--set", "log.level=WARNING", memory=False)
     lags: list[float] = []

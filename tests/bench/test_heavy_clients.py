@@ -114,7 +114,7 @@ def peak_bytes(broker):
 
 
 @pytest.mark.parametrize("name", BODIES)
-def test_latency_during_the_largest_body(name, broker, table):
+def test_reports_query_latency_while_another_client_posts_the_largest_allowed_body(name, broker, table):
     """The memory figure includes the stored data."""
     path, kind, prefix, each, end = BODIES[name]
     body = bytearray(prefix.encode())
@@ -129,7 +129,7 @@ def test_latency_during_the_largest_body(name, broker, table):
     table.add(name, *row, (peak_bytes(broker) - before) / len(body))
 
 
-def test_latency_while_a_million_quads_are_dropped(broker, table):
+def test_reports_query_latency_while_a_million_quads_are_dropped(broker, table):
     """During the compaction that follows, Oxigraph frees the old store without releasing the GIL."""
     fill(broker, 1_000_000)
     with measure_other_clients(broker, "query", linger_s=0) as row:
@@ -141,7 +141,7 @@ def test_latency_while_a_million_quads_are_dropped(broker, table):
     table.add("the compaction after it", *row, None)
 
 
-def test_latency_during_an_endless_subscription(broker, table):
+def test_reports_latency_of_other_clients_while_a_subscription_query_runs_to_its_timeout(broker, table):
     fill(broker, 100_000)
     with (
         measure_other_clients(broker, "query") as queries,
@@ -154,7 +154,7 @@ def test_latency_during_an_endless_subscription(broker, table):
         table.add("a product, subscribed", *row, None)
 
 
-def test_latency_during_an_endless_update(table):
+def test_reports_query_latency_while_an_update_runs_to_its_timeout(table):
     broker = RunningBroker.start("--set=log.level=WARNING", "--set=limits.update_s=5")
     try:
         fill(broker, 100_000)

@@ -57,7 +57,7 @@ def files(tmp_path_factory):
 
 
 @pytest.mark.timeout(1800)
-def test_load_rate_and_latency_of_concurrent_updates(files, tmp_path):
+def test_reports_bulk_load_rate_and_latency_of_concurrent_updates(files, tmp_path):
     assert files.total_lines == ROWS * QUADS_PER_ROW
     table = BenchmarkTable(
         f"{ROWS:,} rows, {files.total_lines:,} quads", "way", "rows/s", "p50 ms", "p99 ms", "worst ms"

@@ -130,7 +130,7 @@ def by_morph(folder, mapping, python):
 
 
 @pytest.mark.timeout(4 * TIMEOUT_S)
-def test_mapping_rate_compared_with_morph_kgc(morph, tmp_path):
+def test_reports_csv_to_rdf_mapping_rate_of_spark_compared_with_morph_kgc(morph, tmp_path):
     """Spark is timed with a warm JVM, and morph-kgc as a whole program."""
     warm = write_rows(tmp_path, 20_000)
     rates = []

@@ -65,7 +65,7 @@ def add_row(table, name, before, during, growth):
 
 
 @pytest.mark.parametrize("kind", COUNTS)
-async def test_latency_during_an_attack(broker, table, kind):
+async def test_reports_latency_of_an_ordinary_client_before_and_during_an_attack(broker, table, kind):
     process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         await measure(publisher, 1)  # warm up
@@ -75,7 +75,7 @@ async def test_latency_during_an_attack(broker, table, kind):
             add_row(table, f"{COUNTS[kind]} {kind}", before, during, process.rss - rss)
 
 
-async def test_latency_with_stalled_readers(broker, table):
+async def test_reports_request_latency_while_100_subscribers_stop_reading(broker, table):
     process = BrokerProcess(broker)
     async with Publisher(broker) as publisher, await Listener.open(broker.ws) as listener:
         await listener.subscribe(VALUES)

@@ -52,7 +52,7 @@ def read(reader, data):
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_event_encoding_and_parsing_rates(size):
+def test_reports_events_built_encoded_and_parsed_per_second(size):
     items = [SIZES[size](number) for number in range(ITEMS)]
     making, again = time_best_round(lambda: [SIZES[size](number) for number in range(ITEMS)])
     assert again == items

@@ -117,7 +117,7 @@ def table():
 
 
 @pytest.mark.parametrize("query", QUERIES)
-def test_update_cost_by_result_size(query, table):
+def test_reports_latency_of_a_one_row_change_in_small_and_huge_subscription_results(query, table):
     baseline = None
     for rows in (FEW_ROWS, MANY_ROWS):
         durations, first_s, retained_mb, peak = call_in_subprocess(measure, query, rows)

@@ -116,7 +116,7 @@ async def compare_runs(update, first, second):
     return [statistics.median(each) for each in times]
 
 
-def test_cpu_cost_of_meters():
+def test_reports_cpu_time_that_collecting_metrics_adds_to_an_update():
     table = BenchmarkTable(
         "The cost of the meters, processor time of one update",
         "update",
@@ -141,7 +141,7 @@ def test_cpu_cost_of_meters():
     table.print()
 
 
-async def test_disabled_meters_count_nothing():
+async def test_update_leaves_metric_counters_unchanged_while_the_benchmark_disables_them():
     subject, _ = await build_scheduler()
     before = metrics.QUADS_INSERTED.value, metrics.ADDED_ROWS_NOTIFIED.value
     with meters_disabled(subject):

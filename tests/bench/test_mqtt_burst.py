@@ -70,7 +70,7 @@ def wait_for_messages(http, count, quiet_s):
         pytest.param(5000, ("inputs.a.mqtt_version=3.1.1",), id="mqtt311"),
     ],
 )
-def test_messages_applied_from_a_burst(tmp_path, count, settings):
+def test_reports_how_many_messages_of_an_mqtt_burst_are_applied_and_how_fast(tmp_path, count, settings):
     mqtt_port, http_port = free_port(), free_port()
     settings += (
         f"inputs.a.url=mqtt://127.0.0.1:{mqtt_port}/rooms/+",

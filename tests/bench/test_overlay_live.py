@@ -151,7 +151,7 @@ class RelaysWithConsumers:
         """Do nothing: `publish` has checked that each event arrived once."""
 
 
-def test_publisher_node_traffic_does_not_depend_on_overlay_size():
+def test_bytes_that_a_publishing_node_sends_per_event_do_not_grow_with_the_number_of_relays():
     table = BenchmarkTable(
         "What an item costs the publisher's node, which has no consumers itself",
         *(
@@ -235,7 +235,7 @@ def reported_delays_ms(url, names):
 
 
 @pytest.mark.parametrize(("count", "rounds", "most_rdp"), [(16, 6, 1.2), (64, 4, 1.12)])
-def test_delays_are_close_to_unicast_and_to_the_tracker_estimate(count, rounds, most_rdp):
+def test_relayed_event_delays_are_close_to_direct_delays_and_to_the_tracker_estimate(count, rounds, most_rdp):
     regions = assign_regions(count)
     with tracker() as url, HostProcesses(PROCESSES) as hosts:
         hosts.grow(url, [*regions], regions, delayed=True)
@@ -299,7 +299,7 @@ def test_delays_are_close_to_unicast_and_to_the_tracker_estimate(count, rounds, 
     assert quantile(off, 0.5) <= 0.05
 
 
-def test_forwarding_adds_at_most_half_a_millisecond():
+def test_forwarding_through_a_relay_adds_a_median_of_at_most_half_a_millisecond():
     regions = dict.fromkeys(("a", "b", "c"), 0)
     with tracker() as url, HostProcesses(3) as hosts:
         hosts.grow(url, [*regions], regions)
@@ -326,7 +326,7 @@ def test_forwarding_adds_at_most_half_a_millisecond():
 # Many small events
 
 
-def test_small_events_have_little_overhead():
+def test_relaying_small_events_adds_at_most_80_bytes_each_and_1_percent_control_messages():
     """The rate and size are those of Helsinki's public transport feed."""
     seconds, regions = 25, assign_regions(16)
     with tracker() as url, HostProcesses(PROCESSES) as hosts:
@@ -385,7 +385,7 @@ def test_small_events_have_little_overhead():
 
 
 @pytest.mark.parametrize(("per_s", "parcel_s"), [(EVENTS_PER_S, 0.005), (5_000, 0.005), (EVENTS_PER_S, 0.0)])
-def test_throughput_of_one_relay(per_s, parcel_s):
+def test_one_relay_forwards_at_least_5000_events_per_cpu_second_when_they_are_batched(per_s, parcel_s):
     """The relay has its own process. With `parcel_s` 0, each event is signed separately."""
     seconds = 10
     regions = dict.fromkeys(("a", "b", "c", "d", "e"), 0)
@@ -420,7 +420,7 @@ def test_throughput_of_one_relay(per_s, parcel_s):
 # Bandwidth
 
 
-def test_duplicate_count_follows_from_the_degree():
+def test_relay_with_four_neighbors_receives_about_two_duplicates_of_each_event():
     count, each = 16, 20
     with tracker("tracker.improve_s=0") as url, HostProcesses(PROCESSES) as hosts:
         names = [f"n{number:02d}" for number in range(count)]

@@ -85,7 +85,7 @@ def duplicates(count, choice):
     return (statistics.fmean(copies) - (count - 1)) / count
 
 
-def test_region_aware_links_beat_the_published_algorithm_at_scale():
+def test_region_aware_links_give_lower_delays_than_random_links_at_2048_nodes():
     table = BenchmarkTable(
         "Delays in ms over 4 links a node, with 0.5 ms a hop",
         *(
@@ -191,7 +191,7 @@ def draw(uniform, detour, unicast_figures):
         figure.savefig(PICTURE, transparent=True, metadata={"Date": None, "Creator": None})
 
 
-def test_effect_of_link_exchanges_in_small_networks():
+def test_reports_delays_in_small_relay_networks_by_number_of_rewiring_attempts():
     table = BenchmarkTable(
         "Small networks: mean and p99 in ms, and RDP",
         "nodes",
@@ -210,7 +210,7 @@ def test_effect_of_link_exchanges_in_small_networks():
     table.print()
 
 
-def test_delay_by_tracker_knowledge():
+def test_reports_delays_when_links_are_chosen_from_regions_reported_or_true_delays():
     table = BenchmarkTable("What is known, 512 nodes", "known", "mean", "p99", "links leaving the region")
     for known in ("labels", "reports", "delays"):
         figures, *_ = average_figures(512, knows=known)
@@ -218,7 +218,7 @@ def test_delay_by_tracker_knowledge():
     table.print()
 
 
-def test_delay_by_degree_and_hop_cost():
+def test_reports_delays_by_links_per_node_and_forwarding_time_per_hop():
     table = BenchmarkTable(
         "Links a node, and what a hop costs: 512 nodes",
         "degree",
@@ -234,7 +234,7 @@ def test_delay_by_degree_and_hop_cost():
     table.print()
 
 
-def test_delay_with_uneven_or_no_regions():
+def test_reports_delays_when_nodes_are_spread_over_uneven_regions_or_none():
     table = BenchmarkTable(
         "Other worlds, 512 nodes: mean in ms", "world", "published choice", "detour", "unicast"
     )
@@ -285,7 +285,7 @@ def simulate_eclipse(name, *, lying=False, moved=False, choice="detour", tries=4
     return name, bad_links[4] / tries, sum(count for bad, count in bad_links.items() if bad >= 2) / tries
 
 
-def test_share_of_new_nodes_eclipsed_by_attackers():
+def test_reports_share_of_new_nodes_whose_neighbors_are_attackers():
     table = BenchmarkTable(
         "Attackers, 26 of 512: share of newcomers with", "attack", "all links bad", "two or more bad"
     )
@@ -296,7 +296,7 @@ def test_share_of_new_nodes_eclipsed_by_attackers():
     table.print()
 
 
-def test_connectivity_and_delay_under_loss_and_churn():
+def test_reports_connectivity_and_delays_when_nodes_fail_or_are_replaced():
     table = BenchmarkTable(
         "Survivors that are still connected, 2,048 nodes", "lost", "published choice", "detour"
     )
@@ -337,7 +337,7 @@ def test_connectivity_and_delay_under_loss_and_churn():
     table.print()
 
 
-def test_cpu_cost_of_tracker_operations():
+def test_reports_cpu_time_of_joining_a_node_finding_routes_and_rewiring_links():
     table = BenchmarkTable("Cost, 2,048 nodes", "what", "ms each")
     for choice in ("uniform", "detour"):
         started_at = time.process_time()

@@ -44,7 +44,7 @@ def publish(broker, done):
         done.append(time.perf_counter() - started_at)
 
 
-def test_frame_times_during_notifications(broker):
+def test_reports_browser_frame_times_with_100000_rows_and_100_notifications_per_second(broker):
     values = " ".join(f"<urn:r> <urn:frames> {number} ." for number in range(ROWS))
     load = httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ {values} }}"}, timeout=60)
     load.raise_for_status()

@@ -75,7 +75,7 @@ def table():
 
 
 @pytest.mark.parametrize("subscriptions", [1, SENSORS])
-async def test_delay_of_timed_notifications(subscriptions, table):
+async def test_reports_delay_of_notifications_caused_only_by_now_advancing(subscriptions, table):
     broker = RunningBroker.start("--set", "log.level=WARNING")
     try:
         queries = [f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"]
@@ -100,7 +100,7 @@ def time_updates(connection, numbers):
         assert response.startswith(b"HTTP/1.1 200") and response.endswith(b"}}")
 
 
-def test_cost_of_unrelated_updates():
+def test_reports_latency_that_a_subscription_using_now_adds_to_unrelated_updates():
     """One broker has a timed subscription. Two have none, and their ratio shows the noise.
 
     They alternate every few milliseconds, since a machine's speed varies within seconds. The first updates are reported

@@ -11,7 +11,7 @@ from triplewire.gates.quotas import Quotas
 ADDRESS = "192.0.2.1"
 
 
-def test_cost_of_counting_a_request():
+def test_reports_time_to_count_a_request_against_rate_limits():
     limits = replace(LimitsConfig(), client_requests_s=1e9, client_burst=10**6, address_requests_s=1e9)
     quotas, none = Quotas(limits), Quotas(LimitsConfig())
 

@@ -24,7 +24,7 @@ def rows(broker, query):
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_start_time_after_a_kill(engine, tmp_path):
+def test_reports_restart_time_of_a_killed_broker_with_a_million_quads(engine, tmp_path):
     file = tmp_path / "quads.nt"
     with file.open("w") as out:
         for number in range(QUADS):

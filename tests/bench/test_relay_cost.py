@@ -96,7 +96,7 @@ def relay_batches(parcels):
 
 
 @pytest.mark.parametrize("together", [1, 8, 100])
-def test_cpu_cost_of_relaying_an_event(together):
+def test_reports_cpu_time_of_relaying_an_event_by_batch_size(together):
     sent = [item(number) for number in range(ITEMS)]
     assert {len(encode_event(each)) for each in sent} == {ITEM_BYTES}
     started_at = time.thread_time()

@@ -57,7 +57,7 @@ MODES = {
 
 
 @pytest.mark.parametrize("mode", MODES)
-def test_small_request_rates_compared_with_oxigraph(mode, tmp_path):
+def test_reports_rates_of_small_queries_and_updates_compared_with_oxigraph(mode, tmp_path):
     arguments = [argument.format(data=tmp_path / "ours") for argument in MODES[mode]]
     ours = RunningBroker.start(*arguments, memory=not arguments)
     theirs = RunningOxigraph.start(str(tmp_path / "theirs") if arguments else None)
@@ -86,7 +86,7 @@ def test_small_request_rates_compared_with_oxigraph(mode, tmp_path):
 
 @pytest.mark.parametrize("busy", [0, 2])
 @pytest.mark.parametrize("mode", ["in memory", "persistent"])
-def test_notification_latency(mode, busy, tmp_path):
+def test_reports_latency_from_an_update_to_its_notification(mode, busy, tmp_path):
     """`busy` is the number of competing CPU-bound processes."""
     arguments = [argument.format(data=tmp_path) for argument in MODES[mode]]
     ours = RunningBroker.start(*arguments, memory=not arguments)

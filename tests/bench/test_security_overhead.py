@@ -82,7 +82,7 @@ class ChatSession:
         await self._reader.readexactly(int(length.split(b":")[1]))
 
 
-async def test_overhead_of_tokens_and_tls(tmp_path):
+async def test_reports_latency_and_cpu_time_that_tokens_and_tls_add_to_a_chat_message(tmp_path):
     quiet = ("log.level=WARNING",)
     plain = RunningBroker.start("--set", *quiet)
     try:

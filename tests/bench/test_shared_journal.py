@@ -31,7 +31,7 @@ def rate(brokers, form, text):
 
 
 @pytest.mark.timeout(600)
-def test_request_rate_by_number_of_brokers(tmp_path):
+def test_reports_request_rates_of_one_two_and_three_brokers_that_share_a_kafka_journal(tmp_path):
     kafka = RunningKafka.start(tmp_path)
     sharing = SharedDatasetCluster(kafka, "log.level=WARNING")
     try:

@@ -25,7 +25,7 @@ def report(name, operation, repeats):
 @pytest.mark.parametrize(
     ("name", "pattern"), [("known shape", "?m :to <urn:user:{}>"), ("new shape", "?m :to{} <urn:user>")]
 )
-def test_cost_of_query_analysis(name, pattern):
+def test_reports_cpu_time_of_analyzing_a_sparql_query(name, pattern):
     numbers = count()
 
     def analyse_next():
@@ -35,7 +35,7 @@ def test_cost_of_query_analysis(name, pattern):
     report(f"analysis of a query of a {name}", analyse_next, 500)
 
 
-async def test_cost_of_token_lookup(tmp_path):
+async def test_reports_cpu_time_of_looking_up_a_cached_access_token(tmp_path):
     world = authorities.SecurityHarness(tmp_path)
     token = world.tokens.issue("a", frozenset({Scope.QUERY}), 60).token
     await world.guarded.verify_token(token)
@@ -44,7 +44,7 @@ async def test_cost_of_token_lookup(tmp_path):
 
 
 @pytest.mark.parametrize("size", [1, 20_000])
-def test_cost_of_queueing_a_write_for_a_reader(size):
+def test_reports_cpu_time_of_queueing_a_dataset_change_for_a_query_worker_process(size):
     world = readers.World(None, [readers.quad(f"n{n}", str(n)) for n in range(size)])
     delta = QuadDelta(frozenset([readers.quad("a", "1")]), frozenset())
     try:

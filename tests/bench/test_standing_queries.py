@@ -268,7 +268,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_update_cost_by_number_of_standing_queries(name, table):
+def test_reports_update_latency_by_number_of_subscribed_queries(name, table):
     scenario, single, counts, max_naive = CASES[name]
     counts = [count for count in counts if count <= MAX_STANDING_QUERIES]
     naive_counts = [count for count in counts if 1 < count <= max_naive]

@@ -155,12 +155,12 @@ def draw_plots():
 
 
 @pytest.mark.parametrize("consumers", CONSUMERS)
-def test_fan_out_by_number_of_consumers(consumers):
+def test_fan_out_loses_no_events_and_meets_performance_targets_at_each_consumer_count(consumers):
     """Figures 3 and 5 of the paper."""
     assert_targets(measure_all(consumers, RATE, ITEMS))
 
 
 @pytest.mark.parametrize("rate", RATES)
-def test_fan_out_by_event_rate(rate):
+def test_fan_out_loses_no_events_and_meets_performance_targets_at_each_event_rate(rate):
     """Figure 6 of the paper."""
     assert_targets(measure_all(500, rate, max(20, int(ITEMS / RATE * rate))))

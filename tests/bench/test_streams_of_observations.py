@@ -187,7 +187,7 @@ def table():
 
 
 @pytest.mark.parametrize("query", QUERIES)
-def test_observation_rates_compared_with_pathway(query, pathway, table):
+def test_reports_observations_processed_per_second_compared_with_the_pathway_engine(query, pathway, table):
     runs = {
         "Pathway, autocommit": [],
         "Pathway, 1 a commit": [],

@@ -40,7 +40,7 @@ def write(broker, stop, written):
             time.sleep(0.004)
 
 
-def test_notifications_after_expiry(client, broker):
+def test_reports_how_long_notifications_still_arrive_after_a_token_expires(client, broker):
     """Send up to 200 updates a second, and renew each token 0.2 s after it has expired."""
     stop, written = threading.Event(), []
     token, issued_at = broker.token(), time.time()

@@ -137,7 +137,7 @@ def timed(monkeypatch):
 
 
 @pytest.mark.parametrize("text_of", [sensor, update_value, five_triples, one_value])
-def test_overhead_for_a_cached_shape(text_of, timed):
+def test_reports_planning_time_of_repeated_updates_that_differ_only_in_constants(text_of, timed):
     applier = UpdateApplier(timed)
     own, totals = [], []
     for number in range(UPDATES):
@@ -155,7 +155,7 @@ def test_overhead_for_a_cached_shape(text_of, timed):
     )
 
 
-def test_overhead_for_new_shapes(timed):
+def test_reports_planning_time_of_updates_that_miss_the_plan_cache(timed):
     applier = UpdateApplier(timed)
     own = []
     for number in range(UPDATES):
@@ -169,7 +169,7 @@ def test_overhead_for_new_shapes(timed):
 
 
 @pytest.mark.parametrize("kind", ["strings", "numbers", "both"])
-def test_large_insert_compared_with_oxigraph(kind):
+def test_reports_time_of_inserting_10000_triples_compared_with_oxigraph(kind):
     ratios, ours = [], []
     for turn in range(9):
         values = (
@@ -195,7 +195,7 @@ def test_large_insert_compared_with_oxigraph(kind):
     print(f"\n{TRIPLES} triples, {kind}: {min(ours) * 1e3:.0f} ms, ratio {statistics.median(ratios):.2f}")
 
 
-def test_cost_by_number_of_operations():
+def test_reports_how_update_time_grows_with_the_number_of_operations_in_a_request():
     seconds = {}
     for count in (OPERATIONS // 4, OPERATIONS):
         text = " ; ".join(

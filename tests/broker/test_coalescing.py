@@ -44,7 +44,7 @@ def test_delta_and_its_inverse_cancel_out(before, after):
     assert not composition.net_delta()
 
 
-def test_size_stays_bounded_when_one_value_changes_repeatedly():
+def test_coalesced_delta_stays_at_two_rows_when_one_value_changes_repeatedly():
     composition = CoalescedDelta(("v",))
     for number in range(1000):
         before, after = Counter([(Literal(number),)]), Counter([(Literal(number + 1),)])
@@ -56,7 +56,7 @@ def test_size_stays_bounded_when_one_value_changes_repeatedly():
     )
 
 
-def test_added_deltas_are_not_mutated():
+def test_coalescing_does_not_mutate_its_input_deltas():
     """All subscribers of a query share its deltas."""
     delta = BindingsDelta(("v",), Counter([(Literal(1),)]), Counter())
     composition = CoalescedDelta(("v",))

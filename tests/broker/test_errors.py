@@ -86,7 +86,7 @@ CODES = {
 }
 
 
-def test_error_codes_and_statuses_are_stable():
+def test_every_error_class_has_its_pinned_error_code_and_http_status():
     actual = {
         name: (found.code, found.status)
         for name, found in CLASSES.items()
@@ -107,7 +107,7 @@ def test_only_client_errors_are_4xx_and_only_overload_has_retry_after(name):
     assert not issubclass(found, EngineError) or found.status >= 500
 
 
-def test_code_can_be_overridden_for_one_instance():
+def test_error_code_can_be_overridden_for_one_instance_without_changing_the_class():
     error = RequestError("why", code="parsing failed")
     assert (error.code, error.description, str(error)) == ("parsing failed", "why", "why")
     assert RequestError("why").code == "bad_request"

@@ -39,7 +39,7 @@ def test_union_of_rights_permits_what_either_permits():
     assert one | ALL_RIGHTS == ALL_RIGHTS
 
 
-def test_stream_rights_combine_and_do_not_affect_equality():
+def test_union_combines_stream_rights_and_equality_of_rights_ignores_them():
     one, other = (
         Rights(publishable_streams=frozenset({"a"}), consumable_streams=frozenset()),
         Rights(publishable_streams=frozenset({"b"})),
@@ -51,7 +51,7 @@ def test_stream_rights_combine_and_do_not_affect_equality():
     assert one == ALL_RIGHTS, "of graphs they allow the same"
 
 
-def test_graph_key_distinguishes_default_named_and_blank_graphs():
+def test_default_named_and_blank_graphs_get_distinct_names_for_rights_checks():
     assert graph_name_for_rights(DefaultGraph()) == DEFAULT_GRAPH
     assert graph_name_for_rights(NamedNode(G)) == G
     assert graph_name_for_rights(BlankNode("b")) == "_:b"
@@ -78,7 +78,7 @@ def test_visible_dataset_is_empty_without_read_rights():
     assert resolve_readable_dataset(frozenset(), [(), ()], [(), ()], union=True) == ((), ())
 
 
-def test_missing_scope_is_forbidden():
+def test_client_without_the_required_scope_gets_403_insufficient_scope():
     UNRESTRICTED_ACCESS.require_scope(Scope.ADMIN)
     access = Access("lamp", frozenset({Scope.QUERY}))
     access.require_scope(Scope.QUERY)

@@ -336,7 +336,7 @@ def test_update_has_same_delta_as_on_store_with_only_readable_graphs(readable, d
     assert change == only.apply_update(Update(text))
 
 
-def test_read_rights_select_the_rows_of_a_query():
+def test_query_returns_only_rows_from_graphs_that_the_client_may_read():
     store = embedded()
     store.apply_update(Update("INSERT DATA { <urn:a> <urn:p> 1 GRAPH <urn:g> { <urn:a> <urn:p> 2 } }"))
     both = "SELECT ?o { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"

@@ -28,7 +28,7 @@ def names(rows):
     return sorted(row[0].value.rpartition("/")[2] for row in rows)
 
 
-def test_silent_device_is_notified_once_at_its_deadline(clocked):
+def test_subscriber_is_notified_once_when_a_last_seen_timestamp_becomes_five_minutes_old(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} . :b :seen {time_literal(60)} }}")
     held = clocked.subscribe(SILENT)
     assert clocked.core.next_clock_tick_at_ns == START + 300 * SECOND
@@ -61,7 +61,7 @@ def test_rows_leave_sliding_window_as_they_age(clocked):
         assert found.value == mean
 
 
-def test_unrelated_update_evaluates_nothing_and_keeps_the_deadline(clocked):
+def test_unrelated_update_evaluates_no_query_and_keeps_the_next_scheduled_reevaluation(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} }}")
     clocked.subscribe(SILENT)
     asks, evaluate = [], clocked.store.evaluate
@@ -92,7 +92,7 @@ def test_query_on_date_part_is_reevaluated_when_that_part_changes(clocked, expre
         assert held.sequence == number
 
 
-def test_unpredictable_query_is_reevaluated_periodically():
+def test_query_that_selects_now_itself_is_reevaluated_at_the_configured_interval():
     clocked = ManualClockCore(every_s=2.5)
     held = clocked.subscribe("SELECT (NOW() AS ?now) {}")
     clocked.pass_to(START + SECOND)
@@ -140,7 +140,7 @@ def test_ended_subscription_schedules_no_further_ticks(clocked):
     assert clocked.core.next_clock_tick_at_ns is None
 
 
-def test_store_without_exact_deltas_uses_periodic_evaluation():
+def test_now_query_falls_back_to_periodic_evaluation_if_store_cannot_report_exact_changes():
     held = SubscriptionRegistry(LimitsConfig(), analyze=analyze_query, has_exact_deltas=False)
     unit, _ = held.find_or_create_query_group(Query(PROLOGUE + SILENT))
     assert not unit.query_clock.time_dependence.timestamp_sources
@@ -156,7 +156,7 @@ def test_invalid_date_does_not_end_subscription(clocked):
     assert [names(one.delta.added) for one in held.told] == [["b"]]
 
 
-def test_timetable_stays_bounded_when_deadline_changes_often(clocked):
+def test_reevaluation_schedule_stays_bounded_when_a_query_deadline_changes_often(clocked):
     due = "SELECT ?s { ?s :due ?t FILTER(?t <= NOW()) }"
     clocked.update(f"INSERT DATA {{ :far :due {time_literal(10**7)} }}")
     clocked.subscribe(due)
@@ -170,7 +170,7 @@ def test_timetable_stays_bounded_when_deadline_changes_often(clocked):
     assert not timetable._scheduled_query_groups
 
 
-def test_failure_at_deadline_does_not_affect_other_subscriptions(clocked):
+def test_query_failing_at_its_scheduled_reevaluation_does_not_affect_other_subscriptions(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} ; :due {time_literal(300)} }}")
     fails, goes_on = (
         clocked.subscribe(SILENT),
@@ -189,7 +189,7 @@ def test_failure_at_deadline_does_not_affect_other_subscriptions(clocked):
     assert clocked.held[told.spuid] is goes_on
 
 
-def test_second_subscriber_to_same_query_reads_no_timestamps(clocked):
+def test_second_subscription_to_a_now_query_is_notified_without_rereading_stored_timestamps(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} }}")
     clocked.subscribe(SILENT)
     unit, _ = clocked.subscriptions.find_or_create_query_group(Query(PROLOGUE + SILENT))

@@ -11,7 +11,7 @@ from support.pages import open_page
 pytestmark = pytest.mark.slow
 
 
-def test_subscriptions_and_streams_work_under_a_path_prefix(browser, tmp_path):
+def test_page_shows_live_results_and_stream_events_behind_a_proxy_with_a_path_prefix(browser, tmp_path):
     site = ProxiedBroker("nginx", tmp_path, "/triplewire")
     try:
         with open_page(browser, site.url, "query") as page:

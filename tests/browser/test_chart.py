@@ -43,7 +43,7 @@ def test_chart_has_a_series_for_each_sensor_with_times_in_utc(page):
     expect(chart).to_be_hidden()
 
 
-def test_chart_shows_24_series_and_can_filter_the_rest(page):
+def test_chart_shows_at_most_24_series_and_a_filter_reveals_the_others(page):
     run_query(page, build_readings_query(12))
     expect(page.locator(f"{PANEL} .chart path")).to_have_count(12)
     expect(page.get_by_text("series are shown")).to_be_hidden()

@@ -77,7 +77,7 @@ def persistent_broker(tmp_path):
     return RunningBroker.start("--http-port", port, *broker_arguments, memory=False), port, broker_arguments
 
 
-def test_node_client_matches_python_client_across_restarts(persistent_broker):
+def test_js_client_in_node_has_the_same_rows_as_the_python_client_after_broker_restarts(persistent_broker):
     broker, port, broker_arguments = persistent_broker
     process = start_node(
         f"const URL = {json.dumps(broker.http)}, QUERY = {json.dumps(QUERY)};\n{SUBSCRIBE_SCRIPT}"
@@ -98,7 +98,9 @@ def test_node_client_matches_python_client_across_restarts(persistent_broker):
         process.stdout.close()
 
 
-def test_browser_client_matches_python_client_across_restarts(browser, persistent_broker):
+def test_js_client_in_a_browser_has_the_same_rows_as_the_python_client_after_broker_restarts(
+    browser, persistent_broker
+):
     """The page has another origin, and imports the module from the broker."""
     broker, port, broker_arguments = persistent_broker
     page = browser.new_page()
@@ -151,7 +153,7 @@ def test_subscribe_is_retried_when_the_broker_is_busy(browser, broker):
     assert len(set(rejected_aliases)) == 2
 
 
-def test_interpolated_values_round_trip_and_cannot_change_the_syntax(broker):
+def test_values_in_a_sparql_template_round_trip_and_cannot_inject_sparql(broker):
     process = start_node(
         f"const broker = new Triplewire({json.dumps(broker.http)});"
         """

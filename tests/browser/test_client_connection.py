@@ -37,7 +37,7 @@ const stopRelay = () => { relay.close(); for (const socket of sockets) socket.de
 """
 
 
-def test_dead_connection_is_replaced(broker):
+def test_client_reconnects_when_its_connection_goes_silent_and_misses_no_change(broker):
     """A handshake that gets no response is given up too, and the listener misses nothing."""
     source = """
       const client = new Triplewire(relayUrl, { heartbeatMs: 300 });
@@ -58,7 +58,7 @@ def test_dead_connection_is_replaced(broker):
 
 
 @pytest.mark.parametrize("spuid", ["urn:triplewire:ping", "urn:unknown"])
-def test_idle_connection_is_kept(broker, spuid):
+def test_client_keeps_an_idle_connection_open_while_its_pings_are_answered(broker, spuid):
     """With another spuid the broker answers pings with an error, as SEPA and released brokers do."""
     source = """
       let tick, sockets = 0, responses = 0;
@@ -109,7 +109,7 @@ def test_failing_token_function_is_reported_once_and_retried(broker):
     run_in_node(SETUP + source, url=broker.http)
 
 
-def test_unsubscribe_is_retried_after_a_token_failure(broker):
+def test_unsubscribe_is_retried_after_the_token_callback_throws(broker):
     """Otherwise the broker would keep the subscription for as long as the connection."""
     source = """
       let failures = 0, unsubscribed = 0;

@@ -27,7 +27,7 @@ def run(broker):
     return lambda source: run_in_node(SETUP + source, url=broker.http, objects=OBJECTS)
 
 
-def test_rows_hold_plain_values(run):
+def test_query_result_rows_are_plain_objects_of_strings_and_numbers(run):
     """Comparisons, Map keys, JSON and copies see strings and numbers, and nothing else."""
     run("""
       await broker.update("INSERT DATA { <urn:s> <urn:p> 21.5 }");
@@ -38,7 +38,7 @@ def test_rows_hold_plain_values(run):
     """)
 
 
-def test_terms_of_a_row_delete_its_triple(run):
+def test_rdf_terms_of_a_result_row_delete_exactly_its_triple_when_put_in_delete_data(run):
     """The rows of SELECT, CONSTRUCT, DESCRIBE and subscriptions all have the exact terms."""
     run("""
       const subscribed = () => new Promise((resolve, reject) => {
@@ -58,7 +58,7 @@ def test_terms_of_a_row_delete_its_triple(run):
     """)
 
 
-def test_construct_has_the_values_of_select(run):
+def test_construct_results_decode_to_the_same_javascript_values_as_select_results(run):
     """An empty graph, blank nodes and triple terms are read too."""
     run("""
       const CONSTRUCT = "CONSTRUCT WHERE { ?s ?p ?o }";
@@ -73,7 +73,7 @@ def test_construct_has_the_values_of_select(run):
     """)
 
 
-def test_iri_of_a_row_works_as_subject_predicate_and_graph(run):
+def test_iri_from_a_result_row_is_interpolated_as_an_iri_in_subject_predicate_and_graph(run):
     """No literal has a meaning in these positions."""
     run("""
       await broker.update("INSERT DATA { GRAPH <urn:g> { <urn:s> <urn:p> 5 } }");
@@ -87,7 +87,7 @@ def test_iri_of_a_row_works_as_subject_predicate_and_graph(run):
     """)
 
 
-def test_text_that_looks_like_an_iri_stays_text(run):
+def test_string_that_looks_like_an_iri_is_interpolated_as_a_literal_where_one_is_allowed(run):
     """Wherever a literal has a meaning, a string is a literal."""
     run("""
       const t = "urn:text";
@@ -103,7 +103,7 @@ def test_text_that_looks_like_an_iri_stays_text(run):
     """)
 
 
-def test_date_of_a_row_is_the_stored_time_until_it_is_modified(run):
+def test_date_from_a_result_row_keeps_its_stored_precision_in_queries_until_modified(run):
     """A Date has milliseconds, and the broker's clock has nanoseconds."""
     run("""
       await broker.update("INSERT { <urn:s> <urn:p> ?now } WHERE { BIND(NOW() AS ?now) }");
@@ -115,7 +115,7 @@ def test_date_of_a_row_is_the_stored_time_until_it_is_modified(run):
     """)
 
 
-def test_lists_limit_and_offset(run):
+def test_sparql_template_accepts_lists_in_in_and_values_and_integers_in_limit_and_offset(run):
     """Values that cannot stand there are refused."""
     run("""
       await broker.update("INSERT DATA { <urn:a> <urn:p> 1 . <urn:b> <urn:p> 2 . <urn:c> <urn:p> 3 }");
@@ -132,7 +132,7 @@ def test_lists_limit_and_offset(run):
     """)
 
 
-def test_literals_can_be_created(run):
+def test_literal_constructor_makes_typed_literals_and_rejects_invalid_datatype_or_language(run):
     """Neither the datatype nor the language can change the syntax."""
     run("""
       await broker.update(sparql`INSERT DATA { <urn:s> <urn:p> ${new Literal(21.5, { datatype: "xsd:decimal" })} }`);

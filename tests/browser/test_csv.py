@@ -40,7 +40,7 @@ def map_csv(call):
         ("21.5", [None, None]),
     ],
 )
-def test_dates_are_parsed_day_first_and_month_first(call, text, expected):
+def test_date_text_is_parsed_to_iso_8601_in_the_chosen_day_or_month_first_order(call, text, expected):
     assert (
         call(
             "csv_columns",
@@ -51,7 +51,7 @@ def test_dates_are_parsed_day_first_and_month_first(call, text, expected):
     )
 
 
-def test_sensor_id_becomes_the_name_and_missing_values_are_skipped(map_csv):
+def test_sensor_id_column_names_the_observations_and_missing_values_are_skipped(map_csv):
     roles, rows = map_csv(
         "time,sensor_id,temp,hum\n2026-05-01,1,21,40\n2026-05-01,2,n/a,41\n2026-05-02,1,22,\n2026-05-02,2,oops,43\n"
         "2026-05-03,1,23,41\n2026-05-03,2,24,42\n2026-05-04,1,20,40"
@@ -85,7 +85,7 @@ def test_date_and_time_columns_are_merged(map_csv):
     assert "2026-05-02T11:30:00Z" in rows[1]
 
 
-def test_observed_property_can_come_from_a_column(map_csv):
+def test_parameter_column_becomes_the_sosa_observed_property(map_csv):
     roles, rows = map_csv("time,sensor,parameter,value\n2026-05-01,a,temp,21\n2026-05-01,a,hum,40")
     assert roles == ["time", "name", "property", "number"]
     assert [row.split("sosa:observedProperty ")[1].split()[0] for row in rows] == ["ex:temp", "ex:hum"]

@@ -129,7 +129,7 @@ def test_csv_import_creates_observations_and_skips_invalid_rows(page):
     expect(result_cells(page).filter(has_text="27.5")).to_have_count(2)
 
 
-def test_overview_subscribes_within_the_selected_named_graph(page, broker):
+def test_subscribing_to_a_class_in_the_overview_queries_the_selected_named_graph(page, broker):
     text = "INSERT DATA { GRAPH <urn:g> { <urn:a> a <urn:Inner> ; <urn:p> 1 } }"
     post_update(broker, text)
     select_tab(page, "Update")

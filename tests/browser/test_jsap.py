@@ -110,7 +110,7 @@ def test_query_form_accepts_several_values_for_a_variable(page):
     expect(status).to_contain_text("2 rows,")
 
 
-def test_queries_have_separate_results_and_values_survive_a_reload(page):
+def test_each_query_form_has_its_own_results_and_entered_values_survive_a_reload(page):
     profile = json.loads(json.dumps(PROFILE))
     profile["queries"]["ALL"] = {"sparql": "SELECT ?room ?value { ?room ex:temp ?value }"}
     open_profile(page, json.dumps(profile))

@@ -76,7 +76,7 @@ def test_all_tabs_work_after_login_and_credentials_are_not_stored(page, secured)
     expect(query_status(page)).to_contain_text("token")
 
 
-def test_missing_token_redirects_to_login_and_back(browser, secured):
+def test_link_opened_without_a_token_shows_the_login_and_then_runs_its_query(browser, secured):
     link = "query?sparql=SELECT+%2A+%7B+%3Fs+%3Curn%3Aled%3E+%3Fo+%7D&live=1"
     assert secured.update("INSERT DATA { <urn:a> <urn:led> 7 }").status_code == 200
     url = secured.running.https

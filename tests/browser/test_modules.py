@@ -26,7 +26,7 @@ TEXTS = [
 
 
 @pytest.mark.parametrize("text", TEXTS)
-def test_forced_bindings_match_the_python_implementation(call, text):
+def test_js_and_python_substitute_a_value_for_a_variable_into_the_same_sparql(call, text):
     term = "<urn:term>"
     js_result = call(
         "forced_bindings", "it.bindVariables(arguments[0], new Map([['v', arguments[1]]]))", text, term
@@ -38,7 +38,7 @@ def test_forced_bindings_match_the_python_implementation(call, text):
 @pytest.mark.parametrize(
     "text", ["SELECT (1 AS ?v) {}", "SELECT * { VALUES ?v { 1 } }", "SELECT * { VALUES (?v ?w) { (1 2) } }"]
 )
-def test_binding_an_assigned_variable_is_rejected(call, text):
+def test_substituting_a_variable_that_the_query_assigns_with_as_or_values_is_rejected(call, text):
     message = call(
         "forced_bindings",
         "(() => { try { it.bindVariables(arguments[0], new Map([['v', '1']])) } catch (e) { return e.message } })()",
@@ -47,7 +47,7 @@ def test_binding_an_assigned_variable_is_rejected(call, text):
     assert message == "cannot bind ?v: the text assigns it"
 
 
-def test_datatype_validation_matches_the_python_implementation(call):
+def test_js_and_python_accept_and_reject_the_same_xsd_literal_values(call):
     kinds = ["decimal", "integer", "double", "boolean", "dateTime", "dateTimeStamp", "date", "time", "string"]
     texts = ["21,5", "21.5", " 7 ", "-.5", "1e3", "INF", "true", "warm", "2026-05-01", "2026-05-01T06:00:00"]
     texts += ["2026-05-01T06:00:00Z", "06:00:00", "2026-13-01", "1.", "24:00:00", "2026-05-01T06:00"]
@@ -83,7 +83,7 @@ def test_datatype_validation_matches_the_python_implementation(call):
         "ASK FROM <urn:g> { ?x <urn:p> 1 }",
     ],
 )
-def test_value_lists_match_the_python_implementation(call, text):
+def test_js_and_python_substitute_a_list_of_values_for_a_variable_into_the_same_sparql(call, text):
     terms = ["<urn:a>", "<urn:b>"]
     js_result = call(
         "value_lists", "it.bindValueLists(arguments[0], new Map([['v', arguments[1]]]))", text, terms
@@ -103,7 +103,7 @@ def test_value_lists_match_the_python_implementation(call, text):
         ("INSERT { ?v <urn:p> 1 } WHERE {}", "1", "an update"),
     ],
 )
-def test_unsupported_value_list_is_rejected_with_a_reason(call, text, term, reason):
+def test_binding_a_list_of_values_where_it_is_unsupported_is_rejected_with_a_reason(call, text, term, reason):
     message = call(
         "value_lists",
         "(() => { try { it.bindValueLists(arguments[0], new Map([['v', [arguments[1], '2']]])) } catch (e) { return e.message } })()",
@@ -113,7 +113,7 @@ def test_unsupported_value_list_is_rejected_with_a_reason(call, text, term, reas
     assert reason in message
 
 
-def test_bundled_profiles_parse_as_in_python(call):
+def test_js_and_python_read_the_same_entries_and_variables_from_bundled_jsap_files(call):
     for path in (
         files("triplewire.conf.chat") / "chat.jsap",
         files("triplewire.conf.monitoring") / "monitoring.jsap",
@@ -129,7 +129,7 @@ def test_bundled_profiles_parse_as_in_python(call):
             assert variables == {name: set(entry.forced_bindings) for name, entry in entries.items()}
 
 
-def test_row_bag_removes_duplicates_one_by_one_and_rejects_unknown_rows(call):
+def test_removing_a_duplicate_result_row_drops_one_copy_and_removing_an_absent_row_throws(call):
     notification = """(sequence, added, removed) => ({ sequence,
         addedResults: { head: { vars: ["x"] }, results: { bindings: added.map(row) } },
         removedResults: { head: { vars: [] }, results: { bindings: removed.map(row) } } })"""
@@ -176,7 +176,7 @@ def test_csv_export_quotes_special_characters(call):
     )
 
 
-def test_time_ticks_are_distinct_and_in_range_for_any_span(call):
+def test_time_axis_ticks_are_distinct_and_in_range_for_any_time_span(call):
     failures = call(
         "time_ticks",
         """(() => {
@@ -207,7 +207,7 @@ def test_time_ticks_are_distinct_and_in_range_for_any_span(call):
         (200 * 86_400_000, ["2026-07", "2026-09", "2026-11"]),
     ],
 )
-def test_time_tick_labels_are_as_short_as_the_step_allows(call, span, texts):
+def test_time_axis_labels_are_as_short_as_the_tick_interval_allows(call, span, texts):
     ticks = call(
         "time_ticks", "it.timeTicks(arguments[0], arguments[0] + arguments[1])", 1_777_658_788_137, span
     )
@@ -219,7 +219,7 @@ def test_bytes_are_formatted_with_si_prefixes(call):
     assert texts == ["0 B", "999 B", "97.5 MB", "1.5 GB", "3 TB"]
 
 
-def test_number_ticks_are_round_and_in_range(call):
+def test_number_axis_ticks_are_round_numbers_within_the_range(call):
     assert call("scale", "it.numberTicks(0, 1)") == [0, 0.2, 0.4, 0.6, 0.8, 1]
     assert call("scale", "it.numberTicks(-3, 97)") == [0, 20, 40, 60, 80]
     assert json.dumps(call("scale", "it.numberTicks(5, 5)")) == "[5]"
@@ -255,7 +255,7 @@ def reading_row(day, sensor, value, **more):
     return row | {name: {"type": "uri", "value": f"urn:{iri}"} for name, iri in {"s": sensor, **more}.items()}
 
 
-def test_rows_are_grouped_into_a_series_for_each_sensor(call):
+def test_result_rows_are_grouped_into_one_chart_series_per_sensor(call):
     rows = [reading_row(day, f"s{n:02}", n + day, o=f"{n}-{day}") for day in range(1, 25) for n in range(12)]
     expected = [[f"<urn:s{n:02}>", 24] for n in range(12)]
     for variables in (["s", "t", "v"], ["o", "s", "t", "v"], ["t", "v", "o", "s"]):
@@ -264,7 +264,7 @@ def test_rows_are_grouped_into_a_series_for_each_sensor(call):
     assert build_series(call, ["o", "t", "v"], rows) == [[["v", 288]], True], "no variable groups the rows"
 
 
-def test_rows_without_a_numeric_column_give_no_series(call):
+def test_result_rows_without_a_numeric_column_give_no_chart_series(call):
     rows = [
         {"p": reading_row(1, "a", 1)["s"], "o": reading_row(day, "a", day)["tv"[day % 2]]}
         for day in range(1, 9)
@@ -292,7 +292,7 @@ def test_time_without_a_zone_is_read_as_utc(call):
     ]
 
 
-def test_downsampling_keeps_a_single_peak(call):
+def test_chart_downsampling_preserves_a_one_point_spike(call):
     highest = call(
         "chart_svg",
         """(() => {

@@ -36,7 +36,7 @@ def test_cards_and_tables_show_the_broker_metrics(page, empty_broker):
     expect(kinds.get_by_role("row").nth(1)).to_have_text("1joinedselect")
 
 
-def test_rate_and_quantiles_reflect_recent_updates(browser, broker):
+def test_update_rate_and_latency_quantiles_are_displayed_once_updates_arrive(browser, broker):
     with open_page(browser, broker.http, "operations") as page:
         rate = page.locator(".cards dd").first
         expect(rate).to_have_text("0 /s")

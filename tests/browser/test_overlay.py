@@ -96,7 +96,7 @@ def fetch_topology(tracker, stream):
     return httpx.get(f"{tracker.http}/topology/{stream}", timeout=30).raise_for_status().json()
 
 
-def test_diagram_matches_the_tracker_topology(page, tracker):
+def test_diagram_draws_every_node_link_and_region_that_the_tracker_reports(page, tracker):
     overlay = fetch_topology(tracker, "traffic")
     pairs = {
         frozenset((node_id, peer)): ms
@@ -192,7 +192,7 @@ def test_selecting_a_stream_updates_the_diagram_and_the_url(browser, tracker, tr
             assert page.url.endswith("#another")
 
 
-def test_new_tracker_shows_that_it_has_no_streams_and_then_that_it_collects_links(browser):
+def test_page_of_a_new_tracker_shows_no_streams_and_then_nodes_with_an_unknown_delay(browser):
     """While the tracker collects the relays' links, the delay is unknown and must not be shown as 0."""
     running = start_tracker("tracker.collect_s=3600")
     try:
@@ -255,7 +255,7 @@ def test_secured_tracker_shows_only_streams_that_the_token_permits(browser, tmp_
             assert running.stop() == 0
 
 
-def test_hidden_page_does_not_poll(page, tracker):
+def test_page_stops_polling_the_tracker_while_its_browser_tab_is_hidden(page, tracker):
     expect(page.locator(NODES)).to_have_count(32)
     requested_urls = []
     page.on("request", lambda request: requested_urls.append(request.url))
@@ -276,7 +276,7 @@ def test_hidden_page_does_not_poll(page, tracker):
         )
 
 
-def test_large_overlay_is_grouped_by_region(call):
+def test_diagram_of_a_large_network_merges_the_nodes_of_each_region_into_one(call):
     graph = call(
         "overlay_graph",
         "it.buildGraph(arguments[0], 3)",
@@ -300,7 +300,7 @@ def test_large_overlay_is_grouped_by_region(call):
     ]
 
 
-def test_smallest_regions_are_merged_above_the_limit(call):
+def test_diagram_merges_the_smallest_regions_when_there_are_more_than_256(call):
     """Relays choose their region names, and laying out thousands would take too long."""
     topology = {
         "nodes": {
@@ -328,7 +328,7 @@ def test_smallest_regions_are_merged_above_the_limit(call):
     assert counts["other regions"] >= 1000
 
 
-def test_mean_path_delay_matches_the_tracker(call, tracker, traffic_nodes):
+def test_page_computes_the_same_mean_shortest_path_delay_as_the_python_tracker(call, tracker, traffic_nodes):
     overlay = fetch_topology(tracker, "traffic")
     nodes = overlay["nodes"]
     for source in ("eu-west-1-a", "sa-east-1-b"):
@@ -342,7 +342,9 @@ def test_mean_path_delay_matches_the_tracker(call, tracker, traffic_nodes):
         assert mean == pytest.approx(sum(others) / len(others))
 
 
-def test_region_order_is_deterministic_and_stable(call, tracker, traffic_nodes):
+def test_region_order_in_the_diagram_ignores_node_order_and_keeps_a_previous_order(
+    call, tracker, traffic_nodes
+):
     overlay = fetch_topology(tracker, "traffic")
     nodes = overlay["nodes"]
     reversed_overlay = overlay | {"nodes": dict(reversed(nodes.items()))}
@@ -357,7 +359,7 @@ def test_region_order_is_deterministic_and_stable(call, tracker, traffic_nodes):
     assert stable_order == ["b", "a"]
 
 
-def test_regions_on_a_line_get_the_shortest_tour(call):
+def test_regions_are_ordered_around_the_diagram_to_minimize_total_delay_between_neighbors(call):
     positions = {"h": 0, "c": 10, "f": 25, "a": 31, "e": 60, "b": 64, "g": 90, "d": 95}
     nodes = [{"id": name, "region": name} for name in positions]
     links = [

@@ -28,7 +28,7 @@ def test_keyboard_selects_tabs_and_updates_the_url(page):
     assert page.evaluate("document.activeElement.closest('#tabs')") is None
 
 
-def test_url_fragment_selects_the_tab_and_back_returns(page):
+def test_url_fragment_selects_the_tab_and_the_back_button_returns_to_the_previous_one(page):
     page.evaluate("location.hash = 'streams'")
     page.reload()
     expect(page.locator("#panel-streams")).to_be_visible()
@@ -48,7 +48,7 @@ def test_url_fragment_selects_the_tab_and_back_returns(page):
     expect(page.locator("#panel-query")).to_be_visible()
 
 
-def test_open_broker_has_no_login_tab(page):
+def test_broker_without_authentication_shows_no_login_tab(page):
     page.evaluate("location.hash = 'login'")
     page.reload()
     expect(page.locator("#health")).to_contain_text("ok:")
@@ -73,7 +73,7 @@ def test_theme_follows_the_system_until_one_is_chosen_and_saved(browser, broker)
         assert page.evaluate("sessionStorage.length + document.cookie.length") == 0
 
 
-def test_policy_blocks_inline_scripts_and_markup_from_strings(browser, broker):
+def test_content_security_policy_blocks_inline_scripts_and_inner_html(browser, broker):
     console_errors = ("Executing inline script", "Loading the script", "This document requires", "Refused to")
     with open_page(browser, broker.http, expected=console_errors) as page:
         page.evaluate("""() => {

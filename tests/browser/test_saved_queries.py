@@ -49,7 +49,7 @@ def test_reload_restores_editor_texts_and_the_subscription(page, broker):
     expect(page.locator("#update .cm-content")).to_have_text("DELETE WHERE { <urn:never> ?p ?o }")
 
 
-def test_link_opens_live_results_in_another_browser(page, browser, broker):
+def test_shared_query_link_opens_live_results_in_another_browser(page, browser, broker):
     post_update(broker, "INSERT DATA { <urn:linked> <urn:p> 'a & b' }")
     with open_page(browser, broker.http, "query") as other:
         subscribe(page, "SELECT ?shared\n{ <urn:linked> <urn:p> ?shared } # + & = %")

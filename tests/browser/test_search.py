@@ -10,7 +10,7 @@ pytestmark = pytest.mark.slow
 NUMBERS = " ".join(map(str, range(40)))
 
 
-def test_search_matches_values_prefixed_names_labels_and_new_rows(page, broker):
+def test_search_filters_existing_and_new_rows_by_value_prefixed_name_or_label(page, broker):
     rooms = " ".join(f"<http://example.org/r{n}> <urn:level> {n * 100} ." for n in range(40))
     post_update(
         broker,
@@ -47,7 +47,7 @@ def test_search_is_kept_for_the_same_query_and_cleared_for_another(page):
     expect(field).to_be_hidden()
 
 
-def test_all_visible_iris_get_labels_across_several_batches(page, broker):
+def test_every_visible_iri_shows_its_rdfs_label_even_when_there_are_256(page, broker):
     names = "abcdefghijklmnop"
     iris = [[f"urn:{name}{n}" for name in names] for n in range(16)]
     labels = " ".join(f"<{iri}> rdfs:label 'x' ." for row in iris for iri in row)

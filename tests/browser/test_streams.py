@@ -52,7 +52,7 @@ def broker_and_tracker():
     assert broker.stop() == tracker.stop() == 0
 
 
-def test_overlay_link_opens_the_tracker_page_without_an_opener(browser, broker_and_tracker):
+def test_link_to_the_relay_network_opens_the_tracker_page_with_no_window_opener(browser, broker_and_tracker):
     broker, tracker = broker_and_tracker
     with open_page(browser, broker.http, "streams") as page:
         link = page.get_by_role("link", name="Overlay of a-b")
@@ -65,7 +65,7 @@ def test_overlay_link_opens_the_tracker_page_without_an_opener(browser, broker_a
         assert other.value.evaluate("opener") is None
 
 
-def test_overlay_link_with_a_javascript_url_is_not_shown(page):
+def test_tracker_link_with_a_javascript_url_is_not_shown(page):
     served_documents = []
 
     def inject_javascript_url(route):
@@ -83,7 +83,7 @@ def test_overlay_link_with_a_javascript_url_is_not_shown(page):
     page.unroute("**/streams")
 
 
-def test_policy_blocks_requests_to_other_ports_of_the_host(browser, broker, fresh_broker):
+def test_content_security_policy_blocks_requests_to_other_ports_of_the_host(browser, broker, fresh_broker):
     try_fetch = """async url => {
         const violation = new Promise(resolve => {
             document.addEventListener("securitypolicyviolation", event => resolve(event.effectiveDirective), { once: true });
@@ -100,7 +100,7 @@ def test_policy_blocks_requests_to_other_ports_of_the_host(browser, broker, fres
         assert page.evaluate("url => fetch(url).then(answer => answer.ok)", f"{broker.streams}/streams")
 
 
-def test_streams_work_when_the_page_is_opened_under_another_host_name(browser, broker):
+def test_subscribing_to_a_stream_succeeds_when_the_page_is_opened_under_another_host_name(browser, broker):
     with open_page(
         browser, broker.http.replace("127.0.0.1", "localhost"), "streams", expected=("http",)
     ) as page:

@@ -57,7 +57,7 @@ def test_chart_gets_a_point_for_each_new_value(page, broker):
     expect(page.locator(f"{PANEL} .chart")).to_have_attribute("aria-label", re.compile("values from 1 to 3"))
 
 
-def test_live_rows_follow_order_by_or_else_appear_at_the_top(page, broker):
+def test_new_rows_are_placed_by_order_by_or_at_the_top_if_the_query_has_none(page, broker):
     post_update(
         broker, "INSERT DATA { " + " ".join(f"<urn:o> <urn:order> {n} ." for n in (20, 31, 25)) + " }"
     )

@@ -24,7 +24,7 @@ def test_update_outcome_is_shown_and_history_restores_its_text(browser, broker):
         assert page.locator("#panel-update .log li").count() == 2
 
 
-def test_pending_update_is_not_sent_twice(browser, broker):
+def test_pressing_send_again_while_an_update_is_pending_sends_no_second_request(browser, broker):
     sent = []
     with open_page(browser, broker.http, "update") as page:
         page.route("**/update*", lambda route: sent.append(route))  # noqa: PLW0108 - Playwright rejects a built-in method as a handler

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.slow
 VENDOR = Path(__file__).parents[2] / "gates" / "web" / "page" / "vendor"
 
 
-def test_bundle_and_licenses_match_a_fresh_build(tmp_path):
+def test_vendored_codemirror_bundle_and_licenses_are_identical_to_a_fresh_build(tmp_path):
     folder = install_npm_packages("vendor", VENDOR, "entry.mjs", "build.mjs")
     subprocess.run(["node", "build.mjs", str(tmp_path)], cwd=folder, check=True, timeout=60)
     for name in ("codemirror.js", "LICENSES.txt"):

@@ -8,7 +8,7 @@ INSERT_NINE = "INSERT DATA { <http://example.org/one> <http://example.org/value>
 ASK_ALARM = "ASK { <http://example.org/one> <http://example.org/alarm> 9 }"
 
 
-def test_aggregator_can_update_from_its_callbacks(fake, profile):
+def test_aggregator_can_send_sparql_updates_from_its_subscription_callbacks(fake, profile):
 
     class Alarm(Aggregator):
         def on_added(self, rows):
@@ -22,7 +22,7 @@ def test_aggregator_can_update_from_its_callbacks(fake, profile):
         fake.until(lambda: fake.store.query(ASK_ALARM))
 
 
-async def test_async_aggregator_can_update_from_its_callbacks(fake, profile):
+async def test_async_aggregator_can_send_sparql_updates_from_its_subscription_callbacks(fake, profile):
     errors = []
 
     class Alarm(AsyncAggregator):

@@ -41,7 +41,7 @@ def test_subscription_gets_websocket_url_and_same_query_text(application, fake):
     assert request.operation == application.build_query("VALUES", {}).operation
 
 
-def test_sparql_text_gets_prefixes_urls_and_values(application, fake):
+def test_raw_sparql_text_gets_prefixes_and_url_from_profile_and_its_values_substituted(application, fake):
     query = application.build_query(
         "SELECT ?v { ?s ex:value ?v }", {"s": NamedNode("http://example.org/two")}
     )
@@ -66,13 +66,13 @@ def test_update_without_braces_is_recognized_as_sparql(application):
     assert application.build_update("CLEAR ALL", {}).operation.sparql.endswith("CLEAR ALL")
 
 
-def test_loaded_profile_is_not_read_again(profile):
+def test_request_builder_uses_a_given_profile_object_without_reloading_it(profile):
     loaded = Profile.load(profile)
 
     assert JsapRequestBuilder(loaded).profile is loaded
 
 
-def test_profile_disables_reconnect_unless_settings_are_given(profile):
+def test_reconnect_false_in_profile_applies_only_if_no_client_settings_are_given(profile):
     profile.write_text(profile.read_text().replace('"reconnect": true', '"reconnect": false'))
     application = JsapRequestBuilder(str(profile))
 
@@ -110,7 +110,9 @@ def test_explicit_authorization_overrides_profile(secure):
     assert secure(enable=False).resolve_authorization(None, "Ann", ClientSettings()) is None
 
 
-def test_identity_without_oauth_is_used_only_if_registered_at_broker(profile, fake, caplog):
+def test_profile_without_oauth_authenticates_only_if_the_identity_has_stored_credentials(
+    profile, fake, caplog
+):
     application = JsapRequestBuilder(profile)
     assert application.resolve_authorization(None, "Ann", ClientSettings()) is None
     assert "identity 'Ann' is not used" in caplog.text
@@ -136,7 +138,7 @@ def test_oauth_without_token_url_raises_profile_error(secure):
         secure(tokenRequest=None).resolve_authorization(None, "Ann", ClientSettings())
 
 
-def test_keycloak_credentials_use_form_and_never_register(secure):
+def test_keycloak_credentials_use_form_encoded_token_requests_and_never_self_register(secure):
     """Keycloak's administrators issue the secrets."""
     credentials = secure(provider="keycloak").resolve_authorization(None, "Ann", ClientSettings())
 
@@ -145,7 +147,7 @@ def test_keycloak_credentials_use_form_and_never_register(secure):
     assert credentials._uses_form_encoded_request
 
 
-def test_trustall_disables_verification_with_warning_unless_settings_are_given(secure, caplog):
+def test_trustall_in_profile_disables_tls_verification_with_warning_unless_settings_given(secure, caplog):
     assert secure().resolve_settings(None).verify
     assert not secure(trustall=True).resolve_settings(None).verify
     assert caplog.text.count("oauth.trustall") == 1

@@ -86,7 +86,7 @@ def test_failure_calls_on_error_and_end_calls_on_unsubscribe(callbacks, recorded
     assert recorded == [("on_error", error), ("on_unsubscribe", "sepa://subscription/1")]
 
 
-def test_subclass_can_override_callback_methods(recorded):
+def test_callback_method_overridden_in_a_subclass_receives_the_added_rows(recorded):
 
     class Mine(Callbacks):
         def on_added(self, rows):
@@ -97,7 +97,7 @@ def test_subclass_can_override_callback_methods(recorded):
     assert recorded == [[{"x": ONE}]]
 
 
-def test_keyword_callback_overrides_method(recorded):
+def test_callback_passed_as_keyword_is_called_instead_of_the_subclass_method(recorded):
 
     class Mine(Callbacks):
         def on_added(self, rows):

@@ -26,7 +26,7 @@ def push_event(queue, kind, added, removed=()):
         function(argument)
 
 
-async def test_changes_are_coalesced_beyond_threshold_except_initial_results(monkeypatch):
+async def test_unread_changes_beyond_row_threshold_are_merged_but_initial_results_stay_separate(monkeypatch):
     monkeypatch.setattr(changes, "COALESCE_THRESHOLD_ROWS", 4)
     queue = SubscriptionChangeQueue(("room",))
     push_event(queue, InitialResultsReceived, [row("a", 0)])

@@ -111,7 +111,7 @@ def ann(server, times, tmp_path):
     return make
 
 
-def test_first_token_registers_identity_and_is_cached(ann, server):
+def test_first_token_request_registers_the_identity_and_caches_the_token(ann, server):
     credentials = ann()
     assert credentials.known() is None
 
@@ -136,7 +136,7 @@ def test_token_is_renewed_shortly_before_it_expires(ann, server, times, life, re
     assert credentials.token().text == "t0ken-2"
 
 
-def test_refused_token_is_replaced_only_once(ann, server):
+def test_reporting_the_same_token_as_refused_twice_fetches_only_one_new_token(ann, server):
     credentials = ann()
     first = credentials.token().text
 
@@ -176,7 +176,7 @@ async def test_concurrent_tasks_and_threads_share_one_request_despite_cancellati
     assert server.requests == ["register", "token"]
 
 
-def test_credentials_work_in_successive_event_loops(ann, server, times):
+def test_token_async_returns_fresh_tokens_in_successive_event_loops(ann, server, times):
     credentials = ann()
 
     async def many():
@@ -215,13 +215,13 @@ def test_stored_token_is_not_reused_after_refusal(ann, server):
     assert ann().token("t0ken-1").text == "t0ken-2"
 
 
-def test_remember_false_writes_no_file(ann, tmp_path):
+def test_credentials_with_remember_false_write_no_credentials_file(ann, tmp_path):
     ann(remember=False).token()
 
     assert not (tmp_path / "credentials.json").exists()
 
 
-def test_given_secret_is_neither_stored_nor_registered(ann, server, tmp_path):
+def test_explicit_client_secret_skips_registration_and_is_not_stored(ann, server, tmp_path):
     server.secrets["client"] = "given"
 
     assert ann(client_id="client", client_secret="given").token().text == "t0ken-1"
@@ -238,7 +238,9 @@ def test_registering_an_already_registered_identity_raises(ann, server):
     assert raised.value.code == "not_authorized_identity"
 
 
-def test_loser_of_registration_race_uses_stored_secret(ann, server, tmp_path):
+def test_client_uses_the_stored_secret_if_another_process_registered_its_identity_first(
+    ann, server, tmp_path
+):
     credentials = ann()
     real = credentials._load_credentials
     looks = iter([None])
@@ -360,7 +362,7 @@ def test_forget_deletes_credentials_without_request(ann, server):
     assert server.requests == asked
 
 
-def test_missing_secret_without_register_url_raises(ann):
+def test_token_request_raises_without_a_stored_secret_or_a_registration_url(ann):
     with pytest.raises(ClientError, match="'Ann' at https://broker/oauth/token"):
         ann(register_url=None).token()
 
@@ -370,7 +372,7 @@ def test_token_url_or_issuer_is_required():
         ClientCredentials("Ann", REGISTER)
 
 
-def test_issuer_endpoint_is_discovered_and_sent_a_form(times, tmp_path):
+def test_token_endpoint_is_discovered_once_from_issuer_and_gets_form_encoded_requests(times, tmp_path):
     requests = []
 
     def provider(request):

@@ -161,7 +161,7 @@ def test_consumer_returns_to_the_only_relay_after_it_restarts(tracker, relays_of
     assert [item.event_id for item in consumer.items] == ["e1", "e2"]
 
 
-def test_consume_command_follows_tracker_redirect(tracker, relays_of):
+def test_consume_command_given_a_tracker_url_prints_events_from_the_relay_it_redirects_to(tracker, relays_of):
     relays = relays_of("a")
     command = [
         sys.executable,

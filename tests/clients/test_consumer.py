@@ -23,7 +23,7 @@ def recorded():
     return queue.Queue()
 
 
-def test_consumer_calls_keyword_callbacks(fake, profile, recorded):
+def test_consumer_passes_initial_and_added_rows_to_callbacks_given_as_keywords(fake, profile, recorded):
     with Consumer(profile, "VALUES", on_first_results=recorded.put, on_added=recorded.put) as consumer:
         consumer.subscribe()
         fake.update(INSERT_SEVEN)
@@ -32,7 +32,7 @@ def test_consumer_calls_keyword_callbacks(fake, profile, recorded):
         assert recorded.get(timeout=30) == values(7)
 
 
-def test_consumer_calls_overridden_methods(fake, profile, recorded):
+def test_consumer_passes_added_rows_to_on_added_overridden_in_a_subclass(fake, profile, recorded):
 
     class Mine(Consumer):
         def on_added(self, rows):
@@ -67,7 +67,7 @@ def test_unsubscribe_is_idempotent(fake, profile, recorded):
         assert consumer.live is None
 
 
-def test_invalid_value_raises_and_keeps_previous_subscription(fake, profile):
+def test_subscribe_with_unknown_variable_raises_and_keeps_previous_subscription(fake, profile):
     with Consumer(profile, "VALUES") as consumer:
         consumer.subscribe()
         with pytest.raises(ProfileError):
@@ -86,7 +86,7 @@ def test_consumer_can_be_closed_without_subscribing(profile):
     Consumer(profile, "VALUES").close()
 
 
-async def test_async_consumer_subscribes_with_coroutine_callbacks(fake, profile):
+async def test_async_consumer_delivers_added_rows_to_a_coroutine_callback(fake, profile):
     recorded = asyncio.Queue()
 
     class Mine(AsyncConsumer):

@@ -55,7 +55,7 @@ def test_replace_accepts_variables_in_another_order(before, after):
     assert results.vars == (("x", "y") if before else ("y", "x"))
 
 
-def test_variables_missing_from_empty_results_are_learned_later():
+def test_variable_names_missing_from_empty_initial_results_are_taken_from_the_first_change():
     """Older brokers send an empty object for empty results."""
     results = CurrentResults()
     results.apply_delta(initial_results(()))
@@ -66,7 +66,7 @@ def test_variables_missing_from_empty_results_are_learned_later():
     assert results.rows == Counter([(ONE,)])
 
 
-def test_variables_survive_empty_results_without_head():
+def test_variable_names_are_kept_when_results_are_replaced_by_empty_ones_without_names():
     results = CurrentResults()
     results.apply_delta(initial_results(("x",), (ONE,)))
 

@@ -41,7 +41,7 @@ def test_too_warm_example_reports_rooms_crossing_the_threshold(fresh_broker):
             assert output.readline() == "fine again: urn:attic\n"
 
 
-def test_last_year_example_compares_hourly_average_with_a_year_ago(fresh_broker):
+def test_last_year_example_prints_hourly_average_next_to_that_of_a_year_ago(fresh_broker):
     now = datetime(2026, 5, 1, 12, 0, tzinfo=UTC)
     with connect(fresh_broker.http) as app, app.batch() as batch:
         for number, value in enumerate((17, 18)):

@@ -20,7 +20,7 @@ def client(profile):
         yield client
 
 
-def test_query_and_update_by_name_bind_values(client):
+def test_queries_and_updates_named_in_the_profile_run_with_the_given_variable_values(client):
     client.update("MEASURE", value=7)
     client.update("MEASURE", {"sensor": "ex:two", "value": 8})
 
@@ -28,7 +28,7 @@ def test_query_and_update_by_name_bind_values(client):
     assert client.query("VALUES", sensor="ex:two") == Bindings(("value",), ((Literal(8),),))
 
 
-def test_query_and_update_by_text_use_profile_prefixes(client):
+def test_queries_and_updates_given_as_sparql_text_can_use_the_prefixes_of_the_profile(client):
     client.update("INSERT DATA { ex:one ex:value 7 }")
 
     assert client.query("SELECT ?v { ?s ex:value ?v }", s=ONE) == Bindings(("v",), ((Literal(7),),))
@@ -74,7 +74,7 @@ def test_refused_query_raises(client):
         client.query("SELEKT all")
 
 
-async def test_async_generic_client_queries_updates_and_subscribes(profile, fake):
+async def test_async_client_sees_its_update_in_a_subscription_and_in_a_query(profile, fake):
     recorded = asyncio.Queue()
     async with AsyncGenericClient(profile) as client:
         live = await client.subscribe("VALUES", alias="mine", on_added=recorded.put)

@@ -17,20 +17,20 @@ def live():
     return LiveQuery(Query("SELECT"), "mine", Callbacks())
 
 
-def test_new_subscription_is_waiting_and_empty(live):
+def test_new_subscription_has_no_rows_and_is_waiting_for_initial_results(live):
     assert live.state is SubscriptionState.WAITING
     assert live.answer == []
     assert repr(live) == "<LiveQuery 'mine' waiting for first results>"
 
 
-def test_answer_is_list_of_mappings_with_duplicates(live):
+def test_current_results_are_a_list_of_dicts_that_keeps_duplicate_rows(live):
     live.results.apply_delta(BindingsDelta(("x", "y"), Counter([(Literal(1), None)] * 2), Counter()))
 
     assert live.vars == ("x", "y")
     assert live.answer == [{"x": Literal(1)}, {"x": Literal(1)}]
 
 
-def test_answer_can_be_read_while_another_thread_applies_deltas(live):
+def test_current_results_can_be_read_while_another_thread_changes_them(live):
     stop = threading.Event()
 
     def change():
@@ -50,7 +50,7 @@ def test_answer_can_be_read_while_another_thread_applies_deltas(live):
         thread.join()
 
 
-def test_settle_wakes_waiter_only_once(live):
+def test_settle_resolves_the_waiting_future_and_returns_false_the_second_time(live):
     live.waiter = waiter = Future()
 
     assert live.settle()
@@ -58,7 +58,7 @@ def test_settle_wakes_waiter_only_once(live):
     assert not live.settle()
 
 
-def test_settle_raises_error_in_waiter(live):
+def test_settle_with_an_error_makes_the_waiting_future_raise_it(live):
     live.waiter = waiter = Future()
 
     assert live.settle(ValueError("no"))
@@ -66,7 +66,7 @@ def test_settle_raises_error_in_waiter(live):
         waiter.result(0)
 
 
-def test_settle_ignores_cancelled_waiter(live):
+def test_settle_returns_false_if_the_waiting_future_was_cancelled(live):
     live.waiter = waiter = Future()
     waiter.cancel()
 

@@ -15,7 +15,7 @@ def test_update_binds_values_from_mapping_and_keywords(fake, profile):
     assert fake.store.query(ASK_VALUE)
 
 
-def test_values_are_not_remembered_between_updates(fake, profile):
+def test_second_update_raises_instead_of_reusing_the_variable_values_of_the_first(fake, profile):
     with Producer(profile, "MEASURE") as producer:
         producer.update(value=7)
         with pytest.raises(ProfileError, match="value"):
@@ -56,7 +56,7 @@ def test_update_many_sends_all_rows_in_one_request(fake, profile):
     assert fake.store.query(ASK_VALUE.replace("two", "one").replace("7", "6"))
 
 
-async def test_async_update_many_applies_rows(fake, profile):
+async def test_async_update_many_applies_the_update_with_the_given_variable_values(fake, profile):
     async with AsyncProducer(profile, "MEASURE") as producer:
         await producer.update_many(ROWS)
 

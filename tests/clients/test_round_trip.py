@@ -46,7 +46,7 @@ def test_stored_value_can_be_deleted_by_its_python_value(app, expression, kind):
     assert app.query("SELECT ?v { <urn:d> <urn:v> ?v }") == []
 
 
-def test_long_decimal_takes_part_in_sums(app):
+def test_sum_stays_bound_if_a_python_decimal_with_28_digits_is_among_the_values(app):
     """One such value must not make the aggregate of its group unbound."""
     app.update("INSERT DATA { <urn:third> <urn:n> ?v }", v=Decimal(1) / 3)
     (row,) = app.query("SELECT (SUM(?n * 1.5) AS ?sum) { ?s <urn:n> ?n FILTER(?n < 2) }")
@@ -54,7 +54,7 @@ def test_long_decimal_takes_part_in_sums(app):
 
 
 @pytest.mark.parametrize("size", [0, 1, 2, 200, 2000])
-def test_list_value_in_in_and_not_in_matches_each_row_once(app, size):
+def test_python_list_in_filter_in_or_not_in_selects_each_matching_row_once(app, size):
     members = [Iri(f"urn:s{number}") for number in range(size)]
     for given in (members + members[:1], set(members)):
         assert numbers(app, "FILTER(?s IN (?l))", l=given) == list(range(20))[:size]
@@ -63,25 +63,25 @@ def test_list_value_in_in_and_not_in_matches_each_row_once(app, size):
 
 @pytest.mark.parametrize("a", [[], [1, 2]])
 @pytest.mark.parametrize("b", [[], [3], 3])
-def test_possibly_empty_lists_combine_with_other_members_of_in(app, a, b):
+def test_filter_in_with_several_possibly_empty_lists_selects_the_union_of_their_members(app, a, b):
     expected = a + ([3] if b else [])
     assert numbers(app, "FILTER(?n IN (?a,?b))", a=a, b=b) == expected
     for members in ("?a, ?b, 9", "?a, 8 + 1, ?b", "9, ?a, ?b"):
         assert numbers(app, f"FILTER(?n IN ({members}))", a=a, b=b) == [*expected, 9]
 
 
-def test_list_value_works_in_update_filter(app):
+def test_update_with_a_python_list_in_filter_not_in_deletes_only_the_other_subjects(app):
     app.update("DELETE { ?s ?p ?n } WHERE { ?s ?p ?n FILTER(?s NOT IN (?keep)) }", keep=SUBJECTS[:2])
     assert numbers(app) == [0, 1]
 
 
-def test_returned_list_variable_is_the_member_that_matched(app):
+def test_selected_variable_given_as_a_list_is_bound_to_the_member_that_matched_each_row(app):
     """The rows are not multiplied by the length of the list."""
     rows = app.query("SELECT ?n ?l { ?s <urn:n> ?n FILTER(?s IN (?l)) } ORDER BY ?n", l=SUBJECTS[:2])
     assert [(row.n, row.l) for row in rows] == list(enumerate(SUBJECTS[:2]))
 
 
-def test_undef_in_a_list_is_refused(app):
+def test_undef_in_a_list_for_filter_in_raises_profile_error(app):
     """UNDEF has a meaning only in VALUES."""
     with pytest.raises(ProfileError):
         numbers(app, "FILTER(?n IN (?l))", l=[1, UNDEF])

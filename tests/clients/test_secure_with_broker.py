@@ -188,7 +188,7 @@ def test_token_renewal_during_updates_loses_and_repeats_no_notification(broker, 
 
 
 @pytest.mark.slow
-async def test_async_clients_renew_tokens(profile, settings):
+async def test_async_clients_keep_updating_and_receiving_changes_beyond_the_token_lifetime(profile, settings):
     added = []
     async with (
         AsyncProducer(profile, "SET", settings=settings, identity=TEST_IDENTITY) as producer,
@@ -214,7 +214,9 @@ async def test_async_clients_renew_tokens(profile, settings):
 
 
 @pytest.mark.slow
-def test_suspended_subscription_receives_missed_changes_as_one_notification(credentials, settings, broker):
+def test_changes_missed_while_token_was_expired_arrive_merged_after_its_renewal(
+    credentials, settings, broker
+):
     updater_credentials, subscriber_credentials = credentials("Ann"), credentials()
     server_is_down = threading.Event()
     fetch_token = subscriber_credentials._fetch_token
@@ -291,7 +293,9 @@ def test_subscribe_raises_if_identity_may_not_register(credentials, settings, br
         subscriber.subscribe("SELECT * { ?s ?p ?o }")
 
 
-def test_commands_register_log_in_and_log_out_without_showing_secrets(broker, tls, capsys, configuration):
+def test_register_login_and_logout_commands_grant_and_revoke_access_without_leaking_token(
+    broker, tls, capsys, configuration
+):
     common = ["--url", broker.https, "--ca", str(tls / "ca.pem"), "--identity", "Ann"]
 
     assert cli.run(["register", *common]) == 0
@@ -368,7 +372,7 @@ def test_tokens_are_fetched_from_external_identity_provider():
 
 
 @pytest.mark.slow
-def test_follower_needs_identity_to_replicate_from_secure_leader(start, settings, tls, tmp_path):
+def test_replica_of_a_secured_broker_fails_with_401_unless_given_an_identity(start, settings, tls, tmp_path):
     leader = start("--data", str(tmp_path / "data"), memory=False)
     options = ["--follow", leader.https, f"--set=follow.ca={tls / 'ca.pem'}"]
     file = f"--set=follow.credentials={tmp_path / 'credentials.json'}"

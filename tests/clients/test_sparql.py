@@ -28,13 +28,13 @@ async def async_client(fake):
 
 
 @pytest.mark.parametrize("method", [Method.POST, Method.URL_ENCODED_POST])
-def test_update_and_query_work_with_each_post_method(client, method):
+def test_query_returns_updated_data_with_direct_and_form_encoded_post(client, method):
     client.update(INSERT, method)
 
     assert client.query(SELECT, method) == Bindings(("n",), ((Literal(1),), (Literal(2),)))
 
 
-def test_query_works_with_get(client):
+def test_query_sent_with_http_get_returns_its_result(client):
     assert client.query("ASK {}", Method.GET) == Bindings(("boolean",), ((Literal(True),),))
 
 
@@ -52,7 +52,7 @@ def test_select_ask_and_construct_return_mappings_bool_and_triples(client):
 TEXT_WITH_SPARQL_SYNTAX = '" } ; DROP ALL #'
 
 
-def test_values_are_bound_as_terms_and_unknown_variable_raises(client):
+def test_python_values_are_substituted_as_escaped_terms_and_unknown_variable_raises(client):
     node = Iri("urn:a")
     client.update("INSERT DATA { ?s <urn:p> ?o }", values={"s": node, "o": TEXT_WITH_SPARQL_SYNTAX})
     client.update("INSERT DATA { ?s <urn:q> ?o }", values={"s": node, "o": 21.5})
@@ -68,7 +68,7 @@ def test_values_are_bound_as_terms_and_unknown_variable_raises(client):
         client.update("DELETE WHERE { ?sensor ?p ?o }", values={"sensr": node})
 
 
-async def test_async_client_binds_values(async_client):
+async def test_async_client_substitutes_python_values_for_variables_in_queries_and_updates(async_client):
     await async_client.update("INSERT DATA { <urn:a> <urn:p> ?o }", values={"o": TEXT_WITH_SPARQL_SYNTAX})
     assert await async_client.rows("SELECT ?o { ?s ?p ?o }", {"s": Iri("urn:a")}) == [
         {"o": TEXT_WITH_SPARQL_SYNTAX}
@@ -78,7 +78,7 @@ async def test_async_client_binds_values(async_client):
     assert await async_client.construct("CONSTRUCT WHERE { ?s ?p ?o }", {"o": 1}) == []
 
 
-def test_results_of_unexpected_query_form_raise(client):
+def test_select_ask_and_construct_methods_raise_for_a_query_of_another_form(client):
     with pytest.raises(BrokerMisbehaved):
         client.ask(SELECT)
     with pytest.raises(BrokerMisbehaved):
@@ -194,7 +194,7 @@ def start_hanging_up_twice(server):
     return thread
 
 
-async def test_async_client_supports_every_method(async_client, fake):
+async def test_async_client_can_update_upload_select_ask_construct_and_download(async_client, fake):
     await async_client.update(INSERT)
     await async_client.add_to_graph(b"<a:s> <a:p> 'o' .", "http://g/1")
 

@@ -331,7 +331,7 @@ def test_subscribe_and_unsubscribe_messages_carry_token(fake):
     assert [message.authorization for message in fake.said] == ["secret", "secret"]
 
 
-def test_close_on_the_shared_loop_does_not_deadlock(fake):
+def test_close_called_on_the_background_event_loop_thread_does_not_deadlock(fake):
     """The garbage collector may finalize a forgotten live graph on any thread."""
     subscriber = Subscriber(fake.ws, settings=FAST_RECONNECT)
     thread = find_callback_thread(subscriber)
@@ -360,7 +360,7 @@ def test_callbacks_run_in_order_on_one_thread_without_an_event_loop(fake, subscr
     assert len({thread for thread, _ in calls} - {threading.current_thread()}) == 1
 
 
-def test_blocked_callback_stops_reading_but_not_other_subscribers(fake, subscriber, recorded):
+def test_blocked_callback_pauses_notifications_only_for_its_own_subscriber(fake, subscriber, recorded):
     release = threading.Event()
     live = subscriber.subscribe(SELECT, on_added=lambda _: release.wait(30))
     with Subscriber(fake.ws) as other:

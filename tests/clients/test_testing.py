@@ -33,7 +33,9 @@ def test_own(triplewire, n):
 
 
 @pytest.mark.parametrize("n", range(2))
-def test_fixture_redirects_profile_to_an_empty_embedded_broker(triplewire, tmp_path, n):
+def test_pytest_fixture_connects_a_profile_to_an_empty_embedded_broker_instead_of_its_host(
+    triplewire, tmp_path, n
+):
     path = tmp_path / "own.jsap"
     path.write_text(json.dumps(PROFILE))
     with triplewire.connect(path) as app:
@@ -44,7 +46,7 @@ def test_fixture_redirects_profile_to_an_empty_embedded_broker(triplewire, tmp_p
 
 
 @pytest.mark.slow
-def test_pytest_finds_fixture_in_user_project(pytester):
+def test_pytest_plugin_provides_the_triplewire_fixture_to_tests_of_another_project(pytester):
     pytester.makefile(".jsap", own=json.dumps(PROFILE))
     pytester.makepyfile(USER_TEST_MODULE)
     pytester.runpytest_subprocess("-p", "triplewire.clients.testing", "-p", "no:triplewire").assert_outcomes(

@@ -77,7 +77,7 @@ def test_readme_example_prints_notification(broker, client):
     assert process.returncode == 0
 
 
-def test_each_query_form_returns_its_result_type(client):
+def test_select_ask_construct_and_csv_download_return_the_stored_data(client):
     client.update(insert("a", 1))
     client.add_to_graph(b"_:b <http://example.org/n> _:b .", "http://example.org/g")
 
@@ -92,7 +92,7 @@ def test_each_query_form_returns_its_result_type(client):
 
 
 @pytest.mark.parametrize("at", ["ws", "http"])
-def test_subscriptions_work_on_websocket_and_http_port(broker, client, at):
+def test_subscriber_receives_changes_on_both_the_websocket_port_and_the_http_port(broker, client, at):
     recorded = queue.Queue()
     url = broker.ws if at == "ws" else broker.http
     with Subscriber(url, settings=FAST_RECONNECT) as subscriber:
@@ -142,7 +142,7 @@ async def test_thousands_of_subscriptions_share_one_websocket(broker):
         assert recorded.empty()
 
 
-def test_producer_consumer_and_generic_client_work_with_profile(live_profile, client):
+def test_update_by_producer_notifies_consumer_and_generic_client_of_the_same_profile(live_profile, client):
     recorded = queue.Queue()
     with (
         Consumer(live_profile, "VALUES", on_added=recorded.put) as consumer,
@@ -160,7 +160,7 @@ def test_producer_consumer_and_generic_client_work_with_profile(live_profile, cl
         assert generic.query("VALUES", sensor="ex:two").rows == ((Literal(8),),)
 
 
-async def test_async_generic_client_works_with_profile(live_profile, client):
+async def test_async_client_configured_by_a_profile_is_notified_of_its_own_update(live_profile, client):
     recorded = asyncio.Queue()
     async with AsyncGenericClient(live_profile) as generic:
         await generic.subscribe("VALUES", on_added=recorded.put)
@@ -241,7 +241,9 @@ def test_broker_serves_directory_written_by_load_command(tmp_path):
     assert running.stop() == 0
 
 
-def test_query_update_and_subscribe_commands_work(broker, client, capsys):
+def test_query_and_subscribe_commands_print_updated_rows_and_exit_with_1_on_bad_sparql(
+    broker, client, capsys
+):
     assert cli.run(["update", "--url", broker.http, insert("a", 1)]) == 0
     assert cli.run(["query", "--url", broker.http, SELECT]) == 0
     assert cli.run(["subscribe", "--url", broker.http, "--count", "0", SELECT]) == 0
@@ -254,13 +256,13 @@ def test_query_update_and_subscribe_commands_work(broker, client, capsys):
 
 
 @pytest.mark.parametrize("name", ["json", "xml", "csv", "tsv"])
-def test_query_command_supports_each_results_format(broker, client, capsysbinary, name):
+def test_query_command_prints_select_results_as_json_xml_csv_or_tsv(broker, client, capsysbinary, name):
     assert cli.run(["query", "--url", broker.http, "--format", name, SELECT]) == 0
     assert capsysbinary.readouterr().out
 
 
 @pytest.mark.parametrize("name", ["turtle", "ntriples", "rdfxml", "jsonld", "nquads", "trig"])
-def test_query_command_supports_each_rdf_format(broker, client, capsysbinary, name):
+def test_query_command_prints_construct_results_in_each_rdf_format(broker, client, capsysbinary, name):
     client.update(insert("a", 1))
 
     assert cli.run(["query", "--url", broker.http, "--format", name, "CONSTRUCT WHERE { ?s ?p ?o }"]) == 0

@@ -13,7 +13,7 @@ from triplewire.conf.monitoring.adapter import MqttAdapter, MqttMessageCounts
 from triplewire.conf.monitoring.topics_manager import TopicMappingManager, TopicToObservationMapping
 
 
-async def test_adapter_applies_mapping_only_between_its_addition_and_removal(
+async def test_mqtt_messages_update_an_observation_only_while_their_topic_is_mapped_to_it(
     profile_for, broker, mosquitto, quick
 ):
     profile = profile_for()
@@ -40,7 +40,9 @@ async def test_adapter_applies_mapping_only_between_its_addition_and_removal(
     assert await rows(broker.http, "SELECT * { ?s ?p ?o }") == []
 
 
-async def test_observations_sharing_a_topic_both_get_the_value(profile_for, broker, mosquitto, quick):
+async def test_mqtt_message_updates_both_observations_that_are_mapped_to_its_topic(
+    profile_for, broker, mosquitto, quick
+):
     profile = profile_for()
     adapter = MqttAdapter(profile, quick)
     async with TopicMappingManager(profile) as manager:

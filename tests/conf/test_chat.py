@@ -52,7 +52,7 @@ async def stored(broker) -> int:
         return len(await client.select(EVERYTHING))
 
 
-async def test_two_clients_produce_event_sequence_of_sepa_paper(fresh_broker):
+async def test_chat_message_is_received_then_confirmed_to_sender_then_removed_from_store(fresh_broker):
     """See figure 8 of the paper."""
     book: list[tuple[str, str]] = []
     anna_hears, bob_hears = RecordingListener("Anna", book), RecordingListener("Bob", book)
@@ -73,7 +73,7 @@ async def test_two_clients_produce_event_sequence_of_sepa_paper(fresh_broker):
     assert not anna_hears.errors + bob_hears.errors
 
 
-async def test_store_contents_after_each_chat_step_match_sepa_paper(broker):
+async def test_sent_chat_message_is_stored_with_its_properties_and_deleted_once_received(broker):
     profile = chat_profile(broker)
     async with ChatClient(profile, "Carl") as carl, ChatClient(profile, "Dora") as dora:
         await dora._message_receiver.close()  # so that nobody answers
@@ -110,7 +110,7 @@ async def test_identical_concurrent_messages_are_all_delivered(broker):
     assert await stored(broker) == 0
 
 
-async def test_each_message_in_one_notification_is_received_and_removed(broker):
+async def test_three_chat_messages_inserted_by_one_update_are_each_received_and_removed(broker):
     profile, book = chat_profile(broker), []
     async with (
         ChatClient(profile, "Anna", RecordingListener("Anna", book)) as anna,
@@ -206,7 +206,9 @@ async def test_all_messages_between_ten_clients_are_delivered(fresh_broker, mess
     assert await stored(fresh_broker) == 0
 
 
-async def test_totals_are_incomplete_when_messages_are_never_removed(fresh_broker, quick, monkeypatch):
+async def test_chat_benchmark_totals_fall_short_if_the_update_that_removes_messages_is_broken(
+    fresh_broker, quick, monkeypatch
+):
     profile = chat_profile(
         fresh_broker, **{"updates.REMOVE.sparql": "DELETE DATA { <urn:a> <urn:b> ?message }"}
     )

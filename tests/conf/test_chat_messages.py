@@ -27,7 +27,7 @@ def test_messages_differing_only_in_iri_are_distinct():
     assert answer.remove_result_rows([row(OTHER)]) == [OTHER]
 
 
-def test_message_with_two_rows_appears_once():
+def test_message_with_two_result_rows_is_reported_once_and_removed_with_its_last_row():
     answer = MessagePresenceTracker()
     assert len(answer.add_result_rows([row(ONE), row(ONE, "Annabelle")])) == 1
     assert answer.remove_result_rows([row(ONE)]) == []
@@ -41,7 +41,7 @@ def test_replacing_a_row_does_not_report_message_again():
     assert answer.remove_result_rows([row(ONE)]) == []
 
 
-def test_removed_message_can_reappear():
+def test_removed_message_is_reported_as_new_when_its_row_is_added_again():
     answer = MessagePresenceTracker()
     answer.add_result_rows([row(ONE)])
     answer.remove_result_rows([row(ONE)])

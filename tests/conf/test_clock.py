@@ -12,7 +12,7 @@ from triplewire.conf.monitoring.adapter import UniqueTimestamps
 NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
 
 
-def test_reading_timestamp_is_message_arrival_time():
+def test_timestamp_generator_returns_increasing_arrival_times_unchanged():
     clock = UniqueTimestamps()
     assert clock.next_timestamp(NOON) == NOON
     assert clock.next_timestamp(NOON + timedelta(seconds=1)) == NOON + timedelta(seconds=1)

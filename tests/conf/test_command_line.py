@@ -19,7 +19,7 @@ from triplewire.conf.command_line import (
 from triplewire.jsap import Profile
 
 
-def test_profile_is_not_overridden_without_options():
+def test_missing_url_option_gives_no_broker_address_overrides():
     assert build_broker_address_overrides(None) == {}
 
 
@@ -41,12 +41,12 @@ def test_ws_option_sets_separate_subscribe_address():
     assert profile.subscribe_url("SENT") == "wss://broker.example:9443/secure/subscribe"
 
 
-def test_url_option_does_not_move_history_endpoint():
+def test_broker_url_option_leaves_the_url_of_the_history_store_unchanged():
     profile = Profile.load(MONITORING, overrides=build_broker_address_overrides("https://broker.example"))
     assert profile.update_url("STORE_OBSERVATION") == "http://localhost:7878/update"
 
 
-def test_history_endpoint_can_be_overridden_separately():
+def test_overriding_the_history_store_url_leaves_the_broker_url_unchanged():
     members = {
         "updates.STORE_OBSERVATION.sparql11protocol": build_jsap_endpoint_settings(
             "https://store.example/repo/update", "update"

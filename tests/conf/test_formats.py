@@ -49,7 +49,7 @@ def formats(*items: dict) -> PayloadFormats:
         ("servers/disk", "web-1=31", {"servers/web-1/disk": "31"}),
     ],
 )  # fmt: skip
-def test_bundled_formats_parse_typical_sensor_payloads(topic, payload, readings):
+def test_bundled_payload_formats_extract_readings_from_typical_mqtt_sensor_messages(topic, payload, readings):
     found = SHIPPED.extract_readings(topic, payload.encode())
     assert found == [SensorReading(name, decimal(value)) for name, value in readings.items()]
 
@@ -116,7 +116,7 @@ def test_parsed_number_preserves_its_value(value):
         ("", None),
     ],
 )
-def test_number_is_typed_as_decimal_or_double_by_size(written, literal):
+def test_payload_number_becomes_decimal_or_double_if_it_has_exponent_or_too_many_digits(written, literal):
     assert parse_numeric_literal(written) == literal
 
 
@@ -160,7 +160,7 @@ def test_json_path_can_index_an_array():
         ({"json": 5}, "extended.formats[0].json"),
     ],
 )
-def test_invalid_format_error_names_its_profile_path(item, path):
+def test_invalid_payload_format_raises_error_with_its_json_path_in_the_profile(item, path):
     with pytest.raises(ProfileError) as caught:
         formats(item)
     assert caught.value.path == path

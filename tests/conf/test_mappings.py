@@ -36,7 +36,7 @@ def test_mapping_label_defaults_to_topic():
 
 
 @pytest.mark.parametrize("name", ["observation", "unit", "location"])
-def test_missing_mapping_member_error_names_its_profile_path(name):
+def test_topic_mapping_without_a_required_key_raises_error_with_its_json_path(name):
     entry = {key: value for key, value in ENTRY.items() if key != name}
     with pytest.raises(ProfileError) as caught:
         parse_topic_mappings({"semantic-mappings": {"x": ENTRY, "a/b": entry}})

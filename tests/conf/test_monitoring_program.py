@@ -50,7 +50,7 @@ def run_in_background(tmp_path, *arguments: str):
         assert process.wait(30) == 0, err.read_text()
 
 
-async def test_all_command_runs_monitoring_pipeline_in_one_process(
+async def test_all_command_prints_and_stores_mqtt_readings_in_a_single_process(
     options, mosquitto, broker, oxigraph, tmp_path
 ):
     at_broker, elsewhere = options
@@ -84,7 +84,7 @@ async def test_all_command_runs_monitoring_pipeline_in_one_process(
     assert len(await rows(broker.http, PRESENT)) == 7
 
 
-async def test_monitoring_agents_cooperate_as_separate_processes(
+async def test_mqtt_readings_are_printed_and_stored_when_services_run_as_separate_processes(
     options, mosquitto, broker, oxigraph, tmp_path
 ):
     at_broker, elsewhere = options

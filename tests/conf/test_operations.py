@@ -60,7 +60,7 @@ def test_broker_exports_every_metric_in_alerts_and_dashboard(shown):
     assert not asked - shown
 
 
-def test_dashboard_shows_all_metrics_except_listed_ones(shown):
+def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(shown):
     left_out = {name for name in shown if name.startswith("triplewire_")} - metrics_of(SHOWN)
     left_out = {name for name in left_out if not name.endswith(("_count", "_sum"))}
     assert left_out == {
@@ -84,7 +84,7 @@ def test_dashboard_shows_all_metrics_except_listed_ones(shown):
     }
 
 
-def test_dashboard_has_selectable_data_source_and_distinct_panels():
+def test_dashboard_has_selectable_data_source_and_no_overlapping_panels():
     assert DASHBOARD["schemaVersion"] >= 39
     variables = {each["name"]: each["type"] for each in DASHBOARD["templating"]["list"]}
     assert variables == {"datasource": "datasource", "job": "query", "instance": "query"}
@@ -124,13 +124,13 @@ def test_promtool_accepts_alert_rules_and_configuration(what):
     assert status == 0, said
 
 
-def test_alerts_fire_only_under_their_conditions():
+def test_prometheus_alert_rules_pass_their_promtool_unit_tests():
     """The cases are in alerts_test.yml."""
     status, said = promtool("test", "rules", str(RULES_TEST))
     assert (status, "SUCCESS" in said) == (0, True), said
 
 
-def test_each_alert_has_firing_test_and_severity():
+def test_each_alert_rule_has_a_severity_a_summary_and_a_test_case_in_which_it_fires():
     tested = {
         case["alertname"]
         for test in yaml.safe_load(RULES_TEST.read_text(encoding="utf-8"))["tests"]

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 PROGRAM = (sys.executable, "-P", "-m", "triplewire.conf.overlay", "--port", "0")
 
 
-def test_example_network_delivers_items_to_sixteen_relays():
+def test_example_network_delivers_each_published_event_to_all_sixteen_relays():
     with preloaded.Popen(PROGRAM, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None
@@ -40,14 +40,14 @@ def test_example_network_delivers_items_to_sixteen_relays():
     assert (process.returncode, errors) == (0, "")
 
 
-async def test_example_network_exits_after_given_number_of_items(capsys):
+async def test_example_network_exits_with_0_after_publishing_the_given_number_of_events(capsys):
     for relays in (1, 3):
         assert await run_example(ExampleRelayNetwork(relays, 2, 0), items=2, pause_s=0.0) == 0
         said = capsys.readouterr().out.splitlines()
         assert [line.split(" ")[0] for line in said] == ["tracker", "relays", "item", "item"]
 
 
-async def test_undelivered_item_is_reported_and_sets_exit_code(capsys, monkeypatch):
+async def test_example_network_exits_with_1_if_an_event_does_not_reach_all_relays(capsys, monkeypatch):
 
     async def never(*_):
         await asyncio.sleep(0)
@@ -58,7 +58,7 @@ async def test_undelivered_item_is_reported_and_sets_exit_code(capsys, monkeypat
     assert "of 2 relays only" in capsys.readouterr().out
 
 
-async def test_waiting_for_undelivered_item_times_out(monkeypatch):
+async def test_waiting_for_an_event_that_reaches_no_relay_times_out(monkeypatch):
     monkeypatch.setattr("triplewire.conf.overlay.__main__.DELIVERY_TIMEOUT_S", 0.01)
     with pytest.raises(TimeoutError):
         await EventArrivalRecorder().wait_until_event_reaches_relays("e1", 1)

@@ -17,7 +17,7 @@ def test_bundled_profile_passes_jsap_check(path):
 
 
 @pytest.mark.parametrize("path", [CHAT, MONITORING], ids=["chat", "monitoring"])
-def test_bundled_profile_uses_only_standard_json_members(path):
+def test_bundled_profile_is_plain_json_with_all_standard_jsap_sections(path):
     """SEPA's clients must be able to read the profile."""
     document = json.loads(path.read_text(encoding="utf-8"))
     assert {
@@ -30,14 +30,14 @@ def test_bundled_profile_uses_only_standard_json_members(path):
     } <= document.keys()
 
 
-def test_chat_profile_has_operations_of_sepa_paper():
+def test_chat_profile_defines_the_message_and_user_queries_and_updates():
     """See listing 16 of the paper."""
     profile = Profile.load(CHAT)
     assert profile.updates.keys() >= {"SEND", "SET_RECEIVED", "REMOVE", "REGISTER_USER", "UNREGISTER_USER"}
     assert profile.queries.keys() >= {"SENT", "RECEIVED", "USERS"}
 
 
-def test_monitoring_profile_has_operations_of_sepa_paper():
+def test_monitoring_profile_defines_its_operations_and_sends_history_to_a_separate_url():
     """See listing 18 of the paper."""
     profile = Profile.load(MONITORING)
     assert profile.updates.keys() >= {"ADD_OBSERVATION", "UPDATE_VALUE", "STORE_OBSERVATION"}

@@ -48,7 +48,7 @@ async def test_permanent_update_error_is_raised_without_retry(quick, error):
     assert updates.made == 0
 
 
-async def test_update_is_not_retried_while_stopping(quick):
+async def test_retrying_a_failing_update_ends_when_the_stop_event_is_set(quick):
     stopping = asyncio.Event()
     updates = FlakyUpdate(*[ConnectionLost("away")] * 1000)
     task = asyncio.create_task(retry_update(updates, quick, stopping))

@@ -17,7 +17,9 @@ from triplewire.conf.monitoring.values import ObservationValuesDisplay
 
 
 @pytest.mark.parametrize("agent", [MqttAdapter, ObservationHistoryWriter])
-async def test_agent_raises_the_error_that_ends_its_subscription(profile_for, quick, agent):
+async def test_monitoring_service_raises_if_its_subscription_is_refused_or_cannot_connect(
+    profile_for, quick, agent
+):
     profile = profile_for(
         **{"queries.TOPICS.sparql": "SELECT {", "queries.OBSERVATIONS_VALUES.sparql": "SELECT {"}
     )
@@ -72,7 +74,9 @@ async def test_awaitable_is_canceled_when_event_is_set_first():
 
 
 @pytest.mark.parametrize("delay_s", [0, 0.002, 0.005, 0.01, 0.015, 0.02, 0.03, 0.05])
-async def test_services_stop_cleanly_during_startup(profile_for, quick, delay_s):
+async def test_monitoring_services_stopped_during_startup_leave_no_asyncio_tasks_behind(
+    profile_for, quick, delay_s
+):
     profile = profile_for()
     before = len(asyncio.all_tasks())
     async with (

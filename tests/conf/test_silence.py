@@ -12,7 +12,7 @@ from triplewire.clients import AsyncProducer
 from triplewire.conf.monitoring.values import STALE_OBSERVATION_QUERY_OVERRIDES, StaleObservationReporter
 
 
-async def test_silence_is_reported_when_value_ages_and_cleared_by_new_value(profile_for):
+async def test_sensor_is_reported_silent_after_five_minutes_and_recovered_on_its_next_value(profile_for):
     profile, out = profile_for(**STALE_OBSERVATION_QUERY_OVERRIDES), io.StringIO()
     await add_profile_mappings(profile)
     async with AsyncProducer(profile, "UPDATE_VALUE") as update:

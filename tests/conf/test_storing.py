@@ -17,7 +17,9 @@ from triplewire.conf.monitoring.storing import ObservationHistoryWriter
 
 
 @pytest.mark.timeout(180)
-async def test_values_are_queued_while_history_endpoint_is_down(broker, mosquitto, quick, caplog):
+async def test_sensor_values_queued_while_history_store_is_down_are_stored_when_it_returns(
+    broker, mosquitto, quick, caplog
+):
     second = RunningBroker.start()
     port = ("--http-port", second.http.rpartition(":")[2])
     url = f"{second.http}/update"

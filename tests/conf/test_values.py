@@ -59,7 +59,7 @@ async def test_values_are_shown_as_live_table_on_a_terminal(profile_for):
     assert "location" in out.getvalue()
 
 
-def test_replaced_and_removed_values_leave_the_table():
+def test_live_table_drops_sensor_values_that_are_replaced_or_removed():
     values = ObservationValuesDisplay(Profile.load(MONITORING), FakeTerminal())
     values.on_first_results([row("A", "1"), row("B", "2")])
     values.on_added([row("A", "3", "2030-01-01T00:00:01Z")])

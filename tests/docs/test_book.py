@@ -69,7 +69,7 @@ def test_no_mkdocstrings_directive_is_left_unexpanded(book):
         assert "::: triplewire" not in prose, name
 
 
-def test_search_and_color_schemes_work_from_local_files(book):
+def test_docs_opened_from_disk_offer_search_and_dark_mode_without_network_requests(book):
     requested, backgrounds = [], {}
     with headless_chromium() as chromium:
         for scheme in ("light", "dark"):

@@ -29,7 +29,7 @@ def test_fence_language_classes_and_title_are_parsed():
     assert (full.language, full.classes, full.title) == ("json", {"sent"}, "a.json")
 
 
-def test_commands_are_found_in_pipes_and_continued_lines_but_not_comments():
+def test_triplewire_commands_are_found_in_pipes_and_continued_lines_but_not_in_comments():
     text = "# triplewire serve\nexport A=1\necho x | triplewire publish URL \\\n    --source a\n"
     assert find_triplewire_commands(text) == [["triplewire", "publish", "URL", "--source", "a"]]
 
@@ -43,12 +43,12 @@ def test_commands_are_found_in_pipes_and_continued_lines_but_not_comments():
         "if true; then",
     ],
 )
-def test_static_check_rejects_unknown_options_and_invalid_shell(text):
+def test_shell_example_check_rejects_unknown_options_and_invalid_shell_syntax(text):
     with pytest.raises(AssertionError):
         check_shell_block(text)
 
 
-def test_static_check_accepts_valid_subcommand_options():
+def test_shell_example_check_accepts_valid_subcommand_options():
     check_shell_block(
         "sudo triplewire history load --mapping m.toml --max-rejected=2% a.csv && systemctl restart x"
     )
@@ -64,7 +64,7 @@ def test_static_check_accepts_valid_subcommand_options():
         ({"a": 1}, {"a": 2}, False),
     ],
 )
-def test_json_comparison_is_exact_except_for_ellipses(actual, expected, is_like):
+def test_json_example_must_equal_the_actual_output_except_where_it_has_an_ellipsis(actual, expected, is_like):
     if is_like:
         assert_json_matches(actual, expected)
     else:

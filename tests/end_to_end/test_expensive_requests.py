@@ -71,7 +71,7 @@ def test_endless_subscription_does_not_block_other_clients(broker, sparql):
 
 
 @pytest.mark.parametrize("query", [ENDLESS_COUNT, f"SELECT * {{ {PRODUCT} }}"], ids=["count", "rows"])
-def test_endless_subscription_fails_and_names_the_limit(tmp_path, engine, query):
+def test_subscription_that_exceeds_a_query_limit_gets_an_error_naming_the_limit(tmp_path, engine, query):
     with filled_broker(tmp_path, engine, "limits.query_s=1") as broker, Subscriber(broker.ws) as client:
         error = client.exchange({"subscribe": {"sparql": query, "alias": "long"}})
     assert error["alias"] == "long"
@@ -99,7 +99,7 @@ def test_endless_update_does_not_block_queries(tmp_path, engine, before):
 
 
 @pytest.mark.parametrize("before", ["", "INSERT DATA { <urn:x> <urn:y> 0 } ;"], ids=["alone", "second"])
-def test_endless_update_fails_and_changes_nothing(tmp_path, engine, before):
+def test_update_that_exceeds_its_time_limit_gets_504_and_changes_nothing(tmp_path, engine, before):
     with filled_broker(tmp_path, engine, "limits.update_s=1") as broker, Sparql(broker.http) as sparql:
         response = sparql.try_update_on_event_loop(f"{before} {ENDLESS_UPDATE}")
         assert response.status_code == 504
@@ -107,7 +107,7 @@ def test_endless_update_fails_and_changes_nothing(tmp_path, engine, before):
         assert not sparql.ask("ASK { <urn:x> <urn:y> ?n }")
 
 
-def test_update_times_out_on_a_product_of_its_own_inserted_data():
+def test_time_limit_stops_an_update_that_cross_joins_data_it_has_just_inserted():
     """The dataset is empty at first, so its size does not predict the cost of the second operation."""
     running = RunningBroker.start("--set=limits.update_s=1")
     data = f"INSERT DATA {{ <urn:s> <urn:p> {','.join(map(str, range(QUADS)))} }}"
@@ -159,7 +159,7 @@ def test_shutdown_does_not_wait_for_an_endless_subscription(tmp_path):
         assert broker.stop() == 0
 
 
-def test_dry_runs_create_distinct_blank_nodes(broker, sparql):
+def test_updates_evaluated_in_forked_processes_create_distinct_blank_nodes(broker, sparql):
     """Dry runs happen in forked processes, which all inherit the same generator state."""
     text = "INSERT DATA { _:b <urn:r> 1 } ; INSERT { ?s <urn:made> _:n } WHERE { ?s <urn:p>|<urn:r> ?o }"
     for _ in range(3):

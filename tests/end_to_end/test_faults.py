@@ -180,7 +180,7 @@ def test_sigterm_stops_a_follower_that_waits_for_its_leader():
 
 
 @pytest.mark.parametrize("persistent", [True, False])
-def test_compaction_needs_temporary_space_only_without_a_data_directory(
+def test_compaction_fails_on_a_full_temp_disk_only_if_the_broker_has_no_data_directory(
     tmp_path, brokers_to_stop, persistent
 ):
     """Without temporary space, the error names the folder. A kill leaves no temporary files."""

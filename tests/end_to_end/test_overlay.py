@@ -250,7 +250,9 @@ def test_killed_relay_loses_no_events_and_its_neighbors_relink(start_relays, tra
         until(lambda: degrees() == dict.fromkeys(alive, 4))
 
 
-def test_consumer_switches_relay_when_heartbeats_stop(start_relays, tracker_url):
+def test_consumer_switches_to_another_relay_when_its_relay_stops_sending_heartbeats(
+    start_relays, tracker_url
+):
     """The stopped relay keeps its connections open."""
     heartbeat_options = ("--set", "relay.sign_of_life_s=1", "--set", "streams.news.window_most_s=0")
     relays = {
@@ -326,7 +328,7 @@ def test_broker_with_stream_workers_exchanges_events_with_a_relay(start_broker, 
         until(lambda: followers() == 3)  # two consumers, and the feed of the workers
 
 
-def test_publish_fails_with_503_without_a_tracker():
+def test_publishing_at_a_relay_gets_503_when_its_tracker_is_unreachable():
     with socket.socket() as unused_port:
         unused_port.bind(("127.0.0.1", 0))
         relay = RunningRelay.start(
@@ -359,7 +361,7 @@ scopes = ["subscribe", "publish", "admin"]
 """
 
 
-def test_secure_overlay_enforces_scopes_of_clients_and_relays(tmp_path):
+def test_secured_relay_network_refuses_clients_and_relays_that_lack_the_required_scope(tmp_path):
     """The broker issues the tokens, links use TLS, and the tracker decides which relays may publish."""
     issuer = "https://broker.test"
     with contextlib.ExitStack() as stack:

@@ -95,7 +95,7 @@ def start_cluster(tmp_path):
         yield lambda *settings: OverlayCluster(stack, tmp_path, *settings)
 
 
-def test_restarted_broker_recovers_items_older_than_the_backfill(start_cluster):
+def test_restarted_broker_recovers_from_relays_all_events_published_while_it_was_down(start_cluster):
     cluster = start_cluster("--set", "relay.kept_s=300")
     cluster.start()
     cluster.wait_until_connected()
@@ -114,7 +114,7 @@ def test_restarted_broker_recovers_items_older_than_the_backfill(start_cluster):
     assert len({*bodies}) == len(bodies)
 
 
-def test_restarted_broker_marks_items_that_no_relay_keeps(start_cluster):
+def test_restarted_broker_records_a_gap_for_missed_events_that_no_relay_still_has(start_cluster):
     cluster = start_cluster("--set", "relay.kept_s=1", "--set", "relay.gap_tries=2")
     cluster.start()
     cluster.wait_until_connected()

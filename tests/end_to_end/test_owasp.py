@@ -60,7 +60,9 @@ def test_api1_client_cannot_use_subscription_or_token_of_another_client(broker):
         ("DELETE", "?graph=urn:others", "text/turtle"),
     ],
 )
-def test_api1_graph_store_enforces_graph_rights(broker, method, target, media_type):
+def test_api1_graph_store_request_for_a_graph_outside_the_client_rights_gets_403(
+    broker, method, target, media_type
+):
     """The scope `update` does not grant access to every graph."""
     others = "{ GRAPH <urn:others> { <urn:s> <urn:p> 1 } }"
     broker.update(f"INSERT DATA {others}").raise_for_status()

@@ -51,7 +51,7 @@ def start_broker(tmp_path):
             assert broker.stop() == 0
 
 
-def test_follower_and_leader_notify_due_rows_once_in_the_same_order(start_broker):
+def test_leader_and_follower_notify_rows_once_and_in_order_as_a_now_filter_becomes_true(start_broker):
     leader = start_broker()
     follower = start_broker("--follow", leader.http, data=None)
     received = [], []
@@ -70,7 +70,7 @@ def test_follower_and_leader_notify_due_rows_once_in_the_same_order(start_broker
             subscriber.close()
 
 
-def test_resumed_event_stream_gets_rows_that_became_due_while_disconnected(start_broker):
+def test_resumed_event_stream_gets_rows_whose_now_filter_became_true_while_disconnected(start_broker):
     broker = start_broker()
     with httpx.Client(base_url=broker.http, timeout=30) as client:
         with EventStream(client, DUE_QUERY) as stream:
@@ -87,7 +87,7 @@ def test_resumed_event_stream_gets_rows_that_became_due_while_disconnected(start
     assert [missed["sequence"], changes["sequence"]] == [1, 2]
 
 
-def test_subscription_stream_has_one_event_per_due_time(start_broker):
+def test_stream_of_a_query_gets_one_event_each_time_its_now_filter_admits_a_row(start_broker):
     settings = ("streams.due.kind=subscription", f"streams.due.query={DUE_QUERY}")
     broker = start_broker(*(part for setting in settings for part in ("--set", setting)))
     params = {"past-events-limit": "100", "non-blocking": "1"}
@@ -107,7 +107,9 @@ def test_subscription_stream_has_one_event_per_due_time(start_broker):
 
 
 @pytest.mark.slow
-async def test_python_clients_get_rows_that_became_due_during_a_restart_once(start_broker):
+async def test_python_clients_get_rows_once_whose_now_filter_became_true_during_a_broker_restart(
+    start_broker,
+):
     broker = start_broker()
     ports = [
         f"--set=http.port={urlsplit(broker.http).port}",

@@ -84,7 +84,7 @@ def parse_number(text):
     return int(text.partition("urn:n")[2].partition(">")[0])
 
 
-def test_update_is_acknowledged_only_after_record_and_segment_name_are_synced(tmp_path):
+def test_update_is_acknowledged_only_after_its_journal_record_and_file_name_are_fsynced(tmp_path):
     power, acknowledged = write_and_kill(
         tmp_path / "one", 200, "journal.fsync=always", "journal.segment_bytes=50000"
     )

@@ -50,7 +50,7 @@ def start(request, tmp_path):
         assert broker.stop() == 0
 
 
-def test_runaway_queries_time_out_and_free_their_readers(start):
+def test_runaway_queries_get_504_and_their_worker_processes_are_killed(start):
     """There are more queries than readers, so the later queries need the slots of killed readers."""
     with Sparql(start(query_s=0.5).http, timeout_s=90) as sparql, ThreadPoolExecutor(4) as pool:
         for name, response in zip(RUNAWAYS, pool.map(sparql.query, RUNAWAYS.values()), strict=True):

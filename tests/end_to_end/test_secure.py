@@ -78,7 +78,7 @@ def test_public_path_needs_no_valid_token(broker, path):
     assert wrong.status_code == 200
 
 
-def test_cors_preflight_needs_no_token_and_challenge_is_exposed(broker):
+def test_cors_preflight_needs_no_token_and_www_authenticate_is_exposed_to_browsers(broker):
     request_headers = {"Origin": "https://a.example", "Access-Control-Request-Method": "POST"}
     request_headers["Access-Control-Request-Headers"] = "authorization"
     response = broker.http.options("/query", headers=request_headers)
@@ -193,7 +193,7 @@ def test_client_sees_only_readable_graphs(filled_broker):
         assert row["o"]["value"] == "2"
 
 
-def test_dataset_export_is_filtered_and_replacing_it_needs_all_rights(filled_broker):
+def test_dataset_export_omits_unreadable_graphs_and_a_restricted_client_cannot_replace_it(filled_broker):
     quads = {"Accept": "application/n-quads", "Content-Type": "application/n-quads"}
     some = filled_broker.headers("some") | quads
     (line,) = filled_broker.http.get("/rdf-graph-store", headers=some).text.splitlines()

@@ -178,7 +178,7 @@ def build_insert_data(data):
 
 @pytest.mark.needs_data("w3c")
 @pytest.mark.parametrize("share", [0, pytest.param(1, marks=pytest.mark.slow), *SOAK_SHARES])
-def test_w3c_texts_give_the_same_when_respelled(client, share):
+def test_w3c_queries_and_updates_give_the_same_results_when_rewritten_in_equivalent_syntax(client, share):
     checked = [case for case in W3C_CASES[share::W3C_SHARES] if not UNSPECIFIED.search(case.text)]
     assert len(checked) > 50
     for case in checked:
@@ -270,7 +270,7 @@ def test_texts_of_the_whole_grammar_give_the_same_when_respelled(client, scenari
 
 
 @pytest.mark.parametrize("seed", range(examples(50)))
-def test_respelled_subscriptions_change_at_the_same_moments(seed):
+def test_now_subscriptions_rewritten_in_equivalent_syntax_change_at_the_same_moments(seed):
     rng, clocked = Random(seed), ManualClockCore()
     for _ in range(12):
         clocked.update(timed_queries.random_timed_update(rng, clocked.now))

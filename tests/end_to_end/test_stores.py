@@ -71,7 +71,7 @@ async def test_every_store_supports_subscriptions_updates_and_graph_store_protoc
     assert len(query_rows(any_broker, "SELECT ?o { GRAPH ex:g { ex:a ex:p ?o } }")) == 3
 
 
-def test_every_store_honors_dataset_parameters(any_broker):
+def test_every_store_applies_default_graph_uri_and_using_graph_uri_parameters(any_broker):
     update(any_broker, "INSERT DATA { GRAPH ex:g { ex:a ex:p 1 } }")
     using = {"using-graph-uri": "http://example.org/g"}
     update(any_broker, "INSERT { ex:a ex:copy ?o } WHERE { ?s ex:p ?o }", **using)

@@ -166,7 +166,7 @@ def test_websocket_consumer_resumes_filters_and_gets_1001_on_shutdown(workers):
             broker.kill()
 
 
-def test_events_flow_through_join_filter_store_and_subscription_streams():
+def test_published_events_reach_merged_and_filtered_streams_the_dataset_and_query_streams():
     settings = (
         "streams.events.store_graph=http://localhost/readings",
         "streams.more.kind=publish",
@@ -204,7 +204,7 @@ def test_events_flow_through_join_filter_store_and_subscription_streams():
         assert re.search(r"^triplewire_streams 5\.0$", metrics, re.MULTILINE)
 
 
-def test_relayed_events_do_not_wait_for_the_batch_window():
+def test_relayed_events_are_forwarded_without_waiting_for_the_batching_interval():
     """Each window is longer than the test's timeout."""
     slow = ("streams.events.window_s=600", "streams.events.window_most_s=600")
     relay = ("streams.events.kind=relay",)
@@ -335,7 +335,7 @@ def test_publishing_consuming_and_listing_require_scope_and_stream_rights(tmp_pa
         assert response.status_code == 200
 
 
-def test_workers_follow_streams_created_and_deleted_at_run_time():
+def test_worker_processes_start_and_stop_serving_streams_created_and_deleted_at_run_time():
     with run_broker(arguments=("--stream-workers", "2")) as broker:
         created = httpx.post(
             f"{broker.http}/streams", json={"name": "copy", "kind": "join", "of": ["events"]}
@@ -406,7 +406,7 @@ def test_publisher_faster_than_the_store_is_throttled_without_loss():
         assert (reported["store_failed"], reported["store_behind"]) == (0, 0)
 
 
-def test_relay_authenticates_to_a_secure_source(tmp_path):
+def test_relay_logs_in_to_a_secured_source_broker_and_receives_its_events(tmp_path):
     (tmp_path / "there").mkdir()
     permissions = PERMISSIONS + '[clients.relay]\nscopes = ["subscribe"]\nfollow = ["events"]\n'
     with SecuredBroker(tmp_path / "there", permissions=permissions) as secured:
@@ -430,7 +430,7 @@ def test_relay_authenticates_to_a_secure_source(tmp_path):
 
 
 @pytest.mark.parametrize("workers", ["0", "2"])
-def test_shutdown_does_not_make_consumers_give_up(workers):
+def test_stopping_broker_sends_consumers_no_response_that_makes_them_stop_reconnecting(workers):
     """Ztreamy's clients never reconnect after a 404, so a broker that is stopping must respond with 503."""
     broker = RunningBroker.start("--stream-workers", workers)
     with contextlib.ExitStack() as stack:

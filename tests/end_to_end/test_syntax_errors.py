@@ -20,7 +20,9 @@ from triplewire.clients import cli
         ("update", "INSERT DATA { kitchen <urn:b> 1 }", "kitchen is not an IRI"),
     ],
 )
-def test_all_clients_get_the_same_message(broker, capsys, command, text, advice):
+def test_syntax_error_has_the_same_message_over_http_websocket_and_the_command_line(
+    broker, capsys, command, text, advice
+):
     response = httpx.post(f"{broker.http}/{command}", data={command: text})
     message = response.json()["error_description"]
     assert response.status_code == 400

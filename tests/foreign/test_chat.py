@@ -134,7 +134,7 @@ def next_common_delta(room: list[Any], entry: str) -> Any:
     return first
 
 
-def test_all_three_clients_get_the_same_chat_notifications(room: list[Any]) -> None:
+def test_sepy_sepa_js_and_triplewire_clients_get_the_same_chat_notifications(room: list[Any]) -> None:
     empty_delta = (frozenset(), frozenset())
     users = {}
     for client in room:

@@ -301,7 +301,9 @@ def test_no_event_is_lost_or_repeated_across_idle_time_and_broker_restart(site: 
         assert receivers.received == {transport: ["e1", "e2", "e3"] for transport in receivers.received}
 
 
-def test_continuous_publishing_is_not_buffered(site: ProxiedBroker) -> None:
+def test_proxy_passes_on_published_events_while_the_streaming_request_is_still_open(
+    site: ProxiedBroker,
+) -> None:
     received: list[str] = []
     settings = StreamSettings(ca_file=site.trust, post_s=600)  # the request outlasts the test
     with StreamConsumer(f"{site.url}/events", settings=settings) as consumer:
@@ -320,7 +322,9 @@ def test_continuous_publishing_is_not_buffered(site: ProxiedBroker) -> None:
 
 
 @pytest.mark.parametrize("name", sorted(KINDS))
-def test_broker_generates_correct_urls_under_a_path_prefix(name: str, tmp_path: Path) -> None:
+def test_links_and_redirects_of_the_broker_include_the_path_prefix_of_the_proxy(
+    name: str, tmp_path: Path
+) -> None:
     site = ProxiedBroker(name, tmp_path, "/triplewire")
     try:
         for page in (site.get("/"), site.get("")):

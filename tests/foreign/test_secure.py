@@ -154,7 +154,9 @@ def test_sepa_js_resubscribes_when_its_token_expires(js: DriverProcess) -> None:
     )
 
 
-def test_sepa_js_resubscribes_on_its_shared_socket(js: DriverProcess, broker: SecuredBroker) -> None:
+def test_sepa_js_renews_two_subscriptions_on_the_same_socket_when_its_token_expires(
+    js: DriverProcess, broker: SecuredBroker
+) -> None:
     opened = broker.running.log.count("opened from")
     for name in ("one", "two"):
         js.do("subscribe", name=name, sparql=QUERY, alias=name)
@@ -197,7 +199,7 @@ def test_sepy_registers_and_logs_in_on_its_first_update(sepy: DriverProcess) -> 
     assert values(sepy.do("sparql_query", sparql=QUERY)) == ["x"]
 
 
-def test_sepy_can_start_with_a_query(sepy: DriverProcess) -> None:
+def test_sepy_is_authenticated_when_its_first_request_is_a_query(sepy: DriverProcess) -> None:
     """sepy then swaps the registration and token URLs, so each must accept the other's request."""
     assert sepy.do("sparql_query", sparql="SELECT ?o { <nobody> <p> ?o }")["results"]["bindings"] == []
 

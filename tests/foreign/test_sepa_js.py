@@ -161,7 +161,7 @@ def test_malformed_subscribe_does_not_affect_others_on_the_socket(sepa: DriverPr
     assert sepa.seen("good", "error") == 0
 
 
-def test_two_subscriptions_on_one_socket_are_independent(
+def test_two_subscriptions_on_one_socket_are_notified_and_unsubscribed_independently(
     sepa: DriverProcess, health: Callable[[str, int], None]
 ) -> None:
     for name in ("one", "two"):
@@ -197,7 +197,9 @@ def test_malformed_sparql_rejects_the_promise(sepa: DriverProcess, verb: str) ->
     assert sepa.do("query", sparql=HELLO)["results"]["bindings"] == []
 
 
-def test_exported_client_accepts_a_configuration_per_call(sepa: DriverProcess, jsap: dict[str, Any]) -> None:
+def test_default_client_queries_updates_and_subscribes_with_a_configuration_per_call(
+    sepa: DriverProcess, jsap: dict[str, Any]
+) -> None:
     sepa.do("subscribe_at", name="hello", sparql=HELLO, config=jsap)
     sepa.event("hello", "subscribed")
     assert sepa.do("update_at", sparql="INSERT DATA { <js> <says> 'hello' }", config=jsap)["status"] == 200
@@ -235,17 +237,17 @@ def application(sepa: DriverProcess, jsap: dict[str, Any]) -> DriverProcess:
     return sepa
 
 
-def test_producer_inserts_its_triple(application: DriverProcess) -> None:
+def test_running_a_named_jsap_update_inserts_its_triple(application: DriverProcess) -> None:
     assert application.do("produce", id="plain")["status"] == 200
     assert values(application.do("query", sparql="SELECT ?o { <js> <is> ?o }"), "o") == ["plain"]
 
 
-def test_producer_uses_default_bindings(application: DriverProcess) -> None:
+def test_jsap_update_without_bindings_uses_the_default_values(application: DriverProcess) -> None:
     assert application.do("produce", id="switch")["status"] == 200
     assert values(application.do("ask", id="state"), "state") == ["off"]
 
 
-def test_producer_bindings_override_defaults(application: DriverProcess) -> None:
+def test_bindings_passed_to_a_jsap_update_override_the_default_values(application: DriverProcess) -> None:
     assert (
         application.do("produce", id="switch", bindings={"lamp": "exp:lamp2", "state": "on"})["status"] == 200
     )
@@ -264,7 +266,7 @@ def test_array_binding_selects_rows_for_each_value(application: DriverProcess) -
     assert sorted(values(results, "state")) == ["off", "on"]
 
 
-def test_consumer_gets_initial_results(application: DriverProcess) -> None:
+def test_subscription_to_a_named_jsap_query_gets_the_initial_results(application: DriverProcess) -> None:
     application.do("produce", id="plain")
     application.do("consume", name="all", id="everything", bindings={})
     first = application.event("all", "notification")
@@ -272,21 +274,23 @@ def test_consumer_gets_initial_results(application: DriverProcess) -> None:
     assert first["addedResults"]["head"]["vars"] == ["s", "p", "o"]
 
 
-def test_consumer_uses_default_bindings(application: DriverProcess) -> None:
+def test_jsap_subscription_without_bindings_uses_the_default_values(application: DriverProcess) -> None:
     application.do("produce", id="switch")
     application.do("consume", name="lamp", id="state", bindings={})
     first = application.event("lamp", "notification")
     assert (first["sequence"], values(first["addedResults"], "state")) == (0, ["off"])
 
 
-def test_consumer_bindings_override_defaults(application: DriverProcess) -> None:
+def test_bindings_passed_to_a_jsap_subscription_override_the_default_values(
+    application: DriverProcess,
+) -> None:
     application.do("produce", id="switch")
     application.do("consume", name="lamp", id="state", bindings={"lamp": "exp:lamp2"})
     first = application.event("lamp", "notification")
     assert (first["sequence"], values(first["addedResults"], "state")) == (0, [])
 
 
-def test_consumer_is_notified_of_producer_update(application: DriverProcess) -> None:
+def test_jsap_subscription_is_notified_of_a_change_by_a_jsap_update(application: DriverProcess) -> None:
     assert application.do("call", id="forget")["status"] == 200
     application.do("consume", name="lamp", id="state", bindings={})
     assert application.event("lamp", "notification")["sequence"] == 0
@@ -298,7 +302,9 @@ def test_consumer_is_notified_of_producer_update(application: DriverProcess) -> 
 
 
 @pytest.mark.needs_data("jsap")
-def test_sepa_chat_profile_registers_each_user_once(sepa: DriverProcess, jsap: dict[str, Any]) -> None:
+def test_registering_a_user_twice_with_the_sepa_chat_jsap_adds_the_user_once(
+    sepa: DriverProcess, jsap: dict[str, Any]
+) -> None:
     chat = json.loads((JSAP_DATA / "chat.jsap").read_text(encoding="utf-8"))
     sepa.do("profile", jsap=chat | jsap)
     sepa.do("consume", name="users", id="USERS", bindings={})

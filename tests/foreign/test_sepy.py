@@ -112,13 +112,13 @@ def test_clear_empties_the_default_graph(sepy: DriverProcess) -> None:
     assert sepy.do("query_all")["results"]["bindings"] == []
 
 
-def test_profile_update_and_query_take_forced_bindings(sepy: DriverProcess) -> None:
+def test_named_jsap_update_and_query_substitute_the_given_variable_values(sepy: DriverProcess) -> None:
     sepy.do("update", entry="MEASURE", bindings={"sensor": PREFIX + "s1", "new": "20.50"})
     response = sepy.do("query", entry="VALUES_OF", bindings={"sensor": PREFIX + "s1"})
     assert response["results"]["bindings"] == [{"v": decimal("20.5")}]
 
 
-def test_omitted_binding_uses_its_prefixed_default(sepy: DriverProcess) -> None:
+def test_omitted_binding_uses_its_default_value_with_the_prefix_expanded(sepy: DriverProcess) -> None:
     sepy.do("update", entry="NAME", bindings={"label": "nobody"})
     assert sepy.do("query", entry="NAMES", bindings={})["results"]["bindings"] == [
         {"s": uri("unknown"), "n": literal("nobody")}
@@ -168,7 +168,9 @@ def test_subscription_gets_initial_results_then_each_change(
     assert sepy.seen("s1", "results") == 0
 
 
-def test_each_handler_gets_only_its_own_rows(sepy: DriverProcess, health: Callable[[str, int], None]) -> None:
+def test_each_subscription_handler_gets_only_the_rows_of_its_own_query(
+    sepy: DriverProcess, health: Callable[[str, int], None]
+) -> None:
     ids = [
         sepy.do("subscribe", name=name, entry="VALUES_OF", alias=None, bindings={"sensor": PREFIX + name})
         for name in ("s1", "s2")
@@ -184,7 +186,9 @@ def test_each_handler_gets_only_its_own_rows(sepy: DriverProcess, health: Callab
     health("subscriptions", 0)
 
 
-def test_default_graph_uri_may_be_a_string(sepy: DriverProcess) -> None:
+def test_subscription_with_default_graph_uri_as_a_single_string_sees_only_that_graph(
+    sepy: DriverProcess,
+) -> None:
     graph = PREFIX + "graph"
     spuid = sepy.do(
         "sparql_subscribe",
@@ -220,7 +224,9 @@ def test_malformed_query_raises_with_the_status(sepy: DriverProcess) -> None:
     assert sepy.do("query_all")["results"]["bindings"] == []
 
 
-def test_generated_profile_connects_to_the_broker(sepy: DriverProcess, jsap: dict[str, Any]) -> None:
+def test_jsap_generated_by_sepy_can_update_and_subscribe_at_the_broker(
+    sepy: DriverProcess, jsap: dict[str, Any]
+) -> None:
     sparql11 = {key: jsap["sparql11protocol"][key] for key in ("protocol", "port", "query", "update")}
     profile = sepy.do(
         "open_generated",
@@ -239,7 +245,9 @@ def test_generated_profile_connects_to_the_broker(sepy: DriverProcess, jsap: dic
 
 
 @pytest.mark.needs_data("jsap")
-def test_sepa_chat_profile_registers_each_user_once(sepy: DriverProcess, jsap: dict[str, Any]) -> None:
+def test_registering_a_user_twice_with_the_sepa_chat_jsap_adds_the_user_once(
+    sepy: DriverProcess, jsap: dict[str, Any]
+) -> None:
     profile = json.loads((JSAP_DATA / "chat.jsap").read_text(encoding="utf-8"))
     sepy.do("open", jsap=profile | jsap)
     spuid = sepy.do("subscribe", name="users", entry="USERS", alias="users", bindings={})

@@ -90,7 +90,9 @@ REQUEST_METHODS = [
 
 
 @pytest.mark.parametrize(("method", "how"), REQUEST_METHODS)
-def test_sparqlwrapper_selects_with_each_request_method(endpoint: str, method: str, how: str) -> None:
+def test_sparqlwrapper_select_returns_the_rows_with_each_request_method(
+    endpoint: str, method: str, how: str
+) -> None:
     response = wrapper(endpoint, NAMES_QUERY, method=method, how=how).query().convert()
     assert response["head"]["vars"] == ["who", "name"]
     assert [row["name"]["value"] for row in response["results"]["bindings"]] == ["Anna", "Ben"]
@@ -98,14 +100,16 @@ def test_sparqlwrapper_selects_with_each_request_method(endpoint: str, method: s
 
 
 @pytest.mark.parametrize(("method", "how"), REQUEST_METHODS)
-def test_sparqlwrapper_asks_with_each_request_method(endpoint: str, method: str, how: str) -> None:
+def test_sparqlwrapper_ask_returns_a_boolean_with_each_request_method(
+    endpoint: str, method: str, how: str
+) -> None:
     client = wrapper(endpoint, "ASK { ?s <http://example.org/age> 42 }", method=method, how=how)
     assert client.query().convert()["boolean"] is True
 
 
 @pytest.mark.parametrize("how", [URLENCODED, POSTDIRECTLY])
 @pytest.mark.parametrize("path", ["/update", "/sparql"])
-def test_sparqlwrapper_updates(broker: RunningBroker, path: str, how: str) -> None:
+def test_sparqlwrapper_update_gets_200_and_is_applied(broker: RunningBroker, path: str, how: str) -> None:
     """An update as a form and as the body is answered with 200, and done."""
     update = "INSERT DATA { <http://example.org/dora> <http://example.org/name> 'Dora' }"
     result = wrapper(f"{broker.http}{path}", update, update=True, method=POST, how=how).query()
@@ -115,7 +119,7 @@ def test_sparqlwrapper_updates(broker: RunningBroker, path: str, how: str) -> No
     assert ask.query().convert()["boolean"] is True
 
 
-def test_sparqlwrapper_reads_xml(endpoint: str) -> None:
+def test_sparqlwrapper_parses_select_results_in_xml(endpoint: str) -> None:
     """XML results are a DOM with a result for each row."""
     client = wrapper(endpoint, NAMES_QUERY)
     client.setReturnFormat(XML)
@@ -130,7 +134,9 @@ def test_sparqlwrapper_reads_xml(endpoint: str) -> None:
         (TSV, b'?who\t?name\n<http://example.org/anna>\t"Anna"@en\n<http://example.org/ben>\t"Ben"\n'),
     ],
 )
-def test_sparqlwrapper_reads_csv_and_tsv(endpoint: str, wanted: str, expected: bytes) -> None:
+def test_sparqlwrapper_receives_select_results_as_csv_and_tsv(
+    endpoint: str, wanted: str, expected: bytes
+) -> None:
     client = wrapper(endpoint, NAMES_QUERY)
     client.setReturnFormat(wanted)
     assert client.query().convert() == expected
@@ -150,7 +156,7 @@ def test_sparqlwrapper_reads_construct_results_in_each_format(endpoint: str, wan
     assert set(graph) == {(EX.anna, RDF.type, EX.Human), (EX.ben, RDF.type, EX.Human)}
 
 
-def test_sparqlwrapper_sets_the_default_graph(endpoint: str) -> None:
+def test_sparqlwrapper_query_with_a_default_graph_returns_only_rows_of_that_graph(endpoint: str) -> None:
     client = wrapper(endpoint, NAMES_QUERY)
     client.addDefaultGraph(str(EX.other))
     assert [row["name"]["value"] for row in client.query().convert()["results"]["bindings"]] == ["Carla"]
@@ -180,7 +186,7 @@ def store(request: pytest.FixtureRequest, broker: RunningBroker) -> Iterator[SPA
     opened.close()
 
 
-def test_rdflib_reads_a_named_graph(store: SPARQLUpdateStore) -> None:
+def test_rdflib_graph_contains_exactly_the_triples_of_its_named_graph(store: SPARQLUpdateStore) -> None:
     graph = Graph(store, identifier=EX.other)
     assert set(graph) == {(EX.carla, RDF.type, EX.Person), (EX.carla, EX.name, Literal("Carla"))}
     assert graph.value(EX.carla, EX.name) == Literal("Carla")
@@ -204,7 +210,7 @@ def test_rdflib_adds_and_removes_triples_in_one_graph(store: SPARQLUpdateStore) 
     assert len(Graph(store, identifier=EX.other)) == 2
 
 
-def test_rdflib_queries_with_bindings(store: SPARQLUpdateStore) -> None:
+def test_rdflib_init_bindings_restrict_the_query_results(store: SPARQLUpdateStore) -> None:
     """`initBindings`, which rdflib sends as VALUES, restrict the rows."""
     rows = Graph(store, identifier=EX.other).query(
         "SELECT ?name WHERE { ?who ex:name ?name }", initNs={"ex": EX}, initBindings={"who": EX.carla}
@@ -212,7 +218,7 @@ def test_rdflib_queries_with_bindings(store: SPARQLUpdateStore) -> None:
     assert [row.name for row in rows] == [Literal("Carla")]
 
 
-def test_rdflib_updates_a_graph(store: SPARQLUpdateStore) -> None:
+def test_rdflib_update_on_a_named_graph_changes_only_that_graph(store: SPARQLUpdateStore) -> None:
     """An update of a bound graph touches that graph only."""
     graph = Graph(store, identifier=EX.other)
     graph.update(
@@ -258,7 +264,7 @@ def test_rdflib_reads_each_results_format(broker: RunningBroker, wanted: str) ->
         assert rows[0][0] == URIRef(EX.anna)
 
 
-def test_rdflib_constructs(broker: RunningBroker) -> None:
+def test_rdflib_construct_query_returns_a_graph_of_the_matching_triples(broker: RunningBroker) -> None:
     """A CONSTRUCT through the read-only store becomes a graph."""
     store = SPARQLStore(f"{broker.http}/sparql", returnFormat="xml")
     result = store.query("CONSTRUCT WHERE { ?s <http://example.org/age> ?age }")
@@ -283,7 +289,7 @@ def test_curl_get_returns_json_by_default(endpoint: str) -> None:
     assert [row["name"]["value"] for row in response["results"]["bindings"]] == ["Anna", "Ben"]
 
 
-def test_curl_posts_a_form(endpoint: str) -> None:
+def test_curl_query_posted_as_a_form_returns_csv_when_accept_asks_for_it(endpoint: str) -> None:
     """`--data-urlencode` posts a form; Accept chooses CSV."""
     assert (
         curl(endpoint, "-H", "Accept: text/csv", "--data-urlencode", f"query={NAMES_QUERY}").splitlines()[0]
@@ -291,7 +297,7 @@ def test_curl_posts_a_form(endpoint: str) -> None:
     )
 
 
-def test_curl_posts_a_body(broker: RunningBroker) -> None:
+def test_curl_update_and_query_posted_as_raw_sparql_bodies_are_executed(broker: RunningBroker) -> None:
     """A body with a charset parameter is SPARQL: query and update."""
     update = "INSERT DATA { <http://example.org/x> <http://example.org/name> 'Xaver' }"
     kind = "Content-Type: application/sparql-update; charset=utf-8"
@@ -487,7 +493,7 @@ def test_comunica_evaluates_join_optional_and_filter(comunica: DriverProcess, so
     assert rows[0]["age"]["datatype"] == XSD_INTEGER
 
 
-def test_comunica_joins_two_endpoints(
+def test_comunica_query_over_two_brokers_returns_their_joined_rows(
     comunica: DriverProcess, broker: RunningBroker, fresh_broker: RunningBroker
 ) -> None:
     """A query over two brokers joins rows of the one with rows of the other."""
@@ -524,14 +530,16 @@ def test_comunica_update_is_applied(comunica: DriverProcess, broker: RunningBrok
 
 
 @pytest.mark.parametrize("post", [False, True])
-def test_fetch_sparql_endpoint_selects_by_get_and_post(
+def test_fetch_sparql_endpoint_select_returns_the_rows_by_get_and_by_post(
     fetcher: DriverProcess, endpoint: str, post: bool
 ) -> None:
     rows = fetcher.do("select", sparql=NAMES_QUERY, endpoint=endpoint, post=post)
     assert rows == [{"who": str(EX.anna), "name": "Anna"}, {"who": str(EX.ben), "name": "Ben"}]
 
 
-def test_fetch_sparql_endpoint_asks_and_constructs(fetcher: DriverProcess, endpoint: str) -> None:
+def test_fetch_sparql_endpoint_gets_a_boolean_for_ask_and_triples_for_construct(
+    fetcher: DriverProcess, endpoint: str
+) -> None:
     """Booleans and triples are parsed."""
     assert fetcher.do("ask", sparql="ASK { ?s ?p 42 }", endpoint=endpoint) is True
     triples = fetcher.do("construct", sparql=f"CONSTRUCT WHERE {{ ?s <{EX.knows}> ?o }}", endpoint=endpoint)

@@ -78,13 +78,15 @@ def check_subscriptions_and_graph_writes(store: RunningStore, **settings: str) -
         endpoint.close()
 
 
-def test_virtuoso_works_with_a_configured_default_graph(virtuoso_store: RunningStore) -> None:
+def test_subscriptions_and_graph_writes_succeed_on_virtuoso_with_a_default_graph_set(
+    virtuoso_store: RunningStore,
+) -> None:
     check_subscriptions_and_graph_writes(
         virtuoso_store, endpoint_default_graph=DEFAULT, query_method="URL_ENCODED_POST"
     )
 
 
-def test_query_method_for_virtuoso_is_detected(virtuoso_store: RunningStore) -> None:
+def test_broker_detects_an_http_query_method_that_virtuoso_answers(virtuoso_store: RunningStore) -> None:
     """Virtuoso does not respond to queries that are posted directly."""
     endpoint = remote(virtuoso_store.query, virtuoso_store.update, endpoint_default_graph=DEFAULT)
     endpoint.keep()
@@ -92,7 +94,9 @@ def test_query_method_for_virtuoso_is_detected(virtuoso_store: RunningStore) -> 
     endpoint.close()
 
 
-def test_virtuoso_row_limit_is_reported_as_an_error(virtuoso_store: RunningStore) -> None:
+def test_results_cut_off_by_the_virtuoso_row_limit_send_the_subscriber_an_error(
+    virtuoso_store: RunningStore,
+) -> None:
     """Otherwise each row beyond ResultSetMaxRows would be notified as removed."""
     endpoint, core = remote_core(
         virtuoso_store.query,
@@ -114,11 +118,15 @@ def test_virtuoso_row_limit_is_reported_as_an_error(virtuoso_store: RunningStore
     endpoint.close()
 
 
-def test_fuseki_works_without_settings(fuseki_store: RunningStore) -> None:
+def test_subscriptions_and_graph_writes_succeed_on_fuseki_with_default_settings(
+    fuseki_store: RunningStore,
+) -> None:
     check_subscriptions_and_graph_writes(fuseki_store)
 
 
-def test_stability_of_fuseki_blank_node_labels_is_detected(fuseki_store: RunningStore) -> None:
+def test_broker_detects_whether_fuseki_keeps_blank_node_labels_between_responses(
+    fuseki_store: RunningStore,
+) -> None:
     """By default, Fuseki renumbers blank nodes in each response."""
     endpoint = remote(fuseki_store.query, fuseki_store.update)
     endpoint.keep()
@@ -126,7 +134,9 @@ def test_stability_of_fuseki_blank_node_labels_is_detected(fuseki_store: Running
     endpoint.close()
 
 
-def test_fuseki_timeout_after_status_200_is_an_error(fuseki_store: RunningStore) -> None:
+def test_fuseki_query_that_times_out_after_sending_status_200_raises_endpoint_error(
+    fuseki_store: RunningStore,
+) -> None:
     endpoint = remote(fuseki_store.query, fuseki_store.update)
     numbers = " , ".join(map(str, range(300)))
     endpoint.apply_update(Update(f"INSERT DATA {{ <urn:many> <urn:p> {numbers} }}"))
@@ -137,7 +147,9 @@ def test_fuseki_timeout_after_status_200_is_an_error(fuseki_store: RunningStore)
 
 
 @pytest.mark.parametrize("start", [rdf4j, blazegraph])
-def test_stores_with_a_union_default_graph_work_without_settings(start, tmp_path: Path) -> None:
+def test_subscriptions_and_graph_writes_succeed_on_rdf4j_and_blazegraph_by_default(
+    start, tmp_path: Path
+) -> None:
     store = start(tmp_path)
     try:
         check_subscriptions_and_graph_writes(store)

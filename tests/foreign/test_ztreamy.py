@@ -130,7 +130,9 @@ def test_ztreamy_consumers_get_every_event_in_order(
 
 
 @pytest.mark.parametrize("syntax", ["text/n3", "application/json", "application/ld+json", "text/plain"])
-def test_ztreamy_parses_bodies_of_each_syntax(ztreamy: DriverProcess, syntax: str) -> None:
+def test_ztreamy_consumer_parses_event_bodies_in_n3_json_json_ld_and_plain_text(
+    ztreamy: DriverProcess, syntax: str
+) -> None:
     body = b'{"@id": "urn:a", "urn:p": "1"}' if "json" in syntax else b'<urn:a> <urn:p> "1" .'
     with run_broker() as (broker, url), StreamPublisher(url) as publisher:
         ztreamy.do("follow", name="one", url=f"{url}/stream", kind="async")
@@ -217,7 +219,7 @@ def test_ztreamy_consumers_resume_after_a_worker_is_killed(ztreamy: DriverProces
                     break
 
 
-def test_events_pass_through_a_ztreamy_relay(ztreamy: DriverProcess) -> None:
+def test_event_relayed_between_two_brokers_by_a_ztreamy_server_keeps_its_body(ztreamy: DriverProcess) -> None:
     port = free_port()
     with run_broker() as (broker, url), StreamPublisher(url) as publisher:
         ztreamy.do("relay", name="relay", url=f"{url}/priority", port=port)

@@ -99,7 +99,9 @@ def description(access, client) -> dict[str, Any]:
     return response.json()
 
 
-def test_every_operation_responds_as_described(access, client, description, fuzz_s):
+def test_responses_to_generated_requests_conform_to_the_openapi_description(
+    access, client, description, fuzz_s
+):
     schema = schemathesis.openapi.from_dict(description)
     schema.config.update(base_url=str(client.base_url))
     strategies = [

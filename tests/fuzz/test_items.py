@@ -121,7 +121,7 @@ def byte_by_byte(data):
 
 
 @pytest.mark.parametrize(("reader", "strategy"), [(EventReader, nearly_items), (JsonLinesReader, lines())])
-def test_parse_result_does_not_depend_on_chunking(reader, strategy, fuzz_s):
+def test_event_parsers_give_the_same_events_or_error_however_the_input_is_split(reader, strategy, fuzz_s):
 
     def check(drawn) -> None:
         data, chunks = drawn
@@ -134,7 +134,7 @@ def test_parse_result_does_not_depend_on_chunking(reader, strategy, fuzz_s):
 
 
 @pytest.mark.parametrize("strategy", [documents, nearly_items], ids=["json", "anything"])
-def test_json_decoding_gives_events_or_item_error(strategy, fuzz_s):
+def test_decoding_arbitrary_json_returns_events_or_raises_only_item_error(strategy, fuzz_s):
 
     def check(data) -> None:
         try:

@@ -105,11 +105,11 @@ def listener(broker):
 
 
 @pytest.mark.parametrize("check", MESSAGE_CHECKS, ids=lambda check: check.__name__)
-def test_message_decoding_raises_only_expected_errors(check, fuzz_s):
+def test_decoding_arbitrary_websocket_messages_raises_no_internal_error(check, fuzz_s):
     assert fuzz(anything, check, fuzz_s / 5) > 0
 
 
-def test_every_message_gets_a_response(listener, fuzz_s):
+def test_every_arbitrary_websocket_message_gets_a_response_and_no_internal_error(listener, fuzz_s):
 
     def check(text: str) -> None:
         response = listener.exchange(text)

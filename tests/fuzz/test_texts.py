@@ -10,5 +10,5 @@ from support.fuzzing import TEXT_CHECKS, fuzz, texts
 
 
 @pytest.mark.parametrize("check", TEXT_CHECKS, ids=lambda check: check.__name__)
-def test_sparql_parsing_raises_only_request_errors(check, fuzz_s):
+def test_parsing_arbitrary_text_as_sparql_raises_no_internal_error(check, fuzz_s):
     assert fuzz(texts, check, fuzz_s / len(TEXT_CHECKS)) > 0

@@ -43,7 +43,9 @@ def listener(low_limit_broker, observer):
 
 
 @pytest.mark.parametrize("case", [*bad_http.CASES, *bad_graphs.CASES], ids=lambda case: case.name)
-def test_invalid_request_gets_a_helpful_error_and_changes_nothing(low_limit_broker, observer, case):
+def test_invalid_http_request_gets_a_json_error_naming_the_cause_and_changes_no_data(
+    low_limit_broker, observer, case
+):
     status, headers, body = exchange(low_limit_broker.http, case.request)
 
     error = json.loads(body)
@@ -56,7 +58,9 @@ def test_invalid_request_gets_a_helpful_error_and_changes_nothing(low_limit_brok
 
 
 @pytest.mark.parametrize("case", bad_messages.CASES, ids=lambda case: case.name)
-def test_invalid_message_gets_a_helpful_error_and_keeps_the_socket(observer, listener, case):
+def test_invalid_websocket_message_gets_an_error_naming_the_cause_and_the_socket_stays_open(
+    observer, listener, case
+):
     listener.say(case.message)
 
     error = listener.hear()

@@ -50,7 +50,7 @@ def test_binding_an_optional_variable_replaces_the_row_without_it(sparql, subscr
 
 
 # vaimee/SEPA#68
-def test_change_of_the_default_graph_is_notified(sparql, subscriber):
+def test_subscriber_is_notified_of_changes_in_the_default_graph(sparql, subscriber):
     subscriber.subscribe("SELECT ?v { <sensor> <value> ?v }")
     for value in (1, 2):
         sparql.update(
@@ -94,7 +94,7 @@ def test_thousand_equal_subscriptions_share_one_evaluation(sparql, subscriber, b
 
 
 # vaimee/SEPA#64
-def test_update_without_where_is_a_syntax_error(sparql, subscriber):
+def test_delete_insert_without_a_where_clause_is_a_syntax_error(sparql, subscriber):
     subscriber.subscribe("SELECT * { ?s ?p ?o }")
     response = sparql.try_update_on_event_loop("DELETE { <a> <p> ?old }\nINSERT { <a> <p> 'new' }")
 
@@ -191,7 +191,7 @@ def test_resubscribing_during_updates_starts_from_complete_results(sparql, broke
 
 
 # anolilab/lunora PR#407
-def test_change_of_every_row_is_one_message_no_larger_than_both_results(sparql, subscriber):
+def test_update_of_every_row_sends_one_notification_about_twice_the_size_of_the_results(sparql, subscriber):
     query = "SELECT ?s ?o { ?s <p> ?o }"
     sparql.update("INSERT DATA { " + " ".join(f"<s{number}> <p> {number} ." for number in range(100)) + " }")
     snapshot = len(str(subscriber.subscribe(query)))

@@ -69,7 +69,7 @@ def test_body_without_a_media_type_gets_415_and_is_not_executed(broker, sparql, 
         {"content": "INSERT DATA {}", "headers": {"Content-Type": UPDATE}},
     ],
 )
-def test_update_response_body_matches_its_headers(sparql, request_):
+def test_update_response_is_json_with_correct_content_type_and_content_length(sparql, request_):
     response = sparql.http.post("/sparql", **request_)
 
     assert response.status_code == 200
@@ -79,7 +79,7 @@ def test_update_response_body_matches_its_headers(sparql, request_):
 
 
 # ad-freiburg/qlever#634, aws/graph-explorer#229, paulovn/sparql-kernel#23
-def test_json_results_always_have_a_head_and_accept_is_honored(sparql):
+def test_json_results_always_have_a_head_member_and_accept_header_can_select_xml(sparql):
     assert sparql.query("SELECT ?x { ?x ?y ?z }").json() == {
         "head": {"vars": ["x"]},
         "results": {"bindings": []},
@@ -110,7 +110,7 @@ def test_language_tagged_literal_is_returned_without_a_datatype(sparql):
 
 
 # ontop PR#901, oxigraph/oxigraph#959, AKSW/QuitStore PR#140, eclipse-rdf4j/rdf4j#4574
-def test_dataset_of_the_request_overrides_from_in_queries_and_subscriptions(broker, sparql):
+def test_default_graph_uri_overrides_the_from_clause_in_queries_and_subscriptions(broker, sparql):
     sparql.update("INSERT DATA { <s> <p> 0 GRAPH <a> { <s> <p> 1 } GRAPH <b> { <s> <p> 2 } }")
     text = "SELECT ?o FROM <http://localhost/a> { ?s <p> ?o }"
     graph = {"default-graph-uri": "http://localhost/b"}
@@ -124,7 +124,7 @@ def test_dataset_of_the_request_overrides_from_in_queries_and_subscriptions(brok
 
 
 # apache/jena#1665
-def test_using_graph_uri_is_applied(sparql):
+def test_using_graph_uri_makes_the_where_clause_of_an_update_read_that_graph(sparql):
     sparql.update("INSERT DATA { <s> <p> 0 GRAPH <a> { <s> <p> 1 } }")
     update = "INSERT { GRAPH <out> { ?s ?p ?o } } WHERE { ?s ?p ?o }"
     sparql.update(update, **{"using-graph-uri": "http://localhost/a"})

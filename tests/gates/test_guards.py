@@ -91,7 +91,7 @@ def concurrent_client(broker):
 
 # The guard's own tests cover every pattern with every kind of request. Here each pattern is sent in one way.
 @pytest.mark.parametrize(("name", "sender"), list(zip(PATTERNS, cycle(SENDERS), strict=False)))
-def test_dangerous_pattern_is_rejected_with_the_name_of_the_limit(sparql, name, sender):
+def test_too_deep_or_too_long_graph_pattern_is_rejected_with_the_name_of_the_limit(sparql, name, sender):
     response = SENDERS[sender](sparql, PATTERNS[name])
 
     assert response.status_code in {400, 413}
@@ -101,7 +101,7 @@ def test_dangerous_pattern_is_rejected_with_the_name_of_the_limit(sparql, name, 
 
 
 @pytest.mark.parametrize("name", ["braces", "ands", "a star"])
-def test_dangerous_subscription_is_rejected_and_keeps_the_socket(broker, name):
+def test_too_complex_subscription_query_is_rejected_and_the_websocket_stays_open(broker, name):
     with Subscriber(broker.ws) as client:
         received = client.exchange(
             {"subscribe": {"sparql": f"SELECT * {{ {PATTERNS[name]} }}", "alias": "a"}}

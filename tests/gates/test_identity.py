@@ -15,7 +15,7 @@ from triplewire.gates.identity import create_token_source
 
 
 @pytest.mark.parametrize("section", [FollowConfig, RelayConfig, StreamConfig, TrackerConfig])
-def test_section_without_an_identity_has_no_token_source(section):
+def test_config_section_without_a_client_identity_creates_no_oauth_token_source(section):
     assert create_token_source("http://localhost:8000", section(), PathsConfig()) is None
 
 

@@ -16,7 +16,7 @@ from triplewire.gates.journal_feed import wait_until_unauthorized
 
 
 @pytest.mark.parametrize("change", [{"1": None}, {"1": access(2e9, scopes=frozenset({Scope.QUERY}))}])
-async def test_wait_ends_when_the_token_or_its_scope_is_revoked(change):
+async def test_wait_until_unauthorized_returns_when_the_token_or_its_scope_is_revoked(change):
     judge = ScriptedAuthority()
     waiting = asyncio.create_task(wait_until_unauthorized(judge, access(2e9), Scope.ADMIN))
     await run_ready_tasks()
@@ -29,7 +29,7 @@ async def test_wait_ends_when_the_token_or_its_scope_is_revoked(change):
     assert judge.listeners == []
 
 
-async def test_wait_ends_when_the_token_expires(monkeypatch):
+async def test_wait_until_unauthorized_returns_when_the_token_expires(monkeypatch):
     now = 1000.0
     monkeypatch.setattr(gate, "time", SimpleNamespace(time=lambda: now))
     waiting = asyncio.create_task(wait_until_unauthorized(ScriptedAuthority(), access(1100.0), Scope.ADMIN))
@@ -40,7 +40,7 @@ async def test_wait_ends_when_the_token_expires(monkeypatch):
     await asyncio.wait_for(waiting, 30)
 
 
-async def test_wait_never_ends_without_security():
+async def test_wait_until_unauthorized_never_returns_if_security_is_disabled():
     waiting = asyncio.create_task(
         wait_until_unauthorized(AllowAllAuthority(), UNRESTRICTED_ACCESS, Scope.ADMIN)
     )

@@ -61,7 +61,7 @@ def count_allowed_requests(quotas, client, address, limit=1000):
     return limit
 
 
-def test_burst_is_allowed_and_then_the_rate_applies(clock):
+def test_client_may_send_a_burst_of_requests_and_is_then_held_to_its_rate_limit(clock):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
 
     assert count_allowed_requests(quotas, "a", ADDRESS) == 5
@@ -85,7 +85,7 @@ def test_request_succeeds_after_waiting_for_retry_after(clock):
     quotas.count_request("a", None)
 
 
-def test_clients_have_separate_rates_and_rejected_requests_are_free(clock):
+def test_clients_have_separate_rate_limits_and_rejected_requests_use_no_quota(clock):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
     assert count_allowed_requests(quotas, "a", ADDRESS) == 5
     for _ in range(100):
@@ -96,7 +96,7 @@ def test_clients_have_separate_rates_and_rejected_requests_are_free(clock):
     assert count_allowed_requests(quotas, "a", ADDRESS) == 1
 
 
-def test_address_rate_covers_all_its_clients_and_its_rejections_cost_them_nothing(clock):
+def test_ip_rate_limit_is_shared_by_its_clients_and_its_rejections_use_no_client_quota(clock):
     quotas = Quotas(LOW_LIMITS, clock)
     quotas.count_request("a", ADDRESS)
     quotas.count_request("", ADDRESS)
@@ -119,7 +119,7 @@ def test_default_quotas_do_not_limit_anonymous_clients(clock):
     assert count_allowed_requests(quotas, "a", ADDRESS, limit=20_000) == LimitsConfig().client_burst
 
 
-def test_excess_bytes_delay_the_next_request(clock):
+def test_client_over_its_byte_rate_is_rejected_until_the_retry_after_time_has_passed(clock):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
     quotas.count_request("a", ADDRESS)
     quotas.count_received_bytes("a", ADDRESS, 6000)
@@ -133,7 +133,9 @@ def test_excess_bytes_delay_the_next_request(clock):
 
 
 @pytest.mark.parametrize(("resource", "limit"), [("queries", 2), ("subscriptions", 3), ("sockets", 1)])
-def test_open_resources_are_limited_until_one_is_released(clock, resource, limit):
+def test_client_at_its_query_subscription_or_socket_limit_is_rejected_until_it_releases_one(
+    clock, resource, limit
+):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
     for _ in range(limit):
         quotas.acquire_resource(resource, "a", ADDRESS)
@@ -149,7 +151,7 @@ def test_open_resources_are_limited_until_one_is_released(clock, resource, limit
     quotas.acquire_resource(resource, "a", ADDRESS)
 
 
-def test_resource_rejected_for_the_address_is_not_counted_for_the_client(clock):
+def test_query_rejected_by_the_ip_address_limit_does_not_use_the_clients_quota(clock):
     quotas = Quotas(LOW_LIMITS, clock)
     quotas.acquire_resource("queries", "a", ADDRESS)
     for _ in range(5):
@@ -159,7 +161,7 @@ def test_resource_rejected_for_the_address_is_not_counted_for_the_client(clock):
     assert "client_queries" in str(expect_rejection(quotas.acquire_resource, "queries", "a", "192.0.2.3"))
 
 
-def test_context_manager_releases_its_resource_on_any_exit(clock):
+def test_hold_resource_releases_its_quota_on_normal_exit_and_on_exception(clock):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
     with pytest.raises(KeyError), quotas.hold_resource("sockets", "a", ADDRESS):
         raise KeyError
@@ -170,7 +172,7 @@ def test_context_manager_releases_its_resource_on_any_exit(clock):
     quotas.acquire_resource("sockets", "a", ADDRESS)
 
 
-def test_closing_a_connection_releases_the_resources_of_all_its_clients(clock):
+def test_closing_a_connection_releases_the_socket_and_subscription_quota_of_all_its_clients(clock):
     quotas = Quotas(replace(CLIENT_LIMITS_ONLY, address_sockets=2), clock)
     usage = ConnectionQuotaUsage(quotas, ADDRESS)
     for client in ("a", "b", "a"):
@@ -204,7 +206,7 @@ def test_messages_count_against_the_request_and_byte_rates(clock):
     assert "client_bytes_s" in str(expect_rejection(connection.count_message, "a", 1))
 
 
-def test_idle_accounts_are_evicted_but_accounts_with_open_resources_are_not(clock):
+def test_idle_quota_records_are_evicted_but_those_of_clients_with_open_queries_are_kept(clock):
     quotas = Quotas(LOW_LIMITS, clock, max_idle_accounts=10)
     quotas.acquire_resource("queries", "holder", ADDRESS)
     assert count_allowed_requests(quotas, "spent", None) == 5
@@ -223,7 +225,7 @@ def test_idle_accounts_are_evicted_but_accounts_with_open_resources_are_not(cloc
     assert len(quotas._client_accounts._idle_accounts) == 10
 
 
-def test_least_recently_used_account_is_evicted_first(clock):
+def test_quota_record_of_the_least_recently_seen_client_is_evicted_first(clock):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock, max_idle_accounts=2)
     assert count_allowed_requests(quotas, "a", None) == 5
     quotas.count_request("b", None)

@@ -60,7 +60,7 @@ def test_invalid_certificate_or_key_raises_an_error_that_names_the_settings(auth
             ServerCertificate(TlsConfig(certificate=str(certificate), key=str(key)))
 
 
-def test_encrypted_key_is_rejected_without_a_prompt(authority):
+def test_encrypted_private_key_is_rejected_without_prompting_for_a_password(authority):
     key = serialization.load_pem_private_key(authority.key.read_bytes(), None)
     authority.key.write_bytes(
         key.private_bytes(
@@ -94,7 +94,7 @@ def test_plain_and_tls_ports_serve_the_same_broker(broker, authority):
             assert len(client.subscribe(QUERY)["addedResults"]["results"]["bindings"]) == 4
 
 
-def test_graph_store_and_event_streams_work_over_tls(broker, authority):
+def test_graph_store_and_sse_requests_succeed_over_https(broker, authority):
     with httpx.Client(verify=authority.context(), base_url=broker.https, timeout=30) as http:
         created = http.post(
             "/rdf-graph-store", content="<a> <b> <c> .", headers={"Content-Type": "text/turtle"}

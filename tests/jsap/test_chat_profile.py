@@ -24,7 +24,7 @@ def chat(broker):
     return Profile.load(JSAP_DATA / "chat.jsap", overrides={"host": "127.0.0.1", **ports})
 
 
-async def test_duplicate_registration_notifies_subscribers_once(chat, broker):
+async def test_registering_a_chat_user_twice_notifies_subscribers_only_once(chat, broker):
     """The update finds the user with GRAPH, while SEPA's clients subscribe with a default graph only."""
     added_rows = SimpleQueue()
     query = chat.query("USERS")

@@ -75,7 +75,7 @@ def test_one_malformed_member_does_not_hide_other_problems(problems):
     ]
 
 
-def test_unknown_member_gets_a_warning_with_a_suggestion(problems):
+def test_unknown_profile_key_gets_a_warning_with_a_suggestion(problems):
     document = {
         "host": "h",
         "updates_with": {},
@@ -95,12 +95,12 @@ def test_unknown_member_gets_a_warning_with_a_suggestion(problems):
     ]
 
 
-def test_profile_without_entries_gets_only_a_warning(problems):
+def test_profile_without_queries_or_updates_gets_only_a_warning(problems):
     """The profile may be meant for inclusion."""
     assert problems({"host": "h"}) == ["warning: there are no updates and no queries"]
 
 
-def test_problem_has_no_line_by_default():
+def test_reported_problem_has_no_line_number_by_default():
     assert Problem("a", "error", "b").line is None
 
 

@@ -85,7 +85,7 @@ def _problems(sparql, bindings=None, *, is_update=False):
         ),
     ],
 )
-def test_binding_type_datatype_language_and_default_are_validated(binding, expected):
+def test_bad_type_datatype_language_or_default_of_a_binding_gets_an_error_or_warning(binding, expected):
     assert _problems("INSERT {<urn:s> <urn:p> ?v} WHERE {}", {"v": binding}, is_update=True) == expected
 
 
@@ -96,7 +96,7 @@ def test_uri_scheme_is_not_reported_as_an_undeclared_prefix(value):
     assert _problems("ASK {?v ?p ?o}", {"v": {"type": "uri", "value": value}}) == []
 
 
-def test_each_value_of_a_list_default_is_validated():
+def test_each_invalid_value_in_a_bindings_default_list_is_reported():
     values = ["ok", 5, {"type": "uri", "value": "urn:a"}]
     assert _problems("ASK {?s ?p ?v}", {"v": {"type": "literal", "value": values}}) == []
     assert _problems(
@@ -139,7 +139,7 @@ def test_misplaced_or_empty_query_or_update_is_an_error(sparql, is_update, expec
     assert _problems(sparql, is_update=is_update) == expected
 
 
-def test_error_position_refers_to_the_text_before_binding():
+def test_syntax_error_position_refers_to_the_text_before_values_are_substituted():
     bindings = {"v": {"type": "uri", "value": "http://example.org/a/long/one"}, "n": {"type": "bnode"}}
     assert _problems("SELECT ?v {?v ex:p ?o\n. ?v ex:q}", bindings) == [
         "warning: E.forcedBindings.n: ?n does not occur in the text",
@@ -151,7 +151,7 @@ def test_error_position_refers_to_the_text_before_binding():
     ]
 
 
-def test_binding_for_an_assigned_variable_is_an_error():
+def test_binding_for_a_variable_that_bind_as_assigns_is_an_error():
     (problem,) = _problems("SELECT * {BIND(1 AS ?v)}", {"v": {"type": "literal", "value": "x"}})
     assert problem == "error: E.forcedBindings.v: ?v can't be forced: the text assigns it by AS or VALUES"
 

@@ -29,11 +29,11 @@ def _strings(problems):
         ({}, 1),
     ],
 )
-def test_host_warning_unless_both_protocols_have_a_host(document, count):
+def test_missing_top_level_host_gets_a_warning_unless_both_protocols_have_their_own(document, count):
     assert len(list(check_host(document))) == count
 
 
-def test_path_with_whitespace_or_without_slash_gets_a_warning():
+def test_endpoint_path_with_whitespace_or_without_leading_slash_gets_a_warning():
     """Triplewire corrects such paths, but other clients may not."""
     document = {
         "sparql11protocol": {"query": {"path": "secure/query"}, "update": {"path": "/update "}},

@@ -58,7 +58,7 @@ def test_byte_order_mark_is_ignored(tmp_path):
         ("'5'", "5"),
     ],
 )
-def test_yaml_scalars_get_only_json_types(written, value):
+def test_yaml_scalars_such_as_no_dates_and_octals_stay_strings_unless_valid_in_json(written, value):
     assert parse_document(f"a: {written}\n", is_yaml=True) == {"a": value}
 
 

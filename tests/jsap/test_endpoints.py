@@ -25,7 +25,7 @@ from triplewire.jsap.endpoints import Endpoint, build_http_endpoint, build_subsc
         ({"query": {"path": "/query "}}, Endpoint("http://h:8000/query", "URL_ENCODED_POST", "JSON")),
     ],
 )
-def test_http_endpoint_uses_sepa_defaults_and_normalizes_the_path(protocol, expected):
+def test_http_endpoint_fills_in_default_port_path_and_method_and_normalizes_the_path(protocol, expected):
     assert build_http_endpoint("query", protocol, "h") == expected
 
 
@@ -47,7 +47,7 @@ def test_http_endpoint_uses_sepa_defaults_and_normalizes_the_path(protocol, expe
         ({"protocol": "ws", "availableProtocols": {"wss": {"port": 5}}}, "ws://h:9000/subscribe"),
     ],
 )
-def test_subscribe_endpoint_uses_the_selected_protocol(protocol, expected):
+def test_subscribe_url_takes_scheme_port_and_path_from_the_selected_protocol_entry(protocol, expected):
     assert build_subscribe_endpoint(protocol, "h").url == expected
 
 

@@ -15,7 +15,7 @@ from triplewire.jsap.entries import (
 from triplewire.jsap.terms import ForcedBinding
 
 
-def test_entry_is_read_with_all_its_members():
+def test_query_entry_is_read_with_its_sparql_bindings_graphs_and_connection_settings():
     query = read_query_or_update(
         "Q",
         {
@@ -63,7 +63,7 @@ def test_entry_is_read_with_all_its_members():
         ),
     ],
 )
-def test_malformed_entry_error_has_the_member_path(value, path, reason):
+def test_malformed_query_entry_raises_error_with_the_json_path_of_the_bad_member(value, path, reason):
     with pytest.raises(ProfileError, match=reason) as raised:
         read_queries_or_updates({"queries": {"Q": value}}, "queries")
     assert raised.value.path == path

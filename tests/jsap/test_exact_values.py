@@ -45,7 +45,9 @@ def format_value(value, datatype=None):
         (THIRD, "decimal", Decimal(THIRD)),
     ],
 )
-def test_exact_value_equals_python_value_and_binds_as_original_literal(text, datatype, expected):
+def test_value_read_from_a_literal_equals_plain_python_value_and_serializes_losslessly(
+    text, datatype, expected
+):
     original = literal(text, datatype)
     value = to_python_value(original)
     for each in (value, copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))):
@@ -55,7 +57,7 @@ def test_exact_value_equals_python_value_and_binds_as_original_literal(text, dat
         assert (each.value, each.datatype) == (original.value, original.datatype)
 
 
-def test_computed_value_does_not_keep_the_literal():
+def test_value_derived_from_a_parsed_time_is_serialized_anew_not_as_the_original_literal():
     """Otherwise a changed time would be bound as the old one."""
     instant, day = (
         to_python_value(literal(INSTANT, "dateTime")),
@@ -70,7 +72,7 @@ def test_computed_value_does_not_keep_the_literal():
         assert format_value(value) == format_value(copy.copy(value)) == str(literal(text, datatype))
 
 
-def test_declared_datatype_is_respected():
+def test_nanosecond_datetime_is_serialized_as_the_datatype_that_the_binding_declares():
     """The nanoseconds are kept where the declared datatype has room for them."""
     instant = to_python_value(literal(INSTANT, "dateTime"))
     assert format_value(instant, "dateTimeStamp") == str(literal(INSTANT, "dateTimeStamp"))
@@ -86,12 +88,12 @@ def test_declared_datatype_is_respected():
         (pd.Timedelta(-1_000_000_001), "-P0DT1.000000001S", "dayTimeDuration"),
     ],
 )
-def test_nanoseconds_of_numpy_and_pandas_are_written(value, text, datatype):
+def test_numpy_and_pandas_times_keep_their_nanoseconds_when_serialized_as_literals(value, text, datatype):
     """A cell of a DataFrame can be bound to a variable."""
     assert format_value(value) == str(literal(text, datatype))
 
 
-def test_pandas_accepts_exact_values():
+def test_datetime_and_duration_read_from_literals_stay_equal_in_a_pandas_series():
     """The attribute `value` does not make pandas take them for its own types."""
     values = [to_python_value(literal(INSTANT, "dateTime")), to_python_value(literal("PT1H", "duration"))]
     assert [pd.Series([value])[0] for value in values] == values

@@ -77,7 +77,7 @@ def test_binding_leaves_longer_names_strings_comments_and_iris_unchanged(text, e
         ("SELECT ?x {?x <urn:q> ?y FILTER NOT EXISTS {?v <urn:q> ?x}}", [["<urn:a>"]]),
     ],
 )
-def test_bound_query_returns_the_rows_for_the_value(text, expected):
+def test_select_with_a_value_substituted_for_a_variable_returns_only_matching_rows(text, expected):
     if expected is None:
         ox.Store().query(_bind_v("SELECT (COUNT(*) AS ?n) {?v <urn:p> ?o} HAVING BOUND(?v)"))
     else:
@@ -93,7 +93,7 @@ def test_bound_query_returns_the_rows_for_the_value(text, expected):
         assert short == expected
 
 
-def test_construct_and_describe_accept_bound_terms():
+def test_construct_and_describe_return_triples_after_an_iri_is_substituted():
     store = ox.Store()
     store.update(DATA)
     triples = list(store.query(_bind_v("CONSTRUCT {?v <urn:r> ?o} WHERE {?v <urn:p> ?o}")))
@@ -139,7 +139,7 @@ def test_blank_node_is_rejected_in_select_but_allowed_in_insert_data():
     ],
 )
 @pytest.mark.parametrize("node", [ox.BlankNode("b0"), {"type": "bnode", "value": "b0"}])
-def test_blank_node_is_rejected_in_a_pattern(text, node):
+def test_blank_node_cannot_be_bound_to_a_variable_in_a_graph_pattern(text, node):
     """In a pattern, a blank node would match every term."""
     with pytest.raises(ProfileError, match="v: SPARQL can't name a blank node"):
         _bind_v(text, node, LITERAL)
@@ -153,7 +153,7 @@ def test_blank_node_is_rejected_in_a_pattern(text, node):
         "DELETE {?s <urn:p> ?o} INSERT {?s <urn:p> ?v} WHERE {?s <urn:p> ?o}",
     ],
 )
-def test_blank_node_is_allowed_in_a_template(text):
+def test_blank_node_can_be_bound_to_a_variable_in_an_insert_or_construct_template(text):
     assert "_:b0" in _bind_v(text, "_:b0", {"v": ForcedBinding("bnode")})
 
 
@@ -165,7 +165,7 @@ def test_relative_iri_value_requires_a_base():
     assert bind("ASK {?v ?p ?o}", {"v": ForcedBinding("uri", "room1")}, {}, {}) == "ASK {<room1> ?p ?o}"
 
 
-def test_undef_is_written_in_values_data_and_leaves_other_uses_unbound():
+def test_binding_undef_replaces_the_variable_only_inside_values_blocks():
     text = "SELECT ?v {VALUES ?s {?v} ?s <urn:q> ?v FILTER BOUND(?v)} ORDER BY ?v"
     for value in (UNDEF, "UNDEF"):
         bound = _bind_v(text, value)

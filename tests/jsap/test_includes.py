@@ -67,7 +67,7 @@ def test_graph_lists_of_included_files_are_united(write):
     }
 
 
-def test_extended_member_is_merged_recursively(write):
+def test_extended_section_of_included_profile_is_deep_merged_with_lists_appended(write):
     path = write(
         parent={"include": "child.jsap", "extended": {"a": [1], "b": {"c": 1, "d": [1]}, "e": 1}},
         child={"extended": {"a": [2], "b": {"c": 2, "d": [2]}, "f": None}},
@@ -115,7 +115,7 @@ def test_include_accepts_relative_path_absolute_path_and_file_uri(tmp_path, writ
         assert load_document_with_includes(path) == {"host": "base", "x": 1}, name
 
 
-def test_root_file_uri_falls_back_to_the_including_folder(write):
+def test_include_with_file_uri_not_found_at_root_is_read_beside_the_including_file(write):
     """SEPA's own profiles use file:///queries.jsap for a file in the same folder."""
     assert load_document_with_includes(
         write(parent={"include": ["file:///child.jsap"]}, child={"host": "c"})

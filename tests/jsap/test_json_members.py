@@ -59,7 +59,7 @@ def test_boolean_member_may_be_a_string(value, expected):
     assert get_boolean({"a": value}, "a", default=not expected) is expected
 
 
-def test_frozen_json_is_an_immutable_copy():
+def test_immutable_json_copy_rejects_assignment_and_ignores_changes_to_its_source():
     source = {"a": [{"b": 1}]}
     copy = copy_json_as_immutable(source)
     source["a"][0]["b"] = 2
@@ -70,7 +70,7 @@ def test_frozen_json_is_an_immutable_copy():
         copy["a"][0]["b"] = 1
 
 
-def test_thawed_json_is_an_independent_mutable_copy():
+def test_changing_a_mutable_json_copy_leaves_the_immutable_original_unchanged():
     copy = copy_json_as_immutable({"a": [{"b": 1}]})
     mine = copy_json_as_mutable(copy)
     mine["a"].append(2)

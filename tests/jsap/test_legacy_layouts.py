@@ -39,7 +39,7 @@ LEGACY_PROFILE = {
 }
 
 
-def test_legacy_parameters_give_the_endpoints():
+def test_endpoint_urls_are_built_from_the_legacy_parameters_section():
     profile = Profile.of(LEGACY_PROFILE)
     assert profile.query_endpoint("Q").method == "POST"
     assert profile.query_url("Q") == "http://mml.arces.unibo.it:8000/query"
@@ -58,7 +58,7 @@ def test_legacy_parameters_give_secure_path_and_oauth_urls():
     assert profile.oauth.enable is False
 
 
-def test_entries_inside_parameters_are_read_and_top_level_members_win():
+def test_queries_in_legacy_parameters_section_are_read_and_top_level_host_overrides_it():
     inner = {
         **LEGACY_PROFILE["parameters"],
         "namespaces": {"a": "urn:a:"},
@@ -70,7 +70,7 @@ def test_entries_inside_parameters_are_read_and_top_level_members_win():
     assert profile.host == "there"
 
 
-def test_current_protocol_layout_is_accepted_inside_parameters():
+def test_modern_protocol_and_oauth_settings_are_read_from_legacy_parameters_section():
     inner = {
         "host": "h",
         "sparql11protocol": {"protocol": "https", "port": 444, "query": {"path": "/q"}},

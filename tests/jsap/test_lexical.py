@@ -65,7 +65,7 @@ def test_python_type_determines_the_default_datatype(value, form, datatype):
         (5, "string", "5"),
     ],
 )
-def test_value_is_written_for_the_declared_datatype(value, datatype, form):
+def test_python_value_is_converted_to_the_lexical_form_of_the_declared_datatype(value, datatype, form):
     assert to_lexical_form(value, XSD + datatype) == (form, XSD + datatype)
 
 
@@ -121,7 +121,9 @@ def test_oxigraph_accepts_every_generated_lexical_form(value):
         ("3.4028235e38", "decimal", "3.4028235e+38", "double"),
     ],
 )
-def test_decimal_beyond_oxigraph_becomes_double_or_is_rounded(text, declared, form, datatype):
+def test_decimal_exceeding_oxigraph_range_or_precision_becomes_double_or_is_rounded(
+    text, declared, form, datatype
+):
     """The application's decimal context has no influence."""
     with localcontext(prec=3):
         assert to_lexical_form(Decimal(text), declared and XSD + declared) == (form, XSD + datatype)

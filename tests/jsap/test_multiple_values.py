@@ -43,11 +43,11 @@ def _query_rows(text):
         ("SELECT ?o {?x <urn:p> ?o} VALUES ?o {4}", [("4",)]),
     ],
 )
-def test_list_binding_returns_the_rows_of_all_values(text, expected):
+def test_select_with_a_list_bound_to_a_variable_returns_rows_matching_any_element(text, expected):
     assert _query_rows(_bind_list(text, "urn:a", "urn:b")) == expected
 
 
-def test_values_block_is_inserted_at_the_start_of_where():
+def test_binding_a_list_inserts_a_values_block_at_the_start_of_the_where_clause():
     bound = _bind_list("SELECT ?v WHERE {?v ?p ?o} LIMIT 1", "urn:a", "<b>")
     assert bound == "SELECT ?v WHERE { VALUES ?v { <urn:a> <b> } ?v ?p ?o} LIMIT 1"
 
@@ -61,25 +61,25 @@ def test_values_block_is_inserted_at_the_start_of_where():
         "DESCRIBE ?v {?v <urn:p> ?o}",
     ],
 )
-def test_construct_and_describe_cover_all_values(text):
+def test_construct_and_describe_return_triples_for_every_iri_in_a_bound_list(text):
     store = ox.Store()
     store.update(DATA)
     triples = list(store.query(_bind_list(text, "urn:a", "urn:b")))
     assert {triple.subject.value for triple in triples} == {"urn:a", "urn:b"}
 
 
-def test_ask_is_true_if_any_value_matches():
+def test_ask_is_true_only_if_some_element_of_the_bound_list_matches():
     store = ox.Store()
     store.update(DATA)
     assert store.query(_bind_list("ASK {?v <urn:p> 3}", "urn:a", "urn:b"))
     assert not store.query(_bind_list("ASK {?v <urn:p> 4}", "urn:a", "urn:b"))
 
 
-def test_empty_list_gives_no_rows():
+def test_select_with_an_empty_list_bound_to_a_variable_returns_no_rows():
     assert _query_rows(_bind_list("SELECT ?v {?v <urn:p> ?o}")) == []
 
 
-def test_one_element_list_gives_the_rows_of_that_value():
+def test_select_with_a_one_iri_list_bound_to_its_subject_returns_only_rows_with_that_iri():
     assert _query_rows(_bind_list("SELECT ?v ?o {?v <urn:p> ?o}", "urn:c")) == [("urn:c", "4")]
 
 
@@ -87,7 +87,7 @@ def test_undef_in_a_list_matches_any_value():
     assert len(_query_rows(_bind_list("SELECT ?v {?v <urn:p> ?o}", UNDEF))) == 4
 
 
-def test_two_list_bindings_match_all_combinations():
+def test_lists_bound_to_two_variables_match_any_combination_of_their_elements():
     bound = _bind_list("SELECT ?v ?w {?v <urn:p> ?w}", "urn:a", "urn:b", w=[1, 3])
     assert _query_rows(bound) == [("urn:a", "1"), ("urn:b", "3")]
     assert _query_rows(_bind_list("SELECT ?v ?w {?v <urn:p> ?w}", "urn:a", "urn:b", w=3)) == [("urn:b", "3")]

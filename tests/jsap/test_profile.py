@@ -67,7 +67,7 @@ def chat():
     return Profile.of(CHAT)
 
 
-def test_update_is_bound_and_declares_only_the_prefixes_it_uses(chat):
+def test_update_gets_its_values_substituted_and_declares_only_the_prefixes_it_uses(chat):
     update = chat.update("SEND", sender="chat:Ann")
     assert update == Update(
         "PREFIX rdf: <http://www.w3.org/1999/02/22-rdf-syntax-ns#> PREFIX chat: <http://wot.arces.unibo.it/chat#> "
@@ -78,13 +78,13 @@ def test_update_is_bound_and_declares_only_the_prefixes_it_uses(chat):
     ox.Store().update(update.sparql)
 
 
-def test_values_are_accepted_as_keywords_or_as_a_mapping(chat):
+def test_binding_values_give_the_same_update_as_keyword_arguments_or_as_a_dict(chat):
     by_name = chat.update("SEND", text="x", sender="urn:a")
     assert chat.update("SEND", {"text": "x", "sender": "urn:a"}) == by_name
     assert chat.update("SEND", {"text": "x"}, sender="urn:a") == by_name
 
 
-def test_variable_may_have_the_name_of_a_method_parameter():
+def test_sparql_variables_named_self_or_like_other_parameters_can_be_bound_by_keyword():
     names = ["self", "update_id", "query_id", "values"]
     entry = {
         "sparql": "ASK {?self ?update_id ?query_id, ?values}",
@@ -96,7 +96,7 @@ def test_variable_may_have_the_name_of_a_method_parameter():
     assert query.sparql == "ASK {<a:1> <a:2> <a:3>, <a:4>}"
 
 
-def test_entry_graphs_override_profile_graphs(chat):
+def test_graphs_set_on_a_query_or_update_override_the_profile_wide_graphs(chat):
     sent = chat.query("SENT", sender="urn:a")
     assert sent.default_graphs == ("urn:chat",)
     assert sent.named_graphs == ("urn:chat",), "no named ones are said, so that GRAPH finds these"
@@ -104,7 +104,7 @@ def test_entry_graphs_override_profile_graphs(chat):
     assert chat.update("OWN") == Update("DROP ALL", (), ("urn:n",))
 
 
-def test_entry_protocol_settings_override_the_profile_in_urls(chat):
+def test_protocol_settings_of_a_query_or_update_override_profile_wide_ones_in_its_url(chat):
     assert chat.query_url("SENT") == "http://localhost:8000/query"
     assert chat.update_url("SEND") == "http://localhost:8000/update"
     assert chat.subscribe_url("SENT") == "ws://localhost:9000/subscribe"
@@ -115,7 +115,7 @@ def test_entry_protocol_settings_override_the_profile_in_urls(chat):
     assert chat.update_endpoint("OWN").method == "POST"
 
 
-def test_host_precedence_is_entry_then_protocol_then_profile():
+def test_host_of_a_query_overrides_protocol_host_which_overrides_top_level_host():
     document = {
         "host": "top",
         "sparql11protocol": {"host": "http"},
@@ -185,7 +185,7 @@ def test_profile_is_independent_of_its_source_document():
     assert profile.extended["clients"] == 5
 
 
-def test_extended_member_is_json_serializable(chat):
+def test_extended_section_of_a_profile_survives_a_json_round_trip(chat):
     assert json.loads(json.dumps(chat.extended)) == CHAT["extended"]
     assert Profile.of({}).extended == {}
 

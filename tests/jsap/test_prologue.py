@@ -38,7 +38,7 @@ def test_only_used_and_undeclared_prefixes_are_added(text, expected):
         "PREFIX b: <urn:bb:> # so\nBASE <http://x/> SELECT * {?s a:p b:q}",
     ],
 )
-def test_added_declarations_are_valid_before_any_prologue(text):
+def test_query_stays_valid_when_missing_prefixes_are_prepended_to_its_own_prologue(text):
     added = prologue.build_missing_prefix_declarations(text, NAMESPACES)
     assert "\n" not in added
     Store().query(added + text)
@@ -82,6 +82,6 @@ def test_invalid_namespace_is_an_error_only_if_used():
         prologue.build_missing_prefix_declarations("ASK {a:b ?p ?o}", bad)
 
 
-def test_used_prefix_maps_to_its_first_token():
+def test_used_prefixes_gives_the_text_and_offset_of_each_prefixs_first_use():
     token = prologue.used_prefixes("SELECT * {?s a:p b:q, a:r}")["b"]
     assert (token.text, token.start_offset) == ("b:q", 17)

@@ -106,17 +106,17 @@ EXPECTED = {
 }
 
 
-def test_every_sample_profile_has_expected_problems_listed():
+def test_table_of_expected_problems_covers_exactly_the_sample_profile_files():
     assert set(FILES) == set(EXPECTED)
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_check_reports_exactly_the_expected_problems(name):
+def test_profile_check_reports_exactly_the_known_mistakes_of_each_real_world_profile(name):
     assert {key_phrase(str(problem)) for problem in check(JSAP_DATA / name)} == EXPECTED[name]
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_bound_entry_is_valid_sparql_unless_check_reports_it(name):
+def test_profile_queries_and_updates_are_valid_with_sample_values_unless_check_objects(name):
     profile = Profile.load(JSAP_DATA / name)
     reported = {problem.path for problem in check(JSAP_DATA / name) if problem.severity == "error"}
     for kind, bind, fault in (
@@ -134,7 +134,7 @@ def test_bound_entry_is_valid_sparql_unless_check_reports_it(name):
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_every_entry_has_a_url_if_the_profile_has_a_host(name):
+def test_every_query_and_update_has_an_endpoint_url_if_the_profile_has_a_host(name):
     profile = Profile.load(JSAP_DATA / name)
     if profile.host is not None:
         for query in profile.queries:
@@ -144,7 +144,7 @@ def test_every_entry_has_a_url_if_the_profile_has_a_host(name):
             assert profile.update_url(update).startswith(("http://", "https://"))
 
 
-def test_chat_profile_yields_bound_update_graphs_and_url():
+def test_real_chat_profile_gives_update_with_escaped_values_and_its_graphs_and_url():
     chat = Profile.load(JSAP_DATA / "chat.jsap")
     update = chat.update("SEND", text='"Ciao?" \\ ?text', sender="chat:Ann", receiver="chat:Bob")
     assert (
@@ -156,7 +156,7 @@ def test_chat_profile_yields_bound_update_graphs_and_url():
     assert chat.subscribe_url("SENT") == "ws://localhost:9000/subscribe"
 
 
-def test_file_uri_includes_of_sepa_are_resolved():
+def test_real_profile_with_file_uri_includes_gets_the_included_queries_and_updates():
     profile = Profile.load(JSAP_DATA / "include" / "sepatest.jsap")
     assert set(profile.queries) == {"WRONG", "VAIMEE", "ALL", "RANDOM", "RANDOM1", "COUNT"}
     assert len(profile.updates) == 5

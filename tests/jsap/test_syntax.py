@@ -40,7 +40,7 @@ def listener():
     thread.join()
 
 
-def test_valid_queries_and_updates_have_no_fault():
+def test_syntax_check_finds_no_error_in_valid_queries_and_updates():
     assert find_query_syntax_error("SELECT * {<a> ?p ?o}") is None
     assert find_query_syntax_error("BASE <http://x/> PREFIX a: <b> ASK {a:b ?p ?o}") is None
     assert find_update_syntax_error("INSERT DATA {<a> <b> <c>} ; DROP ALL ;") is None
@@ -84,7 +84,7 @@ def test_syntax_check_of_load_and_service_opens_no_connection(listener):
         ("SELECT * {", "not closed", 1, 10),
     ],
 )
-def test_query_fault_has_reason_line_and_column(text, reason, line, column):
+def test_query_syntax_error_has_reason_line_and_column(text, reason, line, column):
     fault = find_query_syntax_error(text)
     assert reason in fault.reason
     assert line_and_column(text, fault.offset) == (line, column)
@@ -101,7 +101,7 @@ def test_query_fault_has_reason_line_and_column(text, reason, line, column):
         ("SELECT * {}", 0),
     ],
 )
-def test_update_fault_offset_refers_to_the_original_text(text, offset):
+def test_update_syntax_error_has_the_offset_of_the_mistake_in_the_original_text(text, offset):
     assert find_update_syntax_error(text).offset == offset
 
 
@@ -113,7 +113,7 @@ def test_update_fault_offset_refers_to_the_original_text(text, offset):
         ("INSERT DATA {_:b <p> 1} ; INSERT DATA {_:b <p> 2}", "blank node _:b", 39),
     ],
 )
-def test_forbidden_term_in_data_block_is_reported_at_its_offset(text, reason, offset):
+def test_variable_or_forbidden_blank_node_in_data_update_is_reported_at_its_offset(text, reason, offset):
     fault = find_update_syntax_error(text)
     assert reason in fault.reason
     assert fault.offset == offset

@@ -52,7 +52,7 @@ class _Word(StrEnum):
         (UNDEF, "UNDEF"),
     ],
 )
-def test_literal_binding_escapes_strings_and_types_other_values(value, expected):
+def test_strings_become_escaped_literals_and_numbers_and_booleans_typed_literals(value, expected):
     assert format_term(value, LITERAL, NAMESPACES) == expected
 
 
@@ -103,7 +103,9 @@ def test_value_gets_the_declared_type_datatype_and_language(declared, value, exp
         (ForcedBinding(language="en"), {"value": "5", "datatype": "xsd:int"}, f'"5"^^<{XSD}int>'),
     ],
 )
-def test_json_results_term_overrides_the_declared_type(declared, value, expected):
+def test_value_given_as_sparql_json_term_overrides_the_type_declared_by_the_binding(
+    declared, value, expected
+):
     assert format_term(value, declared, NAMESPACES) == expected
 
 
@@ -197,7 +199,7 @@ def test_binding_without_default_is_required():
     assert not ForcedBinding("literal", value=False).is_required
 
 
-def test_iri_is_expanded_unbracketed_and_validated():
+def test_prefixed_iri_is_expanded_brackets_are_stripped_and_invalid_iri_is_rejected():
     assert expand_iri("ex:a", NAMESPACES) == "http://example.org/#a"
     assert expand_iri("<ex:a>", NAMESPACES) == "ex:a"
     assert expand_iri("<>", NAMESPACES) == ""

@@ -40,7 +40,7 @@ def _roles_of(text, name="v"):
         ("DROP GRAPH ?v ; WITH ?v DELETE { } USING ?v WHERE { }", [VariableRole.ORDINARY_TERM] * 3),
     ],
 )  # fmt: skip
-def test_each_variable_use_gets_its_syntactic_role(text, places):
+def test_each_variable_occurrence_is_classified_by_role_such_as_projection_or_sort_key(text, places):
     assert _roles_of(text) == places
 
 
@@ -82,7 +82,7 @@ def test_each_subselect_has_its_own_scope():
         ("SELECT * { } VALUES ?x { 1 }", ""),
     ],
 )
-def test_scope_records_the_braces_of_its_where_group(text, group):
+def test_scan_locates_the_braces_of_the_where_clause_in_queries_that_have_one(text, group):
     reading = scan_variables(text)
     scope = reading.scopes[0]
     if group is None:
@@ -95,7 +95,7 @@ def test_scope_records_the_braces_of_its_where_group(text, group):
         assert text[opening.end_offset : closing.start_offset].strip() == group
 
 
-def test_construct_template_is_recorded_except_in_the_short_form():
+def test_scan_locates_the_construct_template_and_finds_none_in_construct_where():
     assert scan_variables("CONSTRUCT { ?s ?p ?o } { ?s ?p ?o }").scopes[0].construct_template_token_index == 1
     assert scan_variables("CONSTRUCT WHERE { ?s ?p ?o }").scopes[0].construct_template_token_index is None
 

@@ -284,7 +284,7 @@ def test_image_listens_on_exposed_ports_and_stores_data_in_its_volume(load_serve
 
 
 @pytest.mark.usefixtures("image_environment")
-def test_documented_secure_command_exposes_only_tls_ports(load_serve_config):
+def test_secure_command_in_the_containerfile_binds_tls_publicly_and_http_to_loopback(load_serve_config):
     text = (ROOT / "Containerfile").read_text(encoding="utf-8")
     (arguments,) = re.findall(r"^#\s+(serve --secure .*)$", text, re.MULTILINE)
 
@@ -321,7 +321,7 @@ def unit_values(key: str) -> list[str]:
     return [line.partition("=")[2] for line in lines if line.startswith(f"{key}=")]
 
 
-def test_service_command_stores_data_in_the_state_directory(load_serve_config, tmp_path):
+def test_systemd_service_stores_broker_data_in_its_state_directory(load_serve_config, tmp_path):
     (start,) = unit_values("ExecStart")
     program, *arguments = shlex.split(start)
     assert Path(program).name in PROJECT["scripts"]
@@ -333,7 +333,7 @@ def test_service_command_stores_data_in_the_state_directory(load_serve_config, t
     assert load_serve_config(arguments).store.data == f"%S/{unit_values('StateDirectory')[0]}"
 
 
-def test_service_settings_match_broker_signals_and_exit_codes():
+def test_systemd_unit_uses_the_reload_signal_and_usage_exit_code_of_the_broker():
     notifies = any(
         "NOTIFY_SOCKET" in path.read_text(encoding="utf-8") for path in (ROOT / "broker").rglob("*.py")
     )
@@ -361,7 +361,7 @@ def test_systemd_accepts_the_service_and_rates_its_exposure_low(tmp_path):
 # -- Citation and licences --------------------------------------------------------------------------------------------
 
 
-def test_citation_has_required_fields_and_no_version():
+def test_citation_cff_has_the_required_fields_and_no_version():
     cited = yaml.safe_load((ROOT / "CITATION.cff").read_text(encoding="utf-8"))
 
     assert cited["cff-version"] == "1.2.0"
@@ -382,13 +382,13 @@ def test_license_file_is_the_full_apache_license():
     assert "END OF TERMS AND CONDITIONS" in text
 
 
-def test_third_party_list_matches_installed_packages():
+def test_third_party_md_is_up_to_date_with_the_installed_dependencies():
     assert (ROOT / "THIRD_PARTY.md").read_text(encoding="utf-8") == render_third_party_page(), (
         "regenerate it: python tests/support/licences.py > THIRD_PARTY.md"
     )
 
 
-def test_all_dependency_licenses_are_compatible():
+def test_all_runtime_dependency_licenses_are_compatible_with_the_project_license():
     """The one exception is the JDK: a separate program in an extra, under the Classpath exception."""
     incompatible = {
         name: licence(distribution(name))
@@ -415,5 +415,5 @@ def test_all_dependency_licenses_are_compatible():
         ("", False),
     ],
 )
-def test_license_expression_needs_one_side_of_or_and_both_sides_of_and(expression, compatible):
+def test_license_expression_is_compatible_if_one_or_operand_and_all_and_operands_are(expression, compatible):
     assert is_compatible(expression) is compatible

@@ -201,7 +201,7 @@ def test_modules_have_no_import_cycles():
     TopologicalSorter(graph).prepare()  # raises CycleError, which lists the modules of the cycle
 
 
-def test_top_level_folders_are_never_imported_without_triplewire():
+def test_source_packages_are_always_imported_with_the_triplewire_prefix():
     """`import broker` would create a second copy of every class."""
     violations = [
         f"{path}:{number}"
@@ -212,13 +212,13 @@ def test_top_level_folders_are_never_imported_without_triplewire():
     assert not violations
 
 
-def test_asyncio_is_not_imported_below_the_scheduler():
+def test_asyncio_is_imported_only_by_an_allowed_list_of_modules():
     users = [name for name, (_, imports) in imports_by_module().items() if "asyncio" in imports]
     assert users
     assert not [name for name in users if not any(is_within(name, folder) for folder in ASYNCIO_USERS)]
 
 
-def test_pyspark_is_imported_only_by_the_historic_clients():
+def test_pyspark_is_imported_only_by_the_clients_historic_package():
     """A sensor that imports the clients must not load Spark."""
     users = [
         name
@@ -229,7 +229,7 @@ def test_pyspark_is_imported_only_by_the_historic_clients():
     assert not [name for name in users if not is_within(name, "clients.historic")]
 
 
-def test_layer_rules_forbid_an_spu_to_import_a_gate():
+def test_import_rules_let_the_spu_package_import_the_data_model_but_not_the_gates_package():
     allowed = allowed_imports("spu.units.naive")
     assert not any(is_within("gates.subscribers.send_queue", part) for part in allowed)
     assert any(is_within("broker.model", part) for part in allowed)

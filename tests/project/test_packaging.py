@@ -13,7 +13,7 @@ FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 
 
-def test_every_folder_is_in_the_wheel():
+def test_pyproject_lists_every_source_package_for_the_wheel():
     """A folder missing from the list works from a checkout and is absent for pip users."""
     packages = {
         "triplewire." + ".".join(path.parent.relative_to(ROOT).parts)

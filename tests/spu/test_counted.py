@@ -59,7 +59,7 @@ def test_count_notifications_add_up_as_groups_appear_and_disappear(data, texts, 
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_plain_count_queries_use_the_counting_strategy(shape):
+def test_plain_count_query_is_maintained_by_incremental_counting(shape):
     choice = choose_spu(ANALYSE(Query(PROLOGUE + shape.format(who="<urn:a>"))), ANALYSE, 1000)
     assert isinstance(choice.spu, AggregateQuerySpu)
     assert choice.spu.has_only_count_aggregates
@@ -75,7 +75,7 @@ def test_plain_count_queries_use_the_counting_strategy(shape):
         "SELECT (COUNT(*) AS ?n) (SUM(?w) AS ?s) { ?m :to ?w }",
     ],
 )
-def test_count_with_distinct_having_limit_or_expressions_is_not_counted(text):
+def test_count_with_distinct_having_limit_or_expressions_is_not_maintained_as_plain_counter(text):
     choice = choose_spu(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
     assert (
         choice is None

@@ -37,7 +37,7 @@ def timestamp(text, kind="dateTime"):
     ],
 )
 @pytest.mark.parametrize("operator", ["<", "<=", ">", ">=", "=", "!="])
-def test_oxigraph_comparison_never_flips_between_two_deadlines(text, operator):
+def test_comparison_of_a_timestamp_with_now_changes_only_at_the_computed_deadlines(text, operator):
     deadlines = sorted(
         {
             START - 10 * NS_PER_SECOND,
@@ -84,7 +84,7 @@ def test_term_that_is_not_a_timestamp_has_no_deadline(term):
         "2027-01-15T08:00:00+14:30",
     ],
 )
-def test_exactly_parsed_timestamp_agrees_with_oxigraph(text):
+def test_timestamp_parsed_to_nanoseconds_equals_the_original_datetime_in_oxigraph(text):
     timestamp_ns = parse_exact_timestamp(timestamp(text))
     if timestamp_ns is None:
         return

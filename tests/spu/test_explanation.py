@@ -71,7 +71,7 @@ def describe(text):
         ("SELECT nonsense", "full: not understood"),
     ],
 )
-def test_description_names_the_evaluation_method_or_the_reason_for_full_evaluation(text, words):
+def test_query_explanation_names_the_evaluation_method_or_the_reason_for_full_evaluation(text, words):
     assert describe(text).startswith(words)
 
 
@@ -100,7 +100,7 @@ def test_explanations_of_sepa_application_queries_match_the_recorded_file():
         ("SELECT * { ?s :p ?o } LIMIT 1", "whole"),
     ],
 )
-def test_each_kind_of_query_has_its_strategy_label(text, word):
+def test_each_kind_of_query_is_labeled_with_the_name_of_its_evaluation_strategy(text, word):
     analysis = analyze_query(Query(PROLOGUE + text))
     choice = choose_spu(analysis, analyze_query, 1000)
     unit = choice.spu if choice is not None else NaiveSpu(analysis.query)

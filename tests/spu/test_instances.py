@@ -138,7 +138,7 @@ def test_many_thresholds_on_one_column_match_exactly(operator, thresholds, value
 @pytest.mark.parametrize(
     "value", ["3", "3.0", "3e0", "-3", "0.1", "1e-1", "9007199254740993", "9007199254740992e0"]
 )
-def test_threshold_matches_agree_with_oxigraph(operator, value):
+def test_index_of_numeric_filters_finds_the_filters_that_oxigraph_evaluates_to_true(operator, value):
     texts = ["-3", "-2.5", "0", "0.1", "1e-1", "2", "3", "3.0", "3e0", "3.1", "31e-1", "9007199254740992.0"]
     texts += ["9007199254740993", "9007199254740993e0", "1e20"]
     index, written, empty = TemplateInstanceIndex([]), {}, Store()
@@ -153,7 +153,7 @@ def test_threshold_matches_agree_with_oxigraph(operator, value):
 
 
 @pytest.mark.parametrize("operator", COMPARISON_OPERATORS)
-def test_index_is_exact_for_every_pair_of_close_numbers(operator):
+def test_index_of_numeric_filters_agrees_with_direct_comparison_for_nearly_equal_numbers(operator):
     index = TemplateInstanceIndex([])
     instances = [
         QueryTemplateInstance((), (V,), ("v",), (NumericCondition(V, operator, item),))
@@ -170,7 +170,7 @@ def test_index_is_exact_for_every_pair_of_close_numbers(operator):
         assert matching_instances(index, (value, None, None, None)) == expected, value
 
 
-def test_threshold_too_long_to_sort_is_still_matched():
+def test_index_finds_a_satisfied_filter_whose_decimal_threshold_is_too_long_to_sort():
     index = TemplateInstanceIndex([])
     first, second = (
         QueryTemplateInstance(
@@ -188,7 +188,7 @@ def test_threshold_too_long_to_sort_is_still_matched():
     assert not matching_instances(index, row)
 
 
-def test_instances_without_parameters_differ_by_their_conditions():
+def test_index_returns_unfiltered_query_for_any_row_and_filtered_query_only_if_row_passes():
     index = TemplateInstanceIndex([])
     plain, high = (
         QueryTemplateInstance((), (V,), ("v",)),
@@ -202,7 +202,7 @@ def test_instances_without_parameters_differ_by_their_conditions():
     assert matching_instances(index, (typed("31", "integer"), None, None, None)) == {high}
 
 
-def test_parameter_values_are_read_by_column_name():
+def test_index_finds_the_query_for_a_row_by_column_name_regardless_of_column_order():
     index = TemplateInstanceIndex(["room", "kind"])
     instance = QueryTemplateInstance((ROOMS[0], Literal("k")), (V,), ("v",))
     index.add(instance)
@@ -221,7 +221,7 @@ def test_parameter_values_are_read_by_column_name():
         ("NaN", "double", 0),
     ],
 )
-def test_only_thresholds_within_rounding_distance_are_compared_individually(
+def test_lookup_among_2000_numeric_filters_compares_at_most_one_threshold_individually(
     monkeypatch, value, kind, expected
 ):
     compared = []

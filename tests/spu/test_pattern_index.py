@@ -81,7 +81,7 @@ def test_index_agrees_with_a_linear_search_after_removals(patterns, changed, dat
     assert not index.find_keys_matching_quads(changed)
 
 
-def test_match_quads_yields_the_keys_of_each_matching_mask():
+def test_looking_up_a_quad_yields_the_keys_registered_for_each_pattern_it_matches():
     index: QuadPatternIndex[str] = QuadPatternIndex()
     a, p = NamedNode("urn:a"), NamedNode("urn:p")
     item, two = (
@@ -138,7 +138,7 @@ def could_match(pattern, mask):
     return any(matches(mask, quad) for quad in expand_pattern(pattern))
 
 
-def test_existing_partial_index_tracks_added_and_removed_masks():
+def test_wildcard_lookup_reflects_patterns_added_and_removed_after_the_first_lookup():
     index: QuadPatternIndex[str] = QuadPatternIndex()
     p, a, b = NamedNode("urn:p"), NamedNode("urn:a"), NamedNode("urn:b")
     pattern = [QuadPattern(None, p, None, DefaultGraph())]
@@ -151,7 +151,7 @@ def test_existing_partial_index_tracks_added_and_removed_masks():
     assert list(index.find_keys_for_patterns(pattern)) == ["a"]
 
 
-def test_blank_node_matches_only_wildcards():
+def test_lookup_with_a_blank_node_subject_finds_only_patterns_with_a_wildcard_subject():
     index: QuadPatternIndex[str] = QuadPatternIndex()
     p = NamedNode("urn:p")
     index.add("constant", [WildcardQuadPattern(NamedNode("urn:a"), p, None, GraphKind.ANY)])

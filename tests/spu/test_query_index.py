@@ -69,7 +69,7 @@ def test_candidates_find_at_least_the_queries_of_the_exact_delta(texts, delta, d
     assert set(index.find_affected_queries(delta)) <= set(index.find_affected_queries(candidates))
 
 
-def test_partly_known_quads_select_queries_by_their_known_terms():
+def test_change_with_wildcards_finds_only_the_queries_that_match_its_known_terms():
     index: AffectedQueryIndex[str] = AffectedQueryIndex()
     for name in ("value", "room"):
         for sensor in range(3):
@@ -99,7 +99,7 @@ def test_delta_affects_only_queries_with_matching_constants():
     assert len(index.find_affected_queries(QuadDelta(frozenset(), frozenset({shared})))) == 100
 
 
-def test_volatile_query_is_affected_by_every_write():
+def test_query_with_rand_is_affected_by_every_write():
     index: AffectedQueryIndex[str] = AffectedQueryIndex()
     index.add("any", analyze_query(Query("SELECT (RAND() AS ?t) { <urn:a> <urn:b> ?o }")))
     index.add("graphs", analyze_query(Query("SELECT ?g { GRAPH ?g {} }")))

@@ -406,12 +406,12 @@ def run_trap(trap: Trap, unit: str | None = None) -> None:
 
 
 @each_trap
-def test_spu_agrees_with_naive_spu_on_the_trap(trap):
+def test_incremental_evaluation_agrees_with_full_reevaluation_on_known_pitfalls(trap):
     run_trap(trap)
 
 
 @each_trap
-def test_equivalence_check_detects_the_deliberate_mistake(trap, monkeypatch):
+def test_comparison_with_full_reevaluation_detects_each_injected_incremental_bug(trap, monkeypatch):
     trap.mistake(monkeypatch)
     with pytest.raises(NotificationMismatch):
         run_trap(trap, trap.unit)

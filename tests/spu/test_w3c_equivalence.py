@@ -54,7 +54,7 @@ pytestmark = [
 
 
 @pytest.mark.parametrize("share", range(SHARD_COUNT))
-def test_subscriptions_agree_with_naive_spu_on_w3c_data(share):
+def test_notifications_agree_with_full_reevaluation_on_w3c_queries_and_data(share):
     tally, failures = CoverageCounts(), []
     datasets = _group_cases_by_dataset()[share::SHARD_COUNT]
     next_report = _PROGRESS_INTERVAL
@@ -182,7 +182,7 @@ def _build_insert(quads: Sequence[Quad]) -> Update:
     return Update("\n".join(["# data", *lines]))
 
 
-def test_wrong_spu_is_detected_and_shrunk_to_a_few_steps(monkeypatch):
+def test_injected_evaluation_bug_is_detected_and_shrunk_to_at_most_four_steps(monkeypatch):
     after = ChangedRowJoinFinder.after_write
 
     def forgetful(self, delta, dataset):

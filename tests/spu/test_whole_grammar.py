@@ -122,7 +122,7 @@ def run_query(tally, rng, text):
     return True
 
 
-def test_subscriptions_agree_with_naive_spu_on_generated_queries():
+def test_notifications_agree_with_full_reevaluation_on_generated_queries():
     tally = CoverageCounts()
     for rng in map(Random, range(EXAMPLES)):
         run_query(tally, rng, expand_rule(rng, "QUERY"))
@@ -139,12 +139,12 @@ def test_subscriptions_agree_with_naive_spu_on_generated_queries():
         " FILTER(?t = ?w) }",
     ],
 )
-def test_subscriptions_agree_with_naive_spu_on_rarely_generated_queries(text):
+def test_notifications_agree_with_full_reevaluation_on_rarely_generated_queries(text):
     assert all(run_query(CoverageCounts(), rng, text) for rng in map(Random, range(5)))
 
 
 @pytest.mark.parametrize(
     "text", ["SELECT * { :a :v ?v } GROUP BY ?v", "ASK { ?s :v 1 ; :t ?t } GROUP BY ?s HAVING(COUNT(*) > 1)"]
 )
-def test_query_that_the_store_rejects_is_refused_although_its_template_is_valid(text):
+def test_subscription_to_invalid_query_is_refused_even_if_its_parameterized_form_is_valid(text):
     assert not run_query(CoverageCounts(), Random(1), text)

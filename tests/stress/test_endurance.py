@@ -158,7 +158,7 @@ def start_subscriber_process() -> Iterator[Callable[[str], subprocess.Popen[str]
         process.stdout.close()
 
 
-async def test_stopped_client_is_dropped_by_the_ping_timeout(
+async def test_suspended_client_process_is_disconnected_after_the_ping_timeout(
     start: Callable[..., RunningBroker], start_subscriber_process: Callable[[str], subprocess.Popen[str]]
 ) -> None:
     """A stopped process keeps its connection but answers no ping. Both ports drop it."""
@@ -208,7 +208,7 @@ async def test_idle_subscribers_stay_connected_and_get_the_next_notification(
 # Clients that vanish
 
 
-async def test_reset_in_the_middle_of_a_message_affects_only_that_client(
+async def test_connection_reset_in_the_middle_of_a_message_affects_only_that_client(
     start: Callable[..., RunningBroker],
 ) -> None:
     broker = start()
@@ -244,7 +244,7 @@ async def test_reset_in_the_middle_of_a_message_affects_only_that_client(
         await broker_process.wait_for_descriptors(before)
 
 
-async def test_resubscribing_after_resets_during_updates_gives_consistent_results(
+async def test_resubscribing_after_connection_resets_during_updates_gives_the_current_results(
     start: Callable[..., RunningBroker],
 ) -> None:
     broker = start()
@@ -438,7 +438,7 @@ async def test_half_closed_connections_and_incomplete_requests_are_closed(
 
 
 @sizes(125, 500)
-async def test_updates_reach_the_right_subscriptions_on_many_sockets(
+async def test_updates_notify_only_the_affected_subscriptions_among_thousands_on_many_sockets(
     start: Callable[..., RunningBroker], count: int
 ) -> None:
     raise_open_file_limit(1500)

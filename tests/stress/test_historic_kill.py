@@ -78,7 +78,9 @@ def wait_for(condition):
         time.sleep(0.02)
 
 
-def test_import_completes_after_driver_and_executor_are_killed_during_mapping(inputs, tmp_path, monkeypatch):
+def test_csv_import_completes_after_spark_driver_and_executor_are_killed_during_mapping(
+    inputs, tmp_path, monkeypatch
+):
     """The first run dies before it has written a part. The second maps again, and Spark retries the lost tasks."""
     folder, expected = inputs
     monkeypatch.setenv("SPARK_HOME", str(Path(pyspark.__file__).parent))
@@ -110,7 +112,7 @@ def is_writing_parts(state_folder, since):
     return False
 
 
-def test_load_resumes_after_driver_is_killed_with_or_without_broker(tmp_path):
+def test_bulk_load_resumes_after_the_loader_is_killed_alone_or_together_with_the_broker(tmp_path):
     lines = observations(30_000)
     files = write_parts(tmp_path / "parts", lines, 4, gzipped=True)
     port = 0

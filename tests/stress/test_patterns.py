@@ -252,7 +252,9 @@ async def test_subscriber_sees_every_concurrent_increment(start: Callable[..., R
         assert values == [str(n) for n in range(201)]
 
 
-async def test_concurrent_clearing_and_filling_does_not_deadlock(start: Callable[..., RunningBroker]) -> None:
+async def test_concurrent_clear_graph_and_insert_data_requests_do_not_deadlock(
+    start: Callable[..., RunningBroker],
+) -> None:
     broker = start()
     fill = " . ".join(f"<urn:s{n}> <urn:p> {n}" for n in range(50))
     async with Publisher(broker) as publisher, await Listener.open(broker.ws) as listener:

@@ -93,7 +93,7 @@ def has_value(notification: dict[str, Any], number: int) -> bool:
     return any(row["v"]["value"].startswith(f"{number} ") for row in rows)
 
 
-async def test_stalled_readers_block_no_other_client_and_catch_up(
+async def test_subscribers_that_stop_reading_block_no_other_client_and_catch_up_later(
     start: Callable[..., RunningBroker],
 ) -> None:
     broker = start("limits.outbox_messages=100", "websocket.ping_interval_s=0", "limits.send_s=600")

@@ -165,7 +165,7 @@ async def wait_for_stream_health(
 
 
 @pytest.mark.parametrize("kills", [2, pytest.param(SOAK_KILLS, marks=pytest.mark.soak, id="soak")])
-async def test_well_behaved_consumers_get_every_event_once_in_order(
+async def test_consumers_get_every_event_once_in_order_despite_hostile_clients_and_killed_workers(
     start: Callable[..., RunningBroker], kills: int
 ) -> None:
     raise_open_file_limit(4000)

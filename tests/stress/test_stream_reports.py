@@ -173,7 +173,7 @@ async def test_stalled_consumers_use_bounded_memory(start: Callable[..., Running
         await publisher.wait_for_consumers(len(good))
 
 
-async def test_clients_that_leave_before_the_response_leak_no_slots(
+async def test_clients_that_disconnect_before_the_response_leak_no_consumers_or_descriptors(
     start: Callable[..., RunningBroker],
 ) -> None:
     """fastapi#1342, starlette#1775, OSMO PR#1317, stemdeck#513: connections that were reset early were never freed."""
@@ -240,7 +240,9 @@ async def test_publishing_without_consumers_uses_bounded_memory(start: Callable[
         assert levels[-1] - levels[len(levels) // 5] < 8 * MIB
 
 
-async def test_delivery_stays_reliable_after_limits_are_hit(start: Callable[..., RunningBroker]) -> None:
+async def test_no_event_is_lost_after_the_consumer_and_body_size_limits_were_hit(
+    start: Callable[..., RunningBroker],
+) -> None:
     """nchan#364: messages were lost for minutes after the memory limit was reached."""
     broker = start("stream.consumers=30", "stream.body_bytes=100000", "streams.events.history_bytes=1000000")
     async with Publisher(broker) as publisher:
@@ -263,7 +265,7 @@ async def test_delivery_stays_reliable_after_limits_are_hit(start: Callable[...,
             await until(lambda: all(each.ids == expected for each in reconnected))
 
 
-async def test_events_are_delivered_under_load_while_health_is_ok(
+async def test_events_keep_arriving_and_health_stays_ok_under_heavy_publishing(
     start: Callable[..., RunningBroker],
 ) -> None:
     """mercure#758: /health returned 200 while publishing hung."""
@@ -293,7 +295,9 @@ async def test_events_are_delivered_under_load_while_health_is_ok(
         assert probe.ids == [f"probe-{number}" for number in range(probes)]
 
 
-async def test_idle_consumers_outlast_all_timeouts(start: Callable[..., RunningBroker]) -> None:
+async def test_idle_consumers_stay_connected_beyond_all_timeouts_and_get_the_next_event(
+    start: Callable[..., RunningBroker],
+) -> None:
     """mercure#464, #526, uvicorn#1609, websockets#823: idle streams were closed after 40 s or 10 min."""
     broker = start(
         "stream.keep_alive_s=3", "stream.header_timeout_s=3", "stream.body_timeout_s=3", "stream.silence_s=3.5",
@@ -326,7 +330,7 @@ with contextlib.suppress(OSError):
 """
 
 
-async def test_stopped_consumer_is_disconnected_after_the_send_timeout(
+async def test_suspended_consumer_process_is_disconnected_after_the_send_timeout(
     start: Callable[..., RunningBroker],
 ) -> None:
     """pipecat#5789: a stopped peer process went unnoticed.
@@ -395,7 +399,7 @@ async def test_compression_does_not_delay_events(start: Callable[..., RunningBro
                 await until(lambda: len(reader.ids) == number + 1)  # noqa: B023 - waited for here
 
 
-async def test_resume_continues_after_a_known_id_or_replays_the_history(
+async def test_consumer_resumes_after_a_known_event_id_and_gets_all_history_for_an_unknown_one(
     start: Callable[..., RunningBroker],
 ) -> None:
     """mercure#354, #586, centrifugo#165, #798: resuming from an expired ID started at the wrong event."""

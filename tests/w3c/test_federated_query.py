@@ -59,7 +59,7 @@ def test_service_query_gives_the_expected_results(federating_gate, remote, case)
 
 
 @parametrize_listed(CASES)
-def test_expected_failure_also_fails_in_the_bare_engine(remote, engine, case):
+def test_w3c_case_listed_as_failing_also_fails_in_oxigraph_without_the_broker(remote, engine, case):
     with pytest.raises(RuntimeError):
         run_case(engine, remote, case)
 

@@ -101,7 +101,7 @@ PROSE_TESTS: dict[str, tuple[Exchange, ...]] = {
 
 
 @pytest.mark.parametrize("name", PROSE_TESTS)
-def test_requests_of_the_prose_suite_get_the_expected_responses(gate, name):
+def test_requests_of_the_older_w3c_graph_store_suite_get_the_expected_responses(gate, name):
 
     def target(exchange: Exchange) -> str:
         return exchange.target if exchange.target.startswith("$NEW") else gate.store_path + exchange.target
@@ -111,7 +111,7 @@ def test_requests_of_the_prose_suite_get_the_expected_responses(gate, name):
 
 
 @pytest.mark.needs_data("w3c")
-def test_prose_table_matches_the_manifest():
+def test_hand_transcribed_graph_store_cases_are_exactly_those_in_the_w3c_manifest():
     (manifest,) = manifests(PROSE)
 
     assert {test.value.rpartition("#")[2] for test in manifest.tests()} == set(PROSE_TESTS)

@@ -28,7 +28,7 @@ def test_query_gives_the_expected_results(gate, case):
 
 
 @parametrize_listed(CASES)
-def test_expected_failure_gives_the_same_results_as_the_bare_engine(gate, engine, case):
+def test_w3c_case_listed_as_failing_gives_the_same_results_in_oxigraph_without_the_broker(gate, engine, case):
     engine_results = replace(run_query(engine, case), columns_ordered=False)
 
     with pytest.raises(ResultsDiffer):

@@ -39,7 +39,7 @@ NODES = [BlankNode(f"n{number}") for number in range(6)]
         (ring(*NODES), ring(*NODES[::2], *NODES[1::2])),
     ],
 )
-def test_bags_that_differ_in_order_or_blank_node_names_are_isomorphic(left, right):
+def test_result_sets_that_differ_in_row_order_or_blank_node_names_are_isomorphic(left, right):
     assert isomorphic(left, right)
 
 
@@ -58,7 +58,7 @@ def test_bags_that_differ_in_order_or_blank_node_names_are_isomorphic(left, righ
         (ring(*NODES), ring(*NODES[:3]) + ring(*NODES[3:])),
     ],
 )
-def test_bags_with_different_rows_or_structure_are_not_isomorphic(left, right):
+def test_result_sets_with_different_rows_or_blank_node_structure_are_not_isomorphic(left, right):
     assert not isomorphic(left, right)
 
 
@@ -112,7 +112,7 @@ ROWS = ((X, Y), (Y, X))
         NOT_SPARQL,
     ],
 )
-def test_check_detects_differences_in_variables_duplicates_and_order(expected):
+def test_result_comparison_detects_differences_in_variables_duplicates_and_order(expected):
     with pytest.raises(ResultsDiffer):
         assert_same_results(ResultTable(("s", "o"), ROWS), expected)
 
@@ -125,17 +125,17 @@ def test_check_detects_differences_in_variables_duplicates_and_order(expected):
         ResultTable(("s", "o"), ROWS, ordered=True, columns_ordered=True),
     ],
 )
-def test_check_ignores_order_unless_required(expected):
+def test_result_comparison_ignores_row_and_column_order_unless_required(expected):
     assert_same_results(ResultTable(("s", "o"), ROWS), expected)
 
 
-def test_lax_check_ignores_only_duplicates():
+def test_lax_result_comparison_ignores_duplicate_rows_but_not_missing_rows():
     assert_same_results(ResultTable(("s", "o"), ROWS), ResultTable(("s", "o"), ROWS * 2), lax=True)
     with pytest.raises(ResultsDiffer):
         assert_same_results(ResultTable(("s", "o"), ROWS[:1]), ResultTable(("s", "o"), ROWS), lax=True)
 
 
-def test_decode_rejects_an_unknown_media_type():
+def test_decoding_a_response_with_an_unknown_media_type_raises():
     with pytest.raises(ResultsDiffer):
         decode_response(b"<html>", "text/html")
 
@@ -152,7 +152,7 @@ SYNTAX_KINDS = tuple(sign + syntax for sign in SIGNS for syntax in SYNTAXES)
 
 
 @pytest.mark.needs_data("w3c")
-def test_skips_name_only_existing_query_and_syntax_tests():
+def test_list_of_expected_failures_names_only_existing_w3c_cases():
     all_cases = cases("QueryEvaluationTest", "CSVResultFormatTest", *SYNTAX_KINDS)
 
     assert set(expected_failures()) <= {case.name for case in all_cases}

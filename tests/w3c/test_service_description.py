@@ -77,14 +77,14 @@ def fetch_description(gate, endpoint: str, accept: str = "text/turtle") -> Store
 @pytest.mark.parametrize(
     "accept", ["*/*", "text/turtle", "application/rdf+xml", "application/n-triples", "application/ld+json"]
 )
-def test_description_is_served_in_each_rdf_format(gate, endpoint, accept):
+def test_service_description_is_served_in_each_rdf_format(gate, endpoint, accept):
     description = fetch_description(gate, endpoint, accept)
 
     assert list(description.quads_for_pattern(None, None, None))
 
 
 @at_each_endpoint
-def test_description_names_its_own_endpoint(gate, endpoint):
+def test_service_description_names_the_endpoint_url_it_was_fetched_from(gate, endpoint):
     url = gate.url + getattr(gate, endpoint)
 
     assert fetch_description(gate, endpoint).query(
@@ -94,14 +94,14 @@ def test_description_names_its_own_endpoint(gate, endpoint):
 
 @at_each_endpoint
 @pytest.mark.parametrize("violation", VIOLATIONS)
-def test_description_conforms_to_the_schema(gate, endpoint, violation):
+def test_service_description_conforms_to_the_w3c_vocabulary(gate, endpoint, violation):
     rows = fetch_description(gate, endpoint).query(PREFIXES + VIOLATIONS[violation])
 
     assert [str(row) for row in rows] == []
 
 
 @pytest.mark.parametrize(("violation", "description"), list(zip(VIOLATIONS, VIOLATORS, strict=True)))
-def test_schema_checks_detect_each_violation(violation, description):
+def test_each_vocabulary_check_detects_a_service_description_that_violates_it(violation, description):
     document = f"@prefix sd: <{SD}> . {description} ."
     store = load_with_schema(document.encode(), RdfFormat.TURTLE, "urn:here")
 

@@ -29,7 +29,7 @@ def test_invalid_sparql_is_refused(gate, case):
 
 
 @parametrize_listed(POSITIVE + NEGATIVE)
-def test_expected_failure_also_fails_in_the_bare_engine(gate, engine, case):
+def test_w3c_case_listed_as_failing_also_fails_in_oxigraph_without_the_broker(gate, engine, case):
     wrong = SyntaxVerdict.SPARQL if case.kind.startswith("Negative") else SyntaxVerdict.NOT_SPARQL
 
     assert (check_syntax(engine, case), check_syntax(gate, case)) == (wrong, wrong)

@@ -21,7 +21,7 @@ def chunk(number, sent=None):
 
 
 @pytest.mark.parametrize("step", [1, 5, 100, 1000])
-def test_stream_state_does_not_depend_on_chunking(step):
+def test_parser_state_and_events_are_the_same_however_the_bytes_are_split(step):
     places = StateCache()
     wire = b"".join(chunk(number, 1.5) for number in (1, 2, 3))
     whole = places.step(places.start(Chunks()), wire)
@@ -33,7 +33,7 @@ def test_stream_state_does_not_depend_on_chunking(step):
     assert events == whole.items == [(1, 1.5), (2, 1.5), (3, 1.5)]
 
 
-def test_unreachable_states_are_evicted():
+def test_parser_state_cache_evicts_states_that_no_consumer_can_reach():
     places = StateCache()
     start = state = places.start(Chunks())
     for number in range(1, 50):
@@ -127,7 +127,7 @@ def test_refused_consumer_is_recorded_with_its_reason():
     crowd.close()
 
 
-def test_invalid_chunk_raises_garbled():
+def test_invalid_http_chunk_raises_garbled_error():
     places = StateCache()
     with pytest.raises(Garbled):
         places.step(places.start(Chunks()), b"no chunk at all, but some text")

@@ -56,7 +56,7 @@ WIRE = {
 
 @pytest.mark.parametrize("name", WIRE)
 @pytest.mark.parametrize("step", [1, 7, 1000, 10**6])
-def test_payloads_do_not_depend_on_chunking(name, step):
+def test_parsed_payloads_are_the_same_however_the_bytes_are_split(name, step):
     make, wire, payloads = WIRE[name]
     reader = make()
     pieces = [wire[at : at + step] for at in range(0, len(wire), step)]
@@ -87,13 +87,13 @@ def test_copied_parser_continues_independently(name):
         (MqttPackets(), b"\x30\xff\xff\xff\xff\x01"),
     ],
 )
-def test_invalid_frame_raises_garbled(reader, wire):
+def test_parsing_an_invalid_frame_raises_garbled_error(reader, wire):
     with pytest.raises(Garbled):
         reader.feed(wire)
 
 
 @pytest.mark.parametrize("size", [1, 125, 126, 3000])
-def test_client_frame_is_masked_with_zeros(size):
+def test_client_websocket_frame_has_an_all_zero_mask(size):
     frame = websocket_frame(b"x" * size)
     assert frame[1] & 0x80
     assert frame.endswith(bytes(4) + b"x" * size)

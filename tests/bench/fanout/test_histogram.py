@@ -8,7 +8,7 @@ import random
 from bench.fanout.histogram import Delays
 
 
-def test_quantiles_match_the_sorted_values():
+def test_histogram_quantiles_are_within_0_1_ms_of_the_exact_values():
     values = [random.Random(n).expovariate(20) for n in range(1000)]
     delays = Delays()
     for value in values:

@@ -11,7 +11,7 @@ from bench.fanout.items import MARK, MARK_BYTES, Posts, item
 from triplewire.broker.wire.event_reader import EventReader
 
 
-def test_posts_have_the_mean_size_of_the_paper():
+def test_generated_posts_average_about_880_bytes():
     posts = Posts(5)
     assert 860 < mean(len(posts.post()) for _ in range(2000)) < 900
 
@@ -37,7 +37,7 @@ def test_batched_posts_compress_to_15_percent():
     assert 0.14 < compressed / plain < 0.16
 
 
-def test_event_marker_has_number_and_send_time():
+def test_number_and_send_time_can_be_read_back_from_a_generated_event():
     mark = MARK.search(item(-999, "abcdef01", b"body", 1732798000.25))
     assert (int(mark[2]), float(mark[1])) == (-999, 1732798000.25)
     assert len(mark[0]) <= MARK_BYTES

@@ -27,7 +27,7 @@ def write_records(folder, *records):
     return results
 
 
-def test_draw_writes_three_plots(tmp_path):
+def test_draw_writes_delay_cpu_and_rate_plots_as_png_and_svg(tmp_path):
     pytest.importorskip("matplotlib")
     many = record(consumers=2000, joined=2000)
     results = write_records(tmp_path, record(), many, record(rate=50.0), record(peer="nchan"))
@@ -38,10 +38,10 @@ def test_draw_writes_three_plots(tmp_path):
     }
 
 
-def test_newest_complete_record_is_used(tmp_path):
+def test_plots_use_the_newest_measurement_in_which_all_consumers_connected(tmp_path):
     results = write_records(tmp_path, record(p50_ms=1.0), record(p50_ms=5.0), record(p50_ms=9.0, joined=499))
     assert [each["p50_ms"] for each in plots._newest(results)] == [5.0]
 
 
-def test_missing_records_file_is_reported(tmp_path):
+def test_draw_returns_a_message_when_the_results_file_is_missing(tmp_path):
     assert "there is no" in plots.draw(tmp_path / "none.jsonl")[0]

@@ -28,14 +28,14 @@ def busy():
         process.kill()
 
 
-def test_cpu_time_matches_the_kernel_ticks(busy):
+def test_measured_cpu_time_of_a_process_agrees_with_psutil(busy):
     time.sleep(0.3)
     before, ticks, after = cpu_s([busy.pid]), sum(psutil.Process(busy.pid).cpu_times()[:2]), cpu_s([busy.pid])
     assert before - 0.021 <= ticks <= after + 0.021  # two figures of 10 ms
     assert after > 0
 
 
-def test_resident_memory_includes_an_allocation():
+def test_measured_resident_memory_includes_20_mb_that_the_process_allocated():
     program = "held = bytearray(20 << 20); print('held', flush=True); input()"
     with subprocess.Popen(
         [sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE
@@ -81,7 +81,7 @@ def test_failed_server_start_reports_its_output(tmp_path):
         start_server(command, free_port(), log=tmp_path / "log")
 
 
-def test_server_starts_and_stops(tmp_path):
+def test_server_process_runs_after_start_and_has_exited_after_stop(tmp_path):
     port = free_port()
     process = start_server(
         [sys.executable, "-m", "http.server", str(port), "-b", "127.0.0.1"], port, log=tmp_path / "log"

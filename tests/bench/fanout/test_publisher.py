@@ -69,13 +69,13 @@ def test_each_event_carries_its_send_time():
     assert sent["sent_s"] > 0
 
 
-def test_schedule_is_reproducible():
+def test_two_runs_with_the_same_seed_send_events_at_the_same_intervals():
     one, other = (run_publisher(OK_RESPONSE, rate=50, items=15)[0] for _ in range(2))
     for (_, at, _), (_, again, _) in zip(one, other, strict=True):
         assert abs((at - one[0][1]) - (again - other[0][1])) < 0.2
 
 
-def test_events_do_not_wait_for_responses():
+def test_publisher_sends_all_events_even_if_the_server_never_responds():
     received, _, _ = run_publisher(b"", rate=100, items=10)
     assert [number for number, _, _ in received] == list(range(1, 11))
 

@@ -11,7 +11,9 @@ from bench.fanout.runner import Plan, measure
 
 
 @pytest.mark.parametrize(("mode", "processes"), [(PLAIN, 2), (DEFLATE, 1)], ids=["two workers", "deflate"])
-def test_record_has_plausible_counts_and_timings(mode, processes, tmp_path, monkeypatch):
+def test_small_benchmark_run_records_every_delivery_and_plausible_timings(
+    mode, processes, tmp_path, monkeypatch
+):
     monkeypatch.setattr(runner, "RESULTS", tmp_path / "fanout.jsonl")
     monkeypatch.setattr(runner, "MAX_CONSUMERS_PER_PROCESS", 20)  # so these are three generators
     record = measure(Plan(PEERS["triplewire"], mode, 50, 40.0, 8, processes))

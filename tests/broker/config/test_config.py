@@ -23,14 +23,14 @@ def listed(value):
     return list(value) if isinstance(value, tuple) else value
 
 
-def test_shipped_file_lists_every_setting_with_its_default():
+def test_shipped_broker_toml_lists_every_setting_with_its_default():
     shipped = tomllib.loads(SHIPPED.read_text(encoding="utf-8"))
     for (section, older), name in RENAMED_SETTINGS.items():
         assert shipped[section].pop(older) == shipped[section][name]
     assert shipped == listed(asdict(Config()))
 
 
-def test_every_setting_is_read_by_the_source():
+def test_every_setting_is_used_somewhere_in_the_source_code():
     code = "\n".join(
         path.read_text(encoding="utf-8")
         for folder in ("broker", "gates", "spu")

@@ -54,7 +54,7 @@ def test_webhook_mqtt_and_kafka_outputs_are_accepted(url, more):
         ({"waiting_bytes": "0"}, "outputs.a: message_bytes, waiting_bytes"),
     ],
 )
-def test_invalid_output_is_refused_with_the_setting_name(settings, expected):
+def test_invalid_output_connector_setting_is_refused_with_its_name(settings, expected):
     with pytest.raises(ConfigError, match=f"^{re.escape(expected)}"):
         loaded("outputs", **OUTPUT | settings)
 
@@ -74,7 +74,7 @@ def test_invalid_output_is_refused_with_the_setting_name(settings, expected):
         ({"secret": "s"}, "inputs.a: a user in the URL"),
     ],
 )
-def test_invalid_input_is_refused_with_the_setting_name(settings, expected):
+def test_invalid_input_connector_setting_is_refused_with_its_name(settings, expected):
     assert loaded("inputs", **INPUT).inputs["a"].url == INPUT["url"]
     with pytest.raises(ConfigError, match=f"^{re.escape(expected)}"):
         loaded("inputs", **INPUT | settings)
@@ -87,7 +87,7 @@ def test_connector_name_with_path_separator_is_refused(tmp_path):
         load(path, environment={})
 
 
-def test_topic_url_is_parsed_with_default_ports_and_literal_topic():
+def test_mqtt_or_kafka_url_gets_the_default_port_and_keeps_its_topic_unchanged():
     assert TopicAddress.parse("mqtt://me@[::1]/a/+/b?%20#") == ("mqtt", "me", (("::1", 1883),), "a/+/b?%20#")
     address = TopicAddress.parse("kafka+ssl://a,b:1/t")
     assert (address.hosts, address.is_tls, address.is_mqtt) == ((("a", 9092), ("b", 1)), True, False)

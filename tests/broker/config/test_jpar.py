@@ -51,7 +51,7 @@ def write(tmp_path, document):
 
 
 @pytest.mark.parametrize("document", [ENGINE, {"parameters": ENGINE}], ids=["unwrapped", "wrapped"])
-def test_engine_jpar_sets_timeouts_paths_and_ports(tmp_path, document):
+def test_sepa_engine_jpar_file_sets_timeouts_paths_and_ports(tmp_path, document):
     config = load(engine_jpar=write(tmp_path, document), environment={})
     assert (config.scheduler.queue_size, config.scheduler.timeout_s, config.scheduler.readers) == (
         100,
@@ -64,7 +64,7 @@ def test_engine_jpar_sets_timeouts_paths_and_ports(tmp_path, document):
 
 
 @pytest.mark.parametrize("document", [ENDPOINT, {"parameters": ENDPOINT}], ids=["unwrapped", "wrapped"])
-def test_endpoint_jpar_sets_remote_urls_and_methods(tmp_path, document):
+def test_sepa_endpoint_jpar_file_sets_the_remote_store_urls_and_http_methods(tmp_path, document):
     store = load(endpoint_jpar=write(tmp_path, document), environment={}).store
     assert store.query_endpoint == "http://localhost:3030/ds/query"
     assert store.update_endpoint == "http://localhost:3030/ds/update"
@@ -118,7 +118,7 @@ def test_warnings_name_ignored_settings_and_their_replacements(tmp_path, caplog)
     assert not caplog.text
 
 
-def test_in_memory_endpoint_warns_how_to_persist_data(tmp_path, caplog):
+def test_in_memory_endpoint_logs_a_warning_that_explains_how_to_persist_data(tmp_path, caplog):
     """SEPA's "in-memory" endpoint does write files."""
     document = {"host": "in-memory", "sparql11protocol": {"protocol": "jena-api"}}
     load(endpoint_jpar=write(tmp_path, document), environment={})

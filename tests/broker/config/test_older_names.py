@@ -15,7 +15,7 @@ def test_every_old_name_maps_to_a_current_setting():
         assert not hasattr(getattr(Config(), section), older)
 
 
-def test_old_names_work_in_file_environment_and_command_line(tmp_path):
+def test_old_setting_names_still_apply_from_file_environment_and_command_line(tmp_path):
     file = tmp_path / "broker.toml"
     file.write_text("[security]\nplain = true\nattempts = 5\n[stream]\nsilence_s = 2.0\n")
     config = load(
@@ -27,7 +27,7 @@ def test_old_names_work_in_file_environment_and_command_line(tmp_path):
 
 
 @pytest.mark.parametrize(("older", "name"), [(7, 60), (60, 7), (7, 7)])
-def test_changed_value_wins_if_file_has_old_and_new_name(tmp_path, older, name):
+def test_non_default_value_wins_if_a_file_has_both_the_old_and_new_setting_name(tmp_path, older, name):
     file = tmp_path / "broker.toml"
     file.write_text(f"[security]\nattempts = {older}\nattempts_per_minute = {name}\n")
     assert load(file, environment={}).security.attempts_per_minute == 7

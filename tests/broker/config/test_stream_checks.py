@@ -138,11 +138,11 @@ def test_invalid_stream_is_refused_with_the_setting_name(overrides, told):
         ("store.query_endpoint=http://s", "store.update_endpoint=http://s"),
     ],
 )
-def test_overlay_with_store_graph_is_accepted_if_restart_is_safe(others):
+def test_relayed_stream_may_write_to_a_graph_if_its_history_is_kept_or_no_data_directory_is_set(others):
     assert load(environment={}, overrides=[*STORED, *others]).streams["a"].overlay
 
 
-def test_default_history_is_larger_for_overlay_streams():
+def test_streams_shared_between_relays_keep_more_history_events_by_default():
     streams = load(environment={}, overrides=[*STORED, "streams.b.history_items=5"]).streams
     assert [streams[name].max_history_events for name in ("a", "b", "events")] == [32_768, 5, 2_048]
 
@@ -159,7 +159,7 @@ def test_streams_joined_in_a_diamond_are_not_a_cycle():
     assert set(load(environment={}, overrides=overrides).streams) == {"events", "a", "b", "c"}
 
 
-def test_commented_stream_examples_in_shipped_file_are_valid(tmp_path):
+def test_commented_out_stream_examples_in_broker_toml_load_without_error(tmp_path):
     shipped = (Path(__file__).parents[3] / "conf" / "broker.toml").read_text(encoding="utf-8")
     examples = shipped.partition("# Streams can be derived from")[2].partition("[log]")[0]
     path = tmp_path / "broker.toml"
@@ -168,6 +168,6 @@ def test_commented_stream_examples_in_shipped_file_are_valid(tmp_path):
 
 
 @pytest.mark.parametrize("setting", ["window_s", "history_s"])
-def test_stream_added_at_run_time_is_checked_against_the_same_bounds(setting):
+def test_stream_added_at_run_time_is_refused_if_a_duration_is_negative(setting):
     with pytest.raises(ConfigError, match=rf"streams\.a\.{setting} must not be negative"):
         check_stream("a", StreamConfig(**{setting: -1.0}))

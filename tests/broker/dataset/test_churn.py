@@ -25,7 +25,7 @@ def replace_until_due(live, sensors, max_updates=10_000_000):
     raise AssertionError("never due")
 
 
-def test_live_and_dead_quads_are_counted_exactly():
+def test_tracker_counts_current_and_deleted_quads_exactly():
     churn = DeletedQuadTracker(10)
     churn.record_delta(QuadDelta(replace_value(1, 1).inserted, frozenset()))
     churn.record_delta(replace_value(1, 2))
@@ -40,14 +40,14 @@ def test_insertions_alone_never_trigger_a_compaction():
     assert not churn.is_compaction_due
 
 
-def test_one_hot_subject_triggers_compaction_sooner_than_many_subjects():
+def test_updates_to_one_subject_trigger_compaction_sooner_than_updates_spread_over_many():
     """Every lookup of that subject has to skip its dead quads."""
     hot, _ = replace_until_due(100_000, 1)
     cool, _ = replace_until_due(100_000, 1000)
     assert hot < cool / 10
 
 
-def test_compaction_interval_grows_with_the_square_root_of_live_quads():
+def test_compaction_interval_grows_with_the_square_root_of_the_dataset_size():
     small, _ = replace_until_due(10_000, 1)
     large, _ = replace_until_due(1_000_000, 1)
     assert 7 < large / small < 13
@@ -55,13 +55,13 @@ def test_compaction_interval_grows_with_the_square_root_of_live_quads():
 
 @pytest.mark.parametrize("live", [0, 10_000, 100_000])
 @pytest.mark.slow
-def test_dead_quads_are_bounded_even_without_a_hot_subject(live):
+def test_deletions_spread_over_many_subjects_still_trigger_compaction_within_a_bound(live):
     number, churn = replace_until_due(live, 10_000_000)
     assert churn.deleted_quad_count <= 20_001 + live / 2
     assert number == churn.deleted_quad_count
 
 
-def test_compaction_resets_the_counts_except_for_later_deletions():
+def test_compaction_resets_the_deleted_quad_count_except_for_deletions_made_meanwhile():
     _, churn = replace_until_due(10_000, 1)
     dead = churn.deleted_quad_count
     churn.record_delta(replace_value(2, 1))

@@ -108,7 +108,7 @@ def test_concurrent_compactions_lose_no_write_and_expose_no_partial_delta(datase
     assert not partial_reads
 
 
-def test_maintenance_compacts_the_store_when_dead_quads_pile_up(tmp_path):
+def test_maintenance_compacts_the_store_after_many_quads_were_deleted(tmp_path):
     dataset = make_volatile_dataset()
     for number in range(1, 3000):
         dataset.write_delta(replacement(number))
@@ -124,7 +124,7 @@ def test_maintenance_compacts_the_store_when_dead_quads_pile_up(tmp_path):
     assert frozenset(dataset.store) == replacement(2999).inserted
 
 
-def test_old_store_is_freed_late_while_writes_continue(monkeypatch):
+def test_store_replaced_by_compaction_is_freed_only_after_a_delay_while_writes_continue(monkeypatch):
     dataset = make_volatile_dataset()
     dataset.write_delta(replacement(1))
     dataset.compact()
@@ -177,7 +177,7 @@ def test_delta_that_the_store_rejects_is_removed_from_the_journal(tmp_path, monk
 
 
 @pytest.mark.parametrize("is_ended", [False, True])
-def test_delta_that_rocksdb_rejected_but_stored_is_undone(tmp_path, monkeypatch, is_ended):
+def test_write_that_rocksdb_stored_despite_reporting_an_error_is_undone(tmp_path, monkeypatch, is_ended):
     """RocksDB may have a delta in its log although it reported a full disk."""
 
     def write_then_fail(current, delta):
@@ -235,7 +235,7 @@ def test_snapshot_without_a_data_directory_raises():
         make_volatile_dataset().write_snapshot()
 
 
-def test_closed_dataset_ignores_maintain_sync_and_close(dataset):
+def test_maintenance_sync_and_close_on_a_closed_dataset_raise_no_error(dataset):
     dataset.write_delta(replacement(1))
     dataset.close()
     dataset.run_maintenance()
@@ -244,7 +244,7 @@ def test_closed_dataset_ignores_maintain_sync_and_close(dataset):
 
 
 @pytest.mark.parametrize("fsync", ["always", "interval", "never"])
-def test_sync_follows_the_fsync_setting(tmp_path, fsync):
+def test_sync_flushes_the_journal_to_disk_unless_fsync_is_set_to_never(tmp_path, fsync):
     dataset = open_persistent(tmp_path, fsync=fsync)
     assert dataset.requires_sync_before_response is (fsync == "always")
     dataset.write_delta(replacement(1))

@@ -7,7 +7,7 @@ import pytest
 from triplewire.broker.dataset.epochs import JournalEpochHistory
 
 
-def test_records_of_an_earlier_epoch_are_valid_up_to_the_next_start(tmp_path):
+def test_records_of_an_earlier_broker_run_are_valid_only_up_to_where_later_runs_started(tmp_path):
     """Later records were lost, and their numbers were reused."""
     first = JournalEpochHistory.start_new_epoch(tmp_path, 0)
     second = JournalEpochHistory.start_new_epoch(tmp_path, 10)
@@ -20,7 +20,7 @@ def test_records_of_an_earlier_epoch_are_valid_up_to_the_next_start(tmp_path):
     assert not third.contains_record(first.current_epoch_id, 10)
 
 
-def test_unknown_epoch_or_unreadable_file_validates_no_record(tmp_path):
+def test_record_is_invalid_if_its_broker_run_is_unknown_or_the_run_history_is_unreadable(tmp_path):
     first = JournalEpochHistory.start_new_epoch(tmp_path, 5)
     assert not first.contains_record("unknown", 0)
     (tmp_path / "epochs.json").write_text("{")
@@ -28,7 +28,7 @@ def test_unknown_epoch_or_unreadable_file_validates_no_record(tmp_path):
 
 
 @pytest.mark.slow
-def test_oldest_epochs_are_forgotten_beyond_the_limit(tmp_path):
+def test_history_of_broker_runs_forgets_the_oldest_runs_beyond_its_limit(tmp_path):
     names = [JournalEpochHistory.start_new_epoch(tmp_path, number).current_epoch_id for number in range(1010)]
     last = JournalEpochHistory.start_new_epoch(tmp_path, 2000)
     assert not last.contains_record(names[0], 0)

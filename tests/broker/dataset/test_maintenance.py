@@ -12,7 +12,7 @@ from triplewire.broker.dataset.dataset import Dataset
 @pytest.mark.parametrize(
     ("error", "is_bug"), [(OSError(24, "Too many open files"), False), (KeyError(1), True)]
 )
-def test_failed_task_is_a_problem_and_only_bugs_log_a_traceback(error, is_bug, caplog):
+def test_failed_maintenance_is_a_health_problem_and_logs_a_traceback_only_for_bugs(error, is_bug, caplog):
 
     def fail_to_compact():
         raise error

@@ -45,7 +45,7 @@ def engine(request):
     return request.param
 
 
-def test_new_directory_is_created_and_empty(tmp_path, engine):
+def test_missing_data_directory_is_created_and_gives_an_empty_dataset(tmp_path, engine):
     dataset = open_directory(tmp_path / "a" / "b", engine)
     assert read_content(dataset) == (frozenset(), frozenset())
     dataset.close()
@@ -93,7 +93,7 @@ def test_crashed_process_loses_no_write(tmp_path, engine):
 
 
 @pytest.mark.parametrize(("first", "second"), [("memory", "disk"), ("disk", "memory")])
-def test_data_survives_switching_between_engines(tmp_path, first, second):
+def test_data_survives_switching_between_the_memory_and_disk_storage_engines(tmp_path, first, second):
     numbers = iter(range(1, 1000))
     before = None
     for engine in (first, second, first, second):
@@ -106,7 +106,7 @@ def test_data_survives_switching_between_engines(tmp_path, first, second):
         dataset.close()
 
 
-def test_store_files_without_a_journal_are_adopted_with_a_snapshot(tmp_path, engine):
+def test_existing_oxigraph_store_without_a_journal_is_loaded_and_saved_as_first_snapshot(tmp_path, engine):
     store = pyoxigraph.Store(str(tmp_path / "store"))
     store.add(BLANK_NODE_QUAD)
     store.flush()
@@ -123,7 +123,7 @@ def test_store_files_without_a_journal_are_adopted_with_a_snapshot(tmp_path, eng
     reopened.close()
 
 
-def test_disk_store_without_a_position_file_is_rebuilt(tmp_path, caplog):
+def test_disk_store_is_rebuilt_from_the_journal_if_its_journal_position_file_is_missing(tmp_path, caplog):
     dataset = open_directory(tmp_path, "disk")
     write_values(dataset, range(1, 10))
     before = read_content(dataset)
@@ -169,7 +169,7 @@ def test_disk_store_ahead_of_the_journal_starts_a_new_journal(tmp_path):
     dataset.close()
 
 
-def test_disk_store_prevails_after_a_power_loss(tmp_path, monkeypatch):
+def test_quads_in_the_disk_store_but_not_in_the_journal_are_kept_after_a_power_loss(tmp_path, monkeypatch):
     """The store may have what the journal lost, so a snapshot records its content."""
     write_and_crash(
         tmp_path, "disk", "dataset.flush(); dataset.store.add(BLANK_NODE_QUAD); dataset.store.flush()"
@@ -239,7 +239,7 @@ def test_repair_without_an_intact_snapshot_fails_and_changes_nothing(tmp_path):
     assert sorted(path.name for path in tmp_path.rglob("*")) == before
 
 
-def test_second_opening_is_rejected_and_the_first_continues(tmp_path, engine):
+def test_opening_a_data_directory_twice_is_rejected_and_the_first_dataset_stays_writable(tmp_path, engine):
     dataset = open_directory(tmp_path, engine)
     with pytest.raises(StoreError, match="in use"):
         open_directory(tmp_path, engine)

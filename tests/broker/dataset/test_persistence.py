@@ -73,7 +73,7 @@ def test_failed_sync_blocks_writes_until_a_snapshot_restarts_the_journal(reopen,
     assert frozenset(dataset.store) == replacement(3).inserted
 
 
-def test_record_that_could_not_be_undone_is_cut_off_before_the_next_write(reopen):
+def test_journal_record_of_a_failed_write_is_removed_later_if_truncation_fails_at_first(reopen):
     dataset = reopen()
     dataset.write_delta(replacement(1))
 
@@ -124,7 +124,7 @@ def test_disk_store_reopens_although_the_journal_was_pruned(tmp_path, monkeypatc
     dataset.close()
 
 
-def test_partly_replayed_disk_store_is_not_served(tmp_path, monkeypatch):
+def test_disk_store_is_unreadable_until_its_journal_replay_has_completed(tmp_path, monkeypatch):
     """This happens if the disk fills up again while the store catches up with the journal."""
     dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), JournalConfig())
     for number in range(1, 6):

@@ -27,7 +27,7 @@ def dataset():
     return Dataset(Store(), DeletedQuadTracker(0), shared_queue=SharedJournalQueue())
 
 
-def test_writes_are_rejected_unless_this_broker_is_the_writer(dataset):
+def test_writes_are_rejected_unless_this_broker_is_the_elected_journal_writer(dataset):
     with pytest.raises(NotTheJournalWriter):
         dataset.write_delta(make_insertion("a"))
     assert not len(dataset.store)
@@ -61,7 +61,7 @@ def test_sync_sends_each_queued_record_to_the_journal_once(dataset):
     assert records[1].to_quad_delta() == make_insertion("b")
 
 
-def test_losing_the_writer_role_undoes_writes_and_fails_sync_meanwhile(dataset):
+def test_sync_fails_while_a_former_journal_writer_rolls_back_its_uncommitted_writes(dataset):
     queue = dataset.shared_journal_queue
     queue.take_writer_role(0)
     dataset.write_delta(make_insertion("a"))

@@ -117,7 +117,7 @@ def test_subscription_restarted_by_a_failed_resume_still_gets_changes(broker, qu
 
 @pytest.mark.parametrize("query", INCREMENTAL_QUERIES, ids=lambda query: query.sparql)
 @pytest.mark.parametrize("first", [0.0, 1.0], ids=["on the core", "in the background"])
-def test_subscriber_who_joins_during_loading_gets_each_change_once(broker, query, first):
+def test_subscriber_who_joins_while_initial_results_load_gets_each_change_once(broker, query, first):
     apply_updates(broker, "INSERT DATA { :a :p 1 }")
     for number, impatience in enumerate((first, 1.0 - first), 2):
         broker.impatience = impatience
@@ -150,7 +150,7 @@ def test_failed_snapshot_ends_only_the_affected_subscriptions(broker):
     assert outcome.update_result.notification_count == 1
 
 
-def test_canceled_task_sends_no_error_to_established_subscribers(broker):
+def test_canceled_background_evaluation_sends_no_error_to_established_subscribers(broker):
     """At shutdown, an error would tell the clients not to reconnect."""
     apply_updates(broker, "INSERT DATA { :a :p 1, 2 }")
     broker.subscribe(ASK_QUERY)
@@ -163,7 +163,7 @@ def test_canceled_task_sends_no_error_to_established_subscribers(broker):
     assert broker.core.execute_request(OffloadedTaskDone(task)).background_query_output is None
 
 
-def test_initial_results_task_is_canceled_when_its_group_moves_to_the_background(broker):
+def test_loading_of_initial_results_is_canceled_when_the_query_moves_to_the_background(broker):
     broker.impatience = 1.0
     apply_updates(broker, "INSERT DATA { :a :p 1, 2 }")
     broker.subscribe(Query("PREFIX : <http://example.org/> SELECT DISTINCT ?s { ?s :p ?o }"))
@@ -188,7 +188,7 @@ def shared_task(broker):
     return task
 
 
-def test_each_query_of_a_shared_task_has_its_own_time_limit(shared_task):
+def test_each_query_in_one_background_task_has_its_own_time_limit(shared_task):
     clock, evaluate = [0.0], PointInTimeDatasetView.evaluate
 
     def slowly(*arguments):
@@ -203,7 +203,7 @@ def test_each_query_of_a_shared_task_has_its_own_time_limit(shared_task):
     assert shared_task.error is None
 
 
-def test_failure_in_a_shared_task_spares_the_queries_already_evaluated(broker, shared_task):
+def test_failure_in_a_background_task_keeps_subscriptions_whose_queries_were_evaluated(broker, shared_task):
     evaluate, asked_queries = PointInTimeDatasetView.evaluate, []
 
     def twice(self, query, *arguments):
@@ -230,7 +230,7 @@ def subscribe_to_60_groups(broker):
     broker.impatience = 1.0
 
 
-def test_groups_moved_by_one_update_share_snapshots(broker):
+def test_60_queries_moved_to_the_background_by_one_update_are_batched_into_10_tasks(broker):
     subscribe_to_60_groups(broker)
     apply_updates(broker, f"DELETE DATA {{ {' '.join(f':a :p{n} 1 .' for n in range(60))} }}")
     assert (len(broker.tasks), sum(len(task.query_groups) for task in broker.tasks)) == (10, 60)
@@ -239,7 +239,7 @@ def test_groups_moved_by_one_update_share_snapshots(broker):
 
 
 @pytest.mark.slow
-def test_waiting_snapshots_are_limited_and_excess_subscribers_must_resubscribe(broker):
+def test_subscriber_is_told_to_resubscribe_if_too_many_background_evaluations_are_waiting(broker):
     subscribe_to_60_groups(broker)
     apply_updates(broker, *(f"DELETE DATA {{ :a :p{n} 1 }}" for n in range(34)))
     outcome = broker.core.execute_request(Update("PREFIX : <http://example.org/> DELETE DATA { :a :p34 1 }"))
@@ -248,7 +248,7 @@ def test_waiting_snapshots_are_limited_and_excess_subscribers_must_resubscribe(b
     assert "subscribe again" in failure.description
 
 
-def test_failed_update_does_not_hold_back_an_earlier_change(broker):
+def test_subscriber_still_gets_an_earlier_pending_change_when_a_later_update_fails(broker):
     """The query is returning to the core, moves to the background again for the update, and then the write fails."""
     broker.impatience = 1.0
     apply_updates(broker, "INSERT DATA { :a :p 1, 2 }")

@@ -46,7 +46,7 @@ class CoreWithFakeClock(RandomlyDeferringCore):
 
 @pytest.mark.parametrize("patience_s", [0.0, 10.0])
 @pytest.mark.parametrize("seed", range(examples(40) // 2))
-def test_notifications_add_up_with_random_times_and_background_moves(seed, patience_s):
+def test_now_queries_stay_correct_as_time_passes_and_they_move_to_the_background_at_random(seed, patience_s):
     broker, rng = CoreWithFakeClock(seed), Random(seed)
     try:
         with patch.object(background, "_FIRST_CORE_RETRY_DELAY_S", patience_s):
@@ -68,7 +68,7 @@ def test_notifications_add_up_with_random_times_and_background_moves(seed, patie
         broker.close()
 
 
-def test_background_group_changes_at_the_end_of_an_hour_without_a_write():
+def test_background_query_on_the_current_hour_changes_at_the_full_hour_without_a_write():
     broker = CoreWithFakeClock(0)
     try:
         broker.impatience = 1.0
@@ -104,7 +104,7 @@ def test_change_is_not_lost_if_reading_timestamps_is_too_slow_after_a_clock_setb
         broker.close()
 
 
-def test_time_passes_for_existing_subscribers_while_a_new_one_loads():
+def test_existing_subscriber_gets_time_driven_changes_while_a_new_subscription_loads():
     broker = CoreWithFakeClock(1)
     try:
         broker.impatience = 0

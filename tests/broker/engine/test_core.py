@@ -61,7 +61,7 @@ def test_update_sends_one_numbered_notification_to_each_affected_subscription(co
     assert set(counts.values()) == {3}
 
 
-def test_notifications_are_ordered_by_group_and_then_by_subscription(scripted_core):
+def test_notifications_are_ordered_by_query_and_then_by_subscription(scripted_core):
     core, _ = scripted_core
     spuids = [
         subscribe(core, query, subscriber).spuid
@@ -101,7 +101,7 @@ def test_update_that_changes_no_results_sends_no_notification(core, update):
     assert message.sequence == 1
 
 
-def test_spu_is_called_once_before_and_after_each_write(scripted_core):
+def test_query_evaluator_is_called_once_before_and_once_after_a_write_for_all_subscribers(scripted_core):
     core, spus = scripted_core
     spuid = subscribe(core).spuid
     subscribe(core, subscriber=2)
@@ -123,7 +123,7 @@ def test_only_the_owner_can_unsubscribe_and_gets_a_confirmation(core):
         core.execute_request(UnsubscribeRequest(spuid, 1))
 
 
-def test_leave_silently_ends_all_subscriptions_of_a_connection(core):
+def test_disconnect_ends_all_subscriptions_of_the_connection_without_a_message(core):
     for subscriber in (1, 1, 2):
         subscribe(core, subscriber=subscriber)
     assert core.execute_request(SubscriberLeft(1)) == CoreRequestOutcome()
@@ -140,7 +140,7 @@ def test_invalid_query_is_refused_and_leaves_no_subscription(core, query):
     assert len(core._subscriptions) == core._subscriptions.query_group_count == 0
 
 
-def test_subscription_limit_is_checked_before_the_query(core):
+def test_invalid_query_over_the_subscription_limit_gets_the_limit_error_not_a_syntax_error(core):
     for _ in range(50):
         subscribe(core)
     with pytest.raises(TooManyRequests, match="subscriptions_per_socket"):

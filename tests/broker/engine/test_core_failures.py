@@ -40,7 +40,9 @@ from .scripted_spu import ScriptedSpu
         (RequestTooLarge("too many rows"), 413, "too many rows"),
     ],
 )
-def test_failing_spu_ends_only_its_own_subscriptions(scripted_core, where, error, status, description):
+def test_failing_query_evaluator_ends_only_the_subscriptions_to_its_query(
+    scripted_core, where, error, status, description
+):
     core, spus = scripted_core
     failing = [subscribe(core, ALL, subscriber, f"alias {subscriber}") for subscriber in (1, 2)]
     other = subscribe(core, NEVER, 1)
@@ -66,7 +68,7 @@ def test_failing_spu_ends_only_its_own_subscriptions(scripted_core, where, error
 
 
 @pytest.mark.parametrize(("error", "lines"), [(ValueError("why"), 1), (RequestTooLarge("rows"), 0)])
-def test_internal_spu_errors_are_logged_and_client_errors_are_not(scripted_core, caplog, error, lines):
+def test_internal_evaluation_errors_are_logged_and_client_errors_are_not(scripted_core, caplog, error, lines):
     core, spus = scripted_core
     subscribe(core)
     spus[ALL].errors["after"] = error
@@ -75,7 +77,7 @@ def test_internal_spu_errors_are_logged_and_client_errors_are_not(scripted_core,
     assert all(record.exc_info[1] is error for record in caplog.records)
 
 
-def test_subscribing_after_a_failure_creates_a_new_spu(memory):
+def test_subscribing_again_after_a_query_failed_creates_a_new_working_evaluator(memory):
     spus = []
     core = Core(
         memory,
@@ -108,7 +110,7 @@ def test_failed_write_changes_nothing_and_notifies_no_subscriber(core, memory, w
     assert (message.sequence, values(message.delta.added)) == (1, [2])
 
 
-def test_spu_error_before_a_failed_write_does_not_end_its_subscriptions(scripted_core):
+def test_evaluator_error_does_not_end_subscriptions_if_the_write_itself_fails(scripted_core):
     core, spus = scripted_core
     subscribe(core)
     spus[ALL].errors["before"] = ValueError()

@@ -77,14 +77,14 @@ async def test_short_update_runs_on_the_event_loop_and_notifies_subscribers(engi
         f"INSERT DATA {{ :s :p '{'long' * 2000}' }}",
     ],
 )
-async def test_potentially_slow_update_runs_once_on_the_core_thread(engine, text):
+async def test_potentially_slow_update_runs_once_on_a_thread_instead_of_the_event_loop(engine, text):
     await engine.scheduler.submit(insert(1, 2))
     await engine.scheduler.submit(update(text))
     assert engine.threads[-1] is not threading.current_thread()
     assert engine.scheduler.statistics.update_count == 2
 
 
-async def test_update_with_few_solutions_but_a_long_template_runs_on_the_core_thread(engine):
+async def test_update_with_few_solutions_but_a_long_template_runs_off_the_event_loop(engine):
     await engine.scheduler.submit(insert(*range(50)))
     template = " ".join(f":t{number} :q ?o ." for number in range(50))
     for subject in (":nobody", ":s"):
@@ -95,7 +95,7 @@ async def test_update_with_few_solutions_but_a_long_template_runs_on_the_core_th
     ]
 
 
-async def test_shape_that_was_abandoned_twice_is_retried_only_after_a_cooldown(engine):
+async def test_kind_of_update_twice_too_slow_for_the_event_loop_is_retried_there_only_after_a_pause(engine):
     tries = []
     set_mode = engine.store.set_runs_on_event_loop
     engine.store.set_runs_on_event_loop = lambda *, enabled: (
@@ -107,7 +107,7 @@ async def test_shape_that_was_abandoned_twice_is_retried_only_after_a_cooldown(e
     assert tries.count(True) == 3
 
 
-async def test_occasionally_abandoned_shape_keeps_running_inline(engine):
+async def test_kind_of_update_only_occasionally_handed_to_a_thread_stays_on_the_event_loop(engine):
     """This happens whenever a subscription's query has to be timed again."""
     apply, abandoned_updates = engine.store.apply_update, {insert(3), insert(10)}
 
@@ -124,7 +124,7 @@ async def test_occasionally_abandoned_shape_keeps_running_inline(engine):
     assert [number for number, thread in enumerate(engine.threads) if thread is not here] == [3, 10]
 
 
-async def test_update_that_affects_many_groups_runs_on_the_core_thread(engine):
+async def test_update_that_affects_many_subscribed_queries_runs_off_the_event_loop(engine):
     send_queue, subscriber = await engine.subscribed()
     for number in range(5):
         query = Query(f"{PROLOGUE}SELECT ?o {{ ?s :p ?o ; :p {number} }}")
@@ -162,7 +162,7 @@ async def test_update_is_queued_if_another_thread_holds_the_store_lock(engine):
     assert engine.threads[-1] is not threading.current_thread()
 
 
-def test_store_with_a_journal_never_runs_updates_inline(tmp_path):
+def test_store_with_a_journal_never_runs_updates_on_the_event_loop(tmp_path):
     store = open_store(load(overrides=[f"store.data={tmp_path}"]))
     assert Core(store, SubscriptionRegistry(LimitsConfig())).try_update_inline(insert(1)) is None
     store.close()

@@ -90,7 +90,7 @@ async def brokers():
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_inline_path_is_equivalent_to_queued_path(brokers, seed):
+async def test_updates_give_same_responses_notifications_and_data_on_event_loop_as_when_queued(brokers, seed):
     inline_broker, queued_broker = brokers
     rng = Random(seed)
     for text in QUERIES if seed % 2 else rng.sample(QUERIES, 4):

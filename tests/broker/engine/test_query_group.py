@@ -85,7 +85,7 @@ def test_unchanged_results_yield_no_changes():
     assert not list(group.after_write(None, embedded()))
 
 
-def test_each_instance_gets_only_its_own_change():
+def test_subscriptions_that_differ_in_a_constant_each_get_only_their_own_changes():
     group, store = template_group(), embedded()
     instances = {
         spuid: subscribe(group, room, spuid, store) for spuid, room in (("1", "a"), ("2", "b"), ("3", "a"))
@@ -102,7 +102,7 @@ def test_each_instance_gets_only_its_own_change():
     assert group.initial_results(QUERIES["a"], instances["1"], store).bag().total() == 2
 
 
-def test_instance_is_served_until_its_last_subscription_ends():
+def test_query_in_a_shared_group_gets_changes_until_its_last_subscription_ends():
     group, store = template_group(), embedded()
     instance = subscribe(group, "a", "1", store)
     assert subscribe(group, "a", "2", store) == instance
@@ -116,7 +116,7 @@ def test_instance_is_served_until_its_last_subscription_ends():
 
 
 @pytest.mark.parametrize("spuids", [["1"], ["1", "2"], ["1", "2", "3"]])
-def test_spu_learns_of_an_instance_at_its_first_and_last_subscription(spuids):
+def test_evaluator_adds_a_query_at_its_first_subscription_and_removes_it_after_its_last(spuids):
     group, calls = template_group(), []
     instance = group.template_instance_for(analyze_query(QUERIES["a"]))
     group.spu.add_template_instance = lambda instance: calls.append(("join", instance))
@@ -148,7 +148,7 @@ def test_removing_an_unknown_subscription_raises_key_error():
     assert [subscription.spuid for subscription in group.subscriptions] == ["1", "2"]
 
 
-def test_example_query_belongs_to_a_current_subscription():
+def test_example_query_of_a_group_is_that_of_a_current_subscription_or_none_if_empty():
     group = template_group()
     assert group.example_query is None
     instance = subscribe(group, "b", "1")

@@ -138,7 +138,7 @@ async def test_close_does_not_wait_for_a_stuck_reader_thread(running, caplog):
     assert engine.scheduler.pending_query_count == 0
 
 
-async def test_close_does_not_wait_for_a_stuck_core_thread(running, caplog):
+async def test_scheduler_close_does_not_wait_for_a_stuck_update(running, caplog):
     engine = running()
     engine.gate.clear()
     task = engine.submit(insert(1))

@@ -236,7 +236,7 @@ async def test_error_after_the_first_bytes_is_raised_after_the_sent_chunks():
     await query.wait_for_thread()
 
 
-async def test_wait_finished_discards_chunks_and_raises_late_errors():
+async def test_waiting_for_a_stream_to_finish_discards_its_chunks_and_raises_late_errors():
     await RunningQuery(write_100_chunks).answer.wait_finished()
 
     def fail(query):

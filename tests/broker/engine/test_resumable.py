@@ -68,7 +68,7 @@ def test_lost_connections_expire_in_order_with_a_single_timer():
     assert clock.due == []
 
 
-def test_oldest_connections_are_dropped_beyond_the_resumable_limit():
+def test_oldest_lost_connections_are_dropped_when_too_many_subscriptions_await_resumption():
     registry, _, expired = make_registry(resumable=4)
     lose_connection(registry, 1, "a", "b")
     lose_connection(registry, 2, "c")
@@ -83,7 +83,7 @@ def test_oldest_connections_are_dropped_beyond_the_resumable_limit():
     ) == ([1, 2, 3, 4], 0, {}, {})
 
 
-def test_pinned_connection_outlives_its_timeout_and_the_limit():
+def test_lost_connection_with_suspended_expiry_survives_its_timeout_and_the_size_limit():
     registry, clock, expired = make_registry(resume_s=10, resumable=1)
     send_queue = lose_connection(registry, 1, "a")
     registry.suspend_expiry(1)
@@ -148,7 +148,7 @@ def test_close_cancels_the_expiry_timer():
     assert (clock.due, len(registry)) == ([], 0)
 
 
-def test_subscription_has_no_owner_for_another_client():
+def test_looking_up_a_subscription_under_another_client_id_finds_no_owner():
     registry, _, _ = make_registry()
     registry.set_subscription_owner("a", 1, "lamp")
     assert (

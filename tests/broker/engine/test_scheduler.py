@@ -68,7 +68,7 @@ async def test_failed_flush_does_not_affect_other_subscribers(running):
     assert other.flushed == 2
 
 
-async def test_event_loop_does_not_wait_for_a_stalled_core(running):
+async def test_event_loop_keeps_queueing_updates_while_the_update_thread_is_stalled(running):
     engine = running()
     engine.gate.clear()
     requests = [insert(number) for number in range(10)]
@@ -81,7 +81,7 @@ async def test_event_loop_does_not_wait_for_a_stalled_core(running):
     assert engine.order == requests
 
 
-async def test_response_waits_for_the_sync_if_fsync_is_always(running, tmp_path):
+async def test_update_response_waits_until_the_journal_is_on_disk_if_fsync_is_always(running, tmp_path):
     store = open_store(load(overrides=[f"store.data={tmp_path}", "journal.fsync=always"]))
     engine = running(store=store)
     await engine.scheduler.enqueue_update(insert(1))
@@ -128,7 +128,9 @@ async def test_request_that_times_out_in_the_queue_is_not_executed(running, adva
     assert engine.scheduler.statistics.failed_request_count == 1
 
 
-async def test_leave_ignores_the_timeout_and_the_queue_limit(running, advance):
+async def test_disconnect_ends_subscriptions_even_if_the_queue_is_full_and_its_timeout_passes(
+    running, advance
+):
     """A subscription must not outlive its connection."""
     engine = running(timeout_s=100, queue_size=1)
     send_queue, subscriber = await engine.subscribed()
@@ -171,7 +173,9 @@ async def test_canceled_sender_does_not_cancel_its_update(running):
         (GraphStoreWrite(GraphStoreOperation.DROP, f"{EX}x"), RequestError),
     ],
 )
-async def test_core_error_is_raised_to_the_sender_and_later_requests_succeed(running, request_, error):
+async def test_error_of_a_failed_request_is_raised_to_its_sender_and_later_requests_succeed(
+    running, request_, error
+):
     engine = running()
     with pytest.raises(error):
         await engine.scheduler.submit(request_)
@@ -202,7 +206,7 @@ class Panic(BaseException):
     """A stand-in for the BaseException that PyO3 raises after a panic."""
 
 
-async def test_panic_does_not_stop_the_core_thread(running, caplog):
+async def test_rust_panic_fails_one_update_and_later_updates_succeed(running, caplog):
     engine = running()
     apply = engine.store.apply_update
 
@@ -217,7 +221,7 @@ async def test_panic_does_not_stop_the_core_thread(running, caplog):
     assert await engine.scheduler.submit(insert(1)) == UpdateResult()
 
 
-async def test_leave_after_close_queues_nothing(running):
+async def test_removing_a_subscriber_after_the_scheduler_closed_queues_no_request(running):
     engine = running()
     subscriber = engine.scheduler.add_subscriber(Inbox())
     await engine.scheduler.close()
@@ -226,7 +230,7 @@ async def test_leave_after_close_queues_nothing(running):
     assert engine.scheduler.subscriber_count == 0
 
 
-async def test_subscriber_ids_are_unique_and_limited_by_sockets(running):
+async def test_subscribers_beyond_the_socket_limit_are_refused_and_ids_are_never_reused(running):
     engine = running(LimitsConfig(sockets=2))
     first, second = (engine.scheduler.add_subscriber(Inbox()) for _ in range(2))
     with pytest.raises(TooManyRequests, match=r"limits\.sockets"):

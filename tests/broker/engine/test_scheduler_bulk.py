@@ -40,7 +40,7 @@ async def test_bulk_request_runs_immediately_if_nothing_else_waits(running):
     assert update_numbers(engine.order) == list(range(20))
 
 
-async def test_bulk_request_stops_yielding_after_bulk_wait_s(running, advance):
+async def test_bulk_request_runs_ahead_of_ordinary_ones_after_its_maximum_wait(running, advance):
     engine = running(bulk_wait_s=100, timeout_s=600)
     engine.gate.clear()
     first = engine.submit(numbered_update(0))
@@ -79,7 +79,7 @@ async def test_query_that_waits_too_long_for_a_thread_is_not_evaluated(running, 
         await late
 
 
-async def test_results_beyond_answer_bytes_fail_before_or_after_the_first_chunk(running):
+async def test_query_results_over_the_byte_limit_raise_too_large_even_in_mid_stream(running):
     engine = running(limits=LimitsConfig(answer_bytes=1000))
     with pytest.raises(RequestTooLarge, match=r"limits\.answer_bytes"):
         await engine.scheduler.query(MANY, choose_first_format)

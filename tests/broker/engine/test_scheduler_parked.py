@@ -69,7 +69,9 @@ async def parked_subscribes():
     await scheduler.close(1)
 
 
-async def test_background_initial_results_precede_their_changes(parked_subscribes):
+async def test_initial_results_evaluated_in_the_background_are_delivered_before_later_changes(
+    parked_subscribes,
+):
     scheduler, send_queue, subscribes = parked_subscribes
     await scheduler.submit(insert(1))
     await asyncio.gather(*subscribes)
@@ -77,7 +79,9 @@ async def test_background_initial_results_precede_their_changes(parked_subscribe
         assert [message.sequence for message in send_queue.messages if message.spuid == spuid] == [0, 1]
 
 
-async def test_parked_subscribes_fill_the_queue_for_subscribers_but_not_for_publishers(parked_subscribes):
+async def test_queue_full_of_subscribes_awaiting_results_refuses_subscribes_but_accepts_updates(
+    parked_subscribes,
+):
     scheduler, _, subscribes = parked_subscribes
     with pytest.raises(TooManyRequests):
         await scheduler.submit(SubscribeRequest(ALL, 1))
@@ -85,7 +89,7 @@ async def test_parked_subscribes_fill_the_queue_for_subscribers_but_not_for_publ
     await asyncio.gather(*subscribes)
 
 
-async def test_parked_subscribes_do_not_count_as_a_stalled_core(parked_subscribes):
+async def test_subscribes_awaiting_initial_results_do_not_count_as_a_stalled_write_queue(parked_subscribes):
     scheduler, _, _ = parked_subscribes
     later = write_queue.time.monotonic() + 100
     with patch.object(write_queue, "time", SimpleNamespace(monotonic=lambda: later)):

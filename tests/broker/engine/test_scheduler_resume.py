@@ -118,7 +118,7 @@ async def test_resume_takes_over_from_a_connection_that_still_seems_open(running
     assert engine.scheduler.subscriber_count == 1
 
 
-async def test_updates_queued_before_a_resume_count_as_missed(running):
+async def test_updates_queued_before_a_resume_are_delivered_in_its_catch_up_notification(running):
     engine = running(limits=LIMITS)
     old = FakeConnection(engine)
     first = await old.subscribe()
@@ -152,7 +152,7 @@ async def test_updates_queued_before_a_resume_count_as_missed(running):
         lambda resume: replace(resume, last_sequence_number=-1),
     ],
 )
-async def test_resume_with_unknown_spuid_or_sequence_starts_a_new_subscription(running, change):
+async def test_resume_with_unknown_subscription_id_or_sequence_starts_a_new_subscription(running, change):
     engine = running(limits=LIMITS)
     old = FakeConnection(engine)
     first = await old.subscribe()
@@ -207,7 +207,7 @@ async def test_non_resumable_subscription_ends_with_its_connection(running):
     ).sequence == 0
 
 
-async def test_non_resumable_subscription_cannot_be_taken_over_by_its_spuid(running):
+async def test_non_resumable_subscription_cannot_be_taken_over_by_a_client_that_knows_its_id(running):
     engine = running(limits=LIMITS)
     client, thief = FakeConnection(engine), FakeConnection(engine)
     first = await client.subscribe(resumable=False)
@@ -227,7 +227,7 @@ async def test_clean_close_ends_resumable_subscriptions_immediately(running):
     assert engine.scheduler.lost_connections.find_subscription_owner(first.spuid) is None
 
 
-async def test_lost_subscription_ends_after_resume_s(running, advance):
+async def test_subscription_of_a_lost_connection_ends_after_the_resume_timeout(running, advance):
     limits = LimitsConfig(resume_s=100)
     engine = running(limits=limits, timeout_s=600)
     client = FakeConnection(engine, limits)
@@ -284,7 +284,7 @@ async def test_oldest_lost_subscriptions_end_beyond_the_resumable_limit(running)
     assert (await engine.scheduler.submit(insert(1))).notification_count == 3
 
 
-async def test_subscription_ends_if_the_new_connection_is_lost_before_the_response(running):
+async def test_subscription_ends_if_the_resuming_connection_is_lost_before_the_response(running):
     engine = running(limits=LIMITS)
     old = FakeConnection(engine)
     first = await old.subscribe()
@@ -330,7 +330,7 @@ async def test_resume_falls_back_to_initial_results_if_missed_changes_overflow_w
     assert (await engine.scheduler.submit(insert(99))).notification_count == 1
 
 
-async def test_unsubscribed_subscription_is_not_retained(running):
+async def test_unsubscribed_subscription_is_not_kept_for_resumption_after_a_disconnect(running):
     engine = running(limits=LIMITS)
     client = FakeConnection(engine)
     first = await client.subscribe()
@@ -349,7 +349,7 @@ async def test_resume_on_the_same_connection_starts_a_new_subscription(running):
     assert (await engine.scheduler.submit(insert(1))).notification_count == 1
 
 
-async def test_resume_counts_toward_the_connection_limit_but_not_twice_for_the_broker(running):
+async def test_resumed_subscription_counts_toward_connection_limit_but_only_once_toward_the_total(running):
     limits = LimitsConfig(subscriptions=2, subscriptions_per_socket=1)
     engine = running(limits=limits)
     clients = [FakeConnection(engine, limits) for _ in range(2)]
@@ -365,7 +365,7 @@ async def test_resume_counts_toward_the_connection_limit_but_not_twice_for_the_b
     ).sequence == 1
 
 
-async def test_lost_subscription_whose_spu_fails_cannot_be_resumed(running):
+async def test_subscription_whose_query_fails_while_disconnected_cannot_be_resumed(running):
     engine = running(limits=LIMITS)
     client = FakeConnection(engine)
     first = await client.subscribe()

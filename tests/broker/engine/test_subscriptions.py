@@ -32,7 +32,7 @@ def make_registry(**limits):
     return SubscriptionRegistry(LimitsConfig(**limits), create_full_spu=ScriptedSpu)
 
 
-def test_equal_queries_share_a_group():
+def test_subscriptions_to_equal_queries_share_one_query_group():
     registry = make_registry()
     for subscriber in (1, 1, 2):
         subscribe(registry, QUERY_A, subscriber)
@@ -60,7 +60,7 @@ def test_queries_with_another_text_or_dataset_get_separate_groups(other):
     assert registry.query_group_count == 2
 
 
-def test_group_without_subscriptions_is_not_registered():
+def test_query_group_without_subscriptions_is_not_registered():
     registry = make_registry()
     first, _ = registry.find_or_create_query_group(QUERY_A)
     assert (len(registry), registry.query_group_count, list(registry.find_affected_query_groups(None))) == (
@@ -71,7 +71,7 @@ def test_group_without_subscriptions_is_not_registered():
     assert registry.find_or_create_query_group(QUERY_A)[0] is not first
 
 
-def test_subscriptions_get_unique_sepa_ids_and_start_at_sequence_zero():
+def test_subscriptions_get_unique_ids_and_start_at_sequence_zero():
     registry = make_registry()
     created = [subscribe(registry, QUERY_A, 7, "a") for _ in range(50)]
     assert len({subscription.spuid for subscription in created}) == 50
@@ -138,7 +138,7 @@ def test_subscription_beyond_a_limit_is_refused_until_another_ends(limits, said)
     subscribe(registry, QUERY_B, 1)
 
 
-def test_empty_delta_affects_no_group_and_unknown_delta_affects_all():
+def test_empty_change_affects_no_subscribed_query_and_unknown_change_affects_all():
     registry = make_registry()
     for query in (QUERY_A, QUERY_B):
         subscribe(registry, query, 1)
@@ -152,7 +152,7 @@ def test_empty_delta_affects_no_group_and_unknown_delta_affects_all():
     assert len(registry) == 0
 
 
-def test_replacing_subscription_does_not_count_toward_the_broker_limit():
+def test_subscription_that_replaces_an_existing_one_is_admitted_at_the_subscription_limit():
     registry = make_registry(subscriptions=1)
     spuid = subscribe(registry, QUERY_A, 1).spuid
     with pytest.raises(TooManyRequests):
@@ -163,7 +163,7 @@ def test_replacing_subscription_does_not_count_toward_the_broker_limit():
 
 
 @pytest.mark.parametrize("resume", [SubscriptionResumePoint("unknown", 0), SubscriptionResumePoint("", None)])
-def test_transfer_needs_a_known_spuid_and_a_sequence_number(resume):
+def test_transfer_to_a_new_connection_is_refused_without_a_known_id_and_a_sequence_number(resume):
     registry = make_registry()
     spuid = subscribe(registry, QUERY_A, 1).spuid
     resume = resume if resume.spuid else SubscriptionResumePoint(spuid, None)
@@ -266,7 +266,7 @@ TestRegistryMatchesModel = RegistryMachine.TestCase
 TestRegistryMatchesModel.settings = settings(max_examples=examples(50), stateful_step_count=30, deadline=None)
 
 
-def test_subscriptions_and_groups_are_counted_by_strategy_and_form():
+def test_subscriptions_and_query_groups_are_counted_by_evaluation_strategy_and_query_form():
     registry = SubscriptionRegistry(LimitsConfig(), analyze=analyze_query)
     one, like, whole = (
         Query("SELECT ?o { <urn:a> <urn:p> ?o }"),

@@ -62,7 +62,7 @@ def sent(journal):
     return b"".join(encoded for _, encoded in journal.read().encoded_records()) + encode_heartbeat(3)
 
 
-def test_flipped_bit_never_yields_a_wrong_message(sent):
+def test_flipped_bit_in_the_replication_stream_never_yields_a_wrong_message(sent):
     expected = JournalFeedParser(MAX_RECORD_BYTES).feed(sent)
     for index in range(len(sent)):
         corrupted = bytearray(sent)
@@ -75,7 +75,7 @@ def test_flipped_bit_never_yields_a_wrong_message(sent):
         assert len(messages) < len(expected)
 
 
-def test_oversized_record_is_rejected_from_its_header(sent):
+def test_oversized_replicated_record_is_rejected_as_soon_as_its_header_arrives(sent):
     with pytest.raises(ValueError, match="header"):
         JournalFeedParser(10).feed(sent[:60])
 
@@ -147,7 +147,7 @@ def test_truncated_snapshot_stream_is_rejected(tmp_path, cut):
         load_snapshot(io.BytesIO(sent[:cut]), pyoxigraph.Store())
 
 
-def test_streaming_fails_without_a_snapshot_or_the_first_record(tmp_path):
+def test_snapshot_streaming_fails_if_no_snapshot_is_intact_and_early_records_are_deleted(tmp_path):
     config = JournalConfig(segment_bytes=200, keep_bytes=0, snapshots_kept=1)
     journal = Journal.open(tmp_path, config)
     store = pyoxigraph.Store()

@@ -32,7 +32,7 @@ def read_sequences(journal, after=0):
         return [entry.sequence_number for entry in reader]
 
 
-def test_new_journal_has_no_records_or_segments(journal):
+def test_new_journal_has_no_records_and_no_segment_files(journal):
     assert (
         journal.last_sequence_number,
         journal.committed_sequence_number,
@@ -84,7 +84,7 @@ def test_readers_see_only_committed_records(journal):
     assert read_sequences(journal) == [1, 2]
 
 
-def test_undo_removes_the_record_and_reuses_its_number(journal):
+def test_undoing_an_append_removes_the_record_and_reuses_its_sequence_number(journal):
     record(journal, [replacement(1)])
     before = journal.statistics()
     journal.append(replacement(2), "", 0)
@@ -152,7 +152,7 @@ def test_reopened_journal_continues_in_the_last_segment(journal, tmp_path):
     reopened.close()
 
 
-def test_torn_tail_of_any_length_is_truncated_on_open():
+def test_partly_written_last_record_is_truncated_when_the_journal_is_opened():
     with fresh_directory() as directory:
         journal = Journal.open(directory, CONFIG)
         record(journal, replacements(3).deltas)
@@ -184,7 +184,7 @@ def test_damaged_journal_fails_to_open_and_releases_the_lock(journal, tmp_path):
             Journal.open(tmp_path, CONFIG)
 
 
-def test_incomplete_header_before_the_last_segment_is_damage(journal, tmp_path):
+def test_journal_fails_to_open_if_an_earlier_segment_file_has_an_incomplete_header(journal, tmp_path):
     record(journal, replacements(20).deltas)
     journal.close()
     segment_starts = list_segment_start_sequences(tmp_path)
@@ -193,7 +193,9 @@ def test_incomplete_header_before_the_last_segment_is_damage(journal, tmp_path):
         Journal.open(tmp_path, CONFIG)
 
 
-def test_segment_before_a_headerless_segment_must_be_complete(journal, tmp_path):
+def test_last_segment_file_without_a_header_is_dropped_only_if_the_previous_one_is_complete(
+    journal, tmp_path
+):
     """A segment starts only after its predecessor was synced, so the predecessor cannot be torn."""
     record(journal, replacements(3).deltas)
     journal.close()
@@ -223,7 +225,7 @@ def test_sequence_numbers_of_deleted_segments_are_not_reused(journal, tmp_path):
     reopened.close()
 
 
-def test_new_oxigraph_version_starts_a_new_segment(journal, tmp_path, monkeypatch):
+def test_oxigraph_version_change_makes_the_journal_start_a_new_segment_file(journal, tmp_path, monkeypatch):
     """Each segment must have lines of one version, so that they can be normalized."""
     record(journal, replacements(2).deltas)
     journal.close()
@@ -250,7 +252,7 @@ def test_new_oxigraph_version_starts_a_new_segment(journal, tmp_path, monkeypatc
 @pytest.mark.parametrize(
     ("policy", "due"), [("always", [True, True]), ("interval", [False, True]), ("never", [False, False])]
 )
-def test_fsync_policy_decides_when_a_sync_is_due(tmp_path, policy, due):
+def test_sync_is_due_at_once_after_the_interval_or_never_as_the_fsync_setting_says(tmp_path, policy, due):
     journal = Journal.open(tmp_path, JournalConfig(fsync=policy, fsync_s=10))
     journal.sync(100)
     assert not journal.is_sync_due(1000)
@@ -312,7 +314,7 @@ def test_journal_cannot_be_opened_twice(journal, tmp_path):
     Journal.open(tmp_path, CONFIG).close()
 
 
-def test_unwritable_directory_fails_on_open(tmp_path, monkeypatch):
+def test_opening_a_journal_in_an_unwritable_directory_raises_store_error(tmp_path, monkeypatch):
     (tmp_path / "journal").touch()
     with pytest.raises(StoreError, match="can't be written into"):
         Journal.open(tmp_path, CONFIG)
@@ -321,7 +323,7 @@ def test_unwritable_directory_fails_on_open(tmp_path, monkeypatch):
     Journal.open(tmp_path, CONFIG).close()
 
 
-def test_retention_deletes_only_segments_that_snapshots_cover(tmp_path):
+def test_retention_deletes_only_segment_files_whose_records_are_in_a_snapshot(tmp_path):
     config = JournalConfig(segment_bytes=1000, keep_bytes=3000, snapshots_kept=2)
     journal = Journal.open(tmp_path, config)
     store = pyoxigraph.Store()
@@ -339,7 +341,7 @@ def test_retention_deletes_only_segments_that_snapshots_cover(tmp_path):
     journal.close()
 
 
-def test_snapshot_is_due_after_the_configured_bytes_across_restarts(tmp_path):
+def test_snapshot_is_due_once_the_journal_grew_by_the_configured_bytes_even_after_restart(tmp_path):
     config = JournalConfig(segment_bytes=1000, snapshot_bytes=2000)
     journal, store = Journal.open(tmp_path, config), pyoxigraph.Store()
     numbers = itertools.count(1)

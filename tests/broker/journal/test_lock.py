@@ -12,7 +12,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import DirectoryLock
 
 
-def test_second_lock_fails_and_names_the_holding_process(tmp_path):
+def test_second_lock_on_a_data_directory_fails_and_names_the_holding_process(tmp_path):
     lock = DirectoryLock(tmp_path / "data")
     with pytest.raises(StoreError, match=f"data is in use by another broker \\(process {os.getpid()}\\)"):
         DirectoryLock(tmp_path / "data")

@@ -20,7 +20,7 @@ def utc_time(seconds):
     return datetime.fromtimestamp(seconds, UTC)
 
 
-def test_sequence_number_is_returned_unchanged(tmp_path):
+def test_point_in_time_given_as_a_sequence_number_is_returned_unchanged(tmp_path):
     assert find_sequence_number_at(tmp_path, 17) == 17
 
 
@@ -34,7 +34,7 @@ def test_time_maps_to_the_last_record_at_or_before_it(journal, tmp_path):
     assert find_sequence_number_at(tmp_path, utc_time(99999)) == 30
 
 
-def test_time_needs_a_time_zone_and_accepts_any(journal, tmp_path):
+def test_lookup_by_time_accepts_any_time_zone_and_rejects_a_naive_datetime(journal, tmp_path):
     record(journal, replacements(3).deltas, now=1000)
     from datetime import timezone
 
@@ -43,14 +43,14 @@ def test_time_needs_a_time_zone_and_accepts_any(journal, tmp_path):
         find_sequence_number_at(tmp_path, datetime(2026, 1, 1))  # noqa: DTZ001 - deliberately naive
 
 
-def test_equal_timestamps_map_to_the_last_such_record(journal, tmp_path):
+def test_time_shared_by_several_records_maps_to_the_last_of_them(journal, tmp_path):
     for delta in replacements(10).deltas:
         record(journal, [delta], now=1000)
     assert find_sequence_number_at(tmp_path, utc_time(1000)) == 10
     assert find_sequence_number_at(tmp_path, utc_time(999)) == 0
 
 
-def test_empty_directory_maps_every_time_to_zero(tmp_path):
+def test_lookup_by_time_in_an_empty_directory_returns_sequence_number_zero(tmp_path):
     assert find_sequence_number_at(tmp_path, utc_time(1000)) == 0
 
 
@@ -60,7 +60,9 @@ def test_headerless_segment_is_ignored_in_a_time_lookup(journal, tmp_path):
     assert find_sequence_number_at(tmp_path, utc_time(2000)) == 3
 
 
-def test_time_before_retained_records_uses_a_snapshot_or_fails(journal, tmp_path):
+def test_time_before_the_oldest_record_maps_to_an_earlier_snapshot_and_fails_if_none_exists(
+    journal, tmp_path
+):
     store = pyoxigraph.Store()
     deltas = replacements(40).deltas
     record(journal, deltas[:20], store, now=1000)
@@ -81,7 +83,7 @@ def test_time_before_retained_records_uses_a_snapshot_or_fails(journal, tmp_path
         find_sequence_number_at(tmp_path, utc_time(1500))
 
 
-def test_without_segments_only_times_after_the_snapshot_resolve(journal, tmp_path):
+def test_without_journal_files_lookup_by_time_succeeds_only_for_times_after_the_snapshot(journal, tmp_path):
     store = pyoxigraph.Store()
     record(journal, replacements(3).deltas, store, now=1000)
     take_snapshot(journal, store, JournalConfig(), 1500)

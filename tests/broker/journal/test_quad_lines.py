@@ -68,13 +68,13 @@ def test_oxigraph_bulk_load_relabels_blank_nodes():
     assert list(store) != [quad]
 
 
-def test_quads_beyond_one_batch_round_trip():
+def test_25000_quads_round_trip_through_nquads():
     quad_set = frozenset(Quad(BlankNode(f"n{n}"), NamedNode(EX), Literal("x")) for n in range(25_000))
     assert frozenset(parse_quads(serialize_quads(quad_set))) == quad_set
 
 
 @pytest.mark.parametrize("code", ["003E", "005C", "000A"])
-def test_iri_that_cannot_round_trip_is_rejected(code):
+def test_iri_with_characters_that_would_corrupt_an_nquads_line_is_rejected(code):
     """An IRI from a lenient parser must not corrupt the journal."""
     text = f"<http://a\\u{code}b> <http://p> <http://o> .".encode()
     (quad,) = pyoxigraph.parse(text, format=RdfFormat.N_QUADS, lenient=True)
@@ -108,7 +108,7 @@ def test_graph_names_round_trip(graph):
     assert parse_graph_name(format_graph_name(graph)) == graph
 
 
-def test_named_graphs_exclude_the_default_graph():
+def test_graph_names_collected_from_quads_exclude_the_default_graph():
     node = NamedNode(EX)
     blank = BlankNode("g")
     quad_set = [Quad(node, node, node), Quad(node, node, node, node), Quad(node, node, node, blank)]

@@ -24,7 +24,7 @@ def test_directory_without_a_journal_has_no_records(tmp_path):
         assert read_sequences(reader) == []
 
 
-def test_reader_starts_after_any_sequence_number(journal, tmp_path):
+def test_reader_yields_only_the_records_after_the_given_sequence_number(journal, tmp_path):
     record(journal, replacements(30).deltas)
     for after in range(33):
         with JournalReader(tmp_path, after) as reader:
@@ -43,7 +43,7 @@ def test_iterating_again_continues_with_new_records(journal):
         assert read_sequences(reader) == list(range(11, 31))
 
 
-def test_torn_tail_is_skipped_and_counted(journal, tmp_path):
+def test_partly_written_last_record_is_skipped_and_its_bytes_are_counted(journal, tmp_path):
     record(journal, replacements(3).deltas)
     with segment_path(tmp_path, 1).open("ab") as file:
         file.write(b"TWJr, the beginning of")
@@ -52,7 +52,7 @@ def test_torn_tail_is_skipped_and_counted(journal, tmp_path):
         assert reader.incomplete_tail_bytes == 22
 
 
-def test_missing_middle_segment_is_damage(journal, tmp_path):
+def test_missing_middle_segment_file_raises_journal_damaged(journal, tmp_path):
     record(journal, replacements(30).deltas)
     segment_starts = list_segment_start_sequences(tmp_path)
     segment_path(tmp_path, segment_starts[2]).unlink()
@@ -65,7 +65,7 @@ def test_missing_middle_segment_is_damage(journal, tmp_path):
         assert reader.next_sequence_number == segment_starts[2]
 
 
-def test_truncated_middle_segment_is_damage(journal, tmp_path):
+def test_truncated_middle_segment_file_raises_journal_damaged(journal, tmp_path):
     record(journal, replacements(30).deltas)
     original = segment_path(tmp_path, 1).read_bytes()
     segment_path(tmp_path, 1).write_bytes(original[:-1])
@@ -103,7 +103,7 @@ def test_segment_deleted_between_listing_and_opening_raises_store_error(tmp_path
         read_sequences(reader)
 
 
-def test_lines_from_another_oxigraph_version_are_normalized(tmp_path, journal, monkeypatch):
+def test_nquads_written_by_another_oxigraph_version_are_normalized_when_read(tmp_path, journal, monkeypatch):
     record(journal, [replacement(1)])
     monkeypatch.setattr(reader_module, "OXIGRAPH_VERSION", "9.9.9")
     monkeypatch.setattr(record_module, "normalize_nquads", lambda text: text.upper())
@@ -112,7 +112,7 @@ def test_lines_from_another_oxigraph_version_are_normalized(tmp_path, journal, m
     assert b"HTTP://EXAMPLE.ORG/SENSOR" in entry.inserted_nquads
 
 
-def test_unparsable_payload_with_a_valid_checksum_is_damage(tmp_path, journal, monkeypatch):
+def test_unparsable_record_with_a_valid_checksum_raises_journal_damaged(tmp_path, journal, monkeypatch):
     record(journal, [replacement(1)])
     monkeypatch.setattr(reader_module, "OXIGRAPH_VERSION", "9.9.9")
 
@@ -124,7 +124,7 @@ def test_unparsable_payload_with_a_valid_checksum_is_damage(tmp_path, journal, m
         read_sequences(reader)
 
 
-def test_damage_error_has_the_current_path_and_offset(tmp_path, journal):
+def test_corruption_error_names_the_file_and_byte_offset_being_read(tmp_path, journal):
     with JournalReader(tmp_path) as reader:
         assert reader.make_corruption_error("x").path == str(tmp_path / "journal")
         record(journal, [replacement(1)])

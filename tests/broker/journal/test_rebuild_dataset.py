@@ -110,7 +110,7 @@ def test_damaged_snapshot_is_skipped_with_a_warning(held, caplog):
         assert f"skipping snapshot {sequence}: " in caplog.text
 
 
-def test_later_snapshot_rolls_back_only_as_far_as_retained_records(held):
+def test_rebuilding_backward_from_a_later_snapshot_fails_beyond_the_oldest_retained_record(held):
     segment_starts = list_segment_start_sequences(held)
     first_retained = next(first for first in segment_starts if first > 11)
     for first in segment_starts[: segment_starts.index(first_retained)]:
@@ -127,7 +127,7 @@ def test_later_snapshot_rolls_back_only_as_far_as_retained_records(held):
         rebuild_dataset(held, first_retained - 2)
 
 
-def test_future_sequence_number_is_rejected(held):
+def test_rebuilding_up_to_a_sequence_number_beyond_the_last_record_is_rejected(held):
     with pytest.raises(StoreError, match=r"record 40.*record 41"):
         rebuild_dataset(held, 41)
 
@@ -141,7 +141,7 @@ def test_empty_directory_rebuilds_the_empty_dataset(tmp_path):
     )
 
 
-def test_rebuild_fails_without_an_intact_snapshot_or_the_first_record(held):
+def test_rebuild_fails_if_no_snapshot_is_intact_and_the_first_records_are_missing(held):
     segment_path(held, 1).unlink()
     for sequence in (10, 20, 30):
         (held / "snapshots" / f"{sequence:020}" / "manifest.json").write_bytes(b"x")
@@ -154,7 +154,7 @@ def test_rebuild_fails_without_an_intact_snapshot_or_the_first_record(held):
     assert to_world(rebuild_dataset(held)) == ModelDataset()
 
 
-def test_journal_started_on_existing_data_requires_snapshot_zero(tmp_path):
+def test_journal_started_on_existing_data_cannot_be_rebuilt_without_its_initial_snapshot(tmp_path):
     store = pyoxigraph.Store()
     write_delta(store, replacement(1))
     journal = Journal.open(tmp_path, CONFIG)
@@ -168,7 +168,7 @@ def test_journal_started_on_existing_data_requires_snapshot_zero(tmp_path):
         rebuild_dataset(tmp_path)
 
 
-def test_rebuild_fails_if_records_that_a_snapshot_may_contain_are_missing(tmp_path):
+def test_rebuild_fails_if_records_written_during_a_snapshot_are_missing(tmp_path):
     """Applying only some of them would give a dataset that never existed."""
     store = pyoxigraph.Store()
     journal = Journal.open(tmp_path, JournalConfig())
@@ -184,7 +184,7 @@ def test_rebuild_fails_if_records_that_a_snapshot_may_contain_are_missing(tmp_pa
         rebuild_dataset(tmp_path, 2)
 
 
-def test_initially_loaded_data_is_in_every_state_after_snapshot_zero_is_deleted(tmp_path):
+def test_bulk_loaded_data_is_in_every_rebuilt_state_even_after_the_first_snapshot_is_deleted(tmp_path):
     (tmp_path / "data.nt").write_text("<urn:loaded> <urn:p> <urn:o> .\n")
     with OfflineRdfLoader(tmp_path / "data", "memory") as loader, (tmp_path / "data.nt").open("rb") as source:
         loader.load(source, pyoxigraph.RdfFormat.N_TRIPLES, "http://localhost/", None)

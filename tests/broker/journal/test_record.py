@@ -47,7 +47,7 @@ def test_record_lists_the_graphs_of_its_inserted_quads():
     assert JournalRecord.from_delta(delta, 1, 0, "").to_quad_delta().created_graphs == frozenset()
 
 
-def test_large_record_is_deflated():
+def test_large_record_is_compressed_and_small_record_is_not():
     node = NamedNode(EX)
     small, large = (
         JournalRecord.from_delta(
@@ -78,6 +78,6 @@ def test_lone_surrogate_in_a_client_name_is_replaced():
 
 
 @pytest.mark.parametrize(("flags", "payload"), [(0, b"short\n"), (1, b"not deflated, of course\n")])
-def test_invalid_payload_is_rejected(flags, payload):
+def test_decoding_a_record_with_a_malformed_payload_raises_value_error(flags, payload):
     with pytest.raises(ValueError, match=r"."):
         decode_record(RecordFrame(1, 0, flags, payload))

@@ -42,7 +42,7 @@ def test_recovery_restores_quads_empty_graphs_and_blank_node_labels(history, dat
         assert result.replayed_record_count == len(history.deltas) - (snapshot_sequence or 0)
 
 
-def test_recovery_reports_its_records_and_torn_bytes(journal, tmp_path):
+def test_recovery_reports_the_counts_of_replayed_records_and_incomplete_trailing_bytes(journal, tmp_path):
     record(journal, replacements(3).deltas)
     with segment_path(tmp_path, 1).open("ab") as file:
         file.write(b"TWJr")
@@ -64,7 +64,7 @@ def test_recovery_stops_at_the_requested_sequence_number(journal, tmp_path):
 
 
 @pytest.mark.slow
-def test_recovery_handles_more_quads_than_one_chunk(journal, tmp_path):
+def test_recovery_restores_every_quad_of_a_very_large_record(journal, tmp_path):
     node = NamedNode(EX)
     quads = frozenset(
         Quad(node if n % 3 else BlankNode(), node, Literal(str(n)), node) for n in range(110_000)

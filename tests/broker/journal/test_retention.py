@@ -28,7 +28,7 @@ SEGMENTS = [StoredSegment(first, first * 1000, 100) for first in (1, 11, 21, 31)
         (15, 1000, 10, 40_000, 1),
     ],
 )
-def test_only_old_or_excess_segments_covered_by_snapshots_are_deletable(
+def test_journal_files_are_deletable_only_if_in_a_snapshot_and_over_the_age_or_size_limit(
     covered, keep_bytes, keep_s, now_ms, count
 ):
     config = JournalConfig(keep_bytes=keep_bytes, keep_s=keep_s)

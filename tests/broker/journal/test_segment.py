@@ -47,7 +47,7 @@ def read_segment(path, *, last=True):
         reader.close()
 
 
-def test_frames_are_read_in_order_with_their_timestamps(segment):
+def test_records_are_read_in_order_with_their_timestamps(segment):
     path, _ = segment
     reader = SegmentReader(path)
     assert [(frame.sequence_number, frame.time_ms) for frame in reader.iter_record_frames()] == [
@@ -58,7 +58,7 @@ def test_frames_are_read_in_order_with_their_timestamps(segment):
     reader.close()
 
 
-def test_bytes_after_the_limit_are_not_inspected(segment):
+def test_reading_up_to_a_sequence_number_ignores_garbage_after_that_record(segment):
     path, ends = segment
     with path.open("r+b") as file:
         file.seek(ends[2])
@@ -68,7 +68,7 @@ def test_bytes_after_the_limit_are_not_inspected(segment):
     reader.close()
 
 
-def test_torn_tail_of_any_length_keeps_the_earlier_records(segment):
+def test_truncated_last_record_is_skipped_and_the_earlier_records_are_read(segment):
     path, ends = segment
     for size in range(ends[2], ends[3]):
         os.truncate(path, ends[3] - 1)
@@ -80,7 +80,7 @@ def test_torn_tail_of_any_length_keeps_the_earlier_records(segment):
             assert caught.value.byte_offset == ends[2]
 
 
-def test_record_ending_in_zeros_is_a_torn_tail(segment):
+def test_last_record_ending_in_zeros_is_skipped_as_an_incomplete_write(segment):
     path, ends = segment
     original = path.read_bytes()
     for size in range(ends[2], ends[3]):
@@ -88,7 +88,7 @@ def test_record_ending_in_zeros_is_a_torn_tail(segment):
         assert read_segment(path) == ([1, 2], ends[3] - ends[2])
 
 
-def test_more_trailing_zeros_than_one_read_chunk_are_a_torn_tail(segment):
+def test_megabytes_of_trailing_zeros_are_skipped_as_an_incomplete_write(segment):
     path, ends = segment
     os.truncate(path, ends[3] + 3_000_000)
     assert read_segment(path) == ([1, 2, 3], 3_000_000)
@@ -109,7 +109,7 @@ def test_flipped_bit_in_any_byte_is_reported_with_its_record_offset(segment):
         original[index] ^= 1 << index % 8
 
 
-def test_incomplete_header_is_a_torn_tail_only_in_the_last_segment(segment):
+def test_incomplete_file_header_is_tolerated_only_in_the_last_segment_file(segment):
     path, _ = segment
     original = path.read_bytes()
     for size in range(SEGMENT_HEADER_BYTES):
@@ -139,7 +139,7 @@ def test_renamed_segment_is_rejected(segment):
         read_header(path.with_name(f"{7:020}.twj"))
 
 
-def test_newer_format_version_is_rejected(segment):
+def test_segment_file_with_a_newer_format_version_is_rejected(segment):
     path, _ = segment
     header = bytearray(encode_segment_header(1, 0))
     struct.pack_into("<I", header, 8, 2)
@@ -149,7 +149,7 @@ def test_newer_format_version_is_rejected(segment):
         read_segment(path)
 
 
-def test_record_out_of_sequence_is_damage(segment):
+def test_skipped_record_number_raises_journal_damaged(segment):
     path, ends = segment
     original = path.read_bytes()
     path.write_bytes(original[: ends[1]] + original[ends[2] :])
@@ -158,7 +158,7 @@ def test_record_out_of_sequence_is_damage(segment):
     assert caught.value.byte_offset == ends[1]
 
 
-def test_segment_reader_continues_after_more_is_appended(segment):
+def test_segment_reader_yields_records_appended_after_it_reached_the_end(segment):
     path, ends = segment
     original = path.read_bytes()
     path.write_bytes(original[: ends[1] + 20])

@@ -37,7 +37,7 @@ def test_appends_are_contiguous_and_update_the_size(writer):
     assert writer.size == SEGMENT_HEADER_BYTES + 6
 
 
-def test_short_writes_are_continued(writer, monkeypatch):
+def test_append_writes_all_bytes_even_if_os_write_accepts_only_a_part(writer, monkeypatch):
     real_write = os.write
     monkeypatch.setattr(os, "write", lambda fd, data: real_write(fd, data[:2]))
     writer.append(b"seven77")
@@ -98,7 +98,7 @@ def test_failed_segment_creation_leaves_no_file(tmp_path, monkeypatch):
         SegmentWriter.create(tmp_path / "absent", 1, 0)
 
 
-def test_reopen_truncates_to_the_given_size(writer):
+def test_reopening_a_segment_file_truncates_it_to_the_given_size(writer):
     writer.append(b"onetwo")
     reopened = SegmentWriter.reopen(writer.path, SEGMENT_HEADER_BYTES + 3)
     reopened.append(b"2")
@@ -134,7 +134,7 @@ def limit_file_size(size):
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
 
 
-def test_append_beyond_the_file_size_limit_leaves_no_trace(tmp_path):
+def test_append_beyond_the_file_size_limit_fails_and_leaves_the_journal_unchanged(tmp_path):
     journal = Journal.open(tmp_path, JournalConfig())
     record(journal, replacements(3).deltas)
     size = segment_path(tmp_path, 1).stat().st_size
@@ -165,7 +165,7 @@ def small_disk(tmp_path):
     subprocess.run(["umount", "-l", str(path)], check=True)
 
 
-def test_full_disk_keeps_exactly_the_acknowledged_records(small_disk):
+def test_journal_on_a_full_disk_keeps_exactly_the_acknowledged_records(small_disk):
     journal = Journal.open(small_disk, JournalConfig(segment_bytes=100_000))
     number = 0
 

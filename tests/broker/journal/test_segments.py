@@ -36,7 +36,7 @@ def describe_segments(segments):
     ]
 
 
-def test_full_segment_is_followed_by_a_new_segment(segments, tmp_path):
+def test_append_starts_a_new_segment_file_when_the_current_one_is_full(segments, tmp_path):
     size = len(encode_segment_header(1, 0)) + 101
     assert describe_segments(segments) == [(1, 1000, size), (2, 2000, size), (3, 3000, size)]
     assert (segments.first_sequence_number, segments.count, segments.total_bytes) == (1, 3, 3 * size)
@@ -49,7 +49,7 @@ def test_full_segment_is_followed_by_a_new_segment(segments, tmp_path):
     ]
 
 
-def test_retention_deletes_segments_up_to_the_covered_sequence(segments, tmp_path):
+def test_retention_deletes_segment_files_up_to_the_given_record_but_keeps_the_newest(segments, tmp_path):
     assert segments.apply_retention(0, 9000) == 0
     assert segments.apply_retention(1, 9000) == 1
     assert segments.first_sequence_number == 2
@@ -58,14 +58,14 @@ def test_retention_deletes_segments_up_to_the_covered_sequence(segments, tmp_pat
     assert list_segment_start_sequences(tmp_path) == [3]
 
 
-def test_append_is_rejected_after_a_failure(segments, tmp_path, monkeypatch):
+def test_append_is_rejected_after_an_earlier_write_error(segments, tmp_path, monkeypatch):
     monkeypatch.setattr(segments, "_write_error_message", "the disk is gone")
     with pytest.raises(StoreError, match="the disk is gone"):
         segments.append(b"x", 4, 0)
     assert list_segment_start_sequences(tmp_path) == [1, 2, 3]
 
 
-def test_reopening_finds_the_last_record_or_reports_damage(journal, tmp_path):
+def test_reopening_finds_the_last_record_and_raises_if_its_checksum_is_wrong(journal, tmp_path):
     record(journal, replacements(12).deltas, now=1000)
     journal.close()
     reopened = SegmentFiles(tmp_path, JournalConfig())

@@ -81,7 +81,9 @@ def inspect_snapshot(directory):
 
 
 @pytest.mark.parametrize("name", ["manifest.json", "part-00000.nq.gz"])
-def test_flipped_bit_in_a_snapshot_is_detected_or_harmless(snapshot, tmp_path, name):
+def test_flipped_bit_in_a_snapshot_is_detected_unless_it_leaves_the_content_unchanged(
+    snapshot, tmp_path, name
+):
     """A change to the JSON's whitespace is harmless."""
     path = snapshot.path / name
     original = bytearray(path.read_bytes())
@@ -125,13 +127,13 @@ def test_unknown_manifest_format_is_rejected():
         SnapshotManifest.decode(json.dumps(document).encode())
 
 
-def test_snapshot_from_another_oxigraph_version_is_normalized(snapshot, monkeypatch):
+def test_nquads_of_a_snapshot_from_another_oxigraph_version_are_normalized_when_read(snapshot, monkeypatch):
     monkeypatch.setattr(snapshot_module, "OXIGRAPH_VERSION", "9.9.9")
     monkeypatch.setattr(snapshot_module, "normalize_nquads", lambda text: text.upper())
     assert b"HTTP://EXAMPLE.ORG/" in b"".join(snapshot.nquads_chunks())
 
 
-def test_listing_ignores_drafts_and_other_folders(snapshot, tmp_path):
+def test_snapshot_listing_ignores_unfinished_snapshots_and_unrelated_folders(snapshot, tmp_path):
     (tmp_path / "snapshots" / f"{8:020}.draft").mkdir()
     (tmp_path / "snapshots" / "notes").mkdir()
     assert list_snapshot_sequence_numbers(tmp_path) == [7]

@@ -40,14 +40,14 @@ def test_snapshot_contains_the_entire_dataset(history):
         assert snapshot.manifest.quads == len(store)
 
 
-def test_snapshot_of_an_empty_dataset_has_no_parts(tmp_path):
+def test_snapshot_of_an_empty_dataset_has_no_data_files(tmp_path):
     snapshot = write_snapshot_draft(tmp_path, pyoxigraph.Store(), 0).publish(0, 0)
     assert to_world(snapshot) == ModelDataset()
     assert snapshot.manifest.parts == ()
 
 
 @pytest.mark.parametrize("block", [1, 100, 1000, 100_000])
-def test_snapshot_parts_end_at_line_boundaries(tmp_path, monkeypatch, block):
+def test_large_snapshot_is_split_into_files_only_at_line_boundaries(tmp_path, monkeypatch, block):
     monkeypatch.setattr(snapshot_writer, "_UNCOMPRESSED_BYTES_PER_PART_FILE", 20_000)
     monkeypatch.setattr(snapshot_writer, "_COMPRESSION_BUFFER_BYTES", block)
     store = pyoxigraph.Store()
@@ -63,7 +63,7 @@ def test_snapshot_parts_end_at_line_boundaries(tmp_path, monkeypatch, block):
     assert to_world(snapshot).quads == quads
 
 
-def test_drafts_are_not_listed_and_stale_drafts_are_removed(tmp_path):
+def test_unfinished_snapshot_is_not_listed_and_is_removed_when_the_next_one_starts(tmp_path):
     first = write_snapshot_draft(tmp_path, pyoxigraph.Store(), 1)
     assert list_snapshot_sequence_numbers(tmp_path) == []
     second = write_snapshot_draft(tmp_path, pyoxigraph.Store(), 2)
@@ -74,7 +74,7 @@ def test_drafts_are_not_listed_and_stale_drafts_are_removed(tmp_path):
         second.publish(2, 0)
 
 
-def test_publishing_replaces_a_snapshot_with_the_same_number(tmp_path):
+def test_new_snapshot_replaces_an_existing_one_with_the_same_sequence_number(tmp_path):
     store = pyoxigraph.Store()
     write_snapshot_draft(tmp_path, store, 1).publish(1, 0)
     store.add(Quad(NODE, NODE, NODE))
@@ -82,7 +82,7 @@ def test_publishing_replaces_a_snapshot_with_the_same_number(tmp_path):
     assert Snapshot.open(tmp_path, 1).manifest.quads == 1
 
 
-def test_draft_on_a_full_disk_leaves_no_files(tmp_path, monkeypatch):
+def test_snapshot_that_fails_on_a_full_disk_leaves_no_files(tmp_path, monkeypatch):
 
     def full(fd):
         raise OSError(errno.ENOSPC, "No space left on device")
@@ -95,7 +95,7 @@ def test_draft_on_a_full_disk_leaves_no_files(tmp_path, monkeypatch):
     assert list((tmp_path / "snapshots").iterdir()) == []
 
 
-def test_disk_error_during_the_dump_raises_store_error(tmp_path, monkeypatch):
+def test_disk_error_while_writing_a_snapshot_raises_store_error(tmp_path, monkeypatch):
 
     def full(path, data):
         raise OSError(errno.ENOSPC, "No space left on device")

@@ -30,7 +30,7 @@ def recover_world(directory):
     return recover(directory, store), ModelDataset.of(store)
 
 
-def test_newest_snapshots_and_their_segments_are_retained(journal, tmp_path):
+def test_only_the_newest_snapshots_and_the_journal_files_they_need_are_retained(journal, tmp_path):
     store = pyoxigraph.Store()
     for start in range(0, 40, 10):
         record(journal, replacements(start + 10).deltas[start:], store)
@@ -66,7 +66,7 @@ def test_snapshot_time_is_never_before_its_last_record(journal):
     assert take_snapshot(journal, store, CONFIG, 20).manifest.time_ms == 500_000
 
 
-def test_snapshot_waits_for_an_uncommitted_record(journal, monkeypatch):
+def test_snapshot_waits_until_a_pending_journal_record_is_committed_or_undone(journal, monkeypatch):
     """The store may already have the change, which may still be committed or undone."""
     store = pyoxigraph.Store()
     record(journal, [replacement(1)], store)
@@ -117,7 +117,7 @@ def test_failed_snapshot_leaves_existing_files_unchanged(journal, tmp_path):
     assert (list_snapshot_sequence_numbers(tmp_path), list_segment_start_sequences(tmp_path)) == before
 
 
-def test_snapshots_taken_during_updates_recover_the_final_dataset(journal, tmp_path):
+def test_recovery_from_a_snapshot_taken_during_updates_gives_the_final_dataset(journal, tmp_path):
     store = pyoxigraph.Store()
     done = threading.Event()
     manifests = []

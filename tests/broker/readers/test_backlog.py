@@ -27,7 +27,7 @@ def test_merged_deltas_give_the_final_state_even_if_applied_twice(history):
             assert ModelDataset.of(store) == history.worlds[-1]
 
 
-def test_backlog_keeps_deltas_in_order_up_to_its_limit():
+def test_backlog_keeps_unsent_changes_in_order_and_drops_them_all_on_overflow():
     deltas = [QuadDelta(frozenset([quad("a", str(n))]), frozenset()) for n in range(4)]
     backlog = UnsentDeltaBacklog(6)
     assert [backlog.add(delta) for delta in deltas] == [True, True, True, False]
@@ -41,6 +41,6 @@ def test_backlog_keeps_deltas_in_order_up_to_its_limit():
     assert unlimited_backlog.drain() == []
 
 
-def test_delta_with_an_invalid_iri_cannot_be_encoded():
+def test_encoding_a_change_with_an_invalid_iri_raises_malformed_request():
     with pytest.raises(MalformedRequest):
         encode_deltas([QuadDelta(frozenset([quad("a", odd_iri())]), frozenset())])

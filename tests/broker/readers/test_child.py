@@ -82,7 +82,7 @@ def frames(monkeypatch):
     ("likely", "first"),
     [("SELECT", (EXPECTED_QUERY_FORM_FRAME, b"")), ("ASK", (UNEXPECTED_QUERY_FORM_FRAME, b"SELECT"))],
 )
-def test_stale_files_are_reopened_without_the_broker_noticing(frames, likely, first):
+def test_query_is_silently_retried_on_a_reopened_store_if_a_store_file_vanished(frames, likely, first):
     expected_frames = [first, (RESULT_DATA_FRAME, b"o\r\n1\r\n"), (END_OF_RESULTS_FRAME, b"")]
     assert frames(FailingStore(), likely) == (expected_frames, 1)
     assert frames(FailingStore(STALE_FILE_ERROR, FileNotFoundError("No such file or directory")), likely) == (
@@ -91,12 +91,12 @@ def test_stale_files_are_reopened_without_the_broker_noticing(frames, likely, fi
     )
 
 
-def test_stale_file_error_is_reported_after_the_last_attempt(frames):
+def test_missing_store_file_error_is_reported_after_the_last_retry(frames):
     received, openings = frames(FailingStore(STALE_FILE_ERROR, STALE_FILE_ERROR, STALE_FILE_ERROR), "SELECT")
     assert received == [(ERROR_FRAME, f"RuntimeError\n{STALE_FILE_ERROR}".encode())]
     assert openings == 3
 
 
-def test_other_errors_are_reported_without_a_retry(frames):
+def test_query_error_unrelated_to_missing_store_files_is_reported_without_a_retry(frames):
     assert frames(FailingStore(OSError("no route")), "SELECT") == ([(ERROR_FRAME, b"OSError\nno route")], 1)
     assert frames(FailingStore(STALE_FILE_ERROR), "SELECT", attempts=1)[0][0][0] == ERROR_FRAME

@@ -45,7 +45,7 @@ def run_concurrently(functions, is_done):
         raise errors[0]
 
 
-def test_queries_see_complete_writes_and_every_acknowledged_write(make, kind):
+def test_concurrent_queries_see_every_acknowledged_write_and_never_a_partial_one(make, kind):
     world = make([quad("a", "0"), quad("b", "0")], count=THREADS)
     acknowledged = 0
     observed_values = []
@@ -73,7 +73,7 @@ def test_queries_see_complete_writes_and_every_acknowledged_write(make, kind):
     assert world.pool.statistics().deaths == world.pool.statistics().killed == 0
 
 
-def test_continuous_writer_does_not_starve_forks(memory):
+def test_reader_processes_still_start_while_another_thread_writes_continuously(memory):
     world = memory()
     number = 0
 

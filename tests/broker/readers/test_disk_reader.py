@@ -12,7 +12,7 @@ from triplewire.broker.readers import disk_reader
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher
 
 
-def test_shared_store_shows_the_writes_committed_before_opening(tmp_path):
+def test_store_opened_read_only_sees_only_the_writes_committed_before_opening(tmp_path):
     path = tmp_path / "s"
     store = pyoxigraph.Store(str(path))
     store.add(quad("a", "1"))
@@ -22,7 +22,7 @@ def test_shared_store_shows_the_writes_committed_before_opening(tmp_path):
     assert len(disk_reader.open_broker_store_read_only(path)) == 2
 
 
-def test_opening_is_retried_a_limited_number_of_times_if_tables_change(tmp_path, monkeypatch):
+def test_read_only_open_is_retried_a_limited_number_of_times_if_store_files_change(tmp_path, monkeypatch):
     path = tmp_path / "s"
     store = pyoxigraph.Store(str(path))
     openings = []
@@ -60,7 +60,7 @@ def test_reader_sees_every_write_despite_flushes_and_compactions(tmp_path):
     assert world.pool.statistics().forks == 1
 
 
-def test_reader_uses_private_files_or_else_the_shared_files(tmp_path):
+def test_reader_process_sees_new_writes_with_or_without_its_own_copy_of_the_store(tmp_path):
     world = World(tmp_path / "s", [quad("a", "0")])
     for number in range(1, 20):
         world.write([quad("a", str(number))], [quad("a", str(number - 1))])
@@ -78,7 +78,7 @@ def test_reader_uses_private_files_or_else_the_shared_files(tmp_path):
     world_without_backup.pool.close()
 
 
-def test_reader_with_unusable_private_files_is_replaced_after_a_write(tmp_path, monkeypatch):
+def test_reader_process_sees_new_writes_even_if_its_copy_of_the_store_is_unusable(tmp_path, monkeypatch):
 
     def create_unusable_backup(_, folder):
         (folder / "LOCK").mkdir(parents=True)

@@ -85,7 +85,7 @@ def test_forked_job_can_write_a_snapshot(tmp_path):
     assert list(tmp_path.rglob("*.gz"))
 
 
-def test_fork_never_collects_garbage():
+def test_forked_process_never_runs_the_garbage_collector():
     """Finalizing an on-disk store there would wait for threads that do not exist, even in Python's fork hooks."""
     collecting_pids = set()
 
@@ -168,7 +168,7 @@ time.sleep(600)
 """
 
 
-def test_readers_die_with_a_killed_broker_even_during_a_query(kind, tmp_path):
+def test_reader_processes_exit_when_the_broker_is_killed_even_during_a_query(kind, tmp_path):
     path = f"pathlib.Path({str(tmp_path / 'store')!r})" if kind == "disk" else "None"
     script = BROKER_SCRIPT.format(tests=str(Path(__file__).parents[2]), path=path)
     with subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True) as broker:

@@ -30,7 +30,7 @@ def run_script(script):
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout.split()
 
 
-def test_allocation_beyond_the_limit_fails_and_a_smaller_one_succeeds():
+def test_allocation_beyond_the_memory_limit_fails_and_a_smaller_one_succeeds():
     assert run_script("""
         with AddressSpaceLimit(64 * MB).suspended():
             pass
@@ -57,7 +57,7 @@ def test_memory_allocated_while_the_limit_is_suspended_is_not_counted():
     """) == ["refused", "6"]
 
 
-def test_limit_of_zero_allows_any_allocation():
+def test_memory_limit_of_zero_allows_any_allocation():
     assert run_script("""
         with AddressSpaceLimit(0).suspended():
             pass

@@ -21,7 +21,7 @@ def make_many_quads():
 
 
 @pytest.mark.slow
-def test_single_large_query_succeeds_and_its_reader_is_retired(memory):
+def test_lone_query_over_the_memory_limit_succeeds_and_its_process_is_stopped_afterward(memory):
     world = memory(make_many_quads(), count=4, memory_bytes=8 << 20)
     assert world.values(COUNT_QUERY) == [str(QUAD_COUNT)]
     (pid,) = world.processes()
@@ -32,7 +32,7 @@ def test_single_large_query_succeeds_and_its_reader_is_retired(memory):
 
 
 @pytest.mark.slow
-def test_concurrent_large_queries_are_partly_rejected_as_overloaded(memory):
+def test_some_concurrent_queries_over_the_memory_limit_are_rejected_as_overloaded(memory):
     world = memory(make_many_quads(), count=4, memory_bytes=8 << 20)
     results, rejections, done = [], [], threading.Barrier(4)
 

@@ -51,7 +51,7 @@ def test_reader_sees_created_emptied_and_dropped_graphs(world):
     assert world.values(graphs) == sorted([*names, new.value])
 
 
-def test_reader_far_behind_is_replaced_and_one_slightly_behind_catches_up(memory):
+def test_reader_process_is_replaced_after_missing_many_writes_but_reused_after_a_few(memory):
     world = memory()
     world.values(ALL_VALUES_QUERY)
     for number in range(5):
@@ -67,7 +67,7 @@ def test_reader_far_behind_is_replaced_and_one_slightly_behind_catches_up(memory
     assert world.pool.statistics().children == 1
 
 
-def test_reader_that_missed_a_long_literal_is_replaced(memory):
+def test_reader_process_is_replaced_rather_than_updated_after_a_huge_literal_is_written(memory):
     """Serializing the literal would hold the GIL for too long."""
     world = memory()
     world.values(ALL_VALUES_QUERY)
@@ -77,7 +77,7 @@ def test_reader_that_missed_a_long_literal_is_replaced(memory):
     assert world.pool.statistics().forks == 2
 
 
-def test_idle_reader_is_retired_when_its_backlog_overflows(memory):
+def test_idle_reader_process_is_stopped_when_too_many_changes_are_queued_for_it(memory):
     world = memory(pending_quads=10)
     world.values(ALL_VALUES_QUERY)
     (process,) = world.pool._running_processes
@@ -92,7 +92,7 @@ def test_idle_reader_is_retired_when_its_backlog_overflows(memory):
     assert world.pool.statistics() == type(world.pool.statistics())(children=1, forks=2, killed=0, deaths=0)
 
 
-def test_deltas_without_quads_count_toward_the_backlog_limit(memory):
+def test_creating_and_dropping_graphs_counts_toward_the_limit_of_changes_queued_for_a_reader(memory):
     world = memory(pending_quads=10)
     world.values(ALL_VALUES_QUERY)
     for _ in range(6):
@@ -101,7 +101,7 @@ def test_deltas_without_quads_count_toward_the_backlog_limit(memory):
     assert world.pool.statistics().children == 0
 
 
-def test_replacing_the_store_retires_all_readers_after_their_queries(make, kind):
+def test_replacing_the_store_stops_reader_processes_only_after_their_queries_finish(make, kind):
     world = make()
     world.answer("ASK {}")
     busy = Answering(world)
@@ -137,7 +137,7 @@ def test_query_waits_for_a_reader_when_the_pool_is_full(make):
     assert world.pool.statistics().forks == 2
 
 
-def test_idle_reader_is_retired_after_the_idle_timeout(make):
+def test_reader_process_is_stopped_after_the_idle_timeout(make):
     world = make(idle_s=500.0)
     world.answer("ASK {}")
     now = time.monotonic()
@@ -242,7 +242,7 @@ def parse_rows(data):
     return {tuple(row) for row in solutions}
 
 
-def test_reader_matches_the_store_during_hundreds_of_random_writes(make, kind):
+def test_reader_process_sees_the_same_quads_as_the_store_during_hundreds_of_random_writes(make, kind):
     rng = random.Random(7)
     world = make([])
     subjects = [f"n{n}" for n in range(10)] + [f"_:b{n}" for n in range(10)]
@@ -263,7 +263,7 @@ def test_reader_matches_the_store_during_hundreds_of_random_writes(make, kind):
     }
 
 
-def test_reader_returns_to_the_pool_if_it_cannot_undo_a_delta(memory):
+def test_reader_process_is_reused_after_it_fails_to_roll_back_to_an_earlier_state(memory):
     world = memory()
     undo = QuadDelta(frozenset([quad("s", odd_iri())]), frozenset())
     with world.quiet, pytest.raises(StoreError, match="undo"):

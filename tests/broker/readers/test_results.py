@@ -51,14 +51,14 @@ def evaluate_locally(world, text, format_, **options):
 
 
 @pytest.mark.parametrize("format_", RESULTS_FORMATS, ids=lambda format_: format_.media_type)
-def test_select_and_ask_results_are_identical_in_every_format(world, format_):
+def test_reader_process_returns_the_same_select_and_ask_bytes_as_oxigraph_in_every_format(world, format_):
     for text in SELECTS + ASKS:
         assert world.answer(text, format_) == evaluate_locally(world, text, format_), text
     assert world.pool.statistics().forks == 1
 
 
 @pytest.mark.parametrize("format_", GRAPH_FORMATS, ids=lambda format_: format_.media_type)
-def test_graph_results_have_the_same_triples_in_every_format(world, format_):
+def test_reader_process_returns_the_same_triples_as_oxigraph_in_every_rdf_format(world, format_):
     for text in CONSTRUCTS:
         triples = pyoxigraph.parse(world.answer(text, format_), format=format_.oxigraph_format)
         expected = pyoxigraph.parse(evaluate_locally(world, text, format_), format=format_.oxigraph_format)
@@ -75,7 +75,7 @@ def test_graph_results_have_the_same_triples_in_every_format(world, format_):
         {"default_graphs": (), "named_graphs": (), "union_default_graph": True},
     ],
 )
-def test_reader_honors_requested_graphs_and_the_union_default_graph(world, options):
+def test_reader_process_applies_requested_graphs_and_union_default_graph_like_oxigraph(world, options):
     for text in SELECTS[:3]:
         assert world.answer(text, **options) == evaluate_locally(world, text, JSON_RESULTS_FORMAT, **options)
 
@@ -84,7 +84,7 @@ def test_reader_preserves_blank_node_labels(world):
     assert world.values("SELECT ?s ?o { ?s :p ?o FILTER ISBLANK(?s) }") == ["_:x,_:y"]
 
 
-def test_sink_receives_the_query_form_despite_misleading_words(world):
+def test_query_form_is_reported_correctly_despite_keywords_in_comments_or_prefixes(world):
     for text, form in [
         ("SELECT * {}", QueryForm.SELECT),
         ("ASK {}", QueryForm.ASK),
@@ -136,7 +136,7 @@ def test_error_during_serialization_is_raised_and_the_reader_survives(make):
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
-def test_graph_format_for_rows_is_an_internal_error(world):
+def test_serializing_select_results_as_turtle_raises_engine_error(world):
     with pytest.raises(EngineError, match="TypeError"):
         world.answer("SELECT * {}", TURTLE)
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
@@ -164,7 +164,7 @@ def test_syntax_error_takes_precedence_over_an_unacceptable_format(world):
         world.pool.run_query(question("SELECT"), choose, File(), wanted)
 
 
-def test_ask_query_returns_a_bool_and_other_forms_are_rejected(world):
+def test_run_ask_query_returns_a_bool_and_rejects_a_select_query(world):
     assert world.pool.run_ask_query(question(ASKS[0]), wanted) is True
     assert world.pool.run_ask_query(question(ASKS[1]), wanted) is False
     with pytest.raises(ValueError, match="not an ASK but a SELECT"):
@@ -207,7 +207,7 @@ def test_forks_generate_different_uuids_and_random_numbers(make):
 
 
 @pytest.mark.parametrize("late_s", [0, pytest.param(1, marks=pytest.mark.slow)])
-def test_query_over_its_cpu_limit_raises_over_budget(make, late_s):
+def test_query_over_its_cpu_limit_raises_time_budget_exceeded(make, late_s):
     """On a busy machine, the exit status may be reported late."""
     world = make()
     assert world.answer("ASK {}")

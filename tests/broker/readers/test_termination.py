@@ -112,7 +112,7 @@ def cross_product_query(size):
     return f"SELECT * {{ VALUES ?x {{ {numbers} }} VALUES ?y {{ {numbers} }} VALUES ?z {{ {numbers} }} }}"
 
 
-def test_sink_error_propagates_and_kills_the_reader(world):
+def test_error_while_writing_results_propagates_and_kills_the_reader_process(world):
 
     class Sink(File):
         def write(self, data):
@@ -130,7 +130,7 @@ def test_sink_error_propagates_and_kills_the_reader(world):
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
-def test_slow_sink_applies_backpressure_and_can_be_canceled(make):
+def test_slow_result_consumer_throttles_the_query_which_can_still_be_canceled(make):
     world = make(count=1)
     chunk_sizes = []
 
@@ -151,7 +151,7 @@ def test_slow_sink_applies_backpressure_and_can_be_canceled(make):
     assert not world.processes()
 
 
-def test_deadline_ends_the_wait_for_the_store_lock(memory):
+def test_query_waiting_for_the_store_lock_fails_at_its_deadline(memory):
     world = memory()
     with world.quiet, pytest.raises(DeadlineExceeded):
         world.answer("ASK {}", check=deadline(0.1))
@@ -170,7 +170,7 @@ def test_deadline_kills_a_disk_reader_that_is_still_starting(tmp_path):
     assert children() == before
 
 
-def test_missing_store_files_raise_and_are_opened_once_they_exist(tmp_path):
+def test_query_fails_while_the_store_files_are_missing_and_succeeds_once_they_exist(tmp_path):
     import pyoxigraph
 
     world = World(tmp_path / "store", [])

@@ -55,7 +55,9 @@ def notified_values(message, side="addedResults"):
     return sorted(row["x"]["value"] for row in bindings)
 
 
-async def test_subscription_survives_503_and_gets_one_combined_notification(endpoint, broker):
+async def test_subscription_survives_503_from_the_endpoint_and_gets_one_combined_notification(
+    endpoint, broker
+):
     endpoint.answer = rows_response(1)
     async with websockets.connect(broker.ws) as socket:
         await subscribe(socket)

@@ -46,7 +46,7 @@ def test_request_is_retried_after_retry_after_or_a_conflict(stub, stub_store, st
     assert len(stub.asked) == 4
 
 
-def test_long_retry_after_fails_the_request_immediately(stub, stub_store):
+def test_long_retry_after_header_fails_the_request_without_a_retry(stub, stub_store):
     """Other clients would wait for the core meanwhile."""
     stub.headers, stub.answer = {"Retry-After": "60"}, (503, "text/plain", "busy")
     with pytest.raises(EndpointUnavailable, match="answered 503: busy"):
@@ -54,7 +54,7 @@ def test_long_retry_after_fails_the_request_immediately(stub, stub_store):
     assert len(stub.asked) == 1
 
 
-def test_status_403_is_not_retried(stub, stub_store):
+def test_request_that_the_endpoint_answers_with_403_is_not_retried(stub, stub_store):
     stub.answer = (403, "text/plain", "no")
     with pytest.raises(EndpointError, match="answered 403: no"):
         stub_store.apply_update(INSERT)
@@ -68,7 +68,7 @@ def authorization_headers(stub):
     return [headers.get("Authorization") for _, _, headers, _ in stub.asked]
 
 
-def test_basic_password_is_sent_only_after_a_challenge(stub, tmp_path):
+def test_basic_auth_password_is_sent_only_after_a_401_challenge(stub, tmp_path):
     (tmp_path / "secret").write_text("ann:pass:word\n")
     store = remote(stub.url, stub.url, endpoint_credentials=str(tmp_path / "secret"))
     stub.headers = {"WWW-Authenticate": 'Basic realm="store"'}

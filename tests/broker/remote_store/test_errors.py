@@ -27,7 +27,7 @@ OPERATIONS = {
 }
 
 
-def test_invalid_endpoint_url_fails_the_start():
+def test_invalid_endpoint_url_raises_store_error_at_startup():
     with pytest.raises(StoreError, match="endpoint URL"):
         remote("http://[::1/query", "http://127.0.0.1:9/u")
 
@@ -72,7 +72,7 @@ GARBAGE = [
 
 @pytest.mark.parametrize("text", GARBAGE)
 @pytest.mark.parametrize("kind", ["application/sparql-results+json", "text/html"])
-def test_unparsable_rows_raise_endpoint_error(stub, stub_store, kind, text):
+def test_unparsable_select_results_raise_endpoint_error(stub, stub_store, kind, text):
     stub.answer = (200, kind, text)
     with pytest.raises(EndpointError, match="can't be read"):
         stub_store.evaluate(SELECT)

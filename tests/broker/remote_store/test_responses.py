@@ -65,7 +65,7 @@ FUSEKI_TIMEOUT_TRAILER = "\n##  Query cancelled due to timeout during execution 
         (JSON_RESULTS_TYPE, '{"head":{"vars":["x"]},"results":{"bindings":[', CSV_RESULTS_FORMAT),
     ],
 )
-def test_response_that_ends_midway_is_an_error(stub, stub_store, kind, text, format_):
+def test_endpoint_response_that_ends_midway_raises_endpoint_error(stub, stub_store, kind, text, format_):
     """Fuseki sends status 200 first, and reports a timeout only at the end of the body."""
     stub.answer = (200, kind, text)
     query = CONSTRUCT if format_ is N_TRIPLES else SELECT

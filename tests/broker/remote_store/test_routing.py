@@ -179,7 +179,7 @@ def test_update_reevaluates_only_the_affected_subscription(connect):
     assert sent_queries == []
 
 
-def test_all_candidates_are_reevaluated_if_solutions_exceed_the_limit(connect):
+def test_update_with_too_many_where_solutions_reevaluates_all_possibly_affected_subscriptions(connect):
     core, _, sent_queries = subscribe_to_sensors(connect, endpoint_solutions=10)
     everywhere = "INSERT { ?s <urn:value> 0 } WHERE { ?s <urn:name> ?n }"
     assert len(core.execute_request(Update(everywhere)).subscriber_messages) == SENSORS
@@ -192,7 +192,7 @@ def test_all_candidates_are_reevaluated_if_solutions_exceed_the_limit(connect):
 # --- failures ---
 
 
-def test_possible_changes_of_a_failed_update_are_checked_with_the_next(stub):
+def test_subscriptions_a_failed_update_may_have_affected_are_reevaluated_at_the_next_update(stub):
     """The update may have been applied after all. Beyond the limit, every subscription is checked."""
     store, core = remote_core(f"{stub.url}/q", f"{stub.url}/u", endpoint_unsettled=2)
     for name in "abc":
@@ -218,7 +218,7 @@ def test_possible_changes_of_a_failed_update_are_checked_with_the_next(stub):
     store.close()
 
 
-def test_failed_solutions_query_falls_back_to_the_prediction_from_the_text(stub):
+def test_affected_subscriptions_are_found_from_the_update_text_if_querying_its_where_fails(stub):
     store, core = remote_core(f"{stub.url}/q", f"{stub.url}/u", endpoint_evaluations=0)
     subscribe(core, "SELECT ?x { <urn:a> <urn:p> ?x }")
     initial_results = json.loads(stub.answer[2])

@@ -33,7 +33,7 @@ EMPTY_RESULTS = {"head": {"vars": []}, "results": {"bindings": []}}
 
 
 @pytest.mark.parametrize("method", ["GET", "POST", "URL_ENCODED_POST"])
-def test_query_is_sent_with_declarations_and_dataset_by_each_method(stub, method):
+def test_query_is_sent_with_base_prefixes_and_graph_parameters_by_get_or_post(stub, method):
     store = remote(f"{stub.url}/q?key=1", f"{stub.url}/u", query_method=method)
     text = "SELECT ?x { ?s ?p 'é&=+%20' }"
     store.evaluate(Query(text, ("http://x/g", "http://x/g?a=1&b"), ("http://x/h",)))
@@ -68,7 +68,7 @@ def test_query_parameters_of_the_endpoint_url_are_preserved(stub, method):
 
 
 @pytest.mark.parametrize("method", ["POST", "URL_ENCODED_POST"])
-def test_update_is_sent_with_its_dataset_by_each_method(stub, method):
+def test_update_is_sent_with_its_using_graph_parameters_by_direct_or_form_post(stub, method):
     store = remote(f"{stub.url}/q", f"{stub.url}/u", update_method=method)
     assert store.apply_update(Update("DELETE WHERE { ?s ?p 'ü&' }", ("http://x/g",), ("http://x/h",))) is None
     store.close()
@@ -85,7 +85,9 @@ def test_update_is_sent_with_its_dataset_by_each_method(stub, method):
 
 @pytest.mark.parametrize("query_method", ["GET", "POST", "URL_ENCODED_POST"])
 @pytest.mark.parametrize("update_method", ["POST", "URL_ENCODED_POST"])
-def test_oxigraph_server_accepts_every_request_method(oxigraph, query_method, update_method):
+def test_real_oxigraph_server_accepts_the_requests_sent_by_get_direct_post_and_form_post(
+    oxigraph, query_method, update_method
+):
     store = fill(
         remote(oxigraph.query, oxigraph.update, query_method=query_method, update_method=update_method)
     )
@@ -167,7 +169,7 @@ def test_unacceptable_format_fails_before_contacting_the_endpoint(stub, stub_sto
     assert stub.asked == []
 
 
-def test_graph_write_is_translated_into_a_sparql_update():
+def test_graph_store_put_is_translated_into_drop_create_and_insert_data():
     write = GraphStoreWrite(GraphStoreOperation.REPLACE, "http://x/g", "<a> <b> <c> .")
     assert translate_graph_write_to_sparql(write, graph_exists=True) == (
         "DROP SILENT GRAPH <http://x/g> ; CREATE SILENT GRAPH <http://x/g> ; "

@@ -17,7 +17,7 @@ def elect(members):
     return [name for name, member in members.items() if member.is_elected]
 
 
-def test_writer_stays_elected_when_members_join():
+def test_elected_writer_keeps_its_role_when_other_brokers_join():
     members = {"m": WriterElection(TOPIC, "http://m")}
     assert elect(members) == ["m"]
     members |= {"a": WriterElection(TOPIC, "http://a"), "z": WriterElection(TOPIC, "http://z")}
@@ -25,7 +25,7 @@ def test_writer_stays_elected_when_members_join():
     assert {member.writer_url for member in members.values()} == {"http://m"}
 
 
-def test_returning_former_writer_loses_to_the_current_writer():
+def test_former_writer_that_rejoins_does_not_displace_the_currently_elected_writer():
     old, new = WriterElection(TOPIC, "http://old"), WriterElection(TOPIC, "http://new")
     elect({"z": old, "a": new})
     changed = old.writer_changed_event

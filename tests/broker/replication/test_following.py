@@ -29,7 +29,7 @@ def test_follower_starts_with_the_leader_dataset_and_applies_later_updates(pair)
     assert following(follower)["snapshots"] == 1
 
 
-def test_idempotency_keys_hold_at_the_leader_and_its_followers(pair):
+def test_request_repeated_with_its_idempotency_key_is_deduplicated_across_leader_and_follower(pair):
     follower = pair.follow()
     assert_replayed(pair.leader, "a", send_keyed_requests(follower, "a"))
     assert_replayed(follower, "b", send_keyed_requests(pair.leader, "b"))
@@ -144,7 +144,7 @@ def _format_delta(delta):
     return side(delta.added.elements()), side(delta.removed.elements())
 
 
-def test_follower_serves_queries_and_resumes_across_a_leader_restart(pair):
+def test_follower_answers_queries_while_the_leader_is_down_and_catches_up_after_its_restart(pair):
     follower = pair.follow()
     update(pair.leader, "INSERT DATA { :a :p 1 }")
     wait_until_caught_up(pair.leader, follower)
@@ -188,7 +188,7 @@ def test_follower_resyncs_to_a_leader_that_lost_its_last_records(pair):
     assert sum(told.delta.removed.total() for told in received) == 1
 
 
-def test_follower_resyncs_if_the_leader_deleted_the_next_records(pair):
+def test_follower_reloads_a_snapshot_if_the_leader_deleted_the_records_it_still_needs(pair):
     pair.leader.stop()
     small_journal = [
         "--set=journal.segment_bytes=2000",
@@ -220,7 +220,7 @@ def test_follower_resyncs_if_the_leader_deleted_the_next_records(pair):
     assert dataset(follower) == dataset(leader)
 
 
-def test_follower_killed_under_load_converges_after_a_restart(pair):
+def test_follower_killed_under_load_has_the_leader_dataset_after_a_restart(pair):
     stop = threading.Event()
 
     def write():
@@ -261,7 +261,7 @@ def test_following_a_leader_without_a_journal_fails_at_startup():
         leader.stop()
 
 
-def test_follower_beyond_the_limit_is_rejected(pair):
+def test_leader_rejects_a_follower_beyond_the_configured_maximum(pair):
     pair.leader.stop()
     leader = pair.lead("--set=journal.followers=1")
     follower = pair.follow(url=leader.http)
@@ -271,7 +271,7 @@ def test_follower_beyond_the_limit_is_rejected(pair):
     wait_until_caught_up(leader, follower)
 
 
-def test_bad_requests_for_the_journal_are_rejected(pair):
+def test_journal_request_with_an_invalid_or_unknown_position_gets_400_or_410(pair):
     for parameters, status in (
         ({}, 400),
         ({"after": "x"}, 400),
@@ -283,7 +283,7 @@ def test_bad_requests_for_the_journal_are_rejected(pair):
         assert response.json()["error_description"]
 
 
-def test_follow_and_data_options_exclude_each_other(tmp_path):
+def test_broker_refuses_to_start_with_both_the_follow_and_data_options(tmp_path):
     with pytest.raises(RuntimeError, match=r"follow\.url excludes"):
         RunningBroker.start("--follow", "http://127.0.0.1:9", "--data", str(tmp_path), memory=False)
     assert not list(Path(tmp_path).iterdir())

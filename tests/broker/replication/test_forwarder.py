@@ -12,7 +12,7 @@ from triplewire.broker.rights import ALL_RIGHTS, Rights
 @pytest.mark.parametrize(
     "rights", [Rights(writable_graphs=frozenset()), Rights(readable_graphs=frozenset({"urn:g"}))]
 )
-async def test_write_with_restricted_rights_is_not_forwarded(rights):
+async def test_write_by_a_client_with_restricted_rights_is_refused_instead_of_forwarded_to_the_leader(rights):
     """The leader would apply the write with the follower's rights instead of the client's."""
     forwarder = UpdateForwarder(
         FollowConfig(url="http://leader:8000"), PathsConfig(), None, AppliedRecordTracker()

@@ -37,19 +37,19 @@ async def test_request_to_the_leader_has_a_bearer_token():
     assert await post_to_mock_leader(ScriptedTokenSource("one"), 200) == (200, ["Bearer one"])
 
 
-async def test_rejected_token_is_replaced_once():
+async def test_request_to_the_leader_is_retried_once_with_a_new_token_after_401():
     tokens = ScriptedTokenSource("one", "two")
 
     assert await post_to_mock_leader(tokens, 401, 401) == (401, ["Bearer one", "Bearer two"])
     assert tokens.refused == [None, "one"]
 
 
-async def test_token_failure_is_raised_before_sending():
+async def test_failure_to_get_a_token_is_raised_before_the_request_is_sent_to_the_leader():
     with pytest.raises(BrokerRefused, match="revoked"):
         await post_to_mock_leader(ScriptedTokenSource())
 
 
-def test_leader_auth_exists_only_if_an_identity_is_set(tmp_path):
+def test_follower_authenticates_to_the_leader_only_if_an_identity_is_configured(tmp_path):
     assert create_leader_auth(FollowConfig(url="http://leader:8000"), PathsConfig()) is None
 
     config = FollowConfig(url="https://leader:8443/", identity="me", credentials=str(tmp_path / "c.json"))

@@ -39,7 +39,7 @@ def wait_for_same_dataset(brokers, timeout_s=60.0):
         time.sleep(0.1)
 
 
-def test_any_broker_accepts_updates_and_all_converge(sharing):
+def test_every_broker_of_a_cluster_accepts_updates_and_all_reach_the_same_dataset(sharing):
     sharing.start(3)
     update(
         sharing.brokers[0], "INSERT DATA { :a :p [ :q 1 ] . GRAPH :g { :b :p 'x'@en } } ; CREATE GRAPH :empty"
@@ -116,7 +116,7 @@ def wait_for_updates(clients, count, timeout_s=120.0):
         time.sleep(0.01)
 
 
-def test_new_broker_starts_from_a_snapshot_with_its_idempotency_keys(kafka):
+def test_new_broker_restores_the_data_and_idempotency_keys_from_a_snapshot(kafka):
     sharing = SharedDatasetCluster(kafka, "journal.snapshot_bytes=20000", "journal.keep_s=0")
     try:
         broker = sharing.start()
@@ -148,7 +148,7 @@ def test_new_broker_starts_from_a_snapshot_with_its_idempotency_keys(kafka):
         sharing.stop()
 
 
-def test_paused_broker_resyncs_without_duplicate_rows(kafka):
+def test_paused_broker_catches_up_from_a_snapshot_without_sending_subscribers_duplicate_rows(kafka):
     """The topic has deleted the missed records, and the snapshot was taken during updates."""
     sharing = SharedDatasetCluster(kafka, "journal.snapshot_bytes=20000", "journal.keep_s=0")
     try:
@@ -207,7 +207,7 @@ def update_with_retry(broker, text):
         assert time.monotonic() < deadline, broker.log
 
 
-def test_kafka_outage_rejects_updates_serves_queries_and_loses_nothing(kafka):
+def test_during_a_kafka_outage_updates_get_503_queries_succeed_and_no_data_is_lost(kafka):
     sharing = SharedDatasetCluster(kafka, "follow.timeout_s=2")
     try:
         sharing.start(2)

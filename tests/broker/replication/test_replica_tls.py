@@ -16,7 +16,7 @@ from triplewire.clients.historic.journal.origin import JournalPosition, JournalR
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
-def test_brokers_log_in_to_kafka_over_tls_with_either_sasl_mechanism(tmp_path):
+def test_brokers_log_in_to_kafka_over_tls_with_the_default_sasl_mechanism_or_scram(tmp_path):
     authority, secret = LocalAuthority(tmp_path), tmp_path / "secret"
     secret.write_text(f"{PASSWORD}\r\n", encoding="utf-8-sig")
     kafka = RunningKafka.start(tmp_path / "kafka", authority)

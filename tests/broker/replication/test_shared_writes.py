@@ -35,12 +35,12 @@ def endpoint_error_from(cause):
         (TooManyRequests("x"), False, False),
     ],
 )
-def test_write_without_a_key_is_retried_only_if_surely_not_applied(error, update, write):
+def test_write_without_an_idempotency_key_is_retried_only_if_it_was_surely_not_applied(error, update, write):
     assert is_safe_to_retry(UPDATE, error) is update
     assert is_safe_to_retry(WRITE, error) is write
 
 
-def test_graph_write_with_a_key_is_sent_again():
+def test_graph_write_with_an_idempotency_key_is_safe_to_retry_after_an_unknown_outcome():
     assert is_safe_to_retry(
         GraphStoreWrite(GraphStoreOperation.DROP, None, idempotency_key="a:1"), UpdateOutcomeUnknown("x")
     )

@@ -21,7 +21,7 @@ def test_file_content_and_folder_are_fsynced(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("sync", [False, True])
-def test_private_file_gets_mode_600_whatever_its_old_mode(tmp_path, sync):
+def test_file_written_as_private_gets_mode_600_whatever_its_old_mode(tmp_path, sync):
     path = tmp_path / "state.json"
     path.write_text("old")
     path.chmod(0o644)

@@ -21,7 +21,7 @@ def thawed():
     gc.unfreeze()
 
 
-def test_heap_is_frozen_at_each_step_of_subscriptions():
+def test_gc_freeze_runs_each_time_the_subscription_count_grows_by_the_configured_step():
     heap = GcFreezePolicy(step=100)
     heap.adjust_to_subscription_count(99)
     assert gc.get_freeze_count() == 0
@@ -35,7 +35,7 @@ def test_heap_is_frozen_at_each_step_of_subscriptions():
     assert gc.get_freeze_count() > frozen + len(more) // 2
 
 
-def test_heap_is_unfrozen_when_subscriptions_halve():
+def test_gc_unfreeze_runs_when_the_subscription_count_falls_below_half():
     heap = GcFreezePolicy(step=100)
     heap.adjust_to_subscription_count(100)
     heap.adjust_to_subscription_count(50)
@@ -48,7 +48,7 @@ def test_heap_is_unfrozen_when_subscriptions_halve():
     assert gc.get_freeze_count() > 0
 
 
-def test_garbage_cycles_are_collected_before_freezing():
+def test_garbage_cycles_are_collected_before_gc_freeze():
     deleted = []
 
     class Node:

@@ -20,7 +20,7 @@ async def test_cancellation_inside_aiokafka_does_not_cancel_the_caller():
     assert not closing.cancelled()
 
 
-async def test_closing_a_client_can_be_cancelled():
+async def test_cancelling_the_close_of_a_kafka_client_raises_cancelled_error():
     closing = asyncio.create_task(close_quietly(60, asyncio.sleep(60)))
     await asyncio.sleep(0)
     closing.cancel()

@@ -36,7 +36,7 @@ def test_blocked_worker_does_not_hold_up_the_others():
     assert not any(thread.is_alive() for thread in workers._threads)
 
 
-def test_stop_returns_immediately_and_queued_work_finishes():
+def test_stopping_workers_returns_immediately_and_queued_work_still_finishes():
     workers, release, done = WorkerThreads(1, "test"), threading.Event(), []
     workers.submit(lambda: release.wait(30))
     workers.submit(lambda: done.append(1))
@@ -135,7 +135,7 @@ workers.join(500)
 
 
 @pytest.mark.slow
-def test_deepest_queries_that_guard_allows_do_not_overflow_the_stack():
+def test_deepest_queries_within_the_nesting_limits_do_not_overflow_a_worker_stack():
     """Runs in a subprocess, which an overflow would kill."""
     run = subprocess.run(
         [sys.executable, "-P", "-c", DEEPEST], capture_output=True, text=True, timeout=510, check=False
@@ -185,7 +185,7 @@ def test_fair_lock_goes_to_waiter_before_holder_reacquires():
     assert turns == ["waiter", "holder"]
 
 
-def test_fair_lock_acquire_times_out():
+def test_acquiring_a_held_fair_lock_returns_false_after_the_timeout():
     lock = FairLock()
     with lock:
         assert not lock.acquire(timeout=0.1)

@@ -37,7 +37,7 @@ def test_address_is_blocked_after_the_failure_limit_with_retry_after():
     attempts.check_address_not_blocked("192.0.2.2")
 
 
-def test_failures_expire_one_by_one_in_a_sliding_window():
+def test_failed_attempts_expire_one_by_one_in_a_sliding_window():
     clock = ManualClock()
     attempts = FailedAttemptLimiter(3, clock)
     for _ in range(3):
@@ -51,7 +51,7 @@ def test_failures_expire_one_by_one_in_a_sliding_window():
     assert not is_refused(attempts, "192.0.2.1")
 
 
-def test_limit_of_zero_disables_tracking():
+def test_failed_attempt_limit_of_zero_never_blocks_an_address():
     attempts = FailedAttemptLimiter(0)
     for _ in range(1000):
         attempts.record_failure("192.0.2.1")
@@ -59,7 +59,7 @@ def test_limit_of_zero_disables_tracking():
     assert len(attempts) == 0
 
 
-def test_ipv6_addresses_in_one_prefix_share_a_limit():
+def test_ipv6_addresses_in_one_64_bit_prefix_share_the_failed_attempt_limit():
     attempts = FailedAttemptLimiter(2)
     attempts.record_failure("2001:db8::1")
     attempts.record_failure("2001:db8::ffff:2")
@@ -77,7 +77,7 @@ def test_ipv4_mapped_address_counts_as_its_ipv4_address():
 
 
 @pytest.mark.parametrize("address", ["", "unix", "fe80::1%eth0", "testclient"])
-def test_address_that_is_not_a_plain_ip_is_also_limited(address):
+def test_address_that_is_not_a_plain_ip_is_also_blocked_after_failed_attempts(address):
     attempts = FailedAttemptLimiter(1)
     attempts.record_failure(address)
     assert is_refused(attempts, address)

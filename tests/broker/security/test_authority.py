@@ -6,7 +6,7 @@ from triplewire.broker.rights import UNRESTRICTED_ACCESS
 from triplewire.broker.security.authority import AllowAllAuthority, authenticate
 
 
-async def test_open_authority_grants_full_access_with_or_without_a_token():
+async def test_allow_all_authority_grants_full_access_with_or_without_a_token():
     authority = AllowAllAuthority()
     assert authority.get_cached_token_access("anything") is UNRESTRICTED_ACCESS
     assert await authority.verify_token(None) is UNRESTRICTED_ACCESS

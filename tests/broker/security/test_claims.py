@@ -17,19 +17,19 @@ VALID_TIME_CLAIMS = {"exp": 100, "nbf": 50, "iat": 40}
 
 
 @pytest.mark.parametrize("value", [None, "", 5, ["x"], {"x": 1}, True])
-def test_string_claim_must_be_a_non_empty_string(value):
+def test_required_jwt_claim_is_rejected_unless_it_is_a_non_empty_string(value):
     with pytest.raises(Unauthorized, match="claim iss"):
         require_string_claim({"iss": value}, "iss")
     assert require_string_claim({"iss": "x"}, "iss") == "x"
 
 
 @pytest.mark.parametrize("value", [None, "100", True, [100], float("inf"), float("nan"), 10**400, -(10**400)])
-def test_time_claim_must_be_a_finite_number(value):
+def test_jwt_expiry_is_rejected_unless_it_is_a_finite_number(value):
     with pytest.raises(Unauthorized, match="claim exp"):
         require_time_claim({"exp": value}, "exp")
 
 
-def test_time_claim_may_have_fractional_seconds():
+def test_jwt_expiry_with_fractional_seconds_is_accepted():
     """RFC 7519, 2: NumericDate."""
     assert require_time_claim({"exp": 1.25}, "exp") == 1.25
     assert require_time_claim({"exp": 7}, "exp") == 7.0
@@ -44,19 +44,19 @@ def test_token_is_valid_from_nbf_until_just_before_exp():
             validate_time_claims(VALID_TIME_CLAIMS, now)
 
 
-def test_iat_in_the_future_is_rejected():
+def test_token_issued_in_the_future_is_rejected():
     with pytest.raises(Unauthorized, match="future"):
         validate_time_claims({"exp": 100, "iat": 60}, 50)
 
 
-def test_leeway_extends_both_ends_of_the_validity():
+def test_clock_skew_leeway_extends_both_ends_of_the_token_validity():
     assert validate_time_claims(VALID_TIME_CLAIMS, 105, leeway=10) == 110
     assert validate_time_claims(VALID_TIME_CLAIMS, 41, leeway=10) == 110
     with pytest.raises(Unauthorized, match="expired"):
         validate_time_claims(VALID_TIME_CLAIMS, 110, leeway=10)
 
 
-def test_exp_is_the_only_required_time_claim():
+def test_token_without_exp_is_rejected_but_nbf_and_iat_are_optional():
     assert validate_time_claims({"exp": 100}, 50) == 100
     with pytest.raises(Unauthorized, match="claim exp"):
         validate_time_claims({}, 50)

@@ -54,7 +54,7 @@ def reopen_database(clients, folder, clock, **settings):
 
 
 @pytest.mark.parametrize("identity", UNUSUAL_IDENTITIES)
-def test_client_is_found_by_any_identity(clients, identity):
+def test_registered_client_is_found_even_if_its_identity_has_unusual_characters(clients, identity):
     assert clients.find_active_client(identity) is None
     clients.register_client(identity, "hash")
     clients.register_client("other", "another hash")
@@ -123,7 +123,7 @@ def test_revoked_identity_cannot_register_again(clients, again):
         clients.check_can_register("sensor", allow_reregistration=again)
 
 
-def test_readmitted_identity_registers_again_but_old_tokens_stay_revoked(clients, clock):
+def test_client_revoked_with_readmit_can_register_again_but_its_old_tokens_stay_revoked(clients, clock):
     clients.register_client("sensor", "hash")
     clock.now += 10
     clients.revoke_client("sensor", readmit=True)
@@ -141,7 +141,7 @@ def test_revoking_an_unknown_client_raises_not_found(clients):
     assert not clients.is_revoked("nobody", "jti", NOW)
 
 
-def test_single_token_is_revoked_until_it_expires(clients, clock):
+def test_revoking_one_token_spares_the_others_and_is_forgotten_after_it_expires(clients, clock):
     clients.revoke_token("sensor", "one", NOW + 50)
     clients.revoke_token("sensor", "expired", NOW - 1)
     clients.revoke_token("sensor", "one", NOW + 50)
@@ -153,7 +153,9 @@ def test_single_token_is_revoked_until_it_expires(clients, clock):
     assert list(clients._revoked_token_expiry_by_id) == ["three"]
 
 
-def test_revoking_beyond_the_token_limit_revokes_all_tokens_of_the_client(clients, monkeypatch):
+def test_revoking_a_token_when_the_revocation_list_is_full_revokes_all_of_the_clients_tokens(
+    clients, monkeypatch
+):
     monkeypatch.setattr(module, "_MAX_REVOKED_TOKENS", 3)
     for number in range(5):
         clients.revoke_token("busy", f"jti {number}", NOW + 100)
@@ -191,7 +193,7 @@ def test_database_files_are_readable_only_by_their_owner(clients, folder):
     assert set(modes.values()) == {0o600}
 
 
-def test_permissions_of_a_readable_database_are_restricted_on_open(clients, folder, clock):
+def test_world_readable_client_database_is_set_to_mode_600_on_open(clients, folder, clock):
     clients.close()
     (folder / DATABASE_FILE_NAME).chmod(0o644)
     reopen_database(clients, folder, clock).close()
@@ -232,7 +234,7 @@ def test_file_in_place_of_the_directory_raises_config_error(tmp_path):
         OAuthClientDatabase(tmp_path / "file")
 
 
-def test_client_limit_rejects_new_clients_but_allows_a_new_secret(folder, clock):
+def test_full_client_database_rejects_new_clients_but_lets_existing_ones_change_their_secret(folder, clock):
     clients = OAuthClientDatabase(folder, max_clients=2, now=clock)
     try:
         clients.register_client("one", "hash")

@@ -71,14 +71,14 @@ def test_malformed_token_is_rejected_as_invalid_request(token):
     )
 
 
-def test_critical_extensions_are_rejected():
+def test_token_with_a_crit_header_is_rejected():
     header = HEADER | {"crit": ["b64"], "b64": True}
     with pytest.raises(Unauthorized, match="critical") as caught:
         Jws.parse(build_compact_token(header, {}))
     assert caught.value.code == "invalid_grant"
 
 
-def test_token_length_limit_is_exact():
+def test_token_at_the_length_limit_is_parsed_and_one_character_more_is_rejected():
     beginning = build_compact_token(HEADER, {}, "")
     token = beginning + "A" * (MAX_TOKEN_CHARS - len(beginning))
     assert Jws.parse(token).kid == "k"
@@ -86,7 +86,7 @@ def test_token_length_limit_is_exact():
         Jws.parse(token + "A")
 
 
-def test_header_cannot_choose_the_verification_algorithm():
+def test_token_whose_header_names_an_unexpected_algorithm_is_rejected():
     key = SigningKey.generate("ES256", 0)
     jws = Jws.parse(build_compact_token({"alg": "ES384"}, {}))
     with pytest.raises(Unauthorized, match="algorithm"):
@@ -102,7 +102,7 @@ def test_repr_and_errors_do_not_reveal_the_token():
     assert caught.value.__suppress_context__
 
 
-def test_challenge_has_the_format_of_rfc_6750():
+def test_www_authenticate_header_for_an_invalid_token_has_the_format_of_rfc_6750():
     challenge = invalid_token_error("the token has expired").www_authenticate_challenge
     assert challenge == 'Bearer error="invalid_token", error_description="the token has expired"'
 

@@ -85,7 +85,7 @@ async def test_public_key_used_as_hmac_secret_is_rejected(world, algorithm):
         await assert_rejected(world, sign_with_hmac(header, world.claims(), secret), "algorithm")
 
 
-async def test_other_algorithm_of_the_same_family_is_rejected(world):
+async def test_token_naming_another_variant_of_the_key_algorithm_is_rejected(world):
     """A key serves one algorithm (RFC 8725, 3.1)."""
     key = world.keys.current_signing_key
     for algorithm in ("RS384", "PS256") if key.algorithm == "RS256" else ("ES384", "ES512"):
@@ -119,7 +119,7 @@ async def test_token_is_rejected_until_its_nbf(world):
     assert await world.guarded.verify_token(token)
 
 
-async def test_future_or_contradictory_iat_is_rejected(world):
+async def test_token_issued_in_the_future_or_later_than_its_nbf_is_rejected(world):
     now = world.clock()
     await assert_rejected(world, world.signed(world.claims(iat=now + 5, nbf=now)), "future")
     await assert_rejected(world, world.signed(world.claims(iat=now, nbf=now - 5)), "contradict")
@@ -141,11 +141,11 @@ async def test_wrong_issuer_is_rejected(world, issuer):
     await assert_rejected(world, world.signed(world.claims(iss=issuer)), "iss")
 
 
-async def test_unknown_kid_is_rejected(world, stranger):
+async def test_token_with_an_unknown_key_id_is_rejected(world, stranger):
     await assert_rejected(world, world.signed(key=stranger), "key is not known")
 
 
-async def test_foreign_signature_with_the_broker_kid_is_rejected(world, stranger):
+async def test_token_signed_by_a_foreign_key_under_the_broker_key_id_is_rejected(world, stranger):
     await assert_rejected(
         world, world.signed(key=stranger, kid=world.keys.current_signing_key.kid), "signature"
     )
@@ -167,7 +167,7 @@ async def test_foreign_signature_with_the_broker_kid_is_rejected(world, stranger
         "k" * 3000,
     ],
 )
-async def test_kid_with_a_path_or_injection_is_rejected(world, kid):
+async def test_token_whose_key_id_is_a_path_or_injection_is_rejected(world, kid):
     header = {"alg": "HS256", "kid": kid, "typ": "at+jwt"}
     await assert_rejected(world, sign_with_hmac(header, world.claims(), b""), "key is not known")
     await assert_rejected(world, world.signed(kid=kid), "key is not known")
@@ -203,7 +203,7 @@ async def test_token_type_other_than_access_token_is_rejected(world):
         await assert_rejected(world, world.signed(typ=typ), "access token")
 
 
-async def test_critical_extensions_are_rejected_even_if_pyjwt_supports_them(world):
+async def test_token_with_a_crit_header_is_rejected_even_if_pyjwt_supports_the_extension(world):
     await assert_rejected(world, world.signed(crit=["exp"]), "critical")
     await assert_rejected(world, world.signed(crit=["b64"], b64=True), "critical")
 
@@ -313,7 +313,7 @@ async def test_client_revocation_rejects_earlier_tokens_but_not_later_tokens(wor
     world.revoked.clients.clear()
 
 
-async def test_old_key_verifies_only_until_its_tokens_expire(tmp_path):
+async def test_rotated_signing_key_is_accepted_only_until_its_tokens_expire(tmp_path):
     world = SecurityHarness(tmp_path, token_s=60.0)
     old = copy.copy(world.keys.current_signing_key)
     issued = world.tokens.issue("a-client", QUERY_AND_UPDATE, 60)
@@ -326,7 +326,7 @@ async def test_old_key_verifies_only_until_its_tokens_expire(tmp_path):
     await assert_rejected(world, world.signed(key=old), "key is not known")
 
 
-async def test_token_scopes_cannot_exceed_the_permissions(world):
+async def test_token_scopes_beyond_the_client_permissions_are_not_granted(world):
     access = await world.guarded.verify_token(world.signed(world.claims(scope="query admin root *")))
     assert access.scopes == {Scope.QUERY}
 

@@ -33,7 +33,7 @@ def published_kids(keys):
     return [jwk["kid"] for jwk in keys.jwks()["keys"]]
 
 
-def test_key_created_at_first_start_is_reused(tmp_path, clock):
+def test_signing_key_created_at_first_start_is_reused_after_a_restart(tmp_path, clock):
     first = open_key_store(tmp_path / "security", clock)
     reopened = open_key_store(tmp_path / "security", clock)
     assert first.current_signing_key.kid == reopened.current_signing_key.kid
@@ -51,7 +51,7 @@ def test_key_files_are_private_regardless_of_the_umask(tmp_path, clock):
     assert {file_mode(path) for path in folder.iterdir()} == {0o600}
 
 
-def test_readable_key_file_is_restricted_with_a_warning(tmp_path, clock, caplog):
+def test_world_readable_key_file_is_set_to_mode_600_with_a_warning(tmp_path, clock, caplog):
     """A copy or a volume driver may have loosened the permissions."""
     kid = open_key_store(tmp_path, clock).current_signing_key.kid
     path = next((tmp_path / "keys").glob("*.pem"))
@@ -77,7 +77,7 @@ def test_rotated_key_verifies_until_its_tokens_expire_and_is_then_deleted(tmp_pa
     assert [path.name for path in (tmp_path / "keys").glob("*.pem")] == [f"{1_800_000_005_000}-{new.kid}.pem"]
 
 
-def test_rotated_key_still_verifies_after_a_restart(tmp_path, clock):
+def test_previous_signing_key_stays_available_after_a_restart_until_its_tokens_expire(tmp_path, clock):
     old = open_key_store(tmp_path, clock, token_s=60.0).current_signing_key
     open_key_store(tmp_path, clock, token_s=60.0).rotate()
     reopened = open_key_store(tmp_path, clock, token_s=60.0)
@@ -122,7 +122,7 @@ def test_rotation_is_rejected_while_too_many_keys_are_active(tmp_path, clock):
     assert len(published_kids(keys)) == 2
 
 
-def test_new_key_is_current_even_if_the_clock_went_back(tmp_path, clock):
+def test_newly_rotated_key_is_used_for_signing_even_if_the_clock_went_back(tmp_path, clock):
     keys = open_key_store(tmp_path, clock)
     clock.now -= 1000
     new = keys.rotate()
@@ -130,7 +130,7 @@ def test_new_key_is_current_even_if_the_clock_went_back(tmp_path, clock):
     assert open_key_store(tmp_path, clock).current_signing_key.kid == new.kid
 
 
-def test_unknown_kid_reloads_a_shared_folder_at_a_limited_rate(tmp_path, clock):
+def test_unknown_key_id_triggers_a_rate_limited_reload_of_the_key_folder(tmp_path, clock):
     first, other = open_key_store(tmp_path, clock), open_key_store(tmp_path, clock)
     assert first.find("unknown") is None
     new = other.rotate()
@@ -141,11 +141,11 @@ def test_unknown_kid_reloads_a_shared_folder_at_a_limited_rate(tmp_path, clock):
 
 
 @pytest.mark.parametrize("kid", ["", "../../etc/passwd", "/etc/passwd", "x\0y", "*", "a" * 8000])
-def test_kid_is_never_used_as_a_path(tmp_path, clock, kid):
+def test_key_lookup_with_a_path_like_key_id_finds_nothing(tmp_path, clock, kid):
     assert open_key_store(tmp_path, clock).find(kid) is None
 
 
-def test_sepa_jwk_has_only_the_public_members_and_kid(tmp_path, clock):
+def test_jwk_returned_at_registration_has_only_the_public_key_fields_and_key_id(tmp_path, clock):
     keys = open_key_store(tmp_path, clock, algorithm="RS256")
     assert set(keys.public_jwk_for_registration()) == {"kty", "e", "n", "kid"}
     assert keys.public_jwk_for_registration()["kid"] == keys.current_signing_key.kid
@@ -172,7 +172,7 @@ def test_unwritable_key_folder_raises_config_error(tmp_path, clock):
         open_key_store(tmp_path / "file", clock)
 
 
-def test_partly_written_and_unrelated_files_are_ignored(tmp_path, clock):
+def test_partly_written_and_unrelated_files_in_the_key_folder_are_ignored(tmp_path, clock):
     kid = open_key_store(tmp_path, clock).current_signing_key.kid
     (tmp_path / "keys" / f"{2_000_000_000_000}-{'a' * 43}.new").write_bytes(b"-----BEGIN")
     (tmp_path / "keys" / "README").write_text("hello")
@@ -257,7 +257,7 @@ def test_concurrent_rotation_and_lookup_never_miss_a_key(tmp_path, clock):
     assert len({key.kid for key in signing_keys}) == len(signing_keys)
 
 
-def test_automatic_rotation_stops_at_the_key_limit(tmp_path, clock):
+def test_automatic_key_rotation_stops_at_16_active_keys(tmp_path, clock):
     keys = open_key_store(tmp_path, clock, key_s=1.0, token_s=3600.0)
     for _ in range(40):
         clock.now += 1

@@ -71,7 +71,7 @@ def test_without_a_file_every_client_has_all_scopes_but_admin():
     assert permissions.reload()
 
 
-def test_stream_lists_restrict_publishing_and_following(permissions):
+def test_client_may_publish_to_and_consume_only_the_streams_listed_for_it_or_its_groups(permissions):
     loaded = permissions(
         "[groups.p]\nscopes = ['publish']\npublish = ['a', 'b']\n"
         "[groups.f]\nscopes = ['subscribe']\n"
@@ -90,17 +90,17 @@ def test_stream_lists_restrict_publishing_and_following(permissions):
     assert stream_rights("w") == ({"a", "b", "c"}, set())
 
 
-def test_empty_file_allows_nothing(permissions):
+def test_empty_permissions_file_grants_no_scopes_or_rights(permissions):
     assert permissions("").get_client_scopes_and_rights("anybody") == (frozenset(), NO_RIGHTS)
 
 
-def test_listed_client_does_not_inherit_the_default(permissions):
+def test_client_with_its_own_entry_does_not_inherit_the_default_permissions(permissions):
     loaded = permissions("[default]\nscopes = ['query']\nread = ['*']\n[clients.a]\n")
     assert loaded.get_client_scopes_and_rights("a") == (frozenset(), NO_RIGHTS)
     assert loaded.get_client_scopes_and_rights("b") == ({Scope.QUERY}, Rights(None, frozenset(), frozenset()))
 
 
-def test_known_provider_groups_add_to_the_client_permissions(permissions):
+def test_groups_from_the_identity_provider_add_their_permissions_to_the_client(permissions):
     loaded = permissions(
         "[default]\nscopes = ['admin']\n[groups.g]\nscopes = ['query']\nread = ['urn:g']\n"
         "[groups.h]\nscopes = ['update']\nwrite = ['default']\n[clients.a]\nread = ['urn:a']\ngroups = ['g']\n"
@@ -113,7 +113,7 @@ def test_known_provider_groups_add_to_the_client_permissions(permissions):
     assert loaded.get_client_scopes_and_rights("b", ["unknown"], provider=True)[0] == {Scope.ADMIN}
 
 
-def test_provider_entry_does_not_apply_to_a_local_client(permissions):
+def test_entry_for_an_identity_provider_client_does_not_apply_to_a_local_client_of_that_name(permissions):
     """Otherwise the first client to register that name would get the entry's rights."""
     loaded = permissions("[clients.a]\nprovider = true\nscopes = ['query']\nread = ['*']\n")
     assert loaded.get_client_scopes_and_rights("a") == (frozenset(), NO_RIGHTS)

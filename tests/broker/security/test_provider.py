@@ -69,7 +69,7 @@ def judge(clock):
     return verify_token
 
 
-async def test_provider_token_is_verified_through_discovery(provider):
+async def test_identity_provider_token_is_accepted_using_keys_found_by_openid_discovery(provider):
     before = int(time.time())
     claims = await IdentityProvider(
         SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)
@@ -79,7 +79,7 @@ async def test_provider_token_is_verified_through_discovery(provider):
     assert claims.jti
 
 
-async def test_authority_combines_provider_groups_and_scopes_with_permissions(provider, tmp_path):
+async def test_identity_provider_token_gets_its_groups_permissions_limited_to_its_scopes(provider, tmp_path):
     path = tmp_path / "permissions.toml"
     path.write_text(
         "[groups.staff]\nscopes = ['query', 'update']\nread = ['urn:g']\n[clients.app]\nprovider = true\nread = ['urn:a']\n"
@@ -111,7 +111,7 @@ async def test_authority_combines_provider_groups_and_scopes_with_permissions(pr
         await guarded.verify_token(token)
 
 
-async def test_token_without_broker_scopes_leaves_the_decision_to_permissions(provider):
+async def test_token_with_only_unrelated_scopes_is_not_restricted_by_scope(provider):
     token = provider.token("openid profile")
     judge = IdentityProvider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0))
     assert (await judge.verify_jws(Jws.parse(token))).scopes is None
@@ -188,7 +188,7 @@ async def test_unknown_issuer_is_rejected_without_fetching_keys(provider, tmp_pa
     assert provider.asked(JWKS) == request_count
 
 
-async def test_broker_and_provider_cannot_sign_for_each_other(tmp_path):
+async def test_token_signed_by_the_broker_in_the_name_of_the_provider_or_vice_versa_is_rejected(tmp_path):
     world = SecurityHarness(tmp_path)
     provider = IdentityProvider(SecurityConfig(provider=PROVIDER_URL), world.clock, StaticProviderKeys())
     guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, provider, now=world.clock)
@@ -211,7 +211,7 @@ async def test_leeway_tolerates_clock_skew_and_extends_the_expiry(judge, clock):
 
 
 @pytest.mark.parametrize("aud", ["triplewire", ["triplewire"], ["account", "triplewire"]])
-async def test_audience_may_be_a_string_or_in_a_list(judge, aud):
+async def test_token_is_accepted_if_its_audience_names_the_broker_as_a_string_or_in_a_list(judge, aud):
     assert (await judge(aud=aud)).client_id == "user"
 
 
@@ -249,7 +249,7 @@ async def test_access_tokens_of_common_providers_pass_and_id_tokens_fail(judge, 
             await judge(**claims)
 
 
-async def test_provider_audience_setting_overrides_the_audience(judge):
+async def test_provider_audience_setting_replaces_the_audience_that_tokens_must_have(judge):
     assert await judge({"provider_audience": "api://broker"}, aud="api://broker")
     with pytest.raises(Unauthorized, match="audience"):
         await judge({"provider_audience": "api://broker"}, aud="triplewire")
@@ -266,7 +266,9 @@ async def test_provider_audience_setting_overrides_the_audience(judge):
         ({"provider_client_claim": "a.b"}, {"a": {"b": "n"}}, "n"),
     ],
 )
-async def test_client_id_comes_from_the_configured_or_standard_claims(judge, settings, claims, client):
+async def test_client_id_comes_from_the_configured_jwt_claim_or_else_client_id_azp_or_sub(
+    judge, settings, claims, client
+):
     assert (await judge(settings, **claims)).client_id == client
 
 
@@ -313,7 +315,7 @@ async def test_groups_are_read_from_a_list_or_a_space_separated_string(judge, se
         ({}, None),
     ],
 )
-async def test_scopes_are_read_from_scope_or_scp(judge, claims, scopes):
+async def test_token_scopes_are_read_from_the_scope_or_scp_claim(judge, claims, scopes):
     assert (await judge(**claims)).scopes == scopes
 
 
@@ -340,7 +342,7 @@ async def test_claims_with_wrong_types_or_values_are_rejected(judge, claims):
 
 
 @pytest.mark.parametrize("typ", ["JWT", "jwt", "at+jwt", "application/at+jwt", ""])
-async def test_common_token_types_are_accepted(judge, typ):
+async def test_token_with_a_typ_header_of_jwt_or_at_jwt_is_accepted(judge, typ):
     assert await judge(header={"typ": typ})
 
 

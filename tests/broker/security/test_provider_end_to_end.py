@@ -25,7 +25,7 @@ def port():
     return free_port()
 
 
-def test_broker_accepts_tokens_from_another_broker_as_provider(tmp_path, port):
+def test_broker_accepts_tokens_issued_by_another_broker_configured_as_its_identity_provider(tmp_path, port):
     authority = LocalAuthority(tmp_path)
     issuer = f"https://localhost:{port}"
     issuing_broker = RunningBroker.start(
@@ -69,7 +69,7 @@ def test_broker_accepts_tokens_from_another_broker_as_provider(tmp_path, port):
         accepting_broker.stop()
 
 
-def test_provider_groups_grant_permissions_and_survive_a_provider_outage(tmp_path):
+def test_token_groups_grant_permissions_even_while_the_identity_provider_is_down(tmp_path):
     provider = RunningProvider.start()
     permissions = tmp_path / "permissions.toml"
     permissions.write_text("[groups.readers]\nscopes = ['query']\nread = ['*']\n")

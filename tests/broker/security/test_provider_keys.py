@@ -115,7 +115,7 @@ async def test_canceled_lookup_does_not_cancel_the_shared_fetch(provider, clock)
     assert first.cancelled() or first.cancelling()
 
 
-async def test_unknown_kids_cause_fetches_at_a_limited_rate(provider, clock):
+async def test_unknown_key_ids_trigger_key_fetches_at_a_limited_rate(provider, clock):
     keys = keys_for_provider(provider, clock)
     await keys.find(current_kid(provider), "RS256")
     request_count = provider.asked(JWKS)
@@ -158,11 +158,11 @@ async def test_key_created_just_after_a_fetch_is_found(provider, clock):
         ),
     ],
 )
-def test_metadata_urls_follow_openid_connect_and_rfc_8414(issuer, places):
+def test_discovery_urls_are_derived_from_the_issuer_as_in_openid_connect_and_rfc_8414(issuer, places):
     assert _metadata_urls(issuer) == places
 
 
-async def test_rotation_finds_the_new_key_and_drops_the_old_key(provider, clock):
+async def test_after_provider_key_rotation_the_new_key_is_found_and_the_old_key_is_not(provider, clock):
     old, keys = current_kid(provider), keys_for_provider(provider, clock)
     await keys.find(old, "RS256")
     provider.control(rotate=True)
@@ -246,7 +246,7 @@ async def test_unusable_provider_response_is_logged_and_hidden_from_the_client(
     assert provider.issuer not in str(caught.value)
 
 
-async def test_silent_provider_times_out(clock, caplog):
+async def test_key_fetch_from_a_provider_that_never_responds_times_out(clock, caplog):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         config = SecurityConfig(
             provider=f"http://127.0.0.1:{silent.getsockname()[1]}", provider_timeout_s=0.3
@@ -259,7 +259,7 @@ async def test_silent_provider_times_out(clock, caplog):
 @pytest.mark.parametrize(
     "text", ["", "[]", "{", "5", '{"keys": 5}', '{"keys": [5]}', "[" * 100_000, b"\xff\xfe", '{"a": 1}']
 )
-async def test_invalid_jwk_set_raises_overloaded(stub, clock, text):
+async def test_malformed_jwk_set_raises_the_overloaded_error(stub, clock, text):
     keys = keys_from_stub(stub, [], clock)
     stub.answer = (200, "application/json", text)
     with pytest.raises(Overloaded):
@@ -306,7 +306,7 @@ def private_jwk():
     ],
     ids=["encryption", "tiny", "number", "secret", "empty", "nothing", "private"],
 )
-async def test_unsuitable_jwk_is_unusable_and_does_not_affect_other_keys(stub, clock, jwk):
+async def test_malformed_or_non_signing_jwk_is_unusable_but_the_other_keys_are_still_found(stub, clock, jwk):
     keys = keys_from_stub(stub, [jwk, EC.jwk()], clock)
     result = await keys.find("k", "RS256")
     if result is not None:  # a key that is too short for its algorithm is refused when it is used
@@ -314,7 +314,7 @@ async def test_unsuitable_jwk_is_unusable_and_does_not_affect_other_keys(stub, c
     assert await keys.find(EC.kid, "ES256")
 
 
-async def test_ambiguous_kid_matches_no_key(stub, clock):
+async def test_key_id_shared_by_two_keys_finds_no_key(stub, clock):
     duplicate_keys = [EC.jwk(), SigningKey.generate("ES256", 0).jwk() | {"kid": EC.kid}]
     assert await keys_from_stub(stub, duplicate_keys, clock).find(EC.kid, "ES256") is None
 

@@ -80,7 +80,7 @@ def test_invalid_identity_is_rejected_under_every_policy(identity, policy):
     assert (refused.value.code, refused.value.status) == ("invalid_client_metadata", 400)
 
 
-def test_pattern_must_match_the_entire_identity():
+def test_identity_may_register_only_if_the_pattern_matches_all_of_it():
     policy = make_policy(registration="pattern", identity_pattern="sensor-[0-9]+")
     assert is_admitted(policy, "sensor-17")
     assert not is_admitted(policy, "sensor-17x")
@@ -96,7 +96,7 @@ def test_pattern_with_alternatives_must_match_the_entire_identity():
 
 
 @pytest.mark.parametrize("policy", ["listed", "open", "pattern"])
-def test_administrator_can_register_only_locally(policy):
+def test_identity_with_admin_scope_can_register_only_from_the_local_machine(policy):
     """The first caller to register a name gets that name."""
     policy = make_policy(registration=policy, identity_pattern=".*")
     policy.check_identity_may_register("listed", local=True)
@@ -111,7 +111,7 @@ def test_invalid_identity_pattern_raises_config_error():
 
 
 @pytest.mark.parametrize("policy", ["open", "listed", "closed"])
-def test_sepa_test_client_exists_only_if_enabled_and_has_limited_tokens(policy):
+def test_sepatest_client_exists_only_if_enabled_and_gets_short_lived_non_admin_tokens(policy):
     test_policy = make_policy(registration=policy, test_identity=True)
     assert is_admitted(test_policy, "SEPATest")
     assert test_policy.is_test_client("SEPATest") and not test_policy.is_test_client("sepatest")
@@ -130,5 +130,5 @@ def test_sepa_test_client_exists_only_if_enabled_and_has_limited_tokens(policy):
     assert is_admitted(normal_policy, "SEPATest") == (policy == "open")
 
 
-def test_sepa_test_client_tokens_respect_a_shorter_configured_lifetime():
+def test_sepatest_client_tokens_use_the_configured_lifetime_if_it_is_shorter():
     assert make_policy(test_identity=True, token_s=2.0).token_lifetime_s("SEPATest") == 2

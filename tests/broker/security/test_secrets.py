@@ -32,24 +32,24 @@ def test_hash_is_salted_argon2id_with_the_configured_costs(secrets):
     assert not secrets.matches(first, "a secreT")
 
 
-def test_hash_with_other_costs_still_matches(secrets):
+def test_secret_hashed_with_different_argon2_costs_still_verifies(secrets):
     """Changing the settings must not lock clients out."""
     assert secrets.matches(SecretHasher(2 * KIB, 2 * ROUNDS).hash("old"), "old")
 
 
 @pytest.mark.parametrize("hashed", ["", "plain", "$argon2id$v=19$m=64,t=1,p=1$x", None])
-def test_invalid_or_missing_hash_matches_nothing(secrets, hashed):
+def test_no_secret_verifies_against_an_invalid_or_missing_hash(secrets, hashed):
     assert not secrets.matches(hashed, "plain")
     assert not secrets.matches(hashed, "")
 
 
 @pytest.mark.parametrize("secret", ["", "\0", "\ud800", "x" * 100_000, "Ω" * 1000])
-def test_unusual_secrets_do_not_match_and_raise_no_error(secrets, secret):
+def test_wrong_secret_that_is_empty_huge_or_oddly_encoded_fails_verification_without_error(secrets, secret):
     assert not secrets.matches(secrets.hash("right"), secret)
     assert not secrets.matches_cached_verification("client", secrets.hash("right"), secret)
 
 
-def test_unknown_client_costs_the_same_argon2_run(secrets, monkeypatch):
+def test_secret_check_runs_argon2_with_the_same_costs_for_known_and_unknown_clients(secrets, monkeypatch):
     verified_hashes = []
     argon2 = type(secrets._argon2)
     verify = argon2.verify
@@ -62,7 +62,7 @@ def test_unknown_client_costs_the_same_argon2_run(secrets, monkeypatch):
     assert [hashed.split("$")[:4] for hashed in verified_hashes] == [known_hash.split("$")[:4]] * 2
 
 
-def test_cached_match_applies_only_to_the_same_client_hash_and_secret(secrets):
+def test_cached_verification_applies_only_to_the_same_client_hash_and_secret(secrets):
     hashed = secrets.hash("right")
     assert not secrets.matches_cached_verification("client", hashed, "right")
     secrets.cache_successful_verification("client", hashed, "right")
@@ -75,7 +75,7 @@ def test_cached_match_applies_only_to_the_same_client_hash_and_secret(secrets):
     secrets.evict_cached_verification("client")
 
 
-def test_match_cache_evicts_the_oldest_entry():
+def test_full_cache_of_verified_secrets_evicts_the_oldest_entry():
     secrets = SecretHasher(KIB, ROUNDS, cache_size=3)
     for number in range(5):
         secrets.cache_successful_verification(f"client {number}", "hash", "secret")
@@ -85,7 +85,7 @@ def test_match_cache_evicts_the_oldest_entry():
     assert recalled == [False, False, True, True, True]
 
 
-def test_match_cache_holds_keyed_digests_instead_of_secrets(secrets):
+def test_cache_of_verified_secrets_holds_keyed_digests_instead_of_plain_text(secrets):
     secrets.cache_successful_verification("client", "hash", "the secret itself")
     assert b"the secret itself" not in b"".join(secrets._verified_secret_digests_by_client.values())
     other = SecretHasher(KIB, ROUNDS)

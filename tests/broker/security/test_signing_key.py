@@ -37,7 +37,7 @@ def test_key_round_trips_through_pem(algorithm):
 
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
-def test_kid_equals_the_thumbprint_from_joserfc(algorithm):
+def test_key_id_equals_the_jwk_thumbprint_computed_by_the_joserfc_library(algorithm):
     key = SigningKey.generate(algorithm, 0)
     assert JWKRegistry.import_key(key.jwk()).thumbprint() == key.kid
 
@@ -74,7 +74,7 @@ def test_thumbprint_matches_the_example_in_rfc_7638():
     ],
     ids=["text", "short", "curve", "kind", "encrypted"],
 )
-def test_unsuitable_key_is_rejected_without_revealing_it(pem, keyword):
+def test_weak_unsupported_or_encrypted_private_key_is_rejected_without_revealing_it(pem, keyword):
     with pytest.raises(ValueError, match=keyword) as caught:
         SigningKey.from_pem(pem, 0)
     assert pem.split(b"\n")[1 if b"\n" in pem else 0].decode() not in str(caught.value)

@@ -36,7 +36,7 @@ def issue_token(world, client="a", scopes=QUERY_AND_UPDATE, life_s=60):
     return world.tokens.issue(client, scopes, life_s).token
 
 
-async def test_access_combines_token_scopes_with_client_permissions(listed):
+async def test_access_has_only_the_scopes_that_both_the_token_and_the_client_permissions_grant(listed):
     issued = listed.tokens.issue("a", QUERY_AND_UPDATE, 60)
     access = await listed.guarded.verify_token(issued.token)
     assert (access.client_id, access.scopes, access.rights.readable_graphs) == (
@@ -48,7 +48,7 @@ async def test_access_combines_token_scopes_with_client_permissions(listed):
 
 
 @pytest.mark.parametrize("token", [None, ""])
-async def test_missing_token_gets_a_challenge_without_an_error_code(world, token):
+async def test_missing_token_gets_401_with_a_bearer_challenge_without_an_error_code(world, token):
     """RFC 6750, 3.1."""
     with pytest.raises(Unauthorized, match="Authorization: Bearer") as caught:
         await world.guarded.verify_token(token)
@@ -103,7 +103,7 @@ async def test_cache_size_of_zero_disables_caching(world):
 
 
 @pytest.mark.parametrize("token", ["", "x", "\ud800", "A" * 100_000, "ä" * 50])
-def test_cache_lookup_of_any_string_returns_none(world, token):
+def test_cache_lookup_of_a_string_that_is_not_a_token_returns_none(world, token):
     assert world.guarded.get_cached_token_access(token) is None
 
 
@@ -133,7 +133,7 @@ async def test_cached_token_gets_the_reloaded_permissions(listed):
     assert listed.guarded.revalidate_access(before) == after
 
 
-async def test_failed_reload_does_not_notify_listeners(listed):
+async def test_failed_permissions_reload_does_not_notify_listeners(listed):
     calls = []
     listed.guarded.add_permission_change_listener(lambda: calls.append(1))
     listed.write("[")
@@ -141,14 +141,14 @@ async def test_failed_reload_does_not_notify_listeners(listed):
     assert calls == []
 
 
-async def test_revalidate_returns_the_access_until_it_expires(world):
+async def test_rechecking_granted_access_succeeds_until_the_token_expires(world):
     access = await world.guarded.verify_token(issue_token(world, life_s=5))
     assert world.guarded.revalidate_access(access) == access
     world.clock.now += 5
     assert world.guarded.revalidate_access(access) is None
 
 
-async def test_revalidate_works_after_the_token_was_evicted(world):
+async def test_rechecking_granted_access_succeeds_after_the_token_was_evicted_from_the_cache(world):
     """The cache size must not decide how long a subscription lives."""
     world.guarded = TokenAuthority(
         world.tokens, world.permissions, world.revoked, max_cached_tokens=1, now=world.clock
@@ -158,7 +158,7 @@ async def test_revalidate_works_after_the_token_was_evicted(world):
     assert world.guarded.revalidate_access(access) == access
 
 
-def test_revalidate_rejects_access_from_another_authority(world):
+def test_rechecking_access_that_this_authority_did_not_grant_returns_none(world):
     assert world.guarded.revalidate_access(UNRESTRICTED_ACCESS) is None
 
 
@@ -191,13 +191,13 @@ async def test_listener_can_unregister_during_a_notification(world):
     assert calls == [1]
 
 
-def test_provider_with_the_broker_issuer_name_is_rejected(world):
+def test_identity_provider_with_the_same_issuer_name_as_the_broker_raises_config_error(world):
     provider = dataclasses.make_dataclass("P", ["issuer"])(ISSUER)
     with pytest.raises(ConfigError, match=r"security\.provider"):
         TokenAuthority(world.tokens, world.permissions, world.revoked, provider)
 
 
-async def test_cache_and_access_do_not_contain_the_token(world):
+async def test_token_text_is_kept_neither_in_the_cache_nor_in_the_access_object(world):
     token = issue_token(world)
     access = await world.guarded.verify_token(token)
     printed = repr(world.guarded._token_cache) + repr(access)
@@ -205,6 +205,6 @@ async def test_cache_and_access_do_not_contain_the_token(world):
     assert access.rights == ALL_RIGHTS
 
 
-def test_authority_without_any_issuer_is_rejected(world):
+def test_configuring_neither_own_tokens_nor_an_identity_provider_raises_config_error(world):
     with pytest.raises(ConfigError, match=r"security\.provider"):
         TokenAuthority(None, world.permissions, world.revoked)

@@ -22,7 +22,7 @@ def world(tmp_path, request):
     return SecurityHarness(tmp_path, request.param)
 
 
-def test_issued_token_verifies_with_its_claims(world):
+def test_verifying_an_issued_token_returns_its_client_scopes_and_expiry(world):
     issued = world.tokens.issue("a-client", QUERY_AND_UPDATE, 5)
     claims = world.tokens.verify(issued.token)
     assert (claims.issuer, claims.client_id, claims.scopes) == (ISSUER, "a-client", QUERY_AND_UPDATE)

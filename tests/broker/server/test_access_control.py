@@ -29,7 +29,7 @@ async def test_without_security_every_client_has_full_access():
         )
 
 
-async def test_with_security_only_the_oauth_paths_are_open(tmp_path):
+async def test_with_security_only_oauth_and_discovery_paths_need_no_token(tmp_path):
     with open_access_control(
         Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS, directory=str(tmp_path)))
     ) as access_control:
@@ -47,13 +47,13 @@ async def test_with_security_only_the_oauth_paths_are_open(tmp_path):
     assert {path.name for path in tmp_path.iterdir()} >= {"clients.db", "keys"}
 
 
-async def test_security_files_default_to_the_data_directory(tmp_path):
+async def test_client_database_is_created_in_the_data_directory_by_default(tmp_path):
     config = Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS), store=StoreConfig(data=str(tmp_path)))
     with open_access_control(config):
         assert (tmp_path / "clients.db").exists()
 
 
-async def test_external_provider_alone_adds_no_oauth_routes():
+async def test_broker_with_only_an_external_identity_provider_serves_no_oauth_routes():
     config = Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS, provider="https://provider.example"))
     with open_access_control(config) as access_control:
         assert isinstance(access_control.token_authority, TokenAuthority)

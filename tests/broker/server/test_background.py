@@ -37,7 +37,7 @@ class FlakyStore:
         self.synced.set()
 
 
-async def test_periodic_sync_survives_any_error_and_logs_each_once(caplog):
+async def test_periodic_store_sync_keeps_running_after_errors_and_logs_each_once(caplog):
     store, health_checked = FlakyStore(), asyncio.Event()
     async with run_periodic_tasks(store, 0.02, health_checked.set):
         assert await asyncio.to_thread(store.synced.wait, 30)
@@ -55,7 +55,7 @@ def test_worker_thread_survives_an_exception(caplog):
     assert "ZeroDivisionError" in caplog.text
 
 
-def test_start_and_end_of_a_problem_are_each_logged_once(caplog):
+def test_start_and_end_of_a_health_problem_are_each_logged_once(caplog):
     caplog.set_level(logging.INFO)
     problems = {}
     health = HealthMonitor(lambda: problems)
@@ -79,7 +79,7 @@ def test_start_and_end_of_a_problem_are_each_logged_once(caplog):
 @pytest.mark.parametrize(
     ("by", "expected_text"), [(3600, "forward by 3600 s"), (-60, "back by 60 s"), (2, "")]
 )
-def test_clock_jump_is_reported_until_it_is_undone_or_old(by, expected_text):
+def test_system_clock_jump_is_reported_until_it_is_undone_or_ten_minutes_old(by, expected_text):
     now, offset = [100.0], [1e9]
     clock = ClockJumpDetector(lambda: now[0] + offset[0], lambda: now[0])
     assert clock.describe_jump() == ""

@@ -23,16 +23,18 @@ async def test_unreadable_ca_file_raises_an_error_that_names_the_setting():
         make_overlay_node(ca="nothing.pem")
 
 
-async def test_node_reports_its_actual_or_configured_link_url_and_closes():
+async def test_starting_a_relay_node_returns_the_configured_peer_url_or_else_its_listening_url():
     overlay = make_overlay_node(node="n1")
     try:
-        assert await overlay.start("http://127.0.0.1:8001") == f"ws://127.0.0.1:{overlay.node.port}/links"
-        assert overlay.node.health()["node"] == "n1"
+        assert (
+            await overlay.start("http://127.0.0.1:8001") == f"ws://127.0.0.1:{overlay.relay_node.port}/links"
+        )
+        assert overlay.relay_node.health()["node"] == "n1"
     finally:
-        await overlay.node.close()
-    await overlay.node.close()
+        await overlay.relay_node.close()
+    await overlay.relay_node.close()
     with pytest.raises(ShuttingDown):
-        await overlay.node.ready("news")
+        await overlay.relay_node.ready("news")
     configured = make_overlay_node(links_at="wss://here.example:1/links")
     try:
         assert await configured.start("") == "wss://here.example:1/links"

@@ -18,7 +18,7 @@ from triplewire.broker.server import programs
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_program_reloads_on_sighup_and_drains_on_sigterm_or_sigint(number, capsys, monkeypatch):
+def test_server_reloads_on_sighup_and_shuts_down_gracefully_on_sigterm_or_sigint(number, capsys, monkeypatch):
     for name in (
         "tune_allocator",
         "tune_garbage_collector",

@@ -112,7 +112,7 @@ async def test_events_reach_the_consumers_of_all_relays_once_and_in_order(start_
         ]
 
 
-async def test_relay_reports_its_health_metrics_and_directory(start_relay):
+async def test_relay_serves_its_health_report_prometheus_metrics_and_list_of_streams(start_relay):
     r1, r2 = await start_relay("r1"), await start_relay("r2")
     async with consume_bodies(get_stream_url(r2)) as bodies, httpx.AsyncClient(timeout=60) as client:
         await wait_until_connected(get_stream_url(r1), bodies)
@@ -140,7 +140,9 @@ async def test_relay_reports_its_health_metrics_and_directory(start_relay):
         assert [dataset["@id"] for dataset in listed["dcat:dataset"]] == [get_stream_url(r2)]
 
 
-async def test_relay_reports_a_stream_whose_history_cannot_be_stored(start_relay, monkeypatch):
+async def test_relay_health_and_metrics_show_a_stream_whose_history_cannot_be_stored(
+    start_relay, monkeypatch
+):
     monkeypatch.setattr(StreamHistory, "last_persistence_error", "the disk is full")
     relay = await start_relay("r1")
     async with httpx.AsyncClient(timeout=60) as client:
@@ -158,7 +160,7 @@ async def test_relay_reports_a_stream_whose_history_cannot_be_stored(start_relay
         assert "\ntriplewire_stream_histories_failing 1.0\n" in page
 
 
-async def test_secured_relay_shows_anonymous_clients_only_its_status(start_relay):
+async def test_secured_relay_gives_anonymous_clients_only_the_health_status_and_otherwise_401(start_relay):
     relay = await start_relay(
         "r1", "security.enabled=true", "security.provider=http://127.0.0.1:9", "security.provider_timeout_s=1"
     )
@@ -173,7 +175,7 @@ async def test_secured_relay_shows_anonymous_clients_only_its_status(start_relay
         assert error.value.status == 401
 
 
-async def test_persistent_stream_survives_a_restart(tracker_url, tmp_path):
+async def test_events_of_a_persistent_stream_survive_a_relay_restart(tracker_url, tmp_path):
     overrides = [
         f"relay.trackers={tracker_url}",
         "relay.port=0",
@@ -214,7 +216,7 @@ async def test_invalid_relay_settings_raise_config_error_before_the_start(config
             pytest.fail("it runs")
 
 
-async def test_banner_lists_the_addresses_and_ends_with_ready(start_relay, tracker_url):
+async def test_startup_banner_lists_the_addresses_and_ends_with_ready(start_relay, tracker_url):
     relay = await start_relay("r1")
     config = Config(relay=RelayConfig(trackers=(tracker_url,)))
     assert relaying.format_startup_banner(config, relay) == [
@@ -227,7 +229,7 @@ async def test_banner_lists_the_addresses_and_ends_with_ready(start_relay, track
 
 @pytest.mark.parametrize("kept_s", [600.0, 0.2])
 @pytest.mark.slow
-async def test_returning_consumer_gets_every_missed_event_or_a_gap(start_relay, kept_s):
+async def test_reconnecting_consumer_gets_each_missed_event_or_a_notice_that_it_was_lost(start_relay, kept_s):
     r1, r2 = (
         await start_relay("r1", f"relay.kept_s={kept_s}"),
         await start_relay("r2", "relay.linger_s=0.1", "relay.gap_tries=1"),

@@ -24,7 +24,7 @@ async def make_streams():
     await broker.scheduler.close()
 
 
-async def test_streams_directory_and_health_are_served_until_the_block_ends(make_streams):
+async def test_stream_port_lists_streams_and_accepts_events_until_it_is_closed(make_streams):
     streams = make_streams(events=StreamConfig(title="What happens"))
     async with streams.serve(None) as (address, over_tls, links), httpx.AsyncClient(timeout=60) as client:
         assert over_tls == links == ""
@@ -47,7 +47,7 @@ async def test_streams_directory_and_health_are_served_until_the_block_ends(make
     assert streams.health()["count"] == 0
 
 
-async def test_invalid_stream_setting_fails_the_start(make_streams):
+async def test_invalid_stream_setting_raises_config_error_at_startup(make_streams):
     streams = make_streams(a=StreamConfig(kind="relay", url="nonsense"))
     with pytest.raises(ConfigError, match=r"streams\.a\.url"):
         async with streams.serve(None):

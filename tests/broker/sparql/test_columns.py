@@ -27,7 +27,7 @@ def store():
         ("(COUNT(*) AS ?n) (COUNT(?n) AS ?m)", ["1 0", "2 0"]),
     ],
 )
-def test_column_uses_an_earlier_one(store, columns, rows):
+def test_select_expression_is_computed_from_an_earlier_aggregate_alias(store, columns, rows):
     query = f"SELECT {columns} {{ ?s :p ?o }} GROUP BY ?s"
     assert ask(store, query) == rows
     assert ask(store, f"SELECT * {{ {{ {query} }} }}") == rows
@@ -41,12 +41,12 @@ def test_column_uses_an_earlier_one(store, columns, rows):
     ],
     ids=["volatile", "doubling"],
 )
-def test_column_that_cannot_be_copied_is_refused_with_advice(store, columns):
+def test_reuse_of_a_random_or_huge_aggregate_alias_is_refused_with_advice_to_use_a_subquery(store, columns):
     with pytest.raises(SparqlSyntaxError, match="subquery"):
         ask(store, f"SELECT {columns} {{ ?s :p ?o }}")
 
 
-def test_subscription_follows_a_column_that_uses_an_earlier_one():
+def test_subscription_updates_a_column_computed_from_an_earlier_aggregate_alias():
     clocked = ManualClockCore()
     subscription = clocked.subscribe("SELECT ?s (COUNT(*) AS ?n) (?n + 1 AS ?m) { ?s :p ?o } GROUP BY ?s")
     for value in range(3):

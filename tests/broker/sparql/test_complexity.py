@@ -59,7 +59,7 @@ def cost(text):
         ("?s ?p 'a.b;c' . # . . .\n ?s ?p <http://a.b/c;d,e>", 2),
     ],
 )
-def test_joins_are_counted_per_scope(body, joins):
+def test_join_limit_applies_separately_to_each_optional_minus_exists_union_and_subquery(body, joins):
     """OPTIONAL, MINUS, EXISTS, UNION and sub-SELECT start new scopes, and expressions have no joins."""
     assert smallest_passing_limit(as_query(body), "joins") == joins
 
@@ -83,7 +83,7 @@ def test_data_blocks_and_templates_count_no_joins(text):
     ("text", "joins"),
     [("DELETE WHERE { ?s ?p ?o . ?s ?p ?o . ?s ?p ?o }", 3), ("CONSTRUCT WHERE { ?s ?p ?o . ?s ?p ?o }", 2)],
 )
-def test_delete_where_and_construct_where_count_joins(text, joins):
+def test_patterns_of_delete_where_and_construct_where_count_toward_the_join_limit(text, joins):
     assert smallest_passing_limit(text, "joins") == joins
 
 
@@ -124,7 +124,7 @@ def test_nesting_counts_brackets_outside_strings_comments_and_iris(text, nesting
     assert smallest_passing_limit(text, "nesting") == nesting
 
 
-def test_bracket_inside_a_comparison_does_not_close_an_outer_bracket():
+def test_deep_nesting_is_rejected_even_if_comparisons_make_brackets_look_like_part_of_iris():
     level = "(1<(2&&3>4)&&"
     assert not passes(f"SELECT * {{ FILTER{level * 60}1{')' * 60} }}", nesting=50)
 
@@ -160,7 +160,7 @@ def test_each_enclosing_select_doubles_the_planning_cost():
     assert costs[1] > costs[0] * 2
 
 
-def test_filter_size_times_union_branches_is_limited():
+def test_large_filter_and_many_union_branches_pass_alone_but_are_rejected_together():
     values = f"FILTER(?s IN ({','.join(['1'] * 50_000)}))"
     branches = " UNION ".join(["{ ?s ?p ?o }"] * 100)
     assert passes(f"SELECT * {{ ?s ?p ?o {values} }}")

@@ -66,7 +66,7 @@ def test_too_many_joins_are_rejected(check, around, family, patterns):
     ("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)]
 )
 @pytest.mark.parametrize("family", TOGETHER.values(), ids=TOGETHER)
-def test_many_small_scopes_together_are_rejected(check, around, family):
+def test_text_with_600_individually_small_groups_is_rejected_as_too_complex(check, around, family):
     with pytest.raises(QueryTooComplex):
         check(around(family(600)), LIMITS)
 
@@ -104,7 +104,7 @@ def test_too_complex_update_data_templates_and_later_operations_are_rejected(tex
     ],
     ids=lambda text: text[:40],
 )
-def test_limits_apply_to_every_query_form(text):
+def test_too_complex_describe_construct_ask_and_select_queries_are_all_rejected(text):
     refused_by(check_query_limits, text)
 
 
@@ -116,7 +116,7 @@ def test_length_limit_applies_to_queries_but_not_updates():
     check_update_limits(text, LIMITS)
 
 
-def test_limit_error_names_its_setting():
+def test_complexity_error_names_the_setting_that_raises_the_exceeded_limit():
     cases = {
         "nesting": refused_by(check_query_limits, as_query(EXPRESSIONS["parentheses"](5000))),
         "operators": refused_by(check_query_limits, as_query(OPERATORS["&&"](20_000))),
@@ -151,7 +151,7 @@ def star(patterns):
     ],
     ids=lambda body: body[:30],
 )  # fmt: skip
-def test_realistic_large_queries_pass_the_guard(body):
+def test_realistic_large_queries_pass_the_complexity_check(body):
     check_query_limits(as_query(body), LIMITS)
     check_update_limits(as_update(body), LIMITS)
 
@@ -167,7 +167,7 @@ def test_realistic_large_queries_pass_the_guard(body):
     ids=["data", "operations", "template", "modifications"],
 )  # fmt: skip
 @pytest.mark.slow
-def test_large_updates_pass(text):
+def test_large_but_simple_updates_pass_the_complexity_check(text):
     """Size alone is no reason to refuse an update. Quadratic work would hit the test timeout."""
     check_update_limits(text(50_000), LIMITS)
 
@@ -183,7 +183,7 @@ def sparql_texts_in(document):
 
 
 @pytest.mark.needs_data("jsap")
-def test_sepa_application_profiles_pass_the_guard():
+def test_queries_and_updates_of_real_applications_pass_the_complexity_check():
     texts = [
         text for path in JSAP_DATA.rglob("*.jsap") for text in sparql_texts_in(json.loads(path.read_text()))
     ]
@@ -194,7 +194,7 @@ def test_sepa_application_profiles_pass_the_guard():
 
 
 @pytest.mark.needs_data("w3c")
-def test_w3c_test_suite_passes_the_guard():
+def test_w3c_queries_and_updates_pass_the_complexity_check():
     """This includes the syntax errors, which are the parser's concern."""
     checked_count = 0
     for path in W3C_DATA.rglob("*.r[qu]"):
@@ -217,7 +217,7 @@ def test_random_texts_pass_the_fast_and_the_full_check(query, update):
 @pytest.mark.parametrize(
     "family", [*GROUPS.values(), *TERMS.values(), *JOINS.values()], ids=[*GROUPS, *TERMS, *JOINS]
 )
-def test_fast_check_accepts_only_what_the_full_check_accepts(family):
+def test_fast_complexity_check_accepts_only_what_the_full_check_accepts(family):
     """The fast check tolerates a few more joins, because it only counts characters."""
     around = LimitsConfig(joins=LIMITS.joins + 16)
     for number in range(1, 20):
@@ -266,7 +266,7 @@ def test_cached_result_for_a_shape_equals_the_result_for_the_text(text, most):
         assert verdict(_check_complexity, other, limits) == counted, other
 
 
-def test_brackets_in_an_iri_lookalike_are_counted_for_each_text():
+def test_deep_brackets_in_an_iri_lookalike_are_rejected_even_after_a_similar_query_passed():
     """Oxigraph reads `1<((2))&&3>0` as two comparisons, whose content differs between texts of one shape."""
     around = "SELECT * {{ ?s ?p ?o FILTER(1<{0}2{1}&&3>0) }}".format
     for _ in range(2):
@@ -274,7 +274,7 @@ def test_brackets_in_an_iri_lookalike_are_counted_for_each_text():
         refused_by(check_query_limits, around("(" * 300, ")" * 300))
 
 
-def test_complexity_of_a_shape_is_measured_once(monkeypatch):
+def test_complexity_is_measured_once_for_queries_that_differ_only_in_constants(monkeypatch):
     text = "SELECT * {{ ?s ?p ?o FILTER(?o > {} && ?p != <http://x/{}>) }}".format
     check_query_limits(text(1, "once"), LIMITS)
     monkeypatch.setattr("triplewire.broker.sparql.guard.ComplexityMeter", None)

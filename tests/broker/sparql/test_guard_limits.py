@@ -132,7 +132,7 @@ def run(filled, texts):
 
 
 @pytest.mark.parametrize("filled", ["empty", "filled"])
-def test_oxigraph_evaluates_the_largest_accepted_queries(filled):
+def test_largest_queries_within_the_complexity_limits_run_in_oxigraph_without_error(filled):
     texts = [
         (name, "query", as_query(FAMILIES[name](number)))
         for name, number in largest_passing_queries().items()
@@ -142,6 +142,6 @@ def test_oxigraph_evaluates_the_largest_accepted_queries(filled):
     assert not errors, "each is SPARQL that can be evaluated, or it would prove nothing"
 
 
-def test_oxigraph_applies_the_largest_accepted_updates():
+def test_largest_updates_within_the_complexity_limits_neither_crash_nor_hang_oxigraph():
     errors = run("empty", list(largest_passing_updates()))
     assert len(errors) > 90

@@ -212,7 +212,7 @@ def test_unterminated_tokens_are_scanned_in_linear_time(text):
 
 
 @pytest.mark.parametrize(("name", "is_one"), [("x", True), ("1", True), ("é_·", True), ("", False), ("a-b", False), ("a b", False), ("·a", False)])  # fmt: skip
-def test_variable_names_follow_the_varname_rule(name, is_one):
+def test_variable_name_is_accepted_only_if_the_sparql_grammar_allows_it(name, is_one):
     assert is_variable_name(name) is is_one
 
 

@@ -58,7 +58,7 @@ UPDATES = [
     "url",
     ["http://evil.org/", "https://10.0.0.1/", "http://good.org.evil.org/", "http://evil.org/?a=//good.org/"],
 )
-def test_unlisted_host_is_rejected_with_the_setting_name(text, url):
+def test_service_or_load_from_an_unlisted_host_is_rejected_naming_the_allowlist_setting(text, url):
     with pytest.raises(UnsupportedOperation, match=r"sparql\.(service|load)_hosts") as caught:
         restrict_remote_access(text.replace("URL", url), HOSTS)
     assert (caught.value.status, caught.value.code) == (400, "unsupported")
@@ -71,7 +71,7 @@ def test_unlisted_host_is_rejected_with_the_setting_name(text, url):
         "<http://other.org:8080/>",
     ],
 )  # fmt: skip
-def test_listed_host_is_allowed(target):
+def test_service_or_load_from_an_allowlisted_host_is_accepted(target):
     """A setting without a port allows any port, and both schemes are allowed."""
     text = f"SELECT * {{ SERVICE {target} {{ ?s ?p ?o }} }}"
     assert restrict_remote_access(text, HOSTS) == text
@@ -96,7 +96,7 @@ def test_lookalike_of_an_allowed_host_is_rejected(target):
 
 
 @pytest.mark.parametrize("text", QUERIES + UPDATES)
-def test_wildcard_setting_allows_any_target(text):
+def test_wildcard_allowlist_permits_service_and_load_from_any_host(text):
     text = text.replace("URL", "http://evil.org/")
     assert restrict_remote_access(text, ANY) == text
 

@@ -50,7 +50,7 @@ def store():
         ("VERSION '1.2' SELECT ?o { :b :p ?o }", ["5"]),
     ],
 )
-def test_query_has_its_standard_meaning(store, text, rows):
+def test_unusually_spelled_valid_query_returns_the_rows_that_the_standard_requires(store, text, rows):
     for _ in range(2):
         assert ask(store, text) == rows
         looked_up = store.answer_query_by_index_lookup(Query(PROLOGUE + text))
@@ -72,7 +72,7 @@ def test_query_has_its_standard_meaning(store, text, rows):
         "CLEAR NAMED ; VERSION '1.2' INSERT { :s :v FIVE } WHERE {}",
     ],
 )
-def test_space_before_a_datatype_changes_nothing(store, insertion, five):
+def test_literal_with_whitespace_before_its_datatype_is_inserted_and_deleted_normally(store, insertion, five):
     quad = Quad(NamedNode(f"{EX}s"), NamedNode(f"{EX}v"), Literal(5), DefaultGraph())
     for deletion in ("DELETE WHERE { :s :v FIVE }", "DELETE DATA { :s :v FIVE } ; DELETE DATA { :s :v 4 }"):
         assert set(store.apply_update(Update(PROLOGUE + insertion.replace("FIVE", five))).inserted) == {quad}
@@ -88,14 +88,14 @@ def test_space_before_a_datatype_changes_nothing(store, insertion, five):
     ],
     ids=["datatype", "solution", "graph"],
 )
-def test_update_fails_rather_than_store_a_placeholder(store, text):
+def test_update_that_would_store_a_reserved_internal_iri_fails_and_changes_nothing(store, text):
     before = set(store.dataset.store)
     with pytest.raises(EngineError):
         store.apply_update(Update(PROLOGUE + text))
     assert set(store.dataset.store) == before
 
 
-def test_optional_with_not_bound_keeps_the_scope_of_its_filter(store):
+def test_optional_with_not_bound_filter_does_not_see_variables_bound_after_it(store):
     store.apply_update(Update(f"{PROLOGUE} DROP ALL ; INSERT DATA {{ :a :p 1 ; :q 5 ; :r 3 }}"))
     assert ask(
         store, "SELECT ?a { ?a :p ?b OPTIONAL { ?a :q ?x FILTER(?x > ?z) } ?a :r ?z FILTER(!BOUND(?x)) }"
@@ -103,7 +103,7 @@ def test_optional_with_not_bound_keeps_the_scope_of_its_filter(store):
     assert ask(store, "SELECT ?a { ?a :p ?b OPTIONAL { ?x ?v 5 } ?a ?v 3 FILTER(!BOUND(?x)) }") == []
 
 
-def test_prefixes_cannot_multiply_the_size_of_a_text(store):
+def test_query_that_becomes_huge_when_prefixes_are_expanded_is_rejected_as_too_complex(store):
     text = f"PREFIX : <urn:{'x' * 200_000}> SELECT * {{ VALUES ?v {{ {':a ' * 50_000} }} }}"
     with pytest.raises(QueryTooComplex):
         store.evaluate(Query(text))

@@ -70,7 +70,7 @@ def test_each_operation_sees_the_declarations_before_it(together, apart):
         "",
     ],
 )
-def test_request_with_one_prologue_means_what_oxigraph_reads(text):
+def test_update_with_declarations_only_at_the_start_inserts_the_same_quads_as_oxigraph(text):
     """A declaration inside a string declares nothing."""
     assert planned_quads(text) == quads_after(text)
 
@@ -146,7 +146,7 @@ def test_prefixed_names_are_expanded_outside_strings_iris_and_comments(pattern, 
     )
 
 
-def test_invalid_iri_is_left_unresolved():
+def test_prefix_declared_with_an_invalid_iri_expands_to_that_iri_unresolved():
     declared = prologue(("a:", "<http://[>"), ("b:", "<//[>"))
     assert (declared.expand_prefixed_name("a:"), declared.expand_prefixed_name("b:")) == (
         "<http://[>",

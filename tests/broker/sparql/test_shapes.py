@@ -125,7 +125,9 @@ def test_texts_of_one_shape_differ_only_in_constant_tokens(first, second):
         ("a\0'b'", None, None),
     ],
 )
-def test_unambiguous_constants_are_extracted_from_the_text(text, between, constants):
+def test_iris_literals_and_comments_are_extracted_from_a_text_unless_it_is_ambiguous(
+    text, between, constants
+):
     split = split_into_shape_and_constants(text)
     assert (
         (between, constants) == (None, None)
@@ -134,7 +136,7 @@ def test_unambiguous_constants_are_extracted_from_the_text(text, between, consta
     )
 
 
-def test_different_prefix_declarations_give_different_shapes():
+def test_texts_with_different_prefix_declarations_get_different_cache_keys():
     text = "# a\nPREFIX a: <{}> BASE<b> prefix c: <c> INSERT DATA {{ <s> a:b 1 }}"
     one, other = (split_into_shape_and_constants(text.format(name)) for name in ("x", "y"))
     assert one[0].prologue_text == "# a\nPREFIX a: <x> BASE<b> prefix c: <c> "
@@ -142,7 +144,7 @@ def test_different_prefix_declarations_give_different_shapes():
     assert one[0] != other[0]
 
 
-def test_different_constant_kinds_give_different_shapes():
+def test_texts_with_different_kinds_of_constant_get_different_cache_keys():
     constants = ["'a'", "1", "-1", "+1", "<a>", "'a'^^<b>", "'a'^^<c>"]
     assert len({split_into_shape_and_constants(f"s p {constant} .")[0] for constant in constants}) == len(
         constants
@@ -158,7 +160,7 @@ def test_different_constant_kinds_give_different_shapes():
     )
 
 
-def test_long_texts_have_no_shape():
+def test_text_over_4096_characters_is_not_split_into_template_and_constants():
     """This bounds the size of the caches."""
     assert split_into_shape_and_constants(" " * 4096) is not None
     assert split_into_shape_and_constants(" " * 4097) is None
@@ -168,7 +170,7 @@ def test_long_texts_have_no_shape():
     "piece",
     ["'''\\", '"', "'''\\'", '"a\n', "<a", "<a\\u", "^^<", "#", "1", " 1", " 1.", " +", " 1e", "PREFIX "],
 )
-def test_a_shape_is_found_without_runaway_backtracking(piece):
+def test_extracting_constants_from_unterminated_tokens_ends_without_runaway_backtracking(piece):
     """Each text starts a constant and never ends it. Exponential work would hit the test timeout."""
     split_into_shape_and_constants((piece * 4096)[:4096])
 
@@ -193,7 +195,7 @@ def test_a_shape_is_found_without_runaway_backtracking(piece):
         ("ASK { ?m :a\\-b ?x }", "ASK { ?m :a\\-b ?x }"),
     ],
 )
-def test_declared_prefixed_names_are_expanded_in_the_shape(text, written):
+def test_extracting_constants_expands_declared_prefixed_names_to_full_iris(text, written):
     assert in_full(P + text, DECLARED) == P + written
 
 
@@ -207,7 +209,7 @@ def test_declared_prefixed_names_are_expanded_in_the_shape(text, written):
         ("PREFIX : <http://e/\\u0041> ", "<http://e/\\u0041p>"),
     ],
 )
-def test_name_expansion_handles_base_comments_and_escapes_in_declarations(prologue, name):
+def test_prefix_expansion_resolves_base_ignores_comments_and_keeps_escapes(prologue, name):
     assert in_full(f"{prologue}ASK {{ ?s :p ?o }}", {}) == f"{prologue}ASK {{ ?s {name} ?o }}"
 
 
@@ -223,7 +225,7 @@ def test_last_prefix_declaration_overrides_earlier_ones_and_defaults():
     assert Store().query(text, prefixes=DECLARED) is not None
 
 
-def test_queries_that_differ_in_prefixed_names_share_a_shape():
+def test_queries_that_differ_only_in_prefixed_names_share_a_parameterized_template():
     one, two = (analyze_query(Query(f"{P}SELECT ?m {{ ?m s:to :{name} }}")) for name in "ab")
     assert one.parameterized_query.template_query == two.parameterized_query.template_query
     assert one.parameterized_query.parameter_values != two.parameterized_query.parameter_values

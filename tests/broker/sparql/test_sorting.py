@@ -34,7 +34,7 @@ MIXED = {
     ],
 )
 @pytest.mark.parametrize("around", ["{}", "SELECT * {{ {} }}"])
-def test_sorting_by_kind_keeps_the_order_within_each_kind(order, around):
+def test_order_by_rewritten_to_sort_by_type_first_keeps_the_order_of_comparable_values(order, around):
     text = around.format(
         f"SELECT ?v {{ VALUES ?v {{ {' '.join(map(str, NUMBERS))} 1.5 2.5e0 <urn:a> }} }} {order}"
     )

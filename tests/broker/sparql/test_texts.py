@@ -36,7 +36,7 @@ DEFAULTS = Prologue.get_cached("http://localhost/", {"ex": "urn:ex:"})
         ("CLEAR ALL", "CLEAR"),
     ],
 )
-def test_first_word_skips_declarations_and_comments(text, word):
+def test_first_keyword_of_a_text_is_found_after_declarations_and_comments(text, word):
     assert first_keyword(text) == word
 
 
@@ -104,7 +104,7 @@ def test_from_clauses_give_absolute_graph_iris(text, expected):
         "ASK FROM 1 {}",
     ],
 )
-def test_malformed_dataset_is_a_syntax_error(text):
+def test_malformed_from_clause_is_a_syntax_error(text):
     """No graph is guessed from a text that is not a query."""
     with pytest.raises(SparqlSyntaxError):
         read_dataset_clauses(text, DEFAULTS)

@@ -47,7 +47,7 @@ def store():
         ("?T + 1", "-"),
     ],
 )
-def test_sum_has_its_value_under_any_names(store, expression, value):
+def test_sum_of_times_and_durations_is_correct_whatever_the_variables_are_called(store, expression, value):
     for time, duration in permutations(NAMES, 2):
         text = f"SELECT ({expression} AS ?sum) {{ :o :at ?T ; :ttl ?D }}"
         assert ask(store, text.replace("?T", f"?{time}").replace("?D", f"?{duration}")) == [value]
@@ -56,7 +56,9 @@ def test_sum_has_its_value_under_any_names(store, expression, value):
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("duration", ['"P30D"^^xsd:duration', '"P30D"^^xsd:dayTimeDuration', "?stored"])
 @pytest.mark.parametrize("before", ["", "INSERT DATA { :x :y 1 } ; "], ids=["alone", "second operation"])
-def test_update_deletes_what_has_expired(store, name, duration, before):
+def test_delete_filtered_on_timestamp_plus_duration_before_now_removes_the_expired_triple(
+    store, name, duration, before
+):
     pattern = f"?o :at ?{name} ; :ttl ?stored FILTER(?{name} + {duration} < NOW())"
     store.apply_update(Update(f"{PROLOGUE} {before} DELETE {{ ?o :at ?{name} }} WHERE {{ {pattern} }}"))
     assert ask(store, "SELECT ?t { ?o :at ?t }") == []
@@ -75,7 +77,7 @@ def test_update_stores_now_plus_a_duration(store, duration):
 
 
 @pytest.mark.parametrize(("time", "duration"), list(permutations(NAMES[:5], 2)))
-def test_subscription_fires_after_a_stored_duration(time, duration):
+def test_subscription_gains_a_row_once_a_stored_timestamp_plus_stored_duration_has_passed(time, duration):
     clocked = ManualClockCore(every_s=10)
     clocked.update(f"INSERT DATA {{ :o :at {time_literal(0)} ; :ttl 'PT1M'^^xsd:duration }}")
     subscription = clocked.subscribe(
@@ -96,7 +98,7 @@ def test_subscription_fires_after_a_stored_duration(time, duration):
         "SELECT ?s { ?s :due ?t FILTER(?t < now( # a comment\n )) }",
     ],
 )
-def test_subscription_fires_however_now_is_spelled(text):
+def test_subscription_gains_a_row_at_its_due_time_however_the_now_comparison_is_spelled(text):
     clocked = ManualClockCore(every_s=3600)
     subscription = clocked.subscribe(text)
     clocked.update(f"INSERT DATA {{ :s :due {time_literal(5)} ; :n 1 }}")
@@ -107,7 +109,7 @@ def test_subscription_fires_however_now_is_spelled(text):
     assert not subscription.bag
 
 
-def test_today_without_a_zone_is_found_until_midnight():
+def test_subscription_to_todays_zoneless_date_switches_to_the_next_date_at_midnight():
     """This is the recipe of docs/use/time.md."""
     clocked = ManualClockCore(every_s=10**6)
     clocked.update("INSERT DATA { :today :on '2027-01-15'^^xsd:date . :tomorrow :on '2027-01-16'^^xsd:date }")
@@ -139,7 +141,7 @@ def test_sums_of_numbers_keep_their_value(expression, a, b, c):
 
 
 @pytest.mark.parametrize("expression", [" + ".join(["?a"] * 500), "(?a + " * 100 + "?a" + ")" * 100])
-def test_long_sums_do_not_grow_exponentially(store, expression):
+def test_sum_of_500_terms_or_100_nested_additions_evaluates_to_the_correct_total(store, expression):
     assert ask(store, f"SELECT ({expression} AS ?sum) {{ VALUES ?a {{ 1 }} }}") == [
         str(expression.count("?a"))
     ]

@@ -50,7 +50,7 @@ def test_timestamp_is_formatted_as_a_literal_with_nanoseconds():
 
 
 @pytest.mark.parametrize("now", ["NOW()", "now()", "Now ( )", "NOW #(\n()"])
-def test_now_call_is_replaced_in_any_spelling(now):
+def test_now_call_in_any_spelling_is_replaced_by_the_given_timestamp(now):
     text = f"SELECT ({now} AS ?now) {{}}"
     assert translate_query_for_oxigraph(text, DEFAULTS).calls_now_function
     ((now_value,),) = pyoxigraph.Store().query(
@@ -173,7 +173,7 @@ def test_translation_preserves_results_except_for_column_order(data, text):
     assert first == second
 
 
-def test_whitespace_is_translated_in_linear_time():
+def test_query_with_a_million_spaces_is_translated_in_linear_time():
     """Quadratic work on this text would hit the test timeout."""
     text = "SELECT" + " " * 1_000_000 + "?x {}"
     assert translated(text).split() == ["SELECT", "?x", "{", "}"]
@@ -189,7 +189,7 @@ def test_whitespace_is_translated_in_linear_time():
         ("SELECT * { { SELECT * { SERVICE <URL> { ?z ?b ?a } } } }", "z b a"),
     ],
 )
-def test_ordering_columns_does_not_call_a_service(text, names, stub):
+def test_expanding_select_star_sends_no_request_to_a_service_endpoint(text, names, stub):
     """A SERVICE call may be slow and have side effects, so only the query itself may make it."""
     text = text.replace("URL", stub.url)
     order = translated(text)
@@ -203,7 +203,7 @@ def test_ordering_columns_does_not_call_a_service(text, names, stub):
     }
 
 
-def test_finding_the_columns_does_not_evaluate_the_query():
+def test_expanding_select_star_does_not_evaluate_the_query():
     """This query would run for days in the broker's own process."""
     rows = " ".join(f"VALUES ?v{n} {{ {' '.join(map(str, range(100)))} }}" for n in range(6))
     text = f"SELECT * {{ SELECT (COUNT(*) AS ?n) {{ {rows} }} }} ORDER BY ?n"

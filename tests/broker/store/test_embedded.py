@@ -58,7 +58,9 @@ def test_evaluate_returns_rows_for_every_query_form(any_store, text, bindings):
     [(["g"], []), (["g", "h"], []), ([], ["h"]), (["g"], ["h"]), (["g"], ["g", "h"]), (["x"], ["x"])],
 )
 @pytest.mark.parametrize("pattern", ["?s :p ?o", "GRAPH ?g { ?s :p ?o }", "?s :p ?o GRAPH ?g { ?s ?q ?x }"])
-def test_protocol_dataset_acts_like_from_and_overrides_it(any_store, pattern, default, named):
+def test_protocol_graph_parameters_act_like_from_clauses_and_override_those_in_the_query(
+    any_store, pattern, default, named
+):
     """SPARQL 1.1 Protocol, 2.1.4."""
     clauses = " ".join([*(f"FROM :{name}" for name in default), *(f"FROM NAMED :{name}" for name in named)])
     graphs = {
@@ -170,7 +172,7 @@ def test_failing_operation_rolls_back_the_whole_update(any_store):
     assert ask(any_store, "SELECT ?s { ?s :p ?o }") == [f"{EX}a"]
 
 
-def test_update_honors_using_graph_parameters(any_store):
+def test_using_graph_parameters_set_the_dataset_of_an_update_where_clause(any_store):
     text = f"{PROLOGUE} INSERT {{ :new ?p ?o }} WHERE {{ ?s ?p ?o }} ; INSERT {{ ?g :has ?o }} WHERE {{ GRAPH ?g {{ ?s ?p ?o }} }}"
     any_store.apply_update(Update(text, (f"{EX}g",), (f"{EX}h",)))
     assert ask(any_store, "SELECT ?o { :new :p ?o }") == ["1"]
@@ -187,7 +189,7 @@ def test_load_and_service_are_rejected_by_default(any_store):
 # --- limits and failures ----------------------------------------------------------------------------------------
 
 
-def test_row_limit_applies_to_evaluate_but_not_to_serialized_results():
+def test_row_limit_rejects_large_in_memory_results_but_not_serialized_results():
     store = embedded(limits=LimitsConfig(answer_rows=2))
     store.apply_update(Update("INSERT DATA { <a> <b> 1, 2, 3 }"))
     assert len(store.evaluate(Query("SELECT ?o { ?s ?p ?o } LIMIT 2")).rows) == 2
@@ -203,7 +205,7 @@ def test_row_limit_applies_to_evaluate_but_not_to_serialized_results():
     )
 
 
-def test_row_limit_applies_to_construct_results():
+def test_construct_result_over_the_row_limit_is_rejected():
     store = embedded(limits=LimitsConfig(answer_rows=2))
     store.apply_update(Update("INSERT DATA { <a> <b> 1, 2, 3 }"))
     with pytest.raises(RequestTooLarge):
@@ -219,7 +221,7 @@ def test_unknown_function_fails_the_query_with_status_400(memory):
 @pytest.mark.parametrize(
     "request_", [Query("ASK { ?s ?p '\ud800' }"), Update("INSERT DATA { <a> <b> '\ud800' }")]
 )
-def test_lone_surrogates_are_rejected(memory, request_):
+def test_query_or_update_with_a_lone_surrogate_is_rejected(memory, request_):
     with pytest.raises(RequestError):
         (memory.evaluate if isinstance(request_, Query) else memory.apply_update)(request_)
 
@@ -248,13 +250,13 @@ def test_locked_or_invalid_data_directory_raises_store_error(tmp_path):
         embedded(data=str(tmp_path / "file"))
 
 
-def test_sync_is_harmless_on_an_in_memory_store(memory):
+def test_sync_on_an_in_memory_store_succeeds_and_keeps_the_data(memory):
     memory.apply_update(Update("INSERT DATA { <a> <b> 1 }"))
     memory.sync()
     assert memory.evaluate(Query("ASK { <a> <b> 1 }")).rows == ((Literal(True),),)
 
 
-def test_variable_values_use_values_clause_except_blank_nodes():
+def test_prebound_variables_are_passed_as_a_values_clause_but_blank_nodes_are_substituted():
     """VALUES lets Oxigraph plan joins. It can't hold a blank node, which is substituted instead."""
     store = embedded()
     store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1, 'x' . :b :p 1 . _:n :p 1 }}"))

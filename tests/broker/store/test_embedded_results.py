@@ -41,7 +41,9 @@ TRIPLES = f'_:x <{EX}p> "new" .\n_:x <{EX}q> _:x .\n'
         (GraphStoreOperation.DROP, None, False, []),
     ],
 )
-def test_graph_write_changes_only_its_graph_and_reports_creation(any_store, edit, graph, created, values):
+def test_graph_store_write_changes_only_its_graph_and_reports_whether_it_created_it(
+    any_store, edit, graph, created, values
+):
     iri = graph and EX + graph
     assert any_store.write_graph(GraphStoreWrite(edit, iri, TRIPLES)) is created
     pattern = "{ ?s :p ?o }"
@@ -125,7 +127,7 @@ def test_blank_node_labels_are_stable_across_queries(memory):
 
 
 @pytest.mark.parametrize("text", ["SELECT * { ?s ?p ?o }", "CONSTRUCT WHERE { ?s ?p ?o }", "ASK {}"])
-def test_unacceptable_format_frees_the_iterator_on_its_own_thread(memory, capfd, text):
+def test_query_refused_with_406_causes_no_cross_thread_cleanup_error_in_oxigraph(memory, capfd, text):
     """Oxigraph's iterators must not be freed by another thread."""
     errors = []
 
@@ -149,7 +151,7 @@ def test_unacceptable_format_frees_the_iterator_on_its_own_thread(memory, capfd,
 
 
 @pytest.mark.parametrize("text", ["SELECT * { ?s ?p ?o }", "CONSTRUCT WHERE { ?s ?p ?o }"])
-def test_sink_error_aborts_the_query_and_propagates(memory, text):
+def test_error_while_writing_results_aborts_the_query_and_propagates(memory, text):
     memory.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {DATA} }}"))
 
     class FullSink(MemoryResultSink):

@@ -32,7 +32,7 @@ def store():
     embedded_store.close()
 
 
-def test_all_where_clauses_of_an_update_share_one_deadline(store):
+def test_all_where_evaluations_of_one_update_share_a_single_time_limit(store):
     """A huge VALUES block is solved in parts, which must not get the full limit each."""
     solve = store.query_evaluator.make_where_clause_solver("form")
     assert len(list(solve(HUNDRED_ROWS_QUERY, {}))) == 100
@@ -41,7 +41,7 @@ def test_all_where_clauses_of_an_update_share_one_deadline(store):
         solve(HUNDRED_ROWS_QUERY, {})
 
 
-def test_cost_before_an_insertion_does_not_predict_the_cost_after_it(store):
+def test_query_that_was_cheap_before_an_insertion_still_runs_in_a_reader_process_after_it(store):
     """Before the insertion, the subject's results are empty and fast. Afterward they are a large join."""
     store.apply_update(
         Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(100))} }}")
@@ -62,7 +62,7 @@ def test_cost_before_an_insertion_does_not_predict_the_cost_after_it(store):
     assert observations == [(0, in_reader), (101, in_reader), (0, on_core), (101, on_core)]
 
 
-def test_too_many_solutions_error_names_the_answer_bytes_setting(store):
+def test_update_with_too_many_where_solutions_is_rejected_naming_the_answer_bytes_setting(store):
     store.apply_update(
         Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(1000))} }}")
     )
@@ -70,7 +70,7 @@ def test_too_many_solutions_error_names_the_answer_bytes_setting(store):
         store.apply_update(Update("DELETE { ?s ?p ?o } WHERE { ?s ?p ?o . ?s ?p ?q }"))
 
 
-def test_frozen_view_can_undo_a_replayed_delta_and_its_new_graph(store):
+def test_snapshot_can_show_the_state_before_a_replicated_change_without_its_new_graph(store):
     graph, term = NamedNode(f"{EX}graph"), NamedNode(EX)
     changes = []
     delta = QuadDelta(frozenset([Quad(term, term, term, graph)]), frozenset())

@@ -43,7 +43,7 @@ def open_store(request, tmp_path):
 
 @pytest.mark.parametrize("key", ["a:7", "uuid", "a b:7 %20,\\"])
 @pytest.mark.parametrize("sender", ["", "urn:Ann B%20"])
-def test_key_is_known_after_a_kill(open_store, key, sender):
+def test_update_repeated_with_its_idempotency_key_after_a_crash_is_not_applied_again(open_store, key, sender):
     store = open_store()
     try_update(store)
     assert try_update(store, key, sender)
@@ -53,7 +53,7 @@ def test_key_is_known_after_a_kill(open_store, key, sender):
     store.close()
 
 
-def test_key_of_a_compressed_record_is_known_after_a_kill(open_store):
+def test_large_update_repeated_with_its_idempotency_key_after_a_crash_is_not_applied_again(open_store):
     store = open_store()
     try_update(store, "large", text=f"INSERT DATA {{ [] <urn:p> '{'x' * 10_000}' }}")
     simulate_kill(store)
@@ -63,7 +63,7 @@ def test_key_of_a_compressed_record_is_known_after_a_kill(open_store):
 
 
 @pytest.mark.parametrize("checkpoints", [True, False])
-def test_keys_outlive_snapshots_and_retention(open_store, tmp_path, checkpoints):
+def test_idempotency_keys_survive_journal_pruning_and_backup(open_store, tmp_path, checkpoints):
     """The journal drops records only when the checkpoint has their receipts. A backup has both."""
     store = open_store(journal=SMALL_JOURNAL)
     for number in range(30):
@@ -80,7 +80,9 @@ def test_keys_outlive_snapshots_and_retention(open_store, tmp_path, checkpoints)
         store.close()
 
 
-def test_damaged_checkpoint_is_rebuilt_from_the_journal(open_store, monkeypatch, tmp_path):
+def test_idempotency_keys_are_recovered_from_the_journal_if_their_file_is_damaged(
+    open_store, monkeypatch, tmp_path
+):
     monkeypatch.setattr(idempotency, "MAX_RECORDS_BETWEEN_CHECKPOINTS", 10)
     store = open_store()
     for number in range(25):
@@ -94,7 +96,7 @@ def test_damaged_checkpoint_is_rebuilt_from_the_journal(open_store, monkeypatch,
     store.close()
 
 
-def test_damage_before_the_snapshot_does_not_stop_the_start(tmp_path):
+def test_store_opens_with_its_recent_keys_despite_journal_damage_older_than_the_snapshot(tmp_path):
     store = embedded(data=str(tmp_path), journal=SMALL_JOURNAL)
     for number in range(20):
         try_update(store, f"key-{number}")
@@ -108,7 +110,7 @@ def test_damage_before_the_snapshot_does_not_stop_the_start(tmp_path):
     store.close()
 
 
-def test_receipt_of_a_lost_record_is_forgotten(monkeypatch, tmp_path):
+def test_idempotency_key_can_be_reused_if_its_update_is_missing_from_the_journal(monkeypatch, tmp_path):
     """The checkpoint is newer than the journal, as after a repair."""
     monkeypatch.setattr(idempotency, "MAX_RECORDS_BETWEEN_CHECKPOINTS", 1)
     store = embedded(data=str(tmp_path / "data"))
@@ -124,7 +126,7 @@ def test_receipt_of_a_lost_record_is_forgotten(monkeypatch, tmp_path):
         store.close()
 
 
-def test_keys_of_an_earlier_version_are_known(open_store, tmp_path):
+def test_idempotency_keys_stored_by_an_earlier_version_still_prevent_duplicates(open_store, tmp_path):
     store = open_store()
     node = NamedNode("urn:x")
     store.dataset.write_delta(QuadDelta(frozenset({Quad(node, node, node)}), frozenset()), "Ann B late:3")
@@ -141,7 +143,7 @@ def test_keys_of_an_earlier_version_are_known(open_store, tmp_path):
 
 
 @pytest.mark.parametrize("key", ["a:7", "uuid"])
-def test_rolled_back_change_loses_its_receipt(key):
+def test_idempotency_key_of_a_rolled_back_update_can_be_reused(key):
     store = embedded()
     nothing, origin = (
         QuadDelta(frozenset(), frozenset()),
@@ -155,7 +157,7 @@ def test_rolled_back_change_loses_its_receipt(key):
     assert try_update(store, key, "Ann")
 
 
-def test_no_checkpoint_is_written_without_idempotency_keys(open_store, tmp_path):
+def test_no_idempotency_key_file_is_written_if_no_update_had_a_key(open_store, tmp_path):
     store = open_store()
     try_update(store)
     store.close()

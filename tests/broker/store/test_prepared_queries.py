@@ -63,7 +63,7 @@ def test_prepared_query_returns_the_same_rows_as_oxigraph(quads, patterns, all_o
         assert Counter(results.rows) == Counter(map(tuple, expected))
 
 
-def test_typical_lookup_queries_are_prepared():
+def test_simple_lookup_queries_are_answered_as_prepared_queries_with_the_same_rows_as_oxigraph():
     """Otherwise the comparison with Oxigraph would prove nothing."""
     store = make_store(quad for quad in QUADS if isinstance(quad.subject, NamedNode))
     queries = PreparedQueryCache(SparqlConfig())
@@ -78,7 +78,7 @@ def test_typical_lookup_queries_are_prepared():
         assert Counter(results.rows) == Counter(map(tuple, store.query(text)))
 
 
-def test_order_by_sorts_iris_like_oxigraph_and_declines_literals():
+def test_prepared_query_sorts_iris_like_oxigraph_and_returns_none_if_it_must_sort_literals():
     store = make_store(
         Quad(NamedNode(f"urn:{name}"), NamedNode("urn:p"), NamedNode("urn:o")) for name in "bäaZ\U0001f600z"
     )
@@ -111,11 +111,11 @@ def test_order_by_sorts_iris_like_oxigraph_and_declines_literals():
         "SELECT * {}",
     ],
 )
-def test_unsupported_query_is_left_to_the_general_path(text):
+def test_prepared_query_cache_returns_none_for_unsupported_sparql_features(text):
     assert PreparedQueryCache(SparqlConfig()).try_answer_query(text, make_store(QUADS)) is None
 
 
-def test_shape_is_skipped_for_a_while_after_too_many_matches():
+def test_query_template_that_matched_too_many_quads_is_temporarily_not_run_as_prepared():
     hub = [Quad(NamedNode("urn:hub"), NamedNode("urn:p"), Literal(number)) for number in range(2000)]
     store, queries = make_store([*hub, *QUADS]), PreparedQueryCache(SparqlConfig())
     query_for = "SELECT ?o {{ <urn:{}> <urn:p> ?o }}".format
@@ -125,7 +125,7 @@ def test_shape_is_skipped_for_a_while_after_too_many_matches():
     assert any(queries.try_answer_query(query_for("a"), store) is not None for _ in range(100))
 
 
-def test_join_without_results_is_bounded_too():
+def test_prepared_query_gives_up_on_a_huge_join_even_if_it_yields_no_rows():
     """Eight steps through forty people who all know each other would block the event loop for years."""
     people = [NamedNode(f"urn:{number}") for number in range(40)]
     store = make_store(Quad(person, NamedNode("urn:knows"), other) for person in people for other in people)

@@ -20,7 +20,7 @@ from triplewire.broker.store.receipt_table import (
 )
 
 
-def test_opaque_keys_expire_and_numbered_keys_do_not():
+def test_plain_idempotency_keys_expire_but_keys_of_the_form_name_colon_number_do_not():
     now = 0
     table = IdempotencyReceiptTable(IdempotencyConfig(keep_s=100), lambda: now)
     table.add(IdempotencyReceipt("ann", "key", "f"))
@@ -36,7 +36,7 @@ def test_opaque_keys_expire_and_numbered_keys_do_not():
     ]
 
 
-def test_busy_client_does_not_evict_the_keys_of_others():
+def test_busy_client_does_not_evict_the_idempotency_keys_of_other_clients():
     table = IdempotencyReceiptTable(IdempotencyConfig(keys=4), lambda: 0)
     table.add(IdempotencyReceipt("ann", "rare"))
     for number in range(100):
@@ -44,7 +44,7 @@ def test_busy_client_does_not_evict_the_keys_of_others():
     assert [receipt.key for receipt in table.list_receipts()] == ["rare", "key-97", "key-98", "key-99"]
 
 
-def test_fair_cache_lists_and_evicts_by_last_use():
+def test_per_sender_cache_evicts_the_least_recently_written_entry():
     cache = PerSenderFairCache(2)
     for key in "aba":
         cache.put("", key, key)
@@ -53,7 +53,7 @@ def test_fair_cache_lists_and_evicts_by_last_use():
     assert list(cache.values()) == ["a", "c"]
 
 
-def test_name_keeps_its_latest_receipts_and_refuses_older_numbers():
+def test_numbered_idempotency_key_older_than_those_retained_is_refused_as_out_of_order():
     table = IdempotencyReceiptTable(IdempotencyConfig())
     for number in range(100):
         table.add(IdempotencyReceipt("", f"name:{number}"))
@@ -62,14 +62,14 @@ def test_name_keeps_its_latest_receipts_and_refuses_older_numbers():
         table.find("", f"name:{99 - MAX_RECEIPTS_PER_KEY_PREFIX}", "fingerprint")
 
 
-def test_older_number_of_an_input_counts_as_applied():
+def test_lower_numbered_idempotency_key_without_a_request_digest_counts_as_already_applied():
     table = IdempotencyReceiptTable(IdempotencyConfig())
     table.add(IdempotencyReceipt("", "input:500"))
     assert table.find("", "input:1", "")
     assert table.find("", "input:501", "") is None
 
 
-def test_counter_from_a_kafka_topic_of_an_earlier_version_is_found():
+def test_idempotency_key_in_the_legacy_hashed_format_is_found_only_for_its_own_client():
     table = IdempotencyReceiptTable(IdempotencyConfig())
     (receipt,) = convert_legacy_key_counters({hashlib.blake2b(b"ann name", digest_size=16).hexdigest(): 7})
     table.add(receipt)

@@ -52,7 +52,7 @@ def test_counter_output_equals_prometheus_client(amounts):
     assert render_metrics(*ours) == render_metrics(*theirs)
 
 
-def test_pending_values_are_bounded_without_reads():
+def test_counter_and_histogram_buffers_stay_bounded_if_the_metrics_are_never_read():
     counter, histogram = Counter("f_total", "How many"), Histogram("f_seconds", "How long", BOUNDS)
     for _ in range(5000):
         counter.inc()
@@ -81,7 +81,7 @@ def test_concurrent_increments_and_reads_lose_no_values():
     ] == 40_000
 
 
-def test_timed_block_is_observed_even_if_it_raises():
+def test_histogram_timer_records_the_duration_even_if_the_block_raises():
     histogram = Histogram("e_seconds", "How long", BOUNDS)
     with histogram.time():
         pass

@@ -66,7 +66,7 @@ def test_broker_and_stream_workers_log_only_json(workers):
     assert all(entry["time"].endswith("Z") for entry in lines)
 
 
-def test_text_log_keeps_its_format_and_the_order_of_buffered_lines():
+def test_text_log_lines_have_timestamp_level_and_message_and_stay_in_order_when_buffered():
     broker = RunningBroker.start()
     try:
         with httpx.Client(timeout=60, base_url=broker.http) as http:

@@ -16,7 +16,7 @@ def error_count(gate, status):
     ("status", "shown"),
     [(401, "401"), (418, "4xx"), (599, "5xx"), (503, "503"), (200, "4xx"), (12345, "5xx")],
 )
-def test_unlisted_error_status_is_counted_as_4xx_or_5xx(status, shown):
+def test_uncommon_http_error_status_is_counted_under_the_label_4xx_or_5xx(status, shown):
     """A remote endpoint or a leader may respond with any status."""
     before = error_count("http", shown)
     samples = len(metrics._ERROR_RESPONSES.collect()[0].samples)
@@ -25,7 +25,7 @@ def test_unlisted_error_status_is_counted_as_4xx_or_5xx(status, shown):
     assert len(metrics._ERROR_RESPONSES.collect()[0].samples) == samples
 
 
-def test_every_metric_is_exported_from_the_start():
+def test_every_defined_metric_is_exported_with_at_least_one_sample():
     defined = [
         metric
         for metric in vars(metrics).values()

@@ -82,7 +82,7 @@ def test_trace_is_exported_as_a_root_span_with_children():
     assert span_counts_since(before) == {"sent": 3}
 
 
-def test_trace_without_spans_is_exported_only_if_it_failed():
+def test_trace_without_child_spans_is_exported_only_if_its_request_failed():
     exporter = RecordingExporter()
     tracer = Tracer(make_config(), exporter)
     trace_write(tracer, steps=0)
@@ -94,7 +94,7 @@ def test_trace_without_spans_is_exported_only_if_it_failed():
 
 
 @pytest.mark.parametrize("fails", ["says so", "raises"])
-def test_failed_export_is_counted(fails, caplog):
+def test_spans_whose_export_fails_are_counted_in_the_failed_spans_metric(fails, caplog):
     before = span_counts()
     tracer = Tracer(make_config(), RecordingExporter(fails=fails))
     trace_write(tracer)

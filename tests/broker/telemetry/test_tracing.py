@@ -9,7 +9,7 @@ from triplewire.broker.telemetry.tracing import CURRENT_TRACE, Trace, build_trac
 PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
 
-def test_each_span_starts_where_the_previous_ended_unless_resumed():
+def test_each_span_starts_when_the_previous_ended_unless_the_timer_is_restarted():
     trace = Trace(10)
     trace.end_span("first", quads=3)
     trace.end_span("second")
@@ -28,7 +28,7 @@ def test_spans_beyond_the_limit_are_counted_as_dropped():
     assert (len(trace.spans), trace.dropped_span_count) == (2, 3)
 
 
-def test_clock_set_back_gives_no_negative_duration(monkeypatch):
+def test_span_duration_is_not_negative_if_the_clock_is_set_back(monkeypatch):
     """OpenTelemetry spans must not end before they start."""
     times = iter([1000, 400, 500])
     monkeypatch.setattr("triplewire.broker.telemetry.tracing.time.time_ns", lambda: next(times))
@@ -38,7 +38,7 @@ def test_clock_set_back_gives_no_negative_duration(monkeypatch):
     assert [(span.start_ns, span.end_ns) for span in trace.spans] == [(400, 400), (400, 500)]
 
 
-def test_parent_headers_carry_the_current_trace():
+def test_traceparent_header_is_built_from_the_current_trace_and_omitted_without_one():
     assert build_traceparent_headers() == {}
 
     def read_in_trace():

@@ -90,14 +90,14 @@ def test_valid_traceparent_header_becomes_the_parent_span(broker, collector):
     assert (other.trace_id.hex() == TRACE, other.parent_span_id) == (False, b"")
 
 
-def test_caller_decides_whether_a_trace_is_sampled(broker, collector):
+def test_update_is_traced_only_if_its_traceparent_header_has_the_sampled_flag(broker, collector):
     update(broker, traceparent=NOT_SAMPLED).raise_for_status()
     update(broker, traceparent=SAMPLED).raise_for_status()
     collector.wait(1)
     assert len(collector.named("update")) == 1
 
 
-def test_rejected_update_span_has_the_error_code_but_not_the_text(broker, collector):
+def test_rejected_update_span_has_the_error_code_but_not_the_sparql_text(broker, collector):
     assert update(broker, "INSERT DATA { secret").status_code == 400
     (span,) = collector.wait(1)
     span_attributes = attributes(span)
@@ -119,7 +119,7 @@ def test_updates_and_graph_writes_are_traced_but_queries_are_not(broker, collect
     assert len(collector.wait(2)) == 2
 
 
-def test_spans_of_one_update_are_limited_and_the_rest_counted(broker, collector):
+def test_spans_of_one_update_beyond_the_limit_are_dropped_and_counted(broker, collector):
     with Subscriber(broker.ws) as subscriber:
         for _ in range(12):
             subscriber.subscribe("SELECT ?o { <a:many> <a:p> ?o }")
@@ -147,7 +147,7 @@ def test_leader_span_is_a_child_of_the_follower_span(broker, collector):
     assert collector.services >= {"follower"}
 
 
-def test_sample_rate_zero_exports_only_sampled_parents_at_shutdown(collector):
+def test_sample_rate_zero_exports_only_requests_with_a_sampled_traceparent_header(collector):
     unsampled_broker = start_traced_broker(collector, settings=["tracing.sample=0", "tracing.interval_s=600"])
     for _ in range(5):
         update(unsampled_broker).raise_for_status()

@@ -136,7 +136,7 @@ def test_prefixed_name_that_oxigraph_reads_as_graph_keyword_is_rejected(store, n
 
 
 @pytest.mark.parametrize(("name", "copied"), [("GRAPH:h", []), ("GRAPH:g", ["1"])])
-def test_graph_keyword_joined_to_a_name_is_restricted_too(store, name, copied):
+def test_graph_keyword_without_a_space_before_the_name_still_reads_only_readable_graphs(store, name, copied):
     """Without a prefix called GRAPH, this is the keyword and the name of a graph."""
     apply_as_client(
         store, f"INSERT DATA {{ :x :q 7 }} ; INSERT {{ :copy :p ?o }} WHERE {{ {name} {{ :a :p ?o }} }}"
@@ -153,7 +153,7 @@ def test_prefix_that_starts_like_the_graph_keyword_is_accepted(store):
     assert ask(store, "SELECT ?o { :x :r ?o }") == ["8"]
 
 
-def test_graph_variables_are_limited_and_unreadable_names_replaced():
+def test_where_clause_is_rewritten_to_limit_graph_variables_and_replace_forbidden_graphs():
     text = restrict_named_graphs(
         f"{{ GRAPH ?g {{ ?s ?p 'GRAPH ?x' }} GRAPH <{H}> {{ }} GRAPH <{G}> {{ }} }}",
         {UNREADABLE_GRAPH_PLACEHOLDER},
@@ -164,7 +164,7 @@ def test_graph_variables_are_limited_and_unreadable_names_replaced():
 
 
 @pytest.mark.parametrize("edit", GraphStoreOperation)
-def test_graph_store_writes_are_authorized_without_revealing_existence(store, edit):
+def test_graph_store_write_response_does_not_reveal_whether_an_unreadable_graph_exists(store, edit):
     triple = "<urn:s> <urn:p> <urn:o> ."
     with pytest.raises(Forbidden):
         store.write_graph(GraphStoreWrite(edit, H, triple, CLIENT_RIGHTS))
@@ -177,7 +177,7 @@ def test_graph_store_writes_are_authorized_without_revealing_existence(store, ed
     assert created_flags == {False}
 
 
-def test_dataset_write_needs_rights_on_all_affected_graphs(store):
+def test_whole_dataset_write_is_forbidden_without_rights_on_all_affected_graphs(store):
     for edit, graph in ((GraphStoreOperation.REPLACE, ""), (GraphStoreOperation.MERGE, f"<{H}>")):
         with pytest.raises(Forbidden):
             store.write_graph(

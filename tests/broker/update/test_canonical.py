@@ -120,7 +120,7 @@ def test_canonicalization_is_idempotent(quads):
         ("99999999999999999999", "integer", "99999999999999999999", "integer"),
     ],
 )
-def test_literal_is_stored_by_value_unless_it_is_ill_typed(text, name, kept, kept_name):
+def test_typed_literal_is_converted_to_its_canonical_form_unless_it_is_ill_typed(text, name, kept, kept_name):
     (quad,) = canonicalize_quads([quad_with_object(Literal(text, datatype=NamedNode(f"{XSD}{name}")))])
     assert quad.object == Literal(kept, datatype=NamedNode(f"{XSD}{kept_name}"))
 
@@ -136,7 +136,7 @@ def test_literals_in_triple_terms_are_canonicalized_and_blank_nodes_kept():
 @pytest.mark.parametrize(
     "value", [Literal("020.50"), Literal("X", language="en"), P, BlankNode("b"), Literal(5)]
 )
-def test_common_terms_need_no_scratch_store(value, monkeypatch):
+def test_common_terms_are_canonicalized_without_creating_a_temporary_store(value, monkeypatch):
     monkeypatch.setattr(pyoxigraph, "Store", None)
     assert canonicalize_quads([quad_with_object(value)]) == [quad_with_object(value)]
 
@@ -145,7 +145,7 @@ def test_common_terms_need_no_scratch_store(value, monkeypatch):
     ("character", "written", "language"),
     [("x", 1, None), ('"', 2, None), ("\u20ac", 3, "en"), ("\x01", 6, None)],
 )
-def test_literal_length_counts_serialized_bytes_with_quotes_and_escapes(character, written, language):
+def test_literal_length_limit_counts_serialized_bytes_with_quotes_and_escapes(character, written, language):
     max_characters = (TermTooLong.MAX_BYTES - 3) // written
     assert canonicalize_quads([Quad(P, P, Literal(character * max_characters, language=language))])
     with pytest.raises(TermTooLong):

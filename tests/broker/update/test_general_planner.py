@@ -83,7 +83,9 @@ def quads_after_planner(planner, text, update=None):
         ("INSERT DATA { :new :p 1 }", "INSERT DATA { :new :p 1 }"),
     ],
 )
-def test_protocol_dataset_acts_like_using_before_each_where(plain, explicit, default, named):
+def test_graphs_given_as_request_parameters_act_like_using_clauses_before_each_where(
+    plain, explicit, default, named
+):
     iri = "http://example.org/{}".format
     update = Update(PROLOGUE + plain, tuple(map(iri, default)), tuple(map(iri, named)))
     clause = "".join(f"USING :{name} " for name in default) + "".join(
@@ -110,7 +112,7 @@ def test_dataset_in_both_request_and_update_is_rejected(text):
 
 
 @pytest.mark.parametrize("text", ["INSERT { :x :using 'WITH' } WHERE { ?s :with <USING> } # USING", ""])
-def test_using_and_with_inside_names_strings_or_comments_are_no_conflict(text):
+def test_request_dataset_is_accepted_if_using_or_with_occur_only_in_names_strings_or_comments(text):
     quads_after_new_planner(Update(PROLOGUE + text, ("http://x/",)))
 
 
@@ -198,7 +200,7 @@ def test_thousands_of_operations_and_prefixes_are_planned_in_time(text, name):
     assert len(added) == (len(operations) if "INSERT DATA" in text else 0)
 
 
-def test_cached_shape_does_not_leak_constants_of_earlier_updates():
+def test_cached_parse_of_an_update_does_not_leak_constants_into_later_similar_updates():
     planner = GeneralUpdatePlanner("http://localhost/", {}, lambda _: [])
     planned_store, reference_store = pyoxigraph.Store(), pyoxigraph.Store()
     text = (
@@ -215,7 +217,7 @@ def test_cached_shape_does_not_leak_constants_of_earlier_updates():
             planner.compute_delta(planned_store, Update(text("'a literal'", 1, 2) + "nonsense"))
 
 
-def test_prefixed_name_between_comparisons_is_not_cached_as_an_iri():
+def test_updates_with_prefixed_names_between_less_and_greater_signs_act_as_in_oxigraph():
     """Oxigraph reads two comparisons where the standard's longest match is an IRI."""
     planner = GeneralUpdatePlanner("http://localhost/", {}, lambda _: [])
     text = "PREFIX c: <http://c/> PREFIX x: <http://x/> INSERT {{ ?s x:{0} ?o }} WHERE {{ ?s ?p ?o FILTER(1<{1}>0) }}"
@@ -224,7 +226,7 @@ def test_prefixed_name_between_comparisons_is_not_cached_as_an_iri():
         assert quads_after_planner(planner, update) == quads_after_oxigraph(update)
 
 
-def test_error_position_is_correct_for_a_cached_shape():
+def test_syntax_error_position_is_correct_for_updates_that_differ_only_in_constants():
     planner = GeneralUpdatePlanner("http://localhost/", {}, lambda _: [])
     text = "INSERT {{ <http://x/s> <http://x/p> {} }} WHERE {{ ?s <http://x/p> {} FILTER(?t) ?x }}".format
     for first, second in (("1", "2"), ("'long'", "'longer'"), ("22", "333")):

@@ -42,7 +42,7 @@ def test_load_resolves_relative_iris_and_creates_fresh_blank_nodes(stub):
     assert len(blanks[0] | blanks[1]) == 2
 
 
-def test_load_request_accepts_every_supported_rdf_format(stub):
+def test_load_sends_a_get_whose_accept_header_lists_turtle_rdf_xml_and_ntriples(stub):
     stub.answer = (200, "text/turtle", "")
     assert load(stub) == []
     ((method, path, headers, _),) = stub.asked

@@ -73,7 +73,7 @@ def test_graph_operations_parse_with_resolved_names_in_any_spelling(text, operat
 
 
 @pytest.mark.parametrize(("word", "insert"), [("INSERT", True), ("delete", False)])
-def test_data_operation_holds_its_quads_in_a_template(word, insert):
+def test_insert_data_and_delete_data_are_parsed_into_their_quads(word, insert):
     operation = parse_single(f"{word} DATA {{ :a :p 1 . GRAPH :g {{ :a :p 2 }} }}")
     assert isinstance(operation, InsertOrDeleteDataOperation)
     assert operation.is_insert is insert
@@ -84,7 +84,7 @@ def test_data_operation_holds_its_quads_in_a_template(word, insert):
     }
 
 
-def test_modify_operation_has_normalized_where_clause_and_dataset():
+def test_delete_insert_is_parsed_into_normalized_where_text_variables_and_graphs():
     operation = parse_single(
         "WITH :g DELETE { ?s :p ?o } INSERT { ?s :q ?x } USING :h USING NAMED <n> WHERE { ?s :p ?o # }\n , '}' }"
     )
@@ -105,7 +105,7 @@ def test_delete_where_uses_its_pattern_as_the_delete_template():
     assert set(operation.template_variables) == {"s", "o", "g", "q"}
 
 
-def test_where_clause_needs_no_declaration_except_the_base():
+def test_parsed_where_clause_has_all_prefixes_expanded_and_keeps_the_base_declaration():
     """Prefixed names are expanded, also between `<` and `>`. IRI() still needs the base."""
     text = """BASE <http://b/> PREFIX a: <http://a/> PREFIX b: <b#> PREFIX c: <http://c/>
         DELETE { ?s a:p ?o } INSERT { ?s b:p ?o } WHERE { ?s b:q ?o FILTER(?o<c:a&&d:b>?s) }"""
@@ -309,7 +309,7 @@ def test_tricky_texts_parse_the_same_with_and_without_the_cache(text):
         assert parse_cached(reader, sparql) == parse_uncached(sparql), sparql
 
 
-def test_shape_is_parsed_once_unless_a_constant_needs_oxigraph(monkeypatch):
+def test_updates_differing_in_constants_are_parsed_once_and_unicode_escapes_still_decode(monkeypatch):
     reader = UpdateOperationParser({"": EX}, BASE)
     text = "INSERT {{ ?o <http://x/p> {} }} WHERE {{ ?o <http://x/p> {} }}".format
     first = reader.parse(text("'a'", "1"))
@@ -327,7 +327,7 @@ def test_shape_is_parsed_once_unless_a_constant_needs_oxigraph(monkeypatch):
     ]
 
 
-def test_shape_cache_evicts_least_recently_used_and_skips_long_texts(monkeypatch):
+def test_parsed_update_cache_evicts_least_recently_used_and_skips_long_texts(monkeypatch):
     monkeypatch.setattr(operations, "_MAX_CACHED_UPDATE_SHAPES", 2)
     reader = UpdateOperationParser({"": EX}, BASE)
     texts = [f"INSERT {{ :s ?{name} 1 }} WHERE {{ :s ?{name} 1 }}" for name in "abc"]

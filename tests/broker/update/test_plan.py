@@ -119,7 +119,7 @@ INVALID_UPDATES = [
 
 
 @pytest.mark.parametrize("text", UPDATES)
-def test_plan_matches_oxigraph_for_every_kind_of_operation(text):
+def test_planned_changes_equal_those_that_oxigraph_makes_for_every_kind_of_operation(text):
     store = Store()
     store.update(DATA, base_iri=BASE)
     assert_plan_matches_oxigraph(store, text)
@@ -226,7 +226,7 @@ def test_lookup_matches_oxigraph_and_sees_earlier_operations(data, texts):
         plan_delta(store, text, WhereClauseSolvers(fail_if_called, fail_if_called))
 
 
-def test_empty_graph_pattern_matches_only_an_existing_graph():
+def test_update_with_an_empty_pattern_on_a_missing_graph_has_the_same_effect_as_in_oxigraph():
     store = Store()
     store.update("INSERT DATA { <urn:a> <urn:p> 1 }")
     assert_plan_matches_oxigraph(
@@ -241,7 +241,7 @@ def test_uuid_is_evaluated_once_per_solution():
     assert len({quad.object for quad in delta.inserted}) == 1
 
 
-def test_moved_blank_node_keeps_its_identity():
+def test_blank_node_deleted_and_reinserted_under_another_predicate_keeps_its_identity():
     store = Store()
     store.update("INSERT DATA { <a> <v> _:x }", base_iri=BASE)
     (node,) = [quad.object for quad in store]

@@ -61,7 +61,7 @@ def summarize_delta(delta):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_every_planner_agrees_with_planning_without_fast_paths(seed, monkeypatch):
+def test_every_fast_update_planner_computes_the_same_changes_as_unoptimized_planning(seed, monkeypatch):
     """The last planner stands for `SingleTripleWhereClause`, the fast path inside it."""
     rng, store = Random(seed), pyoxigraph.Store()
     planners = build_update_planners(CONFIG, LimitsConfig())

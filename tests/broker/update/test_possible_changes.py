@@ -60,7 +60,7 @@ def format_term(term):
         ("INSERT DATA { :a :p 1 } ; DELETE WHERE { ?s :q ?o }", ["a p 1 -", "* q * -"]),
     ],
 )  # fmt: skip
-def test_variables_and_cleared_graphs_become_wildcards(text, patterns):
+def test_variables_and_cleared_graphs_become_wildcards_in_the_predicted_changes(text, patterns):
     assert predicted_patterns(text) == set(patterns)
 
 
@@ -76,7 +76,7 @@ def test_create_graph_predicts_a_graph_but_no_quads():
     )
 
 
-def test_default_graph_is_a_wildcard_unless_configured_as_separate():
+def test_default_graph_write_is_predicted_to_touch_any_graph_unless_graphs_are_separate():
     assert predicted_patterns("INSERT DATA { :a :p 1 . GRAPH :g { :a :p 2 } }", apart=False) == {
         "a p 1 *",
         "a p 2 g",
@@ -115,7 +115,7 @@ def test_text_that_cannot_be_analyzed_has_no_prediction(text):
     assert make_predictor().predict_update(PROLOGUE + text) is None
 
 
-def test_graph_merge_predicts_its_triples_and_other_writes_the_whole_graph():
+def test_graph_merge_is_predicted_to_change_its_triples_and_replace_or_drop_the_whole_graph():
     triples = "<urn:a> <urn:p> _:b ."
     merged = make_predictor().predict_graph_write(
         GraphStoreWrite(GraphStoreOperation.MERGE, "urn:g", triples)
@@ -153,7 +153,7 @@ MODIFY = "DELETE { ?s :p ?o } WHERE { ?s :p ?o }"
         (f"WITH :g {MODIFY}", {}, ((f"{EX}g",), ())),
     ],
 )
-def test_solutions_query_uses_the_dataset_of_the_where_clause(text, graphs, dataset):
+def test_select_derived_from_an_update_uses_the_same_graphs_as_its_where_clause(text, graphs, dataset):
     query = solutions_query(text, **graphs)
     assert " SELECT DISTINCT ?s ?o WHERE { ?s " in query.sparql
     assert query.sparql.endswith(" LIMIT 10")
@@ -175,7 +175,7 @@ def test_solutions_query_uses_the_dataset_of_the_where_clause(text, graphs, data
         ("INSERT { ?s :q ?o } WHERE { { SELECT ?s ?o { ?s :p ?o } LIMIT 1 } }", {}),
     ],
 )
-def test_no_solutions_query_if_it_is_useless_or_not_equivalent(text, graphs):
+def test_no_select_is_derived_from_an_update_if_it_is_useless_or_could_give_other_solutions(text, graphs):
     """The cases have no variables, an earlier change, another dataset, or nondeterministic solutions."""
     assert solutions_query(text, **graphs) is None
 
@@ -189,7 +189,7 @@ def predict_with_solutions(store, predictor, text, update):
     return None if query is None else predictor.narrow_with_where_solutions(prediction, store.evaluate(query))
 
 
-def test_solutions_narrow_the_prediction_to_the_matched_subjects():
+def test_where_solutions_narrow_the_predicted_changes_to_the_matched_subjects():
     store = embedded()
     store.apply_update(Update(PROLOGUE + "INSERT DATA { :a :name 'x' ; :value 1 . :b :name 'y' ; :value 2 }"))
     template = "DELETE { ?s :value ?v } INSERT { ?s :value 5 ; :by [] } WHERE { ?s :name '%s' ; :value ?v } ; CLEAR GRAPH :g"

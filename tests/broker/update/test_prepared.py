@@ -79,7 +79,7 @@ def test_prepared_update_computes_the_same_delta_as_the_general_planner(
     )
 
 
-def test_typical_updates_are_prepared_once_their_shape_was_parsed():
+def test_update_that_repeats_an_earlier_one_with_other_constants_uses_the_prepared_plan():
     store, planner = (
         make_store(QUADS),
         GeneralUpdatePlanner("http://localhost/", {"ex": "urn:"}, lambda _: []),

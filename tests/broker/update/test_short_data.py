@@ -123,11 +123,11 @@ def test_typical_sensor_inserts_take_the_fast_path(text):
         Update(f"INSERT DATA {{ <urn:a> <urn:p> '{'x' * 40_000}' }}"),
     ],
 )
-def test_long_or_possibly_forbidden_insert_is_declined(update):
+def test_insert_data_fast_path_declines_long_or_possibly_forbidden_updates(update):
     assert PLANNER.compute_delta(make_filled_store(), update) is None
 
 
-def test_restricted_client_gets_a_delta_only_for_its_own_graph():
+def test_insert_data_fast_path_accepts_a_restricted_client_only_for_its_permitted_graph():
     rights = Rights(frozenset(), frozenset({"urn:g"}), frozenset())
     text = "INSERT DATA {{ GRAPH <{}> {{ <urn:a> <urn:p> 2 }} }}".format
     (quad,) = PLANNER.compute_delta(make_filled_store(), Update(text("urn:g"), rights=rights)).inserted
@@ -136,7 +136,7 @@ def test_restricted_client_gets_a_delta_only_for_its_own_graph():
 
 
 @pytest.mark.parametrize("words", ["INSERT DATA", "insert data", "Insert\n\tData"])
-def test_store_uses_the_fast_path_for_any_keyword_spelling(words):
+def test_insert_data_takes_the_fast_path_in_any_letter_case_and_spacing(words):
     store = embedded()
     store._update_planners = store._update_planners[:1]
     assert len(store.apply_update(Update(f"{words} {{ <urn:a> <urn:p> 1, 2 }}")).inserted) == 2

@@ -119,7 +119,7 @@ def test_changes_that_cancel_out_give_an_empty_delta():
     assert not staged.build_delta()
 
 
-def test_graph_created_by_a_quad_is_not_listed_as_created():
+def test_graph_created_implicitly_by_an_insert_is_not_listed_among_the_created_graphs():
     staged = PendingQuadChanges(make_store([]))
     staged.insert([Quad(S, P, P, G)])
     staged.create_graph(H)
@@ -133,12 +133,12 @@ def test_new_graph_remains_after_its_last_quad_is_deleted():
     assert staged.build_delta() == QuadDelta(frozenset(), frozenset(), frozenset([G]))
 
 
-def test_delete_matches_the_canonical_form_of_a_literal():
+def test_deleting_a_noncanonical_literal_removes_its_stored_canonical_form():
     staged = PendingQuadChanges(make_store([Quad(S, P, Literal(1))]))
     staged.delete([Quad(S, P, Literal("01", datatype=NamedNode(f"{XSD}integer")))])
     assert staged.build_delta().deleted == {Quad(S, P, Literal(1))}
 
 
-def test_staged_changes_match_a_copy_with_the_large_quad_sets(monkeypatch):
+def test_staged_changes_in_large_quad_sets_equal_those_of_writing_to_a_copy_of_the_store(monkeypatch):
     monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 1)
     run_state_machine_as_test(StagedChangesMatchACopy)

@@ -103,7 +103,7 @@ def test_dots_are_optional_before_graph_and_at_the_end(body):
         ":a :b :c } {",
     ],
 )
-def test_body_that_only_trig_allows_is_rejected(body):
+def test_template_with_syntax_that_sparql_forbids_such_as_trig_directives_is_rejected(body):
     with pytest.raises(SyntaxError):
         pyoxigraph.Store().update(f"{PROLOGUE} INSERT {{ {body} }} WHERE {{}}", base_iri=BASE)
     with pytest.raises(SparqlSyntaxError):
@@ -125,7 +125,7 @@ def test_data_block_yields_the_same_quads_as_oxigraph(block):
 # --- filling ----------------------------------------------------------------------------------------------------
 
 
-def test_fill_substitutes_variables_and_the_default_graph():
+def test_filling_a_template_substitutes_variables_and_the_default_graph():
     assert fill_body("?s :b ?o", s=A, o=Literal("x")) == [Quad(A, B, Literal("x"))]
     assert fill_body("?s :b ?o", G, s=A, o=B) == [Quad(A, B, B, G)]
     assert fill_body("GRAPH ?g { ?s :b ?o }", B, s=A, o=B, g=G) == [Quad(A, B, B, G)]
@@ -142,18 +142,18 @@ def test_fill_substitutes_variables_and_the_default_graph():
         {"s": Triple(A, B, A), "p": B, "o": A},
     ],
 )
-def test_fill_omits_only_the_unbound_or_illegal_quad(values):
+def test_filling_a_template_omits_only_the_quad_with_an_unbound_or_illegal_term(values):
     """SPARQL 1.1 Update, 3.1.3."""
     assert fill_body("?s ?p ?o . :a :b 1", **values) == [Quad(A, B, Literal(1))]
 
 
-def test_fill_omits_a_quad_whose_graph_is_a_literal_or_unbound():
+def test_filling_a_template_omits_a_quad_whose_graph_is_a_literal_or_unbound():
     assert fill_body("GRAPH ?g { :a :b 1 }", g=Literal("x")) == []
     assert fill_body("GRAPH ?g { :a :b 1 }") == []
     assert fill_body("GRAPH ?g { :a :b 1 }", g=BlankNode("g")) == [Quad(A, B, Literal(1), BlankNode("g"))]
 
 
-def test_fill_substitutes_inside_triple_terms_and_omits_illegal_ones():
+def test_filling_a_template_substitutes_inside_triple_terms_and_omits_illegal_ones():
     body = ":a :b <<( ?s :b ?o )>>"
     assert fill_body(body, s=A, o=Literal(1)) == [Quad(A, B, Triple(A, B, Literal(1)))]
     assert fill_body(body, s=Literal(1), o=A) == []
@@ -280,12 +280,12 @@ def test_constant_becomes_the_same_term_as_in_oxigraph_or_is_declined(texts, con
     "text",
     ["<relative>", "<#x>", "<http://x/a/../b>", "<urn:./x>", r"<http://x/\u0041>", r"'\u0041'", r"'\x'"],
 )
-def test_relative_iris_dot_segments_and_unicode_escapes_are_declined(text):
+def test_fast_constant_parser_rejects_relative_iris_dot_segments_and_unicode_escapes(text):
     with pytest.raises(ValueError, match=r".+"):
         ConstantPlaceholder(0).parse_term(text)
 
 
-def test_bind_fills_constants_in_every_position_including_triple_terms():
+def test_cached_template_with_constants_filled_in_equals_the_directly_parsed_template():
     body = (
         "?s {} {}@en . GRAPH {} {{ _:x :b {} }} ?s :b <<( {} :b ?o )>>, {}^^<http://x/date>, <<( :a :b {} )>>"
     )
@@ -299,14 +299,14 @@ def test_bind_fills_constants_in_every_position_including_triple_terms():
 
 
 @pytest.mark.parametrize("kind", ["iri", "string", "number"])
-def test_text_is_split_at_placeholders_into_constant_indexes(kind):
+def test_splitting_a_text_at_a_placeholder_yields_its_index_between_the_surrounding_parts(kind):
     assert placeholders.split_at_constants(f"a {placeholders.for_constant(kind, 12)} b") == ("a ", 12, " b")
 
 
 @pytest.mark.parametrize(
     "body", ["{} :b :c", ":a {} :c", ":a :b 'x'^^{}", "GRAPH {} {{ :a :b :c }}", ":a :b {}@en"]
 )
-def test_number_placeholder_is_rejected_wherever_a_number_is(body):
+def test_number_in_an_illegal_position_is_a_syntax_error_also_when_parsed_as_a_placeholder(body):
     text = wrap_in_insert(body.format("5"))
     for slots in (None, {text.rindex("5"): 0}):
         with pytest.raises(SparqlSyntaxError):

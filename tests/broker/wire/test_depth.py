@@ -63,7 +63,7 @@ KINDS = [
 
 
 @pytest.mark.parametrize(("format_", "build"), KINDS)
-def test_depth_at_limit_passes_and_one_more_is_rejected(format_, build):
+def test_rdf_nested_to_the_depth_limit_passes_and_one_level_more_is_rejected(format_, build):
     check_rdf_nesting_depth(build(LIMIT).encode(), format_, LIMIT)
     with pytest.raises(QueryTooComplex, match=r"more than 200 deep \(limits.nesting\)"):
         check_rdf_nesting_depth(build(LIMIT + 1).encode(), format_, LIMIT)
@@ -111,7 +111,7 @@ def billion_laughs(lines=10):
         f'<!DOCTYPE a [<!ENTITY b "{"x" * 100_000}">]><a>{"&b;" * 100_000}</a>',
     ],
 )
-def test_expanding_xml_entities_are_rejected(text):
+def test_xml_entity_expansion_bombs_are_rejected(text):
     with pytest.raises(QueryTooComplex, match="entit"):
         check_rdf_nesting_depth(text.encode(), RdfFormat.RDF_XML, LIMIT)
 

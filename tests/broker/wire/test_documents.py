@@ -54,7 +54,7 @@ def multipart(*parts, boundary="cut"):
     return body + f"--{boundary}--\r\n".encode(), f'multipart/form-data; boundary="{boundary}"'
 
 
-def test_samples_cover_every_supported_format():
+def test_sample_documents_of_these_tests_cover_every_supported_rdf_format():
     assert set(DOCUMENT_BY_MEDIA_TYPE) == {format_.media_type for format_ in GRAPH_FORMATS}
 
 
@@ -68,12 +68,12 @@ def test_each_format_is_converted_to_ntriples(media_type):
 
 
 @pytest.mark.parametrize("media_type", DOCUMENT_BY_MEDIA_TYPE)
-def test_empty_document_gives_no_triples_or_request_error(media_type):
+def test_empty_rdf_document_never_yields_triples(media_type):
     with suppress(RequestError):
         assert ntriples(b"", media_type) == ""
 
 
-def test_multipart_form_may_mix_formats():
+def test_multipart_form_with_parts_in_different_rdf_formats_is_parsed():
     body, kind = multipart(
         *((media_type, text.encode()) for media_type, text in DOCUMENT_BY_MEDIA_TYPE.items())
     )
@@ -100,7 +100,7 @@ def test_blank_nodes_of_two_documents_stay_different():
 
 
 @pytest.mark.parametrize("media_type", NAMED_GRAPH_DOCUMENTS)
-def test_named_graphs_are_rejected(media_type):
+def test_single_graph_upload_that_contains_named_graphs_is_rejected(media_type):
     """A request writes the one graph that its URL names."""
     with pytest.raises(MalformedRequest, match="named graphs"):
         ntriples(NAMED_GRAPH_DOCUMENTS[media_type].encode(), media_type)
@@ -178,7 +178,7 @@ def test_malformed_multipart_form_is_rejected(content_type, body, error):
         extract_rdf_documents(body, content_type)
 
 
-def test_multipart_form_may_lack_final_boundary():
+def test_multipart_form_without_the_final_boundary_is_accepted():
     """The gate, not the parser, checks that the body is complete."""
     body, kind = multipart(("text/turtle", b"<a> <b> 1 ."))
     assert extract_rdf_documents(body.replace(b"--cut--\r\n", b""), kind)
@@ -198,7 +198,7 @@ def test_arbitrary_form_gives_documents_or_request_error(data, boundary, kind):
         extract_rdf_documents(body, content_type)
 
 
-def test_blank_nodes_datatypes_and_triple_terms_are_preserved():
+def test_conversion_to_ntriples_preserves_blank_nodes_datatypes_and_triple_terms():
     text = ntriples(b"_:b <http://x/p> <<( <http://x/s> <http://x/p> 1 )>> .", "text/turtle")
     (triple,) = pyoxigraph.parse(text, format=RdfFormat.N_TRIPLES)
     assert isinstance(triple.subject, BlankNode)

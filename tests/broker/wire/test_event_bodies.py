@@ -43,7 +43,7 @@ def error_location(event):
         ("ztreamy-command", b"Test-Connection"),
     ],
 )
-def test_valid_or_unchecked_body_passes_unchanged(syntax, body):
+def test_event_body_is_accepted_unchanged_if_valid_or_of_a_media_type_that_is_not_checked(syntax, body):
     """Turtle is unchecked, because Ztreamy's client does not parse it."""
     value = event_with_body(syntax, body)
     wire = encode_event(value)
@@ -70,14 +70,14 @@ def test_valid_or_unchecked_body_passes_unchanged(syntax, body):
         ("application/ld+json", b"{", "body: is not JSON"),
     ],
 )
-def test_body_that_would_break_ztreamy_client_is_rejected(syntax, body, why):
+def test_malformed_n3_or_json_event_body_is_rejected(syntax, body, why):
     with pytest.raises(ItemError, match=why) as caught:
         validate_event_body(event_with_body(syntax, body))
     assert len(str(caught.value).encode()) < 400
 
 
 @pytest.mark.parametrize("nested", [b"[<p> %b]", b"{%b}", b"(%b)", b"{%b <b> <c>}"])
-def test_deeply_nested_n3_does_not_crash(nested):
+def test_validating_a_deeply_nested_n3_body_does_not_crash(nested):
     before, after = (part * 100_000 for part in nested.split(b"%b"))
     assert error_location(event_with_body("text/n3", b"<a> <b> " + before + b"<c>" + after + b" .")) in {
         "",

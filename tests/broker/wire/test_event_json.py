@@ -92,7 +92,7 @@ def read_lines(data, limits=PUBLISHED_EVENT_SIZE_LIMITS):
     return whole
 
 
-def test_event_encodes_as_single_line_ascii_object():
+def test_event_is_encoded_as_a_single_line_ascii_json_object():
     assert encode_event_as_json(ITEM) == GOLDEN
     assert decode_json_events(GOLDEN) == [ITEM]
 
@@ -163,7 +163,7 @@ def test_body_field_decodes_from_string_or_json_value(syntax, said, body):
         ({"X": "1", "@context": "2"}, {"headers": (("X", "1"), ("@context", "2"))}),
     ],
 )
-def test_decoder_tolerates_whitespace_null_fields_and_joined_ids(members, expected):
+def test_decoder_trims_whitespace_ignores_null_fields_and_splits_comma_separated_ids(members, expected):
     assert decode_one(small_object(**members)) == Item("e", "s", "text/plain", **expected)
 
 
@@ -198,7 +198,7 @@ def test_decoder_tolerates_whitespace_null_fields_and_joined_ids(members, expect
         (None, "must be a JSON object"),
     ],
 )
-def test_invalid_object_is_rejected_with_its_position(said, why):
+def test_invalid_json_event_is_rejected_with_its_array_index_or_line_number(said, why):
     with pytest.raises(ItemError) as alone:
         decode_one(said)
     assert why in str(alone.value)
@@ -228,7 +228,7 @@ def test_malformed_or_too_complex_json_is_rejected(data, why):
         decode_json_events(data)
 
 
-def test_json_events_obey_native_format_limits():
+def test_json_event_over_the_header_size_header_count_or_body_size_limit_is_rejected():
     item = Item("e", "s", "text/plain", b"x" * 20)
     length = len(encode_event_headers(item))
     fits = EventSizeLimits(max_header_bytes=length, max_header_count=4, max_body_bytes=20)
@@ -268,7 +268,7 @@ def test_overlong_line_is_rejected_before_it_ends():
     )
 
 
-def test_line_in_many_chunks_is_buffered_once():
+def test_long_line_fed_in_many_chunks_is_buffered_in_at_most_twice_its_size():
     item = Item("e", "s", "text/plain", b"x" * 1_000_000)
     line = encode_events_as_json_lines([item])
     reader, items = JsonLinesReader(), []
@@ -288,7 +288,7 @@ def test_line_reader_keeps_raising_after_an_error():
             again()
 
 
-def test_on_invalid_callback_skips_invalid_lines():
+def test_invalid_lines_are_skipped_and_reported_if_an_on_invalid_callback_is_given():
     reported = []
     reader = JsonLinesReader(LIMITS, on_invalid=reported.append)
     line = json.dumps(SMALL).encode() + b"\r\n"

@@ -8,7 +8,7 @@ from pyoxigraph import RdfFormat
 from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 
 
-def test_iris_include_datatypes_and_triple_terms():
+def test_iris_extracted_from_a_quad_include_those_in_datatypes_and_triple_terms():
     text = b'<urn:s> <urn:p> <<( <urn:a> <urn:b> "1"^^<urn:t> )>> .'
     (quad,) = parse_body_quads(text, RdfFormat.TURTLE)
     assert set(iter_iris(quad)) == {"urn:s", "urn:p", "urn:a", "urn:b", "urn:t"}
@@ -28,5 +28,5 @@ def test_relative_iris_resolve_against_localhost():
         (b"<a><b></a>", RdfFormat.RDF_XML),
     ],
 )
-def test_malformed_or_too_deep_body_has_no_quads(body, format_):
+def test_malformed_or_too_deeply_nested_event_body_yields_no_quads(body, format_):
     assert parse_body_quads(body, format_) == ()

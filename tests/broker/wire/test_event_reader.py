@@ -64,7 +64,7 @@ def read_invalid(data, limits=PUBLISHED_EVENT_SIZE_LIMITS):
     return items, error
 
 
-def test_documented_example_is_parsed():
+def test_event_with_all_standard_headers_is_parsed_into_its_fields_and_body():
     item = read_single_event(
         b"Event-Id: e2\r\nSource-Id: src-1\r\nSyntax: text/turtle\r\nApplication-Id: app\r\n"
         b"Aggregator-Ids: f2bf3339,next\r\nEvent-Type: T\r\nTimestamp: 2026-01-01T00:00:00.000+00:00\r\n"
@@ -108,7 +108,7 @@ def test_headers_may_come_in_any_order():
         ("Body-Length: 000", {}),
     ],
 )
-def test_parser_tolerates_unusual_header_values(line, expected):
+def test_event_with_empty_padded_non_ascii_or_repeated_custom_headers_is_accepted(line, expected):
     assert read_single_event(f"{HEAD}{line}\r\n\r\n".encode()) == Item("e", "s", "text/plain", **expected)
 
 
@@ -126,7 +126,7 @@ def test_bare_lf_line_endings_are_accepted():
 
 
 @pytest.mark.parametrize("name", sorted(STREAM_COMMAND_NAMES))
-def test_commands_are_parsed_with_empty_source(name):
+def test_ztreamy_command_event_with_an_empty_source_id_is_accepted(name):
     data = f"Event-Id: e\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nBody-Length: {len(name)}\r\n\r\n{name}"
     assert read_single_event(data.encode()).command == name
 
@@ -226,7 +226,7 @@ def test_reader_keeps_raising_after_an_error():
         assert str(caught.value) == str(first.value) == str(reader.error)
 
 
-def test_events_before_an_error_are_returned_first():
+def test_valid_events_before_an_invalid_one_are_returned_before_the_error_is_raised():
     reader = EventReader()
     assert reader.error is None
     assert len(reader.feed(FIRST + FIRST + b"\r\n")) == 2
@@ -235,7 +235,7 @@ def test_events_before_an_error_are_returned_first():
         reader.finish()
 
 
-def test_header_size_and_count_are_limited():
+def test_event_with_too_long_or_too_many_headers_is_rejected():
     fits = HEAD + "X: " + "x" * (LIMITS.max_header_bytes - len(HEAD) - 7) + "\r\n\r\n"
     assert len(fits) == LIMITS.max_header_bytes
     assert read(fits.encode(), LIMITS)[1] is None
@@ -255,7 +255,7 @@ def test_oversized_body_is_rejected_by_its_declared_length():
         EventReader(LIMITS).feed(f"{HEAD}Body-Length: 21\r\n\r\n".encode())
 
 
-def test_body_in_many_chunks_is_buffered_once():
+def test_large_body_fed_in_many_chunks_is_buffered_in_at_most_twice_its_size():
     reader = EventReader()
     body = bytes(range(256)) * 4096
     reader.feed(f"{HEAD}Body-Length: {len(body)}\r\n\r\n".encode())
@@ -268,7 +268,7 @@ def test_body_in_many_chunks_is_buffered_once():
 
 
 @pytest.mark.slow
-def test_head_in_tiny_chunks_is_parsed_in_linear_time():
+def test_event_headers_fed_byte_by_byte_are_scanned_in_linear_time():
     """Searching the whole head for each byte would hit the test timeout."""
     limits = EventSizeLimits(max_header_bytes=500_000)
     reader = EventReader(limits)
@@ -278,14 +278,14 @@ def test_head_in_tiny_chunks_is_parsed_in_linear_time():
         reader.feed(b"a")
 
 
-def test_parsed_head_has_fields_and_lengths():
+def test_parsing_event_headers_returns_their_fields_and_the_header_and_body_lengths():
     head = parse_event_headers(f"{HEAD}Body-Length: 7\r\n\r\n".encode(), PUBLISHED_EVENT_SIZE_LIMITS)
     assert head.event_constructor_kwargs == {"event_id": "e", "source_id": "s", "syntax": "text/plain"}
     assert (head.headers_length, head.body_length) == (len(HEAD) + 18, 7)
     assert set(EVENT_FIELD_BY_HEADER_NAME.values()) > set(head.event_constructor_kwargs)
 
 
-def test_on_invalid_callback_skips_delimited_invalid_events():
+def test_invalid_events_of_known_length_are_skipped_and_reported_to_the_on_invalid_callback():
     unfit = [
         b"Event-Id: x\r\nSource-Id: s\r\nSyntax: turtle\r\nBody-Length: 2\r\n\r\n\r\n",
         b"event-id: x\r\nSource-Id: s\r\nSyntax: a/b\r\nBody-Length: 2\r\n\r\nab",

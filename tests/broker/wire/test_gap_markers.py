@@ -18,7 +18,7 @@ from triplewire.broker.wire.items import Item, encode_event
 MISSING = MissingEvents("0011223344556677", "client-1", 7, 9)
 
 
-def test_gap_marker_has_documented_wire_format():
+def test_missing_events_notice_is_encoded_as_a_json_event_with_the_missing_range():
     wire = encode_event(create_gap_marker(MISSING, "stream-1"))
     head, _, body = wire.partition(b"\r\n\r\n")
     assert head.split(b"\r\n")[:-1] == [
@@ -59,12 +59,12 @@ def test_gap_marker_round_trips(chain, publisher, first, more):
         b"[" * 4000,
     ],
 )
-def test_invalid_marker_body_is_not_a_gap_marker(body):
+def test_event_with_a_malformed_body_is_not_recognized_as_a_missing_events_notice(body):
     """Any publisher can use the marker's event type."""
     assert parse_gap_marker(Item("e", "s", "application/json", body, event_type=GAP_EVENT_TYPE)) is None
 
 
-def test_gap_marker_requires_both_event_type_and_syntax():
+def test_missing_events_notice_is_recognized_only_with_its_event_type_and_json_media_type():
     body = create_gap_marker(MISSING, "s").body
     assert parse_gap_marker(Item("e", "s", "application/json", body)) is None
     assert parse_gap_marker(Item("e", "s", "text/plain", body, event_type=GAP_EVENT_TYPE)) is None

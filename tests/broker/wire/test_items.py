@@ -72,7 +72,7 @@ def item(**fields):
     return Item(**({"event_id": "e", "source_id": "s", "syntax": "text/plain"} | fields))
 
 
-def test_headers_are_encoded_in_documented_order():
+def test_event_headers_are_encoded_in_a_fixed_order_with_body_length_last():
     assert encode_event(FULL) == FULL_WIRE
     assert encode_event_headers(FULL) == FULL_WIRE[:-13]
 
@@ -83,7 +83,7 @@ def test_absent_optional_headers_are_not_encoded():
     )
 
 
-def test_heartbeat_encoding_matches_ztreamy():
+def test_heartbeat_is_encoded_as_a_ztreamy_test_connection_command():
     keep_alive = create_command_event(HEARTBEAT_COMMAND, "id", timestamp="now")
     assert encode_event(keep_alive) == (
         b"Event-Id: id\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nTimestamp: now\r\nBody-Length: 15\r\n\r\n"
@@ -119,7 +119,7 @@ def test_events_are_immutable_and_compare_by_value():
 
 
 @pytest.mark.parametrize("name", sorted(STREAM_COMMAND_NAMES))
-def test_command_property_recognizes_only_commands(name):
+def test_event_has_a_command_name_only_if_its_syntax_is_ztreamy_command(name):
     assert create_command_event(name, "id", "src").command == name
     assert FULL.command is None
     assert item(syntax=ZTREAMY_TEST_EVENT_SYNTAX, body=name.encode()).command is None
@@ -128,7 +128,7 @@ def test_command_property_recognizes_only_commands(name):
 @pytest.mark.parametrize(
     "name", ["Set-Compression", "test-connection", "Test-Connection\r\n", "Test-Connection ", ""]
 )
-def test_unknown_command_is_rejected(name):
+def test_creating_an_event_for_an_unknown_ztreamy_command_is_rejected(name):
     """It would break every Ztreamy client."""
     with pytest.raises(ItemError, match="commands"):
         create_command_event(name, "id")
@@ -136,14 +136,14 @@ def test_unknown_command_is_rejected(name):
 
 @pytest.mark.parametrize("field", FIELDS)
 @pytest.mark.parametrize("unfit", FORBIDDEN_CHARACTERS, ids=ascii)
-def test_header_value_cannot_inject_a_header(field, unfit):
+def test_event_header_value_with_a_line_break_or_control_character_is_rejected(field, unfit):
     for value in (f"{unfit}X-Evil: 1", f"a{unfit}X-Evil: 1", f"a{unfit}"):
         with pytest.raises(ItemError):
             item(**{field: value})
 
 
 @pytest.mark.parametrize("unfit", [*FORBIDDEN_CHARACTERS, " ", ":", "\t"], ids=ascii)
-def test_extension_header_cannot_inject_a_header(unfit):
+def test_custom_header_with_characters_that_could_inject_another_header_is_rejected(unfit):
     with pytest.raises(ItemError, match="header name"):
         item(headers=((f"X{unfit}Y", "a"),))
     if unfit in FORBIDDEN_CHARACTERS:
@@ -172,13 +172,13 @@ def test_extension_header_cannot_inject_a_header(unfit):
         "\\r\\n",
     ],
 )
-def test_unusual_but_harmless_values_are_accepted(value):
+def test_event_header_values_with_inner_whitespace_punctuation_or_unicode_are_accepted(value):
     said = item(event_id=value, event_type=value, headers=(("X", value),))
     assert f"Event-Type: {value}\r\n".encode() in encode_event(said)
 
 
 @pytest.mark.parametrize("value", [" a", "a ", "\ta", "a\t", " ", "a |  "])
-def test_whitespace_around_value_is_rejected(value):
+def test_event_header_value_with_leading_or_trailing_whitespace_is_rejected(value):
     """Parsers strip it, so the event would change in transit."""
     with pytest.raises(ItemError, match="no space around it"):
         item(event_type=value)
@@ -189,7 +189,7 @@ def test_whitespace_around_value_is_rejected(value):
 
 
 @pytest.mark.parametrize("name", [*EVENT_FIELD_BY_HEADER_NAME, "Body"])
-def test_standard_header_names_are_rejected_as_extensions_in_any_case(name):
+def test_custom_header_named_like_a_standard_header_is_rejected_in_any_letter_case(name):
     with pytest.raises(ItemError, match="can't be an extension"):
         item(headers=((name, "a"),))
     for variant in (name.lower(), name.upper(), name.swapcase()):
@@ -210,7 +210,7 @@ def test_empty_aggregator_id_or_one_with_comma_is_rejected(ids):
         item(aggregator_ids=ids)
 
 
-def test_ids_must_not_be_empty_except_source_of_command():
+def test_empty_event_id_is_rejected_and_empty_source_id_is_allowed_only_for_commands():
     with pytest.raises(ItemError, match=r"^Event-Id: must not be empty"):
         item(event_id="")
     for syntax in ("text/plain", ZTREAMY_TEST_EVENT_SYNTAX):
@@ -232,7 +232,7 @@ def test_ids_must_not_be_empty_except_source_of_command():
         ZTREAMY_TEST_EVENT_SYNTAX,
     ],
 )
-def test_media_types_are_accepted_as_syntax(syntax):
+def test_valid_media_type_is_accepted_in_the_event_syntax_header(syntax):
     assert item(syntax=syntax).syntax == syntax
 
 
@@ -260,18 +260,18 @@ def test_media_types_are_accepted_as_syntax(syntax):
         "text/turtle\n",
     ],
 )
-def test_malformed_syntax_is_rejected(syntax):
+def test_malformed_media_type_in_the_event_syntax_header_is_rejected(syntax):
     with pytest.raises(ItemError, match=r"^Syntax: "):
         item(syntax=syntax)
 
 
-def test_syntax_is_validated_in_linear_time():
+def test_pathological_media_types_are_rejected_without_regex_backtracking_blowup():
     for evil in ("a/a" + ";a=a" * 4000 + ";", "a/a" + " " * 16000, 'a/a;a="' + "\\\\" * 8000, "a" * 16000):
         with pytest.raises(ItemError):
             item(syntax=evil)
 
 
-def test_item_error_has_problem_location_and_bounded_length():
+def test_invalid_event_error_names_the_faulty_header_and_stays_short():
     with pytest.raises(ProtocolError) as caught:
         item(event_type="x" * 10_000 + "\n")
     error = caught.value

@@ -107,7 +107,7 @@ BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;
         ("nonsense", None, None),
     ],
 )
-def test_accept_header_selects_expected_format(accept, result, graph):
+def test_accept_header_selects_the_supported_format_with_the_highest_quality_value(accept, result, graph):
     """RFC 9110, 12.5.1. None stands for NotAcceptable."""
     for formats, wanted in ((RESULTS_FORMATS, result), (GRAPH_FORMATS, graph)):
         if wanted is None:
@@ -143,7 +143,7 @@ def test_only_text_formats_declare_a_charset():
 
 
 @pytest.mark.parametrize("form", list(QueryForm))
-def test_query_form_determines_available_formats(form):
+def test_construct_and_describe_offer_rdf_formats_and_select_and_ask_offer_results_formats(form):
     assert formats_for_query(form) is (
         GRAPH_FORMATS if form.name in {"CONSTRUCT", "DESCRIBE"} else RESULTS_FORMATS
     )

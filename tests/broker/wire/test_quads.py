@@ -26,7 +26,7 @@ def decoded(value):
     return Quad(*(decode_term(value[name]) for name in ("subject", "predicate", "object")), graph)
 
 
-def test_empty_delta_encodes_two_empty_lists():
+def test_update_without_changes_is_encoded_as_empty_added_and_removed_lists():
     assert encode_quad_delta(delta()) == '{"added":[],"removed":[]}'
 
 
@@ -52,7 +52,7 @@ def test_replaced_value_encodes_as_added_and_removed_quad():
     }
 
 
-def test_graph_is_encoded_before_the_triple():
+def test_json_of_a_quad_lists_the_graph_before_subject_predicate_and_object():
     """SEPA uses this order, and streaming parsers may rely on it."""
     encoded = encode_quad_delta(delta([Quad(S, P, S, BlankNode("g"))]))
     (quad,) = json.loads(encoded, object_pairs_hook=list)[0][1]
@@ -69,7 +69,7 @@ def test_graph_is_encoded_before_the_triple():
         Triple(S, P, Triple(S, P, Literal("deep"))),
     ],
 )
-def test_every_kind_of_object_round_trips(value):
+def test_literal_blank_node_and_triple_term_objects_round_trip_through_json(value):
     (quad,) = json.loads(encode_quad_delta(delta([Quad(S, P, value)])))["added"]
     assert decode_term(quad["object"]) == value
 

@@ -102,7 +102,7 @@ def test_delta_round_trips_with_multiplicities(added, removed):
     assert decode_added_and_removed_rows(json.loads(b"{%b}" % encode_added_and_removed_rows(delta))) == delta
 
 
-def test_delta_encoding_is_cached():
+def test_json_of_added_and_removed_rows_is_encoded_once_and_then_reused():
     delta = BindingsDelta(("x",), Counter([(Literal("1"),)]), Counter())
     first, kept = encode_added_and_removed_rows(delta), delta.encoded
     assert encode_added_and_removed_rows(delta) is first
@@ -129,7 +129,7 @@ def test_delta_encoding_is_cached():
         ),
     ],
 )
-def test_each_kind_of_term_has_specified_encoding(term, text):
+def test_each_kind_of_rdf_term_is_encoded_as_in_sparql_results_json(term, text):
     assert encode_term(term) == text
     assert decode_term(json.loads(text)) == term
 
@@ -219,7 +219,7 @@ def test_malformed_results_raise_protocol_error(document):
 
 
 @pytest.mark.parametrize("member", ["addedResults", "removedResults"])
-def test_notification_requires_added_and_removed_results(member):
+def test_notification_without_added_or_removed_results_raises_protocol_error(member):
     empty = {"addedResults": {}, "removedResults": {}}
     assert not decode_added_and_removed_rows(empty)
     with pytest.raises(ProtocolError, match=member):

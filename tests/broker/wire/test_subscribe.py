@@ -86,7 +86,7 @@ def expected_broker_message(entry):
 
 
 @pytest.mark.parametrize("entry", golden("client"))
-def test_messages_of_real_clients_are_decoded(entry):
+def test_recorded_messages_of_sepa_clients_decode_to_the_expected_requests(entry):
     """The transcripts are from sepy, sepa-js and the Java clients."""
     noun = expected_client_message(entry)
     assert decode_client_message(entry["text"]) == noun
@@ -94,7 +94,7 @@ def test_messages_of_real_clients_are_decoded(entry):
 
 
 @pytest.mark.parametrize("entry", golden("refused"))
-def test_invalid_client_message_is_rejected_with_sepa_code_and_alias(entry):
+def test_invalid_client_message_is_rejected_with_an_error_code_and_its_subscription_alias(entry):
     with pytest.raises(InvalidClientMessageError) as caught:
         decode_client_message(entry["text"])
     assert (caught.value.code, caught.value.alias) == (entry["code"], entry["alias"])
@@ -102,14 +102,14 @@ def test_invalid_client_message_is_rejected_with_sepa_code_and_alias(entry):
 
 
 @pytest.mark.parametrize("entry", golden("broker"))
-def test_broker_messages_match_golden_bytes(entry):
+def test_broker_messages_encode_to_and_decode_from_their_recorded_json(entry):
     noun = expected_broker_message(entry)
     assert encode_broker_message(noun) == entry["text"]
     assert decode_broker_message(entry["text"]) == noun
     assert decode_broker_message(entry["text"].encode()) == noun
 
 
-def test_empty_object_from_older_brokers_means_no_rows():
+def test_empty_object_as_added_or_removed_results_is_decoded_as_no_rows():
     full = '{"head":{"vars":["x"]},"results":{"bindings":[{"x":{"type":"bnode","value":"b"}}]}}'
     for added, removed in ((full, "{}"), ("{}", full)):
         reported = decode_broker_message(
@@ -132,12 +132,12 @@ def test_empty_object_from_older_brokers_means_no_rows():
         ),
     ],
 )
-def test_error_with_missing_fields_gets_defaults(document, failure):
+def test_error_message_without_status_or_description_decodes_to_500_and_empty_text(document, failure):
     assert decode_failure(document) == failure
     assert decode_broker_message(json.dumps(document)) == failure
 
 
-def test_failure_converts_to_broker_refused():
+def test_error_message_converts_to_an_exception_with_its_code_status_and_description():
     error = failure_to_exception(Failure("parsing failed", 400, "line 1"))
     assert isinstance(error, BrokerRefused)
     assert (error.code, error.status, error.description) == ("parsing failed", 400, "line 1")
@@ -232,7 +232,9 @@ def test_broker_messages_round_trip(message):
         ("[]", False, None),
     ],
 )
-def test_resume_field_sets_resumable_and_position(said, resumable, resume):
+def test_subscribe_is_resumable_if_resume_is_an_object_and_has_a_position_if_that_is_valid(
+    said, resumable, resume
+):
     message = decode_client_message(f'{{"subscribe":{{"sparql":"ASK {{}}","resume":{said}}}}}')
     assert isinstance(message, SubscribeMessage)
     assert (message.is_resumable, message.resume_point) == (resumable, resume)
@@ -337,7 +339,7 @@ def test_escaped_surrogate_pair_decodes_to_one_character():
     assert value == SubscribeMessage(Query("ASK {} # \U0001f600"), "\U0001f600")
 
 
-def test_overlong_integer_is_rejected():
+def test_client_message_with_a_5000_digit_integer_is_rejected_as_invalid_json():
     """Python does not parse integers with more than 4,300 digits."""
     with pytest.raises(InvalidClientMessageError, match="not JSON"):
         decode_client_message('{"subscribe":{"sparql":"ASK {}","timeout":' + "9" * 5000 + "}}")
@@ -352,12 +354,12 @@ def test_overlong_integer_is_rejected():
         ('{"renew":{}}', None, None),
     ],
 )
-def test_renew_token_is_found_inside_or_beside_the_request(text, token, alias):
+def test_token_of_a_renew_message_is_read_from_inside_or_beside_the_renew_object(text, token, alias):
     assert decode_client_message(text) == RenewTokenMessage(token, alias)
 
 
 @pytest.mark.parametrize("body", ["7", "null", '"Bearer x"', "[]"])
-def test_renew_that_is_not_an_object_is_rejected_with_its_alias(body):
+def test_token_renewal_message_that_is_not_an_object_is_rejected_with_its_alias(body):
     with pytest.raises(InvalidClientMessageError) as refused:
         decode_client_message(f'{{"renew":{body},"alias":"x"}}')
 
@@ -367,14 +369,14 @@ def test_renew_that_is_not_an_object_is_rejected_with_its_alias(body):
 @pytest.mark.parametrize(
     "message", [RenewTokenMessage("a.b.c"), RenewTokenMessage("a.b.c", "x"), RenewTokenMessage(None)]
 )
-def test_renew_request_round_trips(message):
+def test_token_renewal_request_round_trips_through_json(message):
     assert decode_client_message(encode_client_message(message)) == message
 
 
 @pytest.mark.parametrize(
     "message", [TokenRenewedMessage(5), TokenRenewedMessage(0, 'x"\ud800'), TokenRenewedMessage(None)]
 )
-def test_renew_response_round_trips(message):
+def test_token_renewal_response_round_trips_through_json(message):
     assert decode_broker_message(encode_broker_message(message)) == message
 
 
@@ -397,7 +399,7 @@ def test_message_repr_does_not_contain_token():
     ("member", "named"),
     [({}, ("urn:g",)), ({"named-graph-uri": None}, ("urn:g",)), ({"named-graph-uri": []}, ())],
 )
-def test_named_graphs_default_to_the_default_graphs(member, named):
+def test_subscription_without_named_graph_uri_uses_its_default_graphs_as_named_graphs(member, named):
     """SEPA applications expect this unless they send an empty list."""
     text = json.dumps({"subscribe": {"sparql": "ASK {}", "default-graph-uri": "urn:g", **member}})
     assert decode_client_message(text).query == Query("ASK {}", ("urn:g",), named)

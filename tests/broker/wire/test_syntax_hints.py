@@ -18,7 +18,7 @@ from triplewire.jsap.documents import MalformedProfile, parse_document
         ('{"host": \u201ca\u201d}', "LEFT DOUBLE QUOTATION MARK"),
     ],
 )
-def test_json_profile_error_names_the_likely_mistake(text, cause):
+def test_json_syntax_error_in_a_jsap_file_names_the_likely_mistake(text, cause):
     with pytest.raises(MalformedProfile, match=cause):
         parse_document(text)
 

@@ -116,7 +116,7 @@ def test_concurrent_saves_lose_no_entry(file):
     assert file.identities(URL) == sorted(names)
 
 
-def test_saving_through_symlink_replaces_its_target(file, tmp_path):
+def test_saving_through_symlink_updates_its_target_and_keeps_the_link(file, tmp_path):
     file.save(URL, ANN)
     link = tmp_path / "link.json"
     link.symlink_to(file.path)

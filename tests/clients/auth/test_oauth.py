@@ -38,7 +38,7 @@ def decode_basic_auth(call):
     return base64.b64decode(value).decode()
 
 
-def test_registration_uses_sepa_headers_and_body():
+def test_registration_posts_identity_as_json_and_returns_client_id_and_secret():
     flow = oauth.register_client("https://broker/oauth/register", "Ann", SETTINGS)
 
     call = first_call(flow)
@@ -63,7 +63,7 @@ def test_refused_registration_names_identity_url_and_reason():
     assert (raised.value.code, raised.value.status) == ("not_authorized_identity", 401)
 
 
-def test_sepa_token_request_has_basic_auth_json_headers_and_no_body():
+def test_default_token_request_has_basic_auth_json_headers_and_no_body():
     call = first_call(oauth.request_sepa_token(URL, SECRET, SETTINGS))
 
     assert (call.method, call.url, call.body) == ("POST", URL, b"")
@@ -80,7 +80,7 @@ def test_sepa_token_request_has_basic_auth_json_headers_and_no_body():
     ],
 )
 @pytest.mark.parametrize("status", [200, 201])
-def test_flat_and_nested_token_responses_are_parsed(body, status):
+def test_flat_and_nested_token_responses_both_give_token_and_lifetime(body, status):
     flow = oauth.request_sepa_token(URL, SECRET, SETTINGS)
     next(flow)
 

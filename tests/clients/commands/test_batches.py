@@ -72,7 +72,7 @@ def test_chain_of_blank_nodes_stays_in_one_batch():
     assert [batch.triple_count for batch in found] == [20_000]
 
 
-def test_small_blank_node_components_share_a_batch():
+def test_unconnected_blank_nodes_are_packed_into_one_batch():
     pairs = [Quad(BlankNode(f"c{n}"), P, Literal(n)) for n in range(100)]
 
     assert [batch.triple_count for batch in split_into_batches(pairs)] == [100]

@@ -13,14 +13,14 @@ def test_sparql_is_read_from_argument_or_file():
     assert read_sparql(None, io.BytesIO(b"ASK {}")) == "ASK {}"
 
 
-def test_both_or_neither_sparql_source_is_a_usage_error():
+def test_giving_sparql_as_both_argument_and_file_or_as_neither_is_a_usage_error():
     with pytest.raises(click.UsageError):
         read_sparql(None, None)
     with pytest.raises(click.UsageError):
         read_sparql("ASK {}", io.BytesIO(b"ASK {}"))
 
 
-def test_token_takes_precedence_over_identity():
+def test_token_option_takes_precedence_over_oauth_identity_option():
     at = EndpointUrls.from_url("http://localhost:8000")
 
     assert CredentialAndTlsOptions("Ann", "token").create_token_source(at)() == "token"

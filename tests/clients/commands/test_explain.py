@@ -19,13 +19,13 @@ from triplewire.clients import cli
         ("SELECT (RAND() AS ?t) { ?s ?p ?o }", ["affected by every change"]),
     ],
 )
-def test_explain_lists_the_patterns_that_affect_a_query(capsys, query, lines):
+def test_explain_lists_the_triple_patterns_whose_changes_affect_a_query(capsys, query, lines):
     assert cli.run(["explain", query]) == 0
     said = capsys.readouterr().out.splitlines()
     assert said[0].startswith(("incremental: ", "re-evaluated: "))
     assert set(lines) <= set(said[1:])
 
 
-def test_explain_gives_the_reason_for_full_evaluation(capsys):
+def test_explain_names_limit_as_the_reason_a_query_is_not_evaluated_incrementally(capsys):
     assert cli.run(["explain", "SELECT * { ?s <urn:p> ?o } LIMIT 1"]) == 0
     assert capsys.readouterr().out.startswith("re-evaluated: LIMIT")

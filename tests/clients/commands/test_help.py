@@ -64,7 +64,7 @@ def test_mistyped_command_gets_a_suggestion(capsys):
     assert "Did you mean 'subscribe'?" in capsys.readouterr().err
 
 
-def test_help_and_version_import_no_command():
+def test_help_and_version_options_import_no_heavy_dependencies():
     code = (
         "import sys; from triplewire.clients import cli; cli.run(['--help']); cli.run(['--version'])\n"
         "print([name for name in ('httpx', 'pyoxigraph', 'rich', 'asyncio', 'yaml') if name in sys.modules])"

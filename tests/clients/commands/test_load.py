@@ -114,7 +114,7 @@ def test_unknown_format_is_a_usage_error_before_any_request(fake, write, capsys)
     assert fake.requests == []
 
 
-def test_broker_error_exits_with_1_and_reports_loaded_triples(fake, write, capsys):
+def test_broker_error_exits_with_1_and_reports_how_many_triples_were_loaded(fake, write, capsys):
     fake.replies += [(200, {}, b""), (413, {}, b"too much")]
 
     assert load(fake, write("a.nt", FILES["a.nt"]), write("b.nt", FILES["a.nt"])) == 1
@@ -124,7 +124,7 @@ def test_broker_error_exits_with_1_and_reports_loaded_triples(fake, write, capsy
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_data_directory_is_loaded_without_a_broker(write, tmp_path, engine):
+def test_data_option_loads_files_into_a_data_directory_without_a_running_broker(write, tmp_path, engine):
     data = tmp_path / "data"
     arguments = ["load", "--data", str(data), "--engine", engine]
 

@@ -57,7 +57,7 @@ def test_token_get_prints_only_the_token(fake, run, capsys):
     assert capsys.readouterr().out == "t0ken\n"
 
 
-def test_login_reports_a_token_without_expiry(fake, run, capsys):
+def test_login_says_that_a_token_without_expiry_is_valid_until_revoked(fake, run, capsys):
     answer(fake, 201, MADE)
     answer(fake, 200, {"access_token": "t0ken"})
 

@@ -27,7 +27,7 @@ def test_invalid_options_are_usage_errors(arguments, expected, capsys):
     assert expected in capsys.readouterr().err
 
 
-def test_profile_with_too_many_tools_is_refused(tmp_path, capsys):
+def test_jsap_profile_that_would_give_too_many_mcp_tools_is_a_usage_error(tmp_path, capsys):
     file = tmp_path / "many.jsap"
     queries = {f"q{number}": {"sparql": "ASK {}"} for number in range(100)}
     protocol = {
@@ -40,7 +40,7 @@ def test_profile_with_too_many_tools_is_refused(tmp_path, capsys):
     assert "makes 208 tools, more than 128: --set tools=N" in capsys.readouterr().err
 
 
-def test_missing_extra_prints_the_install_command():
+def test_missing_mcp_package_exits_with_1_and_prints_the_install_command():
     program = (
         "import sys; sys.modules['mcp'] = None\n"
         "from triplewire.clients.cli import run\n"

@@ -46,7 +46,7 @@ def out():
     return Out()
 
 
-def test_rows_are_printed_with_sign_and_removals_first(out):
+def test_result_rows_are_printed_with_plus_or_minus_and_removed_rows_first(out):
     deliver(
         NotificationPrinter(out),
         InitialResultsReceived(LIVE, notification(0, [(A, None)])),
@@ -62,7 +62,7 @@ def test_rows_are_printed_with_sign_and_removals_first(out):
     )
 
 
-def test_each_notification_is_flushed(out):
+def test_output_is_flushed_after_each_notification(out):
     printer = NotificationPrinter(out)
     deliver(printer, InitialResultsReceived(LIVE, notification(0, [(A, ONE)])))
     before = out.flushed
@@ -72,7 +72,7 @@ def test_each_notification_is_flushed(out):
     assert out.flushed > before > 0
 
 
-def test_rows_are_colored_and_prefixed_on_a_terminal(out):
+def test_rows_are_colored_and_iris_shortened_to_prefixed_names_on_a_terminal(out):
     printer = NotificationPrinter(out, TermFormatter({"ex": "http://example.org/"}))
 
     deliver(

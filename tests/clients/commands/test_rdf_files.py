@@ -62,7 +62,7 @@ def test_encoding_and_compression_are_detected_from_bytes(tmp_path, data):
     assert quad.object.value == "K\u00fcche"
 
 
-def test_format_option_overrides_detection(fake, tmp_path, capsys):
+def test_load_with_format_option_reads_turtle_from_a_file_with_unknown_extension(fake, tmp_path, capsys):
     path = tmp_path / "export.dat"
     path.write_text("a:s a:p 'x' .", encoding="utf-8")
     path.write_text("@prefix a: <a:> . a:s a:p 'x' .", encoding="utf-8-sig")
@@ -71,7 +71,7 @@ def test_format_option_overrides_detection(fake, tmp_path, capsys):
     assert capsys.readouterr().err == "1 triples loaded\n"
 
 
-def test_remote_json_ld_context_is_reported_as_the_cause(fake, tmp_path, capsys):
+def test_json_ld_with_remote_context_fails_to_load_and_error_mentions_the_context(fake, tmp_path, capsys):
     path = tmp_path / "a.jsonld"
     path.write_text('{"@context": "https://schema.org/", "name": "Roof"}', encoding="utf-8")
     assert cli.run(["load", "--url", fake.http, str(path)]) == 1

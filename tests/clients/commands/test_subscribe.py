@@ -121,7 +121,7 @@ def test_jsap_query_is_subscribed_with_its_url_and_bindings(fake, profile, capsy
     assert capsys.readouterr().out == '#\t?value\n+\t"8"^^<http://www.w3.org/2001/XMLSchema#integer>\n'
 
 
-def test_url_option_overrides_the_profile(fake, profile, capsys):
+def test_url_option_overrides_the_broker_address_in_the_jsap_profile(fake, profile, capsys):
     profile.write_text(profile.read_text().replace("127.0.0.1", "nowhere.invalid"))
 
     arguments = ["subscribe", "--jsap", str(profile), "--id", "VALUES", "--count", "0", "--url", fake.ws]

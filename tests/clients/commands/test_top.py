@@ -29,7 +29,7 @@ def broker():
     running_broker.stop()
 
 
-def test_once_prints_the_rates_of_one_interval(broker):
+def test_top_once_prints_health_and_update_rate_without_escape_codes(broker):
     script = [sys.executable, "-P", "-m", "triplewire.clients", "top", "--url", broker.http, "--once"]
     update = {"update": "INSERT DATA { <a:a> <a:b> 1 }"}
     rate = None

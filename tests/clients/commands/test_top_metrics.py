@@ -32,7 +32,7 @@ def page():
     return Page()
 
 
-def test_value_sums_over_unspecified_labels(page):
+def test_metric_value_is_summed_over_labels_that_are_not_specified(page):
     page.errors.labels("http", "401").inc(2)
     page.errors.labels("stream", "401").inc(3)
     page.errors.labels("http", "500").inc(7)
@@ -60,7 +60,7 @@ def test_rate_is_the_increase_per_second_between_readings(page):
     assert MetricsInterval(between.end_snapshot, before).counter_rate("triplewire_errors_total") is None
 
 
-def test_quantile_covers_only_observations_between_readings(page):
+def test_histogram_quantile_uses_only_samples_recorded_between_two_scrapes(page):
     for _ in range(100):
         page.times.observe(0.39)
     before = page.read(0)

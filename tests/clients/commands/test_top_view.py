@@ -80,7 +80,7 @@ def test_queue_subscriptions_and_journal_are_shown_if_present():
     ("value", "text"),
     [(None, "-"), (0, "0"), (0.123, "0.12"), (12.0, "12"), (12.34, "12"), (1234567.8, "1,234,568")],
 )
-def test_number_is_formatted_with_significant_digits(value, text):
+def test_number_is_rounded_and_formatted_with_thousands_separators(value, text):
     assert format_number(value) == text
 
 

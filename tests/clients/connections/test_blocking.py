@@ -100,7 +100,7 @@ async def test_async_follow_supports_concurrent_subscriptions_and_ends_on_close(
     assert await waiting is None
 
 
-def test_abandoned_follow_generator_can_be_closed_on_the_loop_thread(profile):
+def test_closing_follow_generator_on_the_event_loop_thread_does_not_deadlock(profile):
     """The garbage collector may finalize it there."""
     with connect(profile) as app:
         changes = app.follow("ROOMS")
@@ -113,14 +113,14 @@ def test_abandoned_follow_generator_can_be_closed_on_the_loop_thread(profile):
         assert app.query("ROOMS") == []
 
 
-def test_unknown_key_variable_raises_with_suggestion(profile):
+def test_following_a_query_by_a_misspelled_key_variable_raises_with_suggestion(profile):
     with connect(profile) as app:
         app.update("SET", room="ex:kitchen", t=1)
         with pytest.raises(ValueError, match=r"\?rom .*room"):
             next(app.follow("ROOMS", key="rom"))
 
 
-def test_python_values_round_trip_and_invalid_ones_are_named(profile):
+def test_python_values_round_trip_through_broker_and_errors_name_invalid_values(profile):
     timestamp = datetime(2026, 12, 24, 10, tzinfo=UTC)
     with connect(profile) as app:
         app.update(
@@ -197,7 +197,7 @@ def test_close_sends_queued_updates(profile):
         app.send("CLEAR ALL")
 
 
-def test_connection_waits_for_late_broker_and_survives_restart():
+def test_queued_update_and_subscription_wait_for_broker_start_and_reconnect_after_restart():
     port = str(free_port())
     recorded = []
     with connect(
@@ -232,6 +232,6 @@ def test_query_gives_up_on_unreachable_broker_after_timeout():
         app.query("ASK {}")
 
 
-def test_using_connect_without_with_raises_helpful_error(broker):
+def test_using_connect_outside_a_with_block_raises_error_that_shows_correct_usage(broker):
     with pytest.raises(AttributeError, match=r"write `with connect.* as app:`, and `app.query`"):
         connect(broker.http).query("SELECT * {}")

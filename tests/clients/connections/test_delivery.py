@@ -78,7 +78,7 @@ def test_proxy_error_response_loses_no_update(broker, tmp_path, status):
     assert_complete(broker.http, name, 5)
 
 
-def test_proxy_page_does_not_make_client_mistake_broker_for_other_server(broker):
+def test_update_is_applied_once_although_a_proxy_first_answers_200_with_its_own_page(broker):
     """The proxy recovers just before the client checks what kind of server it talks to."""
     name, faults = create_list(broker.http, "urn:list:recovered"), [Fault(200)]
     with (
@@ -89,7 +89,7 @@ def test_proxy_page_does_not_make_client_mistake_broker_for_other_server(broker)
     assert_complete(broker.http, name, 1)
 
 
-async def test_status_codes_of_other_sparql_server_are_trusted(fake):
+async def test_third_party_sparql_server_accepts_or_refuses_updates_by_status_code_alone(fake):
     result = (200, {"Content-Type": "application/sparql-results+json"}, b'{"head": {}, "boolean": true}')
     syntax_error = (400, {}, b"Parse error")
     fake.replies.extend([(204, {}, b""), result, syntax_error, result, (200, {}, PAGE), syntax_error])
@@ -104,7 +104,9 @@ async def test_status_codes_of_other_sparql_server_are_trusted(fake):
 @pytest.mark.parametrize(
     ("status", "code"), [(400, "parsing failed"), (403, "forbidden"), (413, "too_large")]
 )
-async def test_refusal_is_reported_before_the_connection_closes(fake, status, code):
+async def test_on_refused_callback_for_a_refused_update_finishes_before_the_connection_closes(
+    fake, status, code
+):
     refusals = []
 
     async def on_refused(update, error):
@@ -122,7 +124,9 @@ async def test_refusal_is_reported_before_the_connection_closes(fake, status, co
 @pytest.mark.parametrize(
     ("status", "code"), [(401, "invalid_grant"), (403, "insufficient_scope"), (404, "not_found")]
 )
-async def test_denied_access_fails_waiting_callers_and_keeps_other_updates(fake, status, code):
+async def test_denied_access_raises_for_awaited_updates_but_background_updates_are_retried(
+    fake, status, code
+):
     fake.replies.extend([broker_error(status, code)] * 3)
     async with AsyncConnection(fake.http, settings=FAST_RETRIES) as app:
         with pytest.raises(BrokerRefused):
@@ -134,7 +138,7 @@ async def test_denied_access_fails_waiting_callers_and_keeps_other_updates(fake,
     assert [quad.object.value for quad in fake.store] == ["2"]
 
 
-def test_older_copy_of_an_outbox_repeats_nothing(broker, tmp_path):
+def test_resending_an_older_copy_of_the_outbox_file_applies_no_update_twice(broker, tmp_path):
     name, refusals = create_list(broker.http, "urn:list:copied"), []
     with connect(f"http://127.0.0.1:{free_port()}", outbox=tmp_path / "out", settings=FAST_RETRIES) as app:
         append(app, name, range(15))
@@ -148,7 +152,7 @@ def test_older_copy_of_an_outbox_repeats_nothing(broker, tmp_path):
     assert_complete(broker.http, name, 15)
 
 
-def test_outbox_follows_a_changed_url(broker, tmp_path):
+def test_updates_queued_for_an_old_broker_url_are_delivered_to_the_new_url(broker, tmp_path):
     name = create_list(broker.http, "urn:list:moved")
     with connect(
         f"http://127.0.0.1:{free_port()}/old/", outbox=tmp_path / "out", settings=FAST_RETRIES
@@ -161,7 +165,9 @@ def test_outbox_follows_a_changed_url(broker, tmp_path):
 
 
 @pytest.mark.parametrize(("old_path", "is_ambiguous"), [("/update", False), ("/elsewhere", True)])
-def test_outbox_is_readdressed_by_path_unless_ambiguous(fake, profile, tmp_path, old_path, is_ambiguous):
+def test_queued_update_goes_to_new_endpoint_with_same_path_and_ambiguous_target_raises(
+    fake, profile, tmp_path, old_path, is_ambiguous
+):
     document = json.loads(profile.read_text())
     document["updates"]["ALARM"]["sparql11protocol"] = {"update": {"path": "/alarms/update"}}
     profile.write_text(json.dumps(document))
@@ -202,7 +208,7 @@ with connect(away, outbox=path) as app:
 
 
 @pytest.mark.slow
-def test_forked_child_raises_and_leaves_the_outbox_of_its_parent_intact(broker, tmp_path):
+def test_inherited_connection_raises_in_forked_child_and_parent_keeps_its_queued_updates(broker, tmp_path):
     arguments = [broker.http, f"http://127.0.0.1:{free_port()}", str(tmp_path / "out")]
     run = subprocess.run(
         [sys.executable, "-c", FORKING_PROGRAM, *arguments],

@@ -88,7 +88,7 @@ def test_missing_scope_gives_403_and_missing_identity_401(secure, registered):
     assert unknown.value.status == 401
 
 
-def test_identity_excludes_authorization_and_needs_http_url():
+def test_identity_together_with_authorization_or_with_non_http_url_raises_value_error():
     with pytest.raises(ValueError, match="exclude each other"):
         resolve_authorization("http://localhost:8000", "Ann", lambda: "token", None)
     with pytest.raises(ValueError, match="http"):

@@ -16,7 +16,7 @@ def update(text, **graphs):
 
 
 @pytest.mark.parametrize("is_file", [True, False])
-def test_updates_come_out_in_order_with_ascending_keys(tmp_path, is_file):
+def test_queued_updates_come_out_in_order_with_ascending_idempotency_keys(tmp_path, is_file):
     outbox = UpdateOutbox(tmp_path / "out" if is_file else None, 100)
     updates = [update("a", using_graphs=("urn:g",)), update("b"), update("c")]
     update_numbers = [outbox.put(request) for request in updates]
@@ -38,7 +38,7 @@ def test_updates_come_out_in_order_with_ascending_keys(tmp_path, is_file):
     assert numbers == sorted(set(numbers)) == update_numbers[:1] + update_numbers[2:]
 
 
-def test_file_keeps_keys_across_runs_and_new_updates_get_new_run_id(tmp_path):
+def test_reopened_outbox_keeps_idempotency_keys_and_gives_new_updates_a_new_key_prefix(tmp_path):
     outbox = UpdateOutbox(tmp_path / "out", 100)
     outbox.put(update("a"))
     queued = outbox.peek_oldest_update()

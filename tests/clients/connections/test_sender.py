@@ -23,7 +23,7 @@ APPEND_ITEM = """DELETE { <urn:c> <urn:next> ?place } INSERT { <urn:c> <urn:next
   WHERE { <urn:c> <urn:next> ?place BIND(?place + 1 AS ?following) }"""
 
 
-async def test_update_is_retried_with_same_key_while_broker_is_busy_or_disk_is_full(fake):
+async def test_update_is_retried_with_same_idempotency_key_while_broker_is_busy_or_disk_is_full(fake):
     full = (500, {}, b'{"error":"store_error","error_description":"no space","status_code":500}')
     fake.replies.extend([BUSY_RESPONSE, BUSY_RESPONSE, BUSY_RESPONSE, full])
     async with AsyncConnection(fake.http, settings=FAST_RETRIES) as app:
@@ -72,7 +72,9 @@ async def test_cancelled_update_is_withdrawn_if_not_yet_sent(fake):
     assert len(fake.store) == 1
 
 
-async def test_temporary_file_error_resends_update_with_same_key(fake, tmp_path, monkeypatch):
+async def test_update_is_resent_with_same_idempotency_key_after_temporary_outbox_file_error(
+    fake, tmp_path, monkeypatch
+):
     monkeypatch.setattr("triplewire.clients.connections.sender.OUTBOX_FILE_ERROR_RETRY_DELAY_S", 0.01)
     drop, failures = UpdateOutbox.remove, [ClientError("no space")] * 2
 

@@ -29,7 +29,7 @@ def is_valid_row(row):
     )
 
 
-def test_rows_are_distinct_observations_of_several_stations_and_zones():
+def test_generated_rows_are_distinct_observations_of_several_stations_and_time_zones():
     header, *result = parse_csv(generate_sensor_csv_rows(2000))
 
     assert header == ["station", "property", "value", "unit", "time"]
@@ -41,7 +41,7 @@ def test_rows_are_distinct_observations_of_several_stations_and_zones():
     assert len({(row[0], row[1], datetime.fromisoformat(row[4])) for row in result}) == 2000
 
 
-def test_seed_determines_rows_regardless_of_row_count():
+def test_same_seed_generates_the_same_leading_rows_regardless_of_row_count():
     assert list(generate_sensor_csv_rows(500, 7, 0.1)) == list(generate_sensor_csv_rows(500, 7, 0.1))
     assert list(generate_sensor_csv_rows(500, 7)) != list(generate_sensor_csv_rows(500, 8))
     assert list(islice(generate_sensor_csv_rows(10**9, 7, 0.1), 501)) == list(
@@ -49,7 +49,7 @@ def test_seed_determines_rows_regardless_of_row_count():
     )
 
 
-def test_broken_share_is_respected_and_every_corruption_invalidates_a_row():
+def test_generator_corrupts_about_the_requested_fraction_of_rows_making_each_invalid():
     good, broken = (
         parse_csv(generate_sensor_csv_rows(6000, 3)),
         parse_csv(generate_sensor_csv_rows(6000, 3, 0.01)),
@@ -79,6 +79,6 @@ def test_rows_are_generated_in_constant_memory():
 
 
 @pytest.mark.parametrize("share", [-0.1, 1.1])
-def test_broken_share_outside_0_to_1_is_rejected(share):
+def test_fraction_of_corrupt_rows_outside_0_to_1_is_rejected(share):
     with pytest.raises(ValueError, match="share"):
         list(generate_sensor_csv_rows(1, broken=share))

@@ -28,6 +28,6 @@ def test_all_problems_are_reported_without_duplicates():
     assert str(raised.value) == "a.ttl: 2 problems\n  <#A>: x\n  y"
 
 
-def test_only_similar_names_are_suggested():
+def test_did_you_mean_hint_is_given_only_for_a_similar_name():
     assert format_did_you_mean("temlate", {"template", "constant"}) == "; did you mean template?"
     assert format_did_you_mean("xyz", {"template"}) == ""

@@ -152,14 +152,14 @@ def ran(spark, tmp_path_factory):
     return folder / "out", report, broken
 
 
-def test_each_invalid_row_is_quarantined_with_line_and_reason(ran):
+def test_each_invalid_row_is_written_to_quarantine_with_its_line_number_and_reason(ran):
     out, _, broken = ran
     result = {(file, line): (reasons, raw) for file, line, reasons, raw in read_quarantine(out)}
     assert result == {place: ([reason], raw) for place, (reason, raw) in broken.items()}
     assert {reason for reason, _ in broken.values()} >= {reason for _, reason in INVALID_ROWS[:6]}
 
 
-def test_parts_have_all_valid_rows_and_nothing_of_invalid_rows(ran):
+def test_output_files_have_quads_of_all_valid_rows_and_none_of_invalid_rows(ran):
     out, report, _ = ran
     lines = read_part_lines(out)
     assert lines == sorted(set(lines), key=str.encode)
@@ -188,7 +188,7 @@ def test_report_counts_rows_rejections_sensors_and_time_range(ran):
     assert json.loads(report.to_json())["rejected"] == len(broken)
 
 
-def test_run_over_rejection_limit_writes_quarantine_but_no_manifest(spark, tmp_path):
+def test_run_with_too_many_rejected_rows_fails_and_writes_those_rows_but_no_manifest(spark, tmp_path):
     (tmp_path / "x.csv").write_text(
         "\n".join([HEADER, valid_line(1), INVALID_ROWS[0][0], INVALID_ROWS[1][0]])
     )
@@ -203,7 +203,7 @@ def test_run_over_rejection_limit_writes_quarantine_but_no_manifest(spark, tmp_p
     assert [line for _, line, _, _ in read_quarantine(tmp_path / "out")] == [3, 4]
 
 
-def test_run_refuses_to_overwrite_existing_parts(spark, tmp_path):
+def test_mapping_run_refuses_to_overwrite_the_output_of_an_earlier_run(spark, tmp_path):
     """Another process may be loading them."""
     (tmp_path / "out").mkdir()
     (tmp_path / "out" / "manifest.json").write_text("{}")

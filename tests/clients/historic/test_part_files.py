@@ -17,7 +17,7 @@ LINES = observations(20)
 
 
 @pytest.mark.parametrize("gzipped", [False, True])
-def test_parts_are_read_in_manifest_order(tmp_path, gzipped):
+def test_nquads_part_files_are_read_in_manifest_order(tmp_path, gzipped):
     files = write_parts(tmp_path, LINES, 4, gzipped=gzipped)
     result = []
     for part in files.manifest_entries:
@@ -40,14 +40,14 @@ def test_concatenated_parts_are_complete_for_any_read_size(tmp_path, size):
     assert sum(read_sizes) == files.total_bytes
 
 
-def test_manifest_hash_differs_only_for_different_parts(tmp_path):
+def test_manifest_hash_is_equal_for_equal_file_sets_and_differs_otherwise(tmp_path):
     one, same, other = (
         write_parts(tmp_path / name, lines) for name, lines in (("a", LINES), ("b", LINES), ("c", LINES[1:]))
     )
     assert one.manifest_hash == same.manifest_hash != other.manifest_hash
 
 
-def test_remote_parts_are_fetched_one_at_a_time_and_removed(tmp_path):
+def test_remote_files_are_downloaded_one_at_a_time_and_local_copies_removed(tmp_path):
     write_parts(tmp_path / "there", LINES, 3)
     here = []
 
@@ -91,7 +91,7 @@ def test_invalid_manifest_is_rejected_with_its_path(tmp_path, text):
 
 
 @pytest.mark.parametrize("damage", ["missing", "torn", "not gzip"])
-def test_damaged_part_is_reported_by_name(tmp_path, damage):
+def test_missing_or_corrupt_part_file_raises_an_error_with_its_name(tmp_path, damage):
     files = write_parts(tmp_path, LINES, 1, gzipped=True)
     part = tmp_path / files.manifest_entries[0].name
     if damage == "missing":

@@ -223,7 +223,7 @@ def test_rejected_row_produces_no_quads_and_lists_each_reason_once():
     assert len(lines) == 2
 
 
-def test_rule_is_skipped_if_a_precondition_is_null():
+def test_mapping_rule_is_skipped_without_rejecting_the_row_if_a_field_it_needs_is_null():
     bad = TermMap(ConstantTerm("no IRI"), TermType.IRI)
     assert evaluate_object_map({"v": None}, bad, skip_if_null_fields=(SourceFieldReference("v"),)) == (
         set(),
@@ -235,7 +235,7 @@ def test_rule_is_skipped_if_a_precondition_is_null():
     )
 
 
-def test_lookups_languages_and_datatypes_from_the_row_are_validated():
+def test_cell_supplies_lookup_key_language_or_datatype_and_bad_key_or_tag_rejects_row():
     table = TermMap(LookupTableExpression(SourceFieldReference("v"), (("a", "urn:a"),)), TermType.IRI)
     assert evaluate_object_map({"v": "a"}, table) == ({"<urn:a>"}, [])
     assert evaluate_object_map({"v": None}, table) == (set(), [])
@@ -252,7 +252,7 @@ def test_lookups_languages_and_datatypes_from_the_row_are_validated():
     assert evaluate_object_map({"v": "a", "d": XSD + "string"}, typed) == ({'"a"'}, [])
 
 
-def test_json_object_rejects_row_and_missing_column_raises_source_error():
+def test_json_object_as_literal_rejects_row_and_missing_column_raises_source_error():
     path = TermMap(SourceFieldReference("$.v", ("v",)), TermType.LITERAL)
     assert evaluate_object_map({"v": {"w": 1}}, path) == (set(), [RowRejectionReason.NOT_A_VALUE])
     assert evaluate_object_map({}, path) == (set(), [])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from triplewire.clients.historic.plan import RowRejectionReason
 
 
-def test_reason_formats_as_its_text():
+def test_row_rejection_reason_converts_to_and_from_its_text():
     assert f"{RowRejectionReason.BAD_NUMBER}" == "bad number"
     assert RowRejectionReason("impossible time") is RowRejectionReason.IMPOSSIBLE_TIME
 

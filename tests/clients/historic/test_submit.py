@@ -41,7 +41,7 @@ def test_script_runs_history_commands_with_their_exit_codes(capsys):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_documented_spark_submit_command_writes_same_parts_as_local_threads(spark, tmp_path):
+def test_documented_spark_submit_command_writes_the_same_quads_as_a_local_run(spark, tmp_path):
     (tmp_path / "rows.csv").write_text("".join(generate_sensor_csv_rows(ROWS, 7, 0.05)))
     (tmp_path / "mapping.ttl").write_text(MAPPING)
     home = Path(pyspark.__file__).parent

@@ -35,13 +35,13 @@ async def test_queries_and_updates_carry_token_of_caller(fake, link):
     assert [request["headers"]["Authorization"] for request in fake.requests] == ["Bearer the-token"] * 2
 
 
-async def test_reading_results_stops_at_scanned_bytes(fake, link):
+async def test_query_results_beyond_the_byte_limit_are_not_read_and_row_count_is_marked_inexact(fake, link):
     fake.replies.append((200, {"Content-Type": "text/tab-separated-values"}, b"?a\n" + b"1\n" * 500_000))
     answer = await link.query(OperationWithEndpoint(Query("SELECT"), f"{fake.http}/query"), 3)
     assert (answer["rows"], answer["count_is_exact"]) == ([["1"]] * 3, False)
 
 
-async def test_html_page_refusal_and_unreachable_broker_raise(fake, link):
+async def test_query_raises_for_html_response_for_refusal_and_for_unreachable_broker(fake, link):
     request = OperationWithEndpoint(Query("ASK {}"), f"{fake.http}/query")
     fake.replies.append((200, {"Content-Type": "text/html"}, b"<p>"))
     with pytest.raises(BrokerMisbehaved, match="but text/html"):
@@ -62,7 +62,7 @@ async def test_invalid_stream_catalog_raises_broker_misbehaved(fake, link, body)
         await link.list_streams(fake.http)
 
 
-async def test_invalid_or_oversized_events_raise_and_stream_name_is_quoted(fake, link):
+async def test_reading_a_stream_url_encodes_its_name_and_raises_for_invalid_or_oversized_events(fake, link):
     fake.replies.append((200, {}, b"no item"))
     with pytest.raises(BrokerMisbehaved, match="items can't be read"):
         await link.read_stream_events(fake.http, "a/../b", 5, None)

@@ -57,7 +57,9 @@ def subscription_request(fake, sparql=ALL):
     return OperationWithEndpoint(Query(sparql), fake.ws)
 
 
-async def test_changes_within_notify_s_are_published_once(fake, make, published, monkeypatch):
+async def test_result_changes_within_the_notify_interval_cause_one_resource_update_notification(
+    fake, make, published, monkeypatch
+):
     """All changes can be read before the resource update is published."""
     notify_s, interval_over, sleep = 3600, asyncio.Event(), asyncio.sleep
     monkeypatch.setattr(asyncio, "sleep", lambda s: interval_over.wait() if s == notify_s else sleep(s))
@@ -71,7 +73,7 @@ async def test_changes_within_notify_s_are_published_once(fake, make, published,
     assert published == [subscription.resource_uri]
 
 
-async def test_each_token_gets_one_caller_and_idle_caller_is_evicted_at_limit(fake, make):
+async def test_same_token_gets_same_caller_state_and_an_idle_caller_is_evicted_at_the_limit(fake, make):
     callers = make(callers=2)
     first, second = callers.get_or_create("a"), callers.get_or_create("b")
     assert callers.get_or_create("a") is first
@@ -93,7 +95,9 @@ async def test_refused_subscription_does_not_count_against_limit(fake, make):
     await caller.subscribe(subscription_request(fake))
 
 
-async def test_abandoned_subscription_is_evicted_for_new_one(fake, make, monkeypatch):
+async def test_long_unread_subscription_is_evicted_for_a_new_one_at_the_subscription_limit(
+    fake, make, monkeypatch
+):
     clock = SimpleNamespace(monotonic=lambda: 0.0)
     monkeypatch.setattr("triplewire.clients.mcp.callers.time", clock)
     caller = make(subscriptions=2, abandoned_s=300).get_or_create(None)
@@ -111,7 +115,9 @@ async def test_abandoned_subscription_is_evicted_for_new_one(fake, make, monkeyp
     await until(lambda: fake.subscriptions == 2)
 
 
-async def test_idle_subscription_ends_unless_pinned_or_listened_to(fake, make, published):
+async def test_idle_subscription_ends_unless_exempt_from_expiry_or_a_client_listens_to_it(
+    fake, make, published
+):
     caller = make().get_or_create(None)
     pinned, listened, idle = [await caller.subscribe(subscription_request(fake)) for _ in range(3)]
     caller.exempt_from_idle_expiry(pinned.id)

@@ -28,10 +28,10 @@ def test_error_message_has_cause_and_advice(error, expected):
     assert re.search(expected, describe_error(error))
 
 
-def test_internal_error_is_not_described():
+def test_unexpected_internal_exception_gives_no_description_for_the_mcp_client():
     assert describe_error(KeyError("secret")) is None
 
 
-def test_long_description_is_truncated():
+def test_very_long_error_description_from_broker_is_truncated():
     """It could be the error page of a proxy."""
     assert len(describe_error(BrokerRefused("http_error", 502, "x" * 100_000))) < 3000

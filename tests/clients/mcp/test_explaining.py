@@ -19,7 +19,7 @@ from triplewire.clients.mcp.tools import explain_query_as_dict
         "SELECT * { ?s ?p",
     ],
 )
-def test_explain_tool_matches_explain_command(sparql):
+def test_explain_tool_reports_same_evaluation_strategy_and_patterns_as_explain_command(sparql):
     explanation = explain_query_as_dict(Query(sparql))
     first, *others = CliRunner().invoke(cli, ["explain", sparql]).output.splitlines()
     assert explanation["followed"].removeprefix("full: ") == first.partition(": ")[2]

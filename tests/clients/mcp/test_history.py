@@ -32,7 +32,7 @@ def test_stored_changes_and_gap_cover_all_changes_within_limits(sizes, most_chan
     assert sum(entry.row_count for entry in all_stored) <= most_rows
 
 
-def test_skipped_change_takes_a_number_and_drops_earlier_changes():
+def test_oversized_change_is_reported_as_dropped_together_with_all_earlier_changes():
     history = ResultsChangeHistory(10, 10)
     history.add(change(1))
     history.skip_oversized_change()

@@ -19,7 +19,7 @@ class LegacySession:
         self.recorded.append(uri)
 
 
-async def test_session_is_notified_of_its_resource_until_removed():
+async def test_session_gets_updates_of_its_subscribed_resource_only_until_it_is_unregistered():
     listening, session = ResourceUpdateListeners(McpLimits()), LegacySession()
     listening.add_session("triplewire://subscriptions/a", session)
     for name in "ab":
@@ -29,7 +29,7 @@ async def test_session_is_notified_of_its_resource_until_removed():
     assert session.recorded == ["triplewire://subscriptions/a"]
 
 
-async def test_removed_resource_is_notified_once():
+async def test_session_is_notified_of_a_resource_removal_and_of_nothing_afterwards():
     listening, session = ResourceUpdateListeners(McpLimits()), LegacySession()
     listening.add_session("x", session)
     await listening.notify_resource_changed("x", True)
@@ -37,7 +37,7 @@ async def test_removed_resource_is_notified_once():
     assert session.recorded == ["x"]
 
 
-async def test_failing_session_is_unregistered():
+async def test_session_whose_notification_fails_gets_no_further_notifications():
     listening, session = ResourceUpdateListeners(McpLimits()), LegacySession()
     listening.add_session("x", session)
     session.gone = True

@@ -77,7 +77,7 @@ def test_long_tool_names_are_truncated_and_stay_unique():
     assert max(map(len, names)) == 64
 
 
-def test_forced_bindings_become_typed_arguments():
+def test_variables_declared_in_the_profile_become_typed_tool_arguments_with_defaults():
     schema = build_tools()["update_MEASURE"].tool_definition.input_schema
     types = {name: argument["type"] for name, argument in schema["properties"].items()}
     assert types == {"sensor": "string", "value": "number", "good": "boolean"}
@@ -89,7 +89,7 @@ def test_forced_bindings_become_typed_arguments():
     assert (least["type"], least["default"]) == ("integer", 0)
 
 
-def test_variable_named_limit_overrides_row_limit_argument():
+def test_query_variable_named_limit_replaces_the_built_in_limit_argument_of_its_tool():
     limit = build_tools()["query_limited"].tool_definition.input_schema["properties"]["limit"]
     assert limit["description"] == "A text in the language en."
 
@@ -109,7 +109,7 @@ def broker():
 
 
 @pytest.mark.slow
-async def test_agent_updates_queries_and_subscribes_with_profile_tools(broker, tmp_path):
+async def test_agent_can_update_query_and_subscribe_with_tools_generated_from_a_profile(broker, tmp_path):
     file = tmp_path / "sensors.jsap"
     document = DOCUMENT | {
         "sparql11protocol": {

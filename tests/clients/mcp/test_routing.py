@@ -25,14 +25,14 @@ PROFILE = Profile.of(
 )
 
 
-def test_requests_go_to_broker_paths_without_profile():
+def test_without_profile_requests_go_to_query_update_and_subscribe_paths_of_broker_url():
     routing = BrokerRequestBuilder("http://b:1", None, "")
     assert routing.build_query("ASK {}").url == "http://b:1/query"
     assert routing.build_update("CLEAR ALL").url == "http://b:1/update"
     assert routing.build_subscription("ASK {}").url == "ws://b:1/subscribe"
 
 
-def test_profile_endpoints_are_used_without_url():
+def test_requests_go_to_the_endpoints_in_the_profile_if_no_broker_url_is_given():
     routing = BrokerRequestBuilder(None, JsapRequestBuilder(PROFILE), "")
     assert (routing.build_query("Q").url, routing.build_query("Q").http_method) == (
         "http://profile.example:8000/q",
@@ -61,5 +61,5 @@ def test_url_overrides_profile_endpoints():
         ("http://[::1]:8000", "http://[::1]:8001"),
     ],
 )
-def test_default_stream_port_is_on_broker_host(url, expected):
+def test_default_streams_url_has_the_broker_host_and_port_8001_or_8444_for_https(url, expected):
     assert default_streams_url(url) == expected

@@ -64,7 +64,7 @@ async def next_resource_update(stream):
         return await anext(aiter(stream))
 
 
-async def test_agent_updates_queries_subscribes_and_is_notified(either):
+async def test_mcp_client_can_update_query_and_subscribe_and_is_notified_of_changed_results(either):
     async with either() as agent:
         await agent.call("update", sparql="INSERT DATA { <http://x/a> <http://x/value> 1 }")
         assert await agent.call("query", sparql=VALUES) == {"vars": ["v"], "rows": [["1"]], "count": 1}
@@ -111,7 +111,7 @@ async def test_read_subscription_waits_for_next_change(connected):
 
 @pytest.mark.filterwarnings("ignore:resources/(un)?subscribe is removed")
 @pytest.mark.slow
-async def test_client_of_older_revision_receives_resource_updates(either):
+async def test_client_of_older_mcp_protocol_version_receives_resource_update_notifications(either):
     recorded: asyncio.Queue = asyncio.Queue()
     async with either(mode="legacy", message_handler=recorded.put) as agent:
         assert agent.client.protocol_version == "2025-11-25"
@@ -185,7 +185,9 @@ async def test_long_results_are_truncated_and_counted(connected):
         assert "4 of the 300 rows" in first["note"]
 
 
-async def test_streams_are_listed_and_their_events_read(connected, broker):
+async def test_stream_tools_list_event_streams_and_return_latest_events_or_those_after_an_id(
+    connected, broker
+):
     async with connected() as agent:
         from triplewire.clients.streams import StreamPublisher, new_item
 
@@ -201,7 +203,7 @@ async def test_streams_are_listed_and_their_events_read(connected, broker):
         assert [item["Body"] for item in later["items"]] == ["item 2"]
 
 
-async def test_explain_tool_describes_evaluation_and_patterns(connected):
+async def test_explain_tool_returns_evaluation_strategy_and_triple_patterns_of_a_query(connected):
     async with connected() as agent:
         explanation = await agent.call("explain", sparql=VALUES)
         assert explanation["touched_by"] == ["<http://x/a> <http://x/value> ?v in the default graph"]

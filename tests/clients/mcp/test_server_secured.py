@@ -76,7 +76,9 @@ async def test_subscription_is_invisible_to_other_tokens(broker, url):
         assert change["added"] == [["3"]]
 
 
-async def test_stdio_server_uses_token_of_command_and_never_shows_it(broker, options, tmp_path):
+async def test_stdio_server_authenticates_with_token_file_and_omits_token_from_error_messages(
+    broker, options, tmp_path
+):
     file = tmp_path / "token"
     token = broker.token("reader")
     file.write_text(token)

@@ -92,7 +92,7 @@ def test_only_loopback_addresses_and_localhost_are_loopback(host, expected):
     assert is_loopback(host) is expected
 
 
-def test_wildcard_address_allows_only_configured_hosts():
+def test_server_bound_to_all_interfaces_allows_only_configured_host_headers():
     security = McpListenAddress("0.0.0.0", 1, ("agents.example",)).build_security_settings()
     assert security.allowed_hosts == ["agents.example"]
     assert security.enable_dns_rebinding_protection

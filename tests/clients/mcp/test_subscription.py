@@ -56,7 +56,7 @@ def test_read_returns_changes_since_last_read_and_current_results():
     assert scripted.calls == 2
 
 
-def test_initial_results_mark_earlier_changes_as_read():
+def test_reading_initial_results_marks_earlier_changes_as_read():
     scripted = ScriptedSubscription()
     scripted.change(["early"])
     assert scripted.followed.read_initial_results(10)["number"] == 1
@@ -74,7 +74,7 @@ def test_read_with_since_does_not_advance_read_position():
         scripted.read(since=4)
 
 
-def test_dropped_changes_are_reported_as_gap():
+def test_changes_evicted_from_the_bounded_history_are_reported_as_a_missing_range():
     scripted = ScriptedSubscription(history_changes=2)
     for text in "abcd":
         scripted.change([text])
@@ -85,7 +85,7 @@ def test_dropped_changes_are_reported_as_gap():
     assert "gap" not in scripted.read()
 
 
-def test_change_larger_than_history_is_reported_as_gap():
+def test_change_with_more_rows_than_the_history_holds_is_reported_as_missing():
     scripted = ScriptedSubscription(history_rows=2)
     scripted.change("abc")
     read = scripted.read()
@@ -106,7 +106,7 @@ def test_changes_beyond_row_limit_wait_for_next_read_or_are_truncated():
     assert scripted.read()["changes"] == []
 
 
-def test_read_stays_within_answer_bytes():
+def test_reading_a_subscription_truncates_changes_and_results_to_the_response_byte_limit():
     scripted = ScriptedSubscription(answer_bytes=600)
     for number in range(50):
         scripted.change([f"{number}" * 20])
@@ -117,7 +117,7 @@ def test_read_stays_within_answer_bytes():
     assert "of the 50 rows" in read["answer"]["note"]
 
 
-def test_lost_connection_shows_in_state_and_marks_next_change():
+def test_subscription_reports_lost_connection_and_flags_first_change_after_reconnect():
     scripted = ScriptedSubscription()
     scripted.followed.on_disconnect(ConnectionLost("gone"))
     assert scripted.read()["state"].startswith("connection lost at ")
@@ -131,7 +131,7 @@ def test_lost_connection_shows_in_state_and_marks_next_change():
     assert scripted.calls == 4
 
 
-def test_first_end_reason_is_kept():
+def test_subscription_ended_twice_reports_the_first_reason():
     scripted = ScriptedSubscription()
     scripted.followed.on_error(BrokerRefused("forbidden", 403, "revoked"))
     scripted.followed.end("another reason")
@@ -140,7 +140,7 @@ def test_first_end_reason_is_kept():
     assert (read["state"], "revoked" in read["ended"]) == ("ended", True)
 
 
-async def test_wait_ends_on_change_end_or_timeout():
+async def test_wait_for_change_returns_on_a_change_on_subscription_end_or_after_timeout():
     scripted = ScriptedSubscription()
     await scripted.followed.wait_for_change(None, 0.01)
     waiting = asyncio.create_task(scripted.followed.wait_for_change(None, 3600))

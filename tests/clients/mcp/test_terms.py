@@ -27,5 +27,5 @@ def test_terms_are_formatted_as_in_tsv_results():
         assert format_term(term) == tsv.decode().split("\n")[1]
 
 
-def test_blank_node_is_a_label_and_unbound_variable_is_none():
+def test_row_formats_blank_node_as_its_label_and_unbound_variable_as_none():
     assert format_row((BlankNode("b1"), None)) == ["_:b1", None]

@@ -39,12 +39,14 @@ def tools(**limits):
         ("nothing", {}, "there is no tool 'nothing'"),
     ],
 )
-async def test_invalid_arguments_are_named_before_broker_is_called(name, arguments, expected):
+async def test_invalid_tool_arguments_are_refused_by_name_without_calling_the_broker(
+    name, arguments, expected
+):
     with pytest.raises(ToolRefused, match=f"^{expected}"):
         await tools(sparql_bytes=100).call_tool(None, name, arguments)
 
 
-async def test_tool_call_times_out():
+async def test_tool_call_raises_timeout_error_if_broker_does_not_respond():
     with pytest.raises(TimeoutError):
         await tools(time_s=0.05).call_tool(SlowCaller(), "query", {"sparql": "ASK {}"})
 

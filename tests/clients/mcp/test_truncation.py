@@ -41,7 +41,7 @@ def test_results_are_a_prefix_within_limits_with_exact_count_for_any_chunking(ro
     assert ("note" in got) == (len(got["rows"]) < len(rows))
 
 
-def test_count_is_a_lower_bound_if_body_is_not_fully_read():
+def test_row_count_is_marked_as_lower_bound_if_response_body_is_not_fully_read():
     data = b"?a\n" + b"1\n" * 1000
     results = TruncatingResultsParser(McpLimits(scanned_bytes=100, rows=5), 5, is_triples=False)
     assert results.feed(data[:100])
@@ -52,7 +52,7 @@ def test_count_is_a_lower_bound_if_body_is_not_fully_read():
     assert f"of at least {document['count']} rows" in document["note"]
 
 
-def test_booleans_triples_and_rows_without_columns_are_parsed():
+def test_results_parser_converts_booleans_triples_and_empty_tables_to_json():
     assert truncate(b"true", McpLimits()) == {"boolean": True}
     assert truncate(b"false\n", McpLimits()) == {"boolean": False}
     assert truncate(b"<a> <b> <c> .\n", McpLimits(), triples=True) == {
@@ -68,7 +68,7 @@ def test_variable_named_true_is_not_a_boolean_result():
     assert truncate(b"?true\n1\n", McpLimits()) == {"vars": ["true"], "rows": [["1"]], "count": 1}
 
 
-def test_row_sizes_are_counted_in_json_bytes():
+def test_rows_are_kept_only_while_their_json_size_fits_the_byte_limit():
     rows = [["a"], ["é"], ["c" * 50]]
     included, used = take_rows_within_limits(rows, 3, 20)
     assert included == [["a"], ["é"]]

@@ -59,7 +59,9 @@ async def test_only_messages_matching_topic_filters_arrive(mosquitto, link_to):
         assert link.received_message_queue.empty()
 
 
-async def test_server_sends_at_most_in_flight_unacknowledged_messages(mosquitto, link_to):
+async def test_server_holds_back_messages_while_the_limit_of_unacknowledged_ones_is_reached(
+    mosquitto, link_to
+):
     async with link_to(in_flight=5) as link, mosquitto.publisher() as publish:
         for number in range(50):
             await publish("a", str(number))
@@ -144,7 +146,7 @@ async def test_retained_message_arrives_only_for_new_subscription(mosquitto, lin
             assert await process_messages(link, 1) == ["next"]
 
 
-async def test_qos_0_messages_beyond_queue_are_lost_and_counted(mosquitto, link_to):
+async def test_qos_0_messages_beyond_the_queue_limit_are_dropped_and_counted(mosquitto, link_to):
     async with link_to(max_queued_qos0_messages=5) as link, mosquitto.publisher() as publish:
         for number in range(8):
             await publish("a", str(number), qos=0)
@@ -154,7 +156,7 @@ async def test_qos_0_messages_beyond_queue_are_lost_and_counted(mosquitto, link_
         assert await process_messages(link, 6) == ["0", "1", "2", "3", "4", "certain"]
 
 
-async def test_link_retries_until_server_is_available(mosquitto, quick, caplog):
+async def test_subscriber_retries_connecting_until_mqtt_server_is_available(mosquitto, quick, caplog):
     mosquitto.stop()
     link = ReconnectingMqttSubscriber(MqttSettings(host="127.0.0.1", port=mosquitto.port), quick)
     async with run_service(link.run()):
@@ -173,7 +175,7 @@ async def test_silent_server_times_out_and_is_retried(caplog):
             await until(lambda: caplog.text.count("no connection to MQTT") >= 2)
 
 
-async def test_link_falls_back_if_the_server_closes_on_mqtt_5(quick):
+async def test_subscriber_falls_back_to_mqtt_3_1_1_if_server_closes_on_mqtt_5_connect(quick):
     """Some servers of 3.1.1 fail to parse the CONNECT packet of MQTT 5, and close without a CONNACK."""
     versions = []
 
@@ -191,7 +193,7 @@ async def test_link_falls_back_if_the_server_closes_on_mqtt_5(quick):
     assert versions[:2] == [5, 4]
 
 
-def test_missing_aiomqtt_names_the_extra_and_affects_only_the_adapter():
+def test_without_aiomqtt_only_the_mqtt_adapter_fails_to_import_with_an_install_hint():
     blocked = "import sys; sys.modules['aiomqtt'] = None; import triplewire.conf.monitoring"
     program = [sys.executable, "-P", "-c"]
     others = (

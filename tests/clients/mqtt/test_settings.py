@@ -12,7 +12,7 @@ from triplewire.clients.mqtt.settings import MqttSettings, MqttTlsFiles
 from triplewire.jsap import Profile
 
 
-def test_empty_and_shipped_profile_give_default_settings():
+def test_empty_profile_and_bundled_monitoring_profile_give_default_mqtt_settings():
     assert (
         MqttSettings.from_jsap_profile({})
         == MqttSettings()

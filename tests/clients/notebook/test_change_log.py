@@ -34,7 +34,7 @@ def test_oversized_change_is_dropped_with_all_earlier_ones():
     assert log.dropped_change_count == 2
 
 
-def test_changes_frame_is_indexed_by_number_time_and_sign():
+def test_changes_dataframe_is_indexed_by_change_number_time_and_added_or_removed_sign():
     result = changes_to_frame(("n", "at"), [change(0, [1, 1]), change(1, [2], [1])])
 
     assert result["n"].tolist() == [1, 1, 2, 1]
@@ -45,7 +45,7 @@ def test_changes_frame_is_indexed_by_number_time_and_sign():
     assert set(result.index.get_level_values("at")) == {NOON}
 
 
-def test_empty_changes_frame_has_same_index():
+def test_dataframe_of_no_changes_is_empty_but_keeps_its_index_levels():
     result = changes_to_frame(("n",), [])
 
     assert result.empty

@@ -81,7 +81,7 @@ def test_stopped_chart_is_not_redrawn(fake, live, tmp_path):
     assert live_chart.drawn == drawn
 
 
-def test_non_numeric_rows_show_message_until_removed(fake, live):
+def test_chart_shows_error_message_instead_of_plot_while_a_y_value_is_not_numeric(fake, live):
     live_chart = chart(live, x="room", y="t")
     fake.update(insert("a", '"hot"'))
     live.wait(timeout_s=30)
@@ -92,7 +92,7 @@ def test_non_numeric_rows_show_message_until_removed(fake, live):
     assert [bar.get_height() for bar in live_chart.draw().axes[0].patches] == [1]
 
 
-def test_chart_notes_lost_connection(fake, live):
+def test_chart_shows_a_note_when_the_broker_connection_is_lost(fake, live):
     live_chart = chart(live, y="t")
     fake.stop()
     until(lambda: not live.connected)
@@ -101,7 +101,7 @@ def test_chart_notes_lost_connection(fake, live):
     fake.start()
 
 
-def test_invalid_arguments_raise_in_calling_thread(fake, live):
+def test_invalid_chart_arguments_raise_immediately_to_the_caller(fake, live):
     for mistake in ({"y": "w"}, {"y": "t", "x": "w"}, {"y": "t", "by": "w"}):
         with pytest.raises(ValueError, match="w: not a variable"):
             chart(live, **mistake)

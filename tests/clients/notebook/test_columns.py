@@ -98,7 +98,7 @@ def test_date_times_with_zone_give_utc_microsecond_timestamps():
     assert cells[2].year == 1
 
 
-def test_nanoseconds_are_kept_or_column_becomes_text():
+def test_timestamps_keep_nanoseconds_unless_a_year_out_of_range_makes_the_column_text():
     """In nanoseconds, pandas covers only the years 1677 to 2262."""
     exact, early = "2026-05-04T12:00:00.000000001Z", "0001-01-01T00:00:00Z"
 
@@ -106,7 +106,7 @@ def test_nanoseconds_are_kept_or_column_becomes_text():
     assert to_series(typed_literals("dateTime", exact, early)).tolist() == [exact, early]
 
 
-def test_date_times_without_zone_stay_naive_or_become_utc_with_warning():
+def test_date_times_without_zone_stay_naive_but_become_utc_with_warning_among_zoned_ones():
     local, utc = "2026-05-04T12:00:00", "2026-05-04T12:00:00Z"
 
     assert to_series(

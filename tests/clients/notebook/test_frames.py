@@ -21,7 +21,7 @@ def test_frame_of_bindings_keeps_order_and_duplicates():
     assert result.index.tolist() == [0, 1, 2]
 
 
-def test_columns_of_solutions_are_bound_variables_unless_given():
+def test_dataframe_columns_default_to_the_bound_variables_unless_columns_are_given():
     rows = [{"a": ONE}, {"b": TWO, "a": ONE}]
 
     assert list(frame(rows).columns) == ["a", "b"]
@@ -36,14 +36,14 @@ def test_frame_of_triples_has_subject_predicate_and_object():
     assert result.to_dict("records") == [{"subject": "urn:s", "predicate": "urn:p", "object": 1}]
 
 
-def test_frame_without_rows_or_variables_keeps_other_dimension():
+def test_dataframe_keeps_columns_without_rows_and_row_count_without_variables():
     assert frame(Bindings(("a",), ())).shape == (0, 1)
     assert frame(Bindings((), ((), ()))).shape == (2, 0)
     assert frame([]).shape == (0, 0)
 
 
 @pytest.mark.parametrize("nonsense", [1, "SELECT", [1], [{"a": ONE}, 2]])
-def test_frame_of_other_object_raises_type_error(nonsense):
+def test_converting_something_other_than_query_results_to_a_dataframe_raises_type_error(nonsense):
     with pytest.raises(TypeError, match=type(nonsense).__name__):
         frame(nonsense)
 

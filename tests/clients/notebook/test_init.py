@@ -13,7 +13,7 @@ def test_exported_names_are_sorted_and_documented():
     assert all(getattr(triplewire.clients.notebook, name).__doc__ for name in names)
 
 
-def test_import_without_pandas_names_the_extra():
+def test_import_without_pandas_fails_with_hint_to_install_the_notebook_extra():
     script = "import sys; sys.modules['pandas'] = None; import triplewire.clients.notebook"
 
     done = subprocess.run([sys.executable, "-P", "-c", script], capture_output=True, text=True, check=False)
@@ -22,7 +22,7 @@ def test_import_without_pandas_names_the_extra():
     assert "this needs pandas, which is not installed: pip install 'triplewire[notebook]'" in done.stderr
 
 
-def test_other_clients_do_not_import_pandas():
+def test_importing_the_clients_package_loads_no_pandas_matplotlib_or_ipython():
     """They must stay small enough for sensors."""
     script = (
         "import sys, triplewire.clients; assert not {'pandas', 'matplotlib', 'IPython'} & set(sys.modules)"

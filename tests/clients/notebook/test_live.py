@@ -48,7 +48,7 @@ def test_modifying_frame_does_not_affect_live_query(live):
     assert numbers(live) == [1]
 
 
-def test_changes_start_with_initial_results_as_number_zero(fake, live):
+def test_change_log_lists_initial_results_as_change_number_zero(fake, live):
     fake.update("DELETE { ?s ?p 1 } INSERT { ?s ?p 2 } WHERE { ?s ?p 1 }")
     live.wait(timeout_s=30)
 
@@ -82,7 +82,7 @@ def test_frame_catches_up_after_lost_connection(fake, live):
     assert live.connected
 
 
-def test_rows_limit_applies_to_initial_and_growing_results(fake):
+def test_live_query_fails_if_initial_or_later_results_exceed_rows_limit(fake):
     fake.update(insert(1, 2))
     with pytest.raises(ClientError, match="more than 1 rows"):
         Live(fake.ws, SELECT, settings=FAST_RECONNECT, rows_limit=1)
@@ -143,7 +143,7 @@ def test_html_representation_escapes_data_and_shows_state(fake, live):
     assert html.endswith("<p>2 rows, live</p>")
 
 
-def test_duplicate_rows_are_counted_with_real_broker(broker):
+def test_live_dataframe_keeps_duplicate_rows_and_a_deletion_removes_only_one_copy(broker):
     from triplewire.clients import SparqlClient
 
     with SparqlClient(broker.http) as client, Live(broker.http, "SELECT ?o { ?s <urn:bag> ?o }") as live:

@@ -18,7 +18,7 @@ def notify(feed, *added, removed=()):
     )
 
 
-def test_each_change_satisfies_exactly_one_wait():
+def test_wait_for_changes_counts_each_change_only_once_across_calls():
     feed = NotebookSubscriptionState(10, 10)
     feed.subscription_callbacks()["on_first_results"]([])
     for number in range(3):
@@ -30,7 +30,7 @@ def test_each_change_satisfies_exactly_one_wait():
         feed.wait_for_changes(1, 0)
 
 
-def test_timed_out_wait_consumes_no_changes():
+def test_changes_seen_by_a_timed_out_wait_still_count_for_the_next_wait():
     feed = NotebookSubscriptionState(10, 10)
     notify(feed, 1)
     with pytest.raises(TimeoutError, match="1 of 2"):
@@ -77,7 +77,7 @@ def test_exceeding_rows_limit_ends_subscription():
     assert "more than 2 rows" in str(feed.error)
 
 
-def test_version_changes_with_results_connection_and_close():
+def test_state_version_changes_on_new_results_disconnect_reconnect_and_close():
     feed = NotebookSubscriptionState(10, 10)
     seen = [feed.state_version]
     for happen in (

@@ -48,7 +48,7 @@ def test_timestamp_series_use_date_axis():
     assert axes.xaxis.get_offset_text().get_text().startswith("2026-May")
 
 
-def test_text_series_are_grouped_bars():
+def test_series_with_text_x_values_are_drawn_as_grouped_bars():
     a = series("a", x=("hall", "attic"), dtype=object)
     _, axes = plot(a, series("b", x=("attic",), y=(1.0,), dtype=object))
 
@@ -57,7 +57,7 @@ def test_text_series_are_grouped_bars():
     assert axes.patches[1].get_x() + axes.patches[1].get_width() <= axes.patches[2].get_x() + 1e-9
 
 
-def test_note_mentions_hidden_series():
+def test_series_beyond_the_maximum_are_not_drawn_and_a_note_gives_their_number():
     figure, axes = plot(*(series(str(number)) for number in range(MAX_PLOTTED_SERIES + 2)), note="old")
 
     assert len(axes.lines) == MAX_PLOTTED_SERIES
@@ -70,7 +70,7 @@ def test_empty_series_show_placeholder():
     assert [text.get_text() for text in axes.texts] == ["no points yet"]
 
 
-def test_png_has_figure_size_and_message_replaces_plot():
+def test_rendered_png_has_the_figure_size_and_drawing_a_message_removes_the_axes():
     figure, _ = plot(series())
     assert Image.open(io.BytesIO(render_png(figure))).size == (400, 300)
 

@@ -28,6 +28,6 @@ def test_unwritable_file_raises_and_leaves_no_temporary_file(tmp_path):
     assert list(tmp_path.iterdir()) == [folder]
 
 
-def test_pytest_process_is_not_a_notebook():
+def test_in_notebook_returns_false_outside_a_jupyter_kernel():
     """`test_examples.py` tests the output to a cell, in a real kernel."""
     assert not in_notebook()

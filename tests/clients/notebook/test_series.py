@@ -26,7 +26,7 @@ def test_points_are_sorted_by_x_without_missing_values():
     assert series.x.astype("datetime64[m]").astype(str).tolist() == [f"2026-05-04T12:0{n}" for n in (0, 2, 3)]
 
 
-def test_by_gives_one_sorted_series_for_each_value():
+def test_grouping_by_a_variable_gives_one_sorted_series_for_each_of_its_values():
     all_series = ChartDataSelection("at", ("u",), group_by_variable="room").build_series(DATA)
 
     assert [(series.name, series.y.tolist()) for series in all_series] == [
@@ -40,7 +40,7 @@ def test_by_gives_one_sorted_series_for_each_value():
     assert names == ["attic t", "attic u", "hall t", "hall u"]
 
 
-def test_only_last_points_are_kept():
+def test_series_longer_than_the_point_limit_keeps_only_its_last_points():
     (series,) = ChartDataSelection("at", ("u",), max_points_per_series=2).build_series(DATA)
 
     assert series.y.tolist() == [0.5, 3.5]

@@ -6,7 +6,7 @@ from triplewire.clients.protocol.addresses import EndpointUrls, to_websocket_url
 
 
 @pytest.mark.parametrize("url", ["http://localhost:8000", "http://localhost:8000/"])
-def test_base_url_gives_sepa_and_graph_store_paths(url):
+def test_base_url_gives_default_query_update_subscribe_graph_store_and_oauth_urls(url):
     assert EndpointUrls.from_url(url) == EndpointUrls(
         query="http://localhost:8000/query",
         update="http://localhost:8000/update",
@@ -18,14 +18,14 @@ def test_base_url_gives_sepa_and_graph_store_paths(url):
     )
 
 
-def test_path_with_trailing_slash_is_a_base_url():
+def test_endpoint_paths_are_appended_to_a_url_path_that_ends_with_a_slash():
     endpoints = EndpointUrls.from_url("https://example.org/events/")
 
     assert endpoints.query == "https://example.org/events/query"
     assert endpoints.subscribe == "wss://example.org/events/subscribe"
 
 
-def test_other_path_is_endpoint_for_queries_and_updates():
+def test_url_path_without_trailing_slash_is_used_as_is_for_queries_and_updates():
     endpoints = EndpointUrls.from_url("https://example.org/sparql")
 
     assert endpoints.query == endpoints.update == "https://example.org/sparql"

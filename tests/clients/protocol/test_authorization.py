@@ -16,7 +16,7 @@ class CachedTokenSource:
         return BearerToken("known") if refused != "known" else None
 
 
-def test_token_function_is_called_for_every_token():
+def test_token_function_is_called_anew_on_each_lookup_without_caching():
     texts = iter(["one", "two", "three"])
     source = as_token_source(lambda: next(texts))
 
@@ -24,7 +24,7 @@ def test_token_function_is_called_for_every_token():
     assert source.token().text == "two"
 
 
-async def test_token_function_works_with_asyncio():
+async def test_async_token_lookup_returns_the_result_of_a_synchronous_token_function():
     assert (await FunctionTokenSource(lambda: "one").token_async("refused")).text == "one"
 
 
@@ -32,13 +32,13 @@ def test_no_authorization_gives_anonymous_token():
     assert as_token_source(None).known() == BearerToken(None)
 
 
-def test_token_source_is_not_wrapped():
+def test_as_token_source_returns_an_existing_token_source_unchanged():
     source = CachedTokenSource()
 
     assert as_token_source(source) is source
 
 
-def test_flow_yields_fetch_step_only_if_cached_token_is_unusable():
+def test_obtain_token_requests_a_new_token_only_if_the_cached_one_was_refused():
     with pytest.raises(StopIteration) as end:
         next(obtain_token(CachedTokenSource()))
     assert end.value.value == BearerToken("known")

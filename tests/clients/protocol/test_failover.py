@@ -5,7 +5,7 @@ from __future__ import annotations
 from triplewire.clients.protocol.addresses import BrokerFailover
 
 
-def test_url_at_which_iteration_stops_becomes_current():
+def test_last_broker_url_that_was_tried_is_tried_first_next_time():
     failover = BrokerFailover("ws://a/subscribe, ws://b/s?x=1,2,ws://c")
     assert list(failover) == ["ws://a/subscribe", "ws://b/s?x=1,2", "ws://c"]
     for url in failover:
@@ -15,7 +15,7 @@ def test_url_at_which_iteration_stops_becomes_current():
     assert next(iter(failover)) == "ws://b/s?x=1,2"
 
 
-def test_url_is_rewritten_to_current_broker_only_if_there_are_several():
+def test_request_url_is_rewritten_to_current_broker_only_if_several_brokers_are_configured():
     failover = BrokerFailover("http://a:8000,http://b:8010")
     assert failover.url_at_current_broker("http://a:8000/query?x=1") == "http://a:8000/query?x=1"
     failover.switch_to_next_broker()

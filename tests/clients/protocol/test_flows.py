@@ -69,7 +69,7 @@ def test_form_query_has_dataset_in_body():
     )
 
 
-def test_get_query_has_everything_in_url():
+def test_get_request_has_query_text_and_dataset_in_url_and_no_body():
     """SPARQL 1.1 Protocol, 2.1.1."""
     call = build_query_request(URL, QUERY, Method.GET)
 
@@ -240,7 +240,7 @@ def test_anonymous_request_has_no_authorization_header():
     )
 
 
-def test_sepa_error_object_gives_code_status_and_description():
+def test_json_error_response_is_parsed_to_code_status_and_description():
     body = {"error": "parsing failed", "status_code": 400, "error_description": "no such word: SELEKT"}
 
     error = parse_error_response(HttpReply(400, {}, json.dumps(body).encode()))
@@ -321,7 +321,7 @@ def test_token_renewed_by_another_client_is_used_without_fetching():
 
 
 @pytest.mark.parametrize("token", [None, "always"])
-def test_request_is_not_retried_with_same_token(token):
+def test_401_raises_without_retry_if_no_different_token_is_available(token):
     flow = SparqlRequestFlows(authorization=lambda: token).query(URL, QUERY)
     next(flow)
 
@@ -338,7 +338,7 @@ def test_403_raises_without_fetching_new_token():
     assert raised.value.status == 403
 
 
-def test_busy_response_does_not_allow_a_second_token_retry():
+def test_second_401_raises_even_if_a_503_came_after_the_token_was_replaced():
     tokens = FakeTokenSource("one")
     flow = SparqlRequestFlows(authorization=tokens).query(URL, QUERY)
     next(flow)

@@ -23,7 +23,7 @@ def flow_returning_error(step):
         return error
 
 
-def test_driver_returns_result_of_flow():
+def test_driver_sends_the_request_a_generator_yields_and_returns_the_generators_result():
     driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(lambda _: httpx.Response(200, text="yes")))
 
     reply = driver.run_flow(single_step_flow(GET))
@@ -32,7 +32,7 @@ def test_driver_returns_result_of_flow():
     driver.close()
 
 
-async def test_async_driver_returns_result_of_flow():
+async def test_async_driver_sends_the_request_a_generator_yields_and_returns_its_result():
     transport = httpx.MockTransport(lambda _: httpx.Response(200, text="yes"))
     driver = AsyncHttpDriver(SETTINGS, transport=transport)
 
@@ -67,7 +67,7 @@ def test_response_header_names_are_lowercase():
     driver.close()
 
 
-def test_wait_step_calls_sleep():
+def test_driver_sleeps_for_the_requested_number_of_seconds():
     waited = []
     driver = HttpDriver(SETTINGS, sleep=waited.append)
 
@@ -76,7 +76,7 @@ def test_wait_step_calls_sleep():
     driver.close()
 
 
-async def test_async_wait_step_calls_sleep():
+async def test_async_driver_sleeps_for_the_requested_number_of_seconds():
     waited = []
 
     async def sleep(seconds):
@@ -94,14 +94,14 @@ def reset_connection(_):
     raise httpx.ReadError("reset by peer")
 
 
-def test_network_error_is_thrown_into_flow():
+def test_network_error_is_raised_as_connection_dropped_inside_the_requesting_generator():
     driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(reset_connection))
 
     assert isinstance(driver.run_flow(flow_returning_error(GET)), ConnectionDropped)
     driver.close()
 
 
-async def test_async_network_error_is_thrown_into_flow():
+async def test_async_network_error_is_raised_as_connection_dropped_inside_the_requesting_generator():
     driver = AsyncHttpDriver(SETTINGS, transport=httpx.MockTransport(reset_connection))
 
     assert isinstance(await driver.run_flow(flow_returning_error(GET)), ConnectionDropped)
@@ -120,7 +120,7 @@ async def test_async_network_error_is_thrown_into_flow():
         (httpx.DecodingError("not gzip"), BrokerMisbehaved),
     ],
 )
-def test_httpx_errors_are_translated_with_url(error, kind):
+def test_httpx_errors_become_client_errors_that_include_the_url(error, kind):
     translation = translate_httpx_error(error, "http://broker/query")
 
     assert type(translation) is kind

@@ -91,7 +91,7 @@ def test_subscribes_are_sent_only_once_connected():
     assert outgoing(session) == [subscribe_message("a"), subscribe_message("b")]
 
 
-def test_initial_results_and_changes_become_events(session):
+def test_broker_notifications_give_initial_results_event_and_then_results_changed_event(session):
     live = session.subscribe(QUERY, "mine", Callbacks())
 
     (first,) = receive_initial_results(session, "mine", "spuid:1", ONE, ONE)
@@ -105,7 +105,7 @@ def test_initial_results_and_changes_become_events(session):
     assert live.answer == [{"x": Literal(1)}, {"x": Literal(2)}]
 
 
-def test_subscriptions_with_same_alias_are_distinguished(session):
+def test_two_subscriptions_with_same_alias_each_get_their_own_initial_results(session):
     one = session.subscribe(QUERY, "mine", Callbacks())
     other = session.subscribe(QUERY, "mine", Callbacks())
     labels = [message.alias for message in outgoing(session)]
@@ -117,7 +117,7 @@ def test_subscriptions_with_same_alias_are_distinguished(session):
     assert second.notification.alias == first.notification.alias == "mine"
 
 
-def test_subscriptions_without_alias_are_distinguished(session):
+def test_subscriptions_without_alias_each_get_their_own_initial_results(session):
     lives = [session.subscribe(QUERY, None, Callbacks()) for _ in range(3)]
 
     assert len({message.alias for message in outgoing(session)}) == 3
@@ -127,7 +127,7 @@ def test_subscriptions_without_alias_are_distinguished(session):
         assert first.notification.alias is None
 
 
-def test_user_alias_equal_to_generated_alias_stays_unique(session):
+def test_aliases_sent_to_broker_stay_unique_if_user_picks_an_already_generated_one(session):
     first = session.subscribe(QUERY, None, Callbacks())
     second = session.subscribe(QUERY, first.wire_alias, Callbacks())
     third = session.subscribe(QUERY, second.wire_alias, Callbacks())
@@ -175,7 +175,7 @@ def test_unsubscribe_suppresses_changes_and_ends_on_confirmation(session):
     assert session.unsubscribe(live) == []
 
 
-def test_early_unsubscribe_waits_for_spuid_in_initial_results(session):
+def test_unsubscribe_before_initial_results_is_sent_once_the_subscription_id_arrives(session):
     live = session.subscribe(QUERY, "mine", Callbacks())
     session.pop_outgoing_messages()
     session.unsubscribe(live)
@@ -230,7 +230,7 @@ def test_refused_subscribe_does_not_affect_other_subscriptions(session):
     assert (bad.state, good.state) == (SubscriptionState.ENDED, SubscriptionState.LIVE)
 
 
-def test_failure_without_alias_fails_the_only_waiting_subscription(session):
+def test_error_message_without_alias_fails_the_only_unanswered_subscribe(session):
     """SEPA's engine omits the alias if it cannot parse the query."""
     subscribe(session, "good")
     bad = session.subscribe(QUERY, "bad", Callbacks())
@@ -238,7 +238,7 @@ def test_failure_without_alias_fails_the_only_waiting_subscription(session):
     assert [event.subscription for event in receive_failure(session)] == [bad]
 
 
-def test_failure_without_alias_is_ignored_if_two_subscriptions_wait(session):
+def test_error_message_without_alias_is_ignored_if_two_subscribes_are_unanswered(session):
     """A wrong guess would be worse than a timeout."""
     session.subscribe(QUERY, "a", Callbacks())
     session.subscribe(QUERY, "b", Callbacks())
@@ -246,7 +246,7 @@ def test_failure_without_alias_is_ignored_if_two_subscriptions_wait(session):
     assert receive_failure(session) == []
 
 
-def test_failure_with_spuid_ends_that_subscription(session):
+def test_error_message_with_a_subscription_id_ends_that_subscription(session):
     live = subscribe(session, "mine")
 
     assert [event.subscription for event in receive_failure(session, spuid="spuid:mine")] == [live]
@@ -297,7 +297,7 @@ def test_changes_after_reconnect_use_new_sequence_numbers(session):
     assert live.answer == [{"x": Literal(1)}, {"x": Literal(2)}]
 
 
-def test_old_spuid_is_ignored_on_new_connection(session):
+def test_notification_for_subscription_id_of_previous_connection_is_ignored(session):
     subscribe(session, "mine", ONE)
     session.handle_disconnected(LOST)
     session.handle_connected()
@@ -305,7 +305,7 @@ def test_old_spuid_is_ignored_on_new_connection(session):
     assert receive_notification(session, "spuid:mine", 1, [TWO]) == []
 
 
-def test_missing_initial_results_arrive_on_next_connection(session):
+def test_subscribe_unanswered_before_disconnect_gets_initial_results_after_reconnect(session):
     session.subscribe(QUERY, "mine", Callbacks())
     session.handle_disconnected(LOST)
     session.handle_connected()
@@ -315,7 +315,7 @@ def test_missing_initial_results_arrive_on_next_connection(session):
     assert isinstance(first, InitialResultsReceived)
 
 
-def test_sequence_zero_always_replaces_the_results(session):
+def test_notification_with_sequence_number_zero_replaces_all_current_results(session):
     live = subscribe(session, "mine", ONE)
 
     (changed,) = receive_initial_results(session, "mine", "spuid:mine", TWO)
@@ -372,7 +372,7 @@ def test_new_subscribe_at_busy_broker_fails(session):
     assert failed.error.code == "too_many_requests"
 
 
-def test_postponed_subscription_can_be_unsubscribed_without_message(session):
+def test_unsubscribing_while_a_resubscribe_awaits_retry_sends_no_message(session):
     live = subscribe(session, "mine", ONE)
     session.handle_disconnected(LOST)
     session.handle_connected()
@@ -384,7 +384,7 @@ def test_postponed_subscription_can_be_unsubscribed_without_message(session):
     assert outgoing(session) == []
 
 
-def test_subscribes_in_flight_are_limited():
+def test_subscribes_beyond_the_in_flight_limit_wait_until_earlier_ones_are_answered():
     session = SubscriberSession(max_in_flight=2)
     session.handle_connected()
     lives = [session.subscribe(QUERY, name, Callbacks()) for name in "abcde"]
@@ -398,7 +398,7 @@ def test_subscribes_in_flight_are_limited():
     assert session.unsubscribe(lives[4]) == [SubscriptionEnded(lives[4], None)]
 
 
-def test_unsubscribing_unanswered_subscribe_frees_its_slot():
+def test_unsubscribing_an_unanswered_subscribe_lets_the_next_queued_subscribe_be_sent():
     """The broker may have omitted the alias from its refusal."""
     session = SubscriberSession(max_in_flight=1)
     session.handle_connected()
@@ -411,7 +411,7 @@ def test_unsubscribing_unanswered_subscribe_frees_its_slot():
     assert [message.alias for message in outgoing(session)] == ["next"]
 
 
-def test_in_flight_limit_starts_afresh_after_reconnect():
+def test_subscribes_unanswered_on_lost_connection_do_not_count_against_in_flight_limit():
     session = SubscriberSession(max_in_flight=1)
     session.handle_connected()
     for name in "ab":
@@ -436,7 +436,7 @@ def test_each_message_carries_current_token():
     assert [message.authorization for message in outgoing(session)] == ["one", "two"]
 
 
-def test_fail_all_fails_subscriptions_in_any_state(session):
+def test_fail_all_subscriptions_fails_both_active_and_unanswered_ones_once(session):
     lives = [subscribe(session, "live"), session.subscribe(QUERY, "waiting", Callbacks())]
 
     assert session.fail_all_subscriptions(LOST) == [SubscriptionFailed(live, LOST) for live in lives]
@@ -461,7 +461,7 @@ def test_invalid_message_raises_broker_misbehaved(session, text):
         session.handle_broker_message(text)
 
 
-def test_empty_object_is_accepted_as_removed_results(session):
+def test_notification_with_empty_json_object_for_removed_results_is_accepted(session):
     """The protocol's draft, and older brokers, send `{}` for no rows."""
     live = session.subscribe(QUERY, "mine", Callbacks())
     rows = {"head": {"vars": ["x"]}, "results": {"bindings": [{"x": {"type": "uri", "value": "a:b"}}]}}
@@ -509,7 +509,7 @@ def test_resume_without_missed_changes_causes_no_event(session):
     assert (live.state, live.sequence) == (SubscriptionState.LIVE, 1)
 
 
-def test_resume_point_is_sent_on_each_connection_until_answered(session):
+def test_each_reconnect_asks_to_resume_from_last_sequence_number_until_broker_answers(session):
     subscribe(session, "mine", ONE)
     for _ in range(3):
         session.handle_disconnected(LOST)
@@ -518,7 +518,7 @@ def test_resume_point_is_sent_on_each_connection_until_answered(session):
 
 
 @pytest.mark.parametrize(("spuid", "sequence"), [("spuid:mine", 5), ("spuid:other", 1)])
-def test_resume_response_with_wrong_spuid_or_sequence_is_ignored(session, spuid, sequence):
+def test_resume_response_with_wrong_subscription_id_or_sequence_number_is_ignored(session, spuid, sequence):
     live = subscribe(session, "mine", ONE)
     session.handle_disconnected(LOST)
     session.handle_connected()
@@ -541,7 +541,7 @@ def test_subscription_is_not_resumed_after_invalid_message(session):
     assert outgoing(session) == [subscribe_message("mine", SubscriptionResumePoint("spuid:new", 0))]
 
 
-def test_unsubscribe_during_resume_uses_resumed_spuid(session):
+def test_unsubscribe_during_resume_is_sent_with_the_id_of_the_resumed_subscription(session):
     live = subscribe(session, "mine", ONE)
     session.handle_disconnected(LOST)
     session.handle_connected()

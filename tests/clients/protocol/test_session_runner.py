@@ -183,7 +183,7 @@ def test_callbacks_receive_only_the_difference_after_reconnect():
     assert driver.recorded == [("removed", [{"x": Literal(1)}]), ("added", [{"x": Literal(2)}])]
 
 
-def test_first_connection_is_retried_and_logged_once(caplog):
+def test_failing_first_connection_is_retried_repeatedly_but_logged_only_once(caplog):
     driver = RunnerDriver(is_connected=False)
     assert driver.start() == Connect()
     assert isinstance(driver.throw(LOST), Pause)
@@ -256,7 +256,7 @@ def test_callback_exception_is_logged_and_passed_to_on_error(caplog):
     assert "my own fault" in caplog.text
 
 
-def test_exception_in_on_error_is_only_logged(caplog):
+def test_exception_in_on_error_callback_is_logged_and_receiving_continues(caplog):
     driver = RunnerDriver()
 
     def fail(argument):
@@ -403,7 +403,7 @@ def test_token_renewed_by_another_client_is_sent_without_fetching(driver, tokens
     assert driver.sent[1:] == [RenewTokenMessage("two", RENEWAL_REQUEST_ALIAS)]
 
 
-def test_suspended_subscription_continues_with_new_token(driver, tokens):
+def test_subscription_paused_for_expired_token_continues_after_token_renewal(driver, tokens):
     tokens.cached = None
     assert driver.send(token_expired()) == FetchTokenStep(tokens, None)
     driver.send(tokens.issue("two"))
@@ -414,7 +414,7 @@ def test_suspended_subscription_continues_with_new_token(driver, tokens):
     assert driver.recorded == [("added", [{"x": Literal(1)}, {"x": Literal(2)}])]
 
 
-def test_repeatedly_suspended_subscription_is_renewed_not_replaced(driver, tokens):
+def test_repeated_token_expiry_sends_token_renewals_without_resubscribing(driver, tokens):
     for text in ("two", "three", "four"):
         tokens.cached = None
         assert driver.send(token_expired()) == FetchTokenStep(tokens, None)
@@ -427,7 +427,7 @@ def test_repeatedly_suspended_subscription_is_renewed_not_replaced(driver, token
     assert driver.recorded == []
 
 
-def test_late_renewal_failure_does_not_fail_waiting_subscription(driver, tokens):
+def test_late_error_reply_to_token_renewal_does_not_fail_a_pending_resubscribe(driver, tokens):
     tokens.cached, driver.now = None, 100.0
     driver.send(None)
     driver.send(tokens.issue("two", 200.0))
@@ -439,7 +439,7 @@ def test_late_renewal_failure_does_not_fail_waiting_subscription(driver, tokens)
     assert driver.recorded == [("added", [{"x": Literal(2)}])]
 
 
-def test_subscription_dropped_by_broker_is_replaced(driver, tokens):
+def test_subscription_dropped_for_expired_token_is_resubscribed_with_new_token(driver, tokens):
     driver.send(notification(1, [ONE]))
     tokens.cached = None
     driver.send(token_expired())
@@ -455,7 +455,9 @@ def test_subscription_dropped_by_broker_is_replaced(driver, tokens):
 
 
 @pytest.mark.parametrize("answered", [True, False])
-def test_subscriptions_are_replaced_if_broker_does_not_support_renewal(driver, tokens, answered):
+def test_client_resubscribes_with_new_token_if_broker_does_not_support_token_renewal(
+    driver, tokens, answered
+):
     tokens.cached, driver.now = None, 100.0
     driver.send(None)
     driver.send(tokens.issue("two", 200.0))
@@ -514,7 +516,7 @@ def test_token_fetch_is_retried_while_notifications_continue(driver, tokens):
     assert driver.sent[1:] == [RenewTokenMessage("two", RENEWAL_REQUEST_ALIAS)]
 
 
-def test_denied_token_fails_subscriptions_but_keeps_connection(driver, tokens):
+def test_refused_token_request_fails_subscriptions_but_keeps_the_connection(driver, tokens):
     tokens.cached, driver.now = None, 100.0
     driver.send(None)
     refusal = BrokerRefused("invalid_client", 401, "revoked")

@@ -75,7 +75,7 @@ def test_anonymous_client_cannot_retry_after_refusal(bearer, tokens):
     assert not bearer.is_authenticated
 
 
-def test_renewal_is_sent_once_for_new_token_or_suspended_subscription(bearer):
+def test_token_renewal_is_sent_once_and_only_for_a_new_token_or_a_paused_subscription(bearer):
     bearer.token_for_outgoing_message()
     bearer.set_fetched_token(BearerToken("one", 20, 20))
     assert bearer.start_renewal(has_suspended=False) is None
@@ -91,7 +91,7 @@ def test_renewal_is_sent_once_for_new_token_or_suspended_subscription(bearer):
     )
 
 
-def test_lost_connection_resets_token_state(bearer):
+def test_reset_forgets_sent_and_refused_tokens_and_any_pending_renewal(bearer):
     """The next broker may support renewals."""
     bearer.token_for_outgoing_message()
     bearer.mark_token_refused("one")

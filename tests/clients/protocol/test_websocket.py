@@ -19,7 +19,7 @@ def nobody():
         return f"ws://127.0.0.1:{probe.getsockname()[1]}/subscribe"
 
 
-async def test_messages_are_sent_and_received_with_timeout(fake):
+async def test_receive_returns_the_reply_to_a_sent_message_and_none_after_timeout(fake):
     open_socket = await ClientWebSocket.open(fake.ws, SETTINGS)
 
     await open_socket.send(UNKNOWN_UNSUBSCRIBE)
@@ -34,7 +34,7 @@ async def test_unreachable_broker_raises_connection_lost_with_url(nobody):
         await ClientWebSocket.open(nobody, SETTINGS)
 
 
-async def test_plain_http_server_raises_connection_lost(fake):
+async def test_opening_websocket_to_a_plain_http_server_raises_connection_lost(fake):
     url = fake.http.replace("http", "ws") + "/subscribe"
 
     with pytest.raises(ConnectionLost):

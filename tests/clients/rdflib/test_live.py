@@ -104,12 +104,12 @@ def test_graph_can_be_iterated_while_it_changes(fake, live):
 
 
 @pytest.mark.parametrize("query", ["SELECT * { ?s ?p ?o }", "# CONSTRUCT\nASK {}"])
-def test_select_or_ask_query_raises_value_error(fake, query):
+def test_live_graph_of_a_select_or_ask_query_raises_value_error(fake, query):
     with pytest.raises(ValueError, match="a live graph needs CONSTRUCT or DESCRIBE"):
         LiveGraph(fake.ws, query)
 
 
-def test_constructor_raises_refusal_of_broker(fake):
+def test_live_graph_constructor_raises_if_broker_refuses_the_subscription(fake):
     fake.refusals.append(Failure("parsing failed", 400, "no"))
     with pytest.raises(BrokerRefused):
         LiveGraph(fake.ws, CONSTRUCT, settings=FAST_RECONNECT)

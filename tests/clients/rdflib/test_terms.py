@@ -26,12 +26,12 @@ def test_term_keeps_kind_lexical_form_language_and_datatype(given, expected):
     assert (type(converted), converted, str(converted)) == (type(expected), expected, str(expected))
 
 
-def test_converted_rows_give_python_values():
+def test_rows_converted_to_rdflib_terms_give_the_original_python_values():
     ((row),) = rows([{"t": Literal(21.5), "n": Literal(3), "is": Literal(True)}])
     assert {name: value.toPython() for name, value in row.items()} == {"t": 21.5, "n": 3, "is": True}
 
 
-def test_converted_graph_can_be_serialized():
+def test_triples_converted_to_an_rdflib_graph_serialize_as_n_triples():
     converted = graph([Triple(NamedNode("urn:a"), NamedNode("urn:b"), Literal(1))])
     assert (
         converted.serialize(format="nt")
@@ -39,6 +39,6 @@ def test_converted_graph_can_be_serialized():
     )
 
 
-def test_triple_term_raises_value_error():
+def test_converting_a_triple_term_to_rdflib_raises_value_error():
     with pytest.raises(ValueError, match="rdflib has no term"):
         term(Triple(NamedNode("urn:a"), NamedNode("urn:b"), Literal(1)))

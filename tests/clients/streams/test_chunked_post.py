@@ -37,7 +37,7 @@ async def posting(work):
             await post.close()
 
 
-async def test_head_and_chunks_are_sent_immediately():
+async def test_request_headers_and_each_body_chunk_are_sent_without_buffering():
     received = []
 
     async def work(reader, writer):
@@ -66,7 +66,7 @@ async def sending(post):
         await asyncio.sleep(0.001)
 
 
-async def test_early_response_stops_sending():
+async def test_response_before_the_request_body_ends_makes_send_raise_early_response():
 
     async def work(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
@@ -112,7 +112,7 @@ async def test_non_http_response_raises_broker_misbehaved(said):
             await post.finish(30)
 
 
-async def test_response_without_length_ends_with_connection():
+async def test_response_without_content_length_is_read_until_the_connection_closes():
 
     async def work(reader, writer):
         await reader.readuntil(b"0\r\n\r\n")

@@ -41,7 +41,7 @@ def test_overloaded_server_is_retried_after_retry_after():
     assert flow.send(HttpReply(500)).seconds < 1
 
 
-def test_first_connection_failure_is_fatal_and_later_ones_back_off():
+def test_failure_of_first_connection_raises_but_failed_reconnects_retry_with_backoff():
     flow = make_direct_flow().iter_steps()
     next(flow)
     with pytest.raises(ConnectionLost):
@@ -57,7 +57,7 @@ def test_first_connection_failure_is_fatal_and_later_ones_back_off():
     assert max(waits) <= 30
 
 
-def test_rejected_token_is_replaced_once():
+def test_consumer_retries_with_a_new_token_after_401_and_raises_after_a_second_401():
 
     class Source:
         def known(self, refused=None):
@@ -73,14 +73,14 @@ def test_rejected_token_is_replaced_once():
         flow.send(HttpReply(401))
 
 
-def test_rejected_token_without_replacement_is_fatal():
+def test_consumer_raises_on_401_if_no_other_token_is_available():
     flow = make_direct_flow(authorization=lambda: "only").iter_steps()
     next(flow)
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(401, {}, b"no"))
 
 
-def test_consumer_follows_tracker_redirect_to_relay(item):
+def test_consumer_follows_redirect_from_tracker_and_receives_events_from_that_relay(item):
     flow = make_tracked_flow(settings=StreamSettings(region="eu"))[0].iter_steps()
 
     step = next(flow)
@@ -96,7 +96,7 @@ def test_consumer_follows_tracker_redirect_to_relay(item):
     [ConnectionLost("dead"), HttpReply(503, {"retry-after": "7"}), HttpReply(502)],
     ids=["dead", "503", "502"],
 )
-def test_failed_tracker_falls_back_to_previous_relay_then_other_urls(item, silence):
+def test_consumer_tries_its_previous_relay_and_then_other_urls_if_the_tracker_fails(item, silence):
     consumer, clock = make_tracked_flow("http://plain/events/stream")
     flow = consumer.iter_steps()
     consume_for(60, flow, clock, item)
@@ -117,7 +117,7 @@ def test_failed_tracker_falls_back_to_previous_relay_then_other_urls(item, silen
     assert next(flow).url == TRACKER
 
 
-def test_relay_that_left_the_stream_is_avoided(item):
+def test_reconnecting_consumer_asks_tracker_to_avoid_a_relay_that_answered_404(item):
     consumer, clock = make_tracked_flow()
     flow = consumer.iter_steps()
     consume_for(60, flow, clock, item, node="r1")
@@ -133,7 +133,7 @@ def test_relay_that_left_the_stream_is_avoided(item):
 
 
 @pytest.mark.parametrize("status", [401, 403, 404])
-def test_refusal_is_fatal_only_after_second_relay_confirms_it(status):
+def test_consumer_raises_on_401_403_or_404_only_after_a_second_relay_also_refuses(status):
     consumer, _ = make_tracked_flow(authorization=lambda: "secret")
     flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1"))
@@ -154,14 +154,14 @@ def test_refusal_is_fatal_only_after_second_relay_confirms_it(status):
     )
 
 
-def test_refusal_by_tracker_is_fatal():
+def test_consumer_raises_if_the_tracker_itself_answers_403():
     flow = make_tracked_flow(authorization=lambda: "secret")[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1")), flow.send(HttpReply(404)), next(flow)
     with pytest.raises(BrokerRefused):
         flow.send(HttpReply(403))
 
 
-def test_repeated_refusal_by_only_relay_is_fatal():
+def test_consumer_raises_if_the_only_available_relay_refuses_it_twice():
     flow = make_tracked_flow(authorization=lambda: "secret")[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1")), flow.send(HttpReply(403))
     assert next(flow).query_params == (("avoid", "r1"),)
@@ -172,7 +172,7 @@ def test_repeated_refusal_by_only_relay_is_fatal():
         flow.send(HttpReply(403))
 
 
-def test_previous_relay_alone_cannot_confirm_its_refusal(item):
+def test_consumer_keeps_retrying_a_refusing_relay_while_the_tracker_is_unreachable(item):
 
     def refused_twice():
         consumer, clock = make_tracked_flow(authorization=lambda: "secret")
@@ -206,7 +206,7 @@ def test_previous_relay_alone_cannot_confirm_its_refusal(item):
         flow.send(HttpReply(403))
 
 
-def test_relay_refusal_is_fatal_without_reconnect():
+def test_consumer_raises_on_first_403_from_a_relay_if_reconnect_is_disabled():
     flow = make_tracked_flow(settings=StreamSettings(reconnect=False))[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1"))
     with pytest.raises(BrokerRefused):
@@ -216,7 +216,7 @@ def test_relay_refusal_is_fatal_without_reconnect():
 @pytest.mark.parametrize(
     "location", ["http://two/events/compressed", "https://tracker/consume/events/compressed"]
 )
-def test_relay_with_unusable_redirect_is_avoided(location):
+def test_consumer_asks_tracker_for_another_relay_after_an_insecure_or_circular_redirect(location):
     url = "https://tracker/consume/events/compressed"
     flow = make_tracked_flow(url=url)[0].iter_steps()
     next(flow)
@@ -227,14 +227,14 @@ def test_relay_with_unusable_redirect_is_avoided(location):
         flow.send(tracker_assignment(url))
 
 
-def test_relay_that_redirects_to_dead_server_is_avoided():
+def test_consumer_asks_tracker_to_avoid_a_relay_that_redirects_to_a_dead_server():
     flow = make_tracked_flow()[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE, "r1")), flow.send(tracker_assignment(TWO))
     assert isinstance(flow.throw(ConnectionLost("dead")), SleepStep)
     assert next(flow).query_params == (("avoid", "r1"),)
 
 
-def test_avoid_list_is_cleared_when_no_relay_is_left():
+def test_consumer_stops_excluding_failed_relays_when_tracker_has_no_others():
     flow = make_tracked_flow()[0].iter_steps()
     next(flow)
     for node in ("r1", "r2"):
@@ -246,7 +246,7 @@ def test_avoid_list_is_cleared_when_no_relay_is_left():
     assert next(flow).query_params == ()
 
 
-def test_avoid_list_persists_while_another_tracker_offers_relays():
+def test_consumer_keeps_excluding_failed_relays_while_a_second_tracker_offers_others():
     other = "http://other/consume/events/compressed"
     flow = make_tracked_flow(other)[0].iter_steps()
     next(flow)
@@ -257,7 +257,7 @@ def test_avoid_list_persists_while_another_tracker_offers_relays():
         flow.throw(ConnectionLost("dead")), next(flow)
 
 
-def test_dead_relay_on_first_connection_is_avoided(item):
+def test_consumer_asks_tracker_for_another_relay_if_its_first_relay_is_unreachable(item):
     flow = make_tracked_flow()[0].iter_steps()
     next(flow), flow.send(tracker_assignment(ONE))
     assert isinstance(flow.throw(ConnectionLost("dead")), SleepStep)
@@ -270,7 +270,7 @@ def test_dead_relay_on_first_connection_is_avoided(item):
         flow.throw(ConnectionLost("second"))
 
 
-def test_tracker_404_is_fatal_only_if_all_trackers_return_it():
+def test_consumer_raises_on_404_only_after_every_tracker_has_returned_it():
     flow = make_tracked_flow("http://other/consume/events/compressed")[0].iter_steps()
     next(flow)
     assert flow.send(HttpReply(404)).url == "http://other/consume/events/compressed"
@@ -278,7 +278,7 @@ def test_tracker_404_is_fatal_only_if_all_trackers_return_it():
         flow.send(HttpReply(404))
 
 
-def test_first_failure_is_raised_without_reconnect():
+def test_consumer_without_reconnect_raises_the_first_error_after_all_urls_failed():
     flow = make_tracked_flow("http://plain/events", settings=StreamSettings(reconnect=False))[0].iter_steps()
     next(flow), flow.send(HttpReply(503))
     with pytest.raises(BrokerRefused) as caught:
@@ -286,7 +286,7 @@ def test_first_failure_is_raised_without_reconnect():
     assert caught.value.status == 503
 
 
-def test_token_is_forwarded_to_trackers_relay_and_no_further():
+def test_token_is_sent_to_the_relay_a_tracker_redirects_to_but_not_on_further_redirects():
     flow = make_tracked_flow(authorization=lambda: "secret")[0].iter_steps()
     assert next(flow).headers["authorization"] == "Bearer secret"
     assert flow.send(tracker_assignment(ONE)).headers["authorization"] == "Bearer secret"
@@ -296,7 +296,7 @@ def test_token_is_forwarded_to_trackers_relay_and_no_further():
         flow.send(HttpReply(401))
 
 
-def test_redirect_by_ordinary_server_drops_token_unless_trusted():
+def test_redirect_by_a_non_tracker_server_drops_the_token_unless_target_is_trusted():
     url = "http://host/events/compressed"
     flow = make_tracked_flow(url=url, authorization=lambda: "secret")[0].iter_steps()
     next(flow)
@@ -307,7 +307,7 @@ def test_redirect_by_ordinary_server_drops_token_unless_trusted():
     assert flow.send(tracker_assignment(ONE)).headers["authorization"] == "Bearer secret"
 
 
-def test_token_rejected_by_relay_is_replaced_at_that_relay():
+def test_401_from_a_relay_is_retried_at_the_same_relay_with_a_new_token():
 
     class Source:
         def known(self, refused=None):

@@ -52,7 +52,9 @@ def follow(stream, quick):
     ("access", "coding"),
     [("", "deflate"), ("/compressed", "deflate"), ("/stream", "deflate"), ("/priority", None)],
 )
-def test_events_are_delivered_from_every_endpoint(stream, follow, item, access, coding):
+def test_consumer_receives_events_from_compressed_stream_and_priority_endpoints(
+    stream, follow, item, access, coding
+):
     following = follow(url=stream.url + access)
     stream.publish(item(1))
     stream.until(lambda: following.items)
@@ -115,7 +117,7 @@ def test_client_error_ends_iteration_with_servers_description(stream, quick):
         list(consumer)
 
 
-def test_invalid_data_ends_iteration_after_earlier_events(stream, quick, item):
+def test_invalid_stream_data_raises_after_the_preceding_events_are_delivered(stream, quick, item):
     delivered = []
     with StreamConsumer(f"{stream.url}/priority", settings=quick) as consumer:
 
@@ -180,7 +182,7 @@ def test_event_rejected_by_one_filter_skips_later_filters(stream, follow, item):
     assert numbers(seen) == [1, 2]
 
 
-def test_disconnect_and_reconnect_callbacks_are_called(stream, follow):
+def test_ended_stream_calls_on_disconnect_and_then_on_reconnect(stream, follow):
     reported = []
     follow(on_disconnect=reported.append, on_reconnect=lambda: reported.append("back"))
     stream.end()
@@ -250,7 +252,7 @@ def test_invalid_url_is_rejected_by_constructor():
         StreamConsumer("http://localhost:8001")
 
 
-def test_deflate_blocks_from_another_compressor_are_decoded(stream, follow, item):
+def test_consumer_decodes_events_when_server_switches_deflate_compressor_mid_stream(stream, follow, item):
     """The server moves consumers between compression groups."""
     from triplewire.broker.wire.items import encode_event
 

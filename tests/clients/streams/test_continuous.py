@@ -29,7 +29,7 @@ async def test_events_share_one_post_until_flush(stream, quick, item):
     assert headers["transfer-encoding"] == "chunked"
 
 
-async def test_post_ends_at_event_count_or_time_limit(stream, quick, item):
+async def test_publisher_ends_each_post_request_at_its_event_count_or_time_limit(stream, quick, item):
     settings = dataclasses.replace(quick, post_items=10, post_s=0.05)
     async with AsyncContinuousPublisher(stream.url, settings=settings) as publisher:
         await publisher.publish(*map(item, range(25)))
@@ -61,7 +61,7 @@ async def test_post_is_retried_after_5xx_and_429(stream, quick, item):
     assert len(stream.requests) == 4
 
 
-async def test_rejection_is_raised_by_all_later_calls(stream, quick, item):
+async def test_403_from_server_is_raised_by_all_later_flush_publish_and_close_calls(stream, quick, item):
     stream.replies.append((403, {}, b"not you"))
     publisher = AsyncContinuousPublisher(stream.url, settings=quick)
     await publisher.publish(item(1))
@@ -70,7 +70,7 @@ async def test_rejection_is_raised_by_all_later_calls(stream, quick, item):
             await work
 
 
-async def test_rejected_token_is_replaced_once(stream, quick, item):
+async def test_publisher_resends_events_with_a_new_token_after_401(stream, quick, item):
 
     class Source:
         def known(self, refused=None):

@@ -58,7 +58,7 @@ def reading(read):
         yield ((yield ReadResponseChunkStep(reply)),)
 
 
-async def test_body_chunks_are_returned_raw_without_empty_chunks(runs):
+async def test_response_body_chunks_are_returned_undecompressed_and_empty_ones_are_skipped(runs):
     seen = []
 
     def answer(request):
@@ -128,7 +128,7 @@ async def test_httpx_error_becomes_connection_lost_with_url(runs):
         await runs(steps(CALL), httpx.MockTransport(answer))
 
 
-async def test_driver_performs_wait_and_authorize_steps(runs):
+async def test_driver_sleeps_and_fetches_a_token_when_the_consumer_requests_it(runs):
 
     class Source:
         def token(self, refused):
@@ -143,7 +143,7 @@ async def test_driver_performs_wait_and_authorize_steps(runs):
     ]
 
 
-def test_idle_timeout_raises_connection_lost(stream, quick):
+def test_stream_that_stays_silent_beyond_the_idle_timeout_raises_connection_lost(stream, quick):
     settings = dataclasses.replace(quick, silence_s=0.05)
     call = HttpRequestStep("GET", f"{stream.url}/stream", is_response_streamed=True)
 
@@ -154,7 +154,7 @@ def test_idle_timeout_raises_connection_lost(stream, quick):
         run(flow(), None, settings)
 
 
-async def test_head_timeout_overrides_timeouts_in_settings(runs):
+async def test_per_request_response_timeout_overrides_timeouts_in_settings(runs):
     settings = StreamSettings(timeout_s=3600, silence_s=3600)
     with FakeTracker() as server:
         server.speaks.clear()
@@ -195,7 +195,7 @@ async def test_announced_heartbeat_interval_shortens_idle_timeout(runs, promised
     assert seen[0].extensions["timeout"]["read"] == waited_s
 
 
-def test_close_interrupts_wait_for_response_head():
+def test_close_interrupts_waiting_for_response_headers():
     """Some servers delay the head until they have an event."""
     with FakeTracker({"r1": "http://r"}) as server:
         for before in (0, 1):
@@ -224,7 +224,7 @@ def test_close_interrupts_wait_for_response_head():
 
 
 @pytest.mark.parametrize("step", ["read", "wait"])
-def test_close_from_another_thread_interrupts_read_and_wait(stream, step):
+def test_close_from_another_thread_interrupts_a_blocked_read_or_sleep(stream, step):
     driver = ConsumerHttpDriver(StreamSettings())
 
     def flow():

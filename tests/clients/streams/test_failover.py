@@ -144,14 +144,14 @@ def test_consumer_loses_no_events_when_relays_are_killed(kind):
             BackgroundConsumer(kind, tracker.url) as followed,
         ):
             until(lambda: overlay.publish() or followed.items)
-            began = followed.of("left")[0]
+            began = followed.numbers_from("left")[0]
             overlay.publish(12)
-            until(lambda: len(followed.of("left")) > 8)
+            until(lambda: len(followed.numbers_from("left")) > 8)
             assert overlay.orders()[0] != overlay.orders()[1]
             one.kill()
             overlay.relays.remove(one)
             overlay.publish(12)
-            until(lambda: len(followed.of("right")) > 20)
+            until(lambda: len(followed.numbers_from("right")) > 20)
             two.kill()
             overlay.relays.remove(two)
             overlay.publish(12)
@@ -159,7 +159,7 @@ def test_consumer_loses_no_events_when_relays_are_killed(kind):
             until(lambda: {f"left-{last}", f"right-{last}"} <= set(followed.ids))
 
     for source in ("left", "right"):
-        numbers = followed.of(source)
+        numbers = followed.numbers_from(source)
         # The other publisher's first event may have preceded the connection.
         assert numbers == list(range(numbers[0], last + 1))
         assert numbers[0] in {began, began + 1}
@@ -170,7 +170,7 @@ def test_consumer_loses_no_events_when_relays_are_killed(kind):
 
 
 @pytest.mark.slow
-def test_event_known_only_to_dead_relay_causes_no_loss_or_duplicates(kind):
+def test_switching_to_a_relay_that_lacks_one_received_event_causes_no_loss_or_duplicates(kind):
     with LoneStream() as one, LoneStream() as two:
         with (
             FakeTracker({"one": one.base, "two": two.base}) as tracker,
@@ -189,7 +189,7 @@ def test_event_known_only_to_dead_relay_causes_no_loss_or_duplicates(kind):
             until(lambda: {f"left-{last}", f"right-{last}"} <= set(followed.ids))
 
         for source in ("left", "right"):
-            numbers = followed.of(source)
+            numbers = followed.numbers_from(source)
             assert numbers == list(range(numbers[0], last + 1))
         assert followed.gaps == []
 
@@ -203,7 +203,7 @@ def deliver_first_item(stream, followed):
 
 
 @pytest.mark.parametrize("silence", ["closed", "silent", "busy"])
-def test_consumer_returns_to_its_relay_if_tracker_fails(kind, silence):
+def test_consumer_reconnects_directly_to_its_previous_relay_if_the_tracker_fails(kind, silence):
     settings = replace(QUICK, tracker_s=0.5) if silence == "silent" else QUICK
     with FakeStream() as stream:
         base = stream.url.removesuffix("/events")
@@ -225,7 +225,7 @@ def test_consumer_returns_to_its_relay_if_tracker_fails(kind, silence):
             assert "overlap=" in stream.requests[-1][1]
 
 
-def test_consumer_falls_back_to_other_trackers(kind):
+def test_consumer_gets_events_through_the_next_tracker_url_if_earlier_ones_are_down(kind):
     with FakeTracker() as dead, FakeStream() as stream, FakeStream() as second:
         dead.close()
         with (
@@ -246,7 +246,7 @@ def test_consumer_falls_back_to_other_trackers(kind):
             assert followed.ids == ["e1", "e2"]
 
 
-def test_tracker_timeout_does_not_apply_to_idle_stream(kind):
+def test_idle_stream_stays_connected_beyond_the_timeout_for_tracker_responses(kind):
     settings = StreamSettings(backoff_first_s=0.01, backoff_longest_s=0.1, tracker_s=0.3)
     with FakeStream() as stream, FakeTracker({"r1": stream.url.removesuffix("/events")}) as tracker:
         with BackgroundConsumer(kind, tracker.url, settings=settings) as followed:
@@ -320,7 +320,7 @@ def test_token_is_forwarded_only_by_trackers_or_to_trusted_servers(kind):
                 assert tracker.tokens[-1] == "Bearer secret"
 
 
-def test_curl_follows_tracker_redirect_with_overlap():
+def test_curl_redirected_by_tracker_gets_earlier_events_requested_with_overlap_parameter():
     with LoneStream() as one, FakeTracker({"one": one.base}) as tracker, FakeOverlay([one]) as overlay:
         overlay.publish(3)
         url = f"{tracker.url}/long-polling?last-seen=left-2&overlap=60&region=eu"

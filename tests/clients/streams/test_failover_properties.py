@@ -300,7 +300,7 @@ def test_gap_is_reported_if_next_relay_evicted_stalled_events(delays, seed):
     assert [gap.first.event_id for gap in gaps] == [f"e{min(late & numbers)}"]
 
 
-def test_relay_with_unknown_position_omits_old_events():
+def test_relay_that_lacks_the_last_seen_event_replays_no_old_events_and_a_gap_is_reported():
     items = [(float(n), n % PUBLISHERS) for n in range(50)]
     here, gaps = build_simulation(items, [[0.0] * PUBLISHERS] * 3, dropped=set(range(20, 45)))
     here.run(30.5, [("a", 42.5), ("b", 120.0)])

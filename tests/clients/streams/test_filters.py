@@ -41,11 +41,11 @@ def passing(item, *given):
         ("ask", "ASK { ?s <http://example.org/value> ?v FILTER(?v > 3) }", False),
     ],
 )
-def test_each_filter_kind_checks_its_part_of_the_event(name, value, passes):
+def test_header_vocabulary_triple_and_ask_filters_pass_only_matching_events(name, value, passes):
     assert passing(turtle(event_type="T", application_id="a"), (name, value)) is passes
 
 
-def test_values_of_one_name_are_alternatives_and_all_names_must_match():
+def test_filters_of_the_same_kind_are_combined_with_or_and_different_kinds_with_and():
     item = turtle(event_type="T")
 
     assert passing(item, ("source", "x"), ("source", "s"))
@@ -80,7 +80,7 @@ def test_event_without_valid_rdf_fails_all_rdf_filters(item):
         ("application/n-quads", b"<http://e/s> <http://e/p> <http://e/o> <http://e/g> ."),
     ],
 )
-def test_filters_read_every_rdf_syntax(syntax, body):
+def test_rdf_filters_pass_matching_events_in_every_rdf_syntax(syntax, body):
     item = turtle(body, syntax=syntax)
 
     assert passing(item, ("triple", "<http://e/s> <http://e/p> <http://e/o>"), ("vocabulary", "http://e/"))
@@ -102,7 +102,7 @@ def test_invalid_filter_is_rejected_when_built(name, value, why):
         build_filters([(name, value)])
 
 
-def test_filter_may_keep_state():
+def test_custom_filter_can_remember_earlier_events_to_pass_only_the_first_per_source():
     known = set()
 
     def first(item):
@@ -121,7 +121,7 @@ def test_body_is_parsed_once_for_all_filters():
     assert len(event_quads(item)) == 4
 
 
-def test_filters_work_on_several_threads():
+def test_triple_pattern_filter_gives_the_same_result_on_concurrent_threads():
     item, results = turtle(), []
     passes = make_triple_pattern_filter("* * 3")
     threads = [threading.Thread(target=lambda: results.append(passes(item))) for _ in range(4)]

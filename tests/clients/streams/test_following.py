@@ -23,7 +23,7 @@ from triplewire.clients.streams.last_seen import LastSeen, LastSeenPositionFile
 from triplewire.clients.streams.settings import StreamSettings
 
 
-def test_flow_requests_stream_reads_chunks_and_yields_batches(item):
+def test_consumer_sends_get_request_and_yields_the_events_of_a_body_chunk_as_one_batch(item):
     flow = make_direct_flow().iter_steps()
 
     call = next(flow)
@@ -34,7 +34,7 @@ def test_flow_requests_stream_reads_chunks_and_yields_batches(item):
 
 
 @pytest.mark.parametrize("end", [b"", ConnectionLost("broken")])
-def test_reconnect_resumes_after_second_to_last_event(item, end):
+def test_reconnect_requests_events_after_second_to_last_id_and_drops_the_repeated_event(item, end):
     lost = []
     flow = make_direct_flow(ConsumerHooks(on_disconnect=lost.append)).iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2), item(3))), flow.send(None)
@@ -60,7 +60,7 @@ def test_truncated_event_is_delivered_after_reconnect(item):
     assert flow.send(serialize_items(item(2))) == (item(2),)
 
 
-def test_gap_is_reported_if_resumed_stream_starts_with_new_event(item):
+def test_gap_is_reported_if_reconnected_stream_does_not_repeat_the_last_seen_event(item):
     gaps = []
     flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2))), flow.send(None)
@@ -70,7 +70,7 @@ def test_gap_is_reported_if_resumed_stream_starts_with_new_event(item):
     assert [(gap.last_seen, gap.first.event_id) for gap in gaps] == [("e2", "e7")]
 
 
-def test_no_gap_is_reported_if_history_reaches_back(item):
+def test_no_gap_is_reported_if_reconnected_stream_repeats_already_seen_events(item):
     gaps = []
     flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append)).iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(*map(item, range(1, 6)))), flow.send(None)
@@ -80,7 +80,7 @@ def test_no_gap_is_reported_if_history_reaches_back(item):
     assert gaps == []
 
 
-def test_no_gap_is_reported_if_only_one_id_is_known(item):
+def test_no_gap_is_reported_when_resuming_from_a_single_user_given_event_id(item):
     gaps = []
     flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append), last_seen="e1").iter_steps()
 
@@ -89,7 +89,7 @@ def test_no_gap_is_reported_if_only_one_id_is_known(item):
     assert gaps == []
 
 
-def test_heartbeat_is_neither_delivered_nor_used_as_position(item):
+def test_heartbeat_event_is_neither_delivered_nor_used_as_last_seen_id(item):
     gaps = []
     alive = encode_event(create_command_event("Test-Connection", "k"))
     flow = make_direct_flow(ConsumerHooks(on_gap=gaps.append, deliver_command_events=True)).iter_steps()
@@ -106,7 +106,7 @@ def test_heartbeat_is_neither_delivered_nor_used_as_position(item):
 
 
 @pytest.mark.parametrize("wanted", [True, False])
-def test_source_commands_are_delivered_only_if_requested(item, wanted):
+def test_control_event_announcing_a_started_source_is_delivered_only_if_requested(item, wanted):
     started = create_command_event("Event-Source-Started", "c", "s")
     flow = make_direct_flow(
         ConsumerHooks(filters=(lambda item: item.event_id == "e1",), deliver_command_events=wanted)
@@ -116,7 +116,7 @@ def test_source_commands_are_delivered_only_if_requested(item, wanted):
     assert flow.send(serialize_items(started, item(1))) == ((started, item(1)) if wanted else (item(1),))
 
 
-def test_filtered_out_event_counts_as_processed(item):
+def test_event_rejected_by_a_filter_still_advances_the_resume_position(item):
     gaps = []
     even = ConsumerHooks(filters=(lambda item: int(item.event_id[1:]) % 2 == 0,), on_gap=gaps.append)
     flow = make_direct_flow(even).iter_steps()
@@ -130,7 +130,7 @@ def test_filtered_out_event_counts_as_processed(item):
     assert gaps == []
 
 
-def test_interrupted_event_is_delivered_again(item):
+def test_event_not_marked_processed_before_closing_is_delivered_again(item):
     consumer = make_direct_flow()
     flow = consumer.iter_steps()
     next(flow), flow.send(OK)
@@ -151,7 +151,7 @@ def test_interrupted_event_is_delivered_again(item):
     assert flow.send(serialize_items(item(1), item(2))) == (item(2),)
 
 
-def test_oldest_ids_are_evicted_beyond_remembered_ids(item):
+def test_event_is_no_longer_deduplicated_once_its_id_is_evicted_from_memory(item):
     flow = make_direct_flow(settings=StreamSettings(remembered_ids=2)).iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2), item(3))), flow.send(None)
 
@@ -174,7 +174,7 @@ def test_state_file_is_saved_after_each_chunk_and_read_at_start(item, tmp_path):
     assert gaps[0].last_seen == "e2"
 
 
-def test_closing_flow_saves_only_processed_events(item, tmp_path):
+def test_closing_consumer_saves_position_of_last_processed_not_last_delivered_event(item, tmp_path):
     state = LastSeenPositionFile(tmp_path / "seen")
     consumer = make_direct_flow(state=state)
     flow = consumer.iter_steps()
@@ -188,7 +188,7 @@ def test_closing_flow_saves_only_processed_events(item, tmp_path):
     assert state.read() == LastSeen("e2", "e1")
 
 
-def test_without_reconnect_stream_end_returns_and_loss_raises():
+def test_without_reconnect_end_of_stream_stops_iteration_and_lost_connection_raises():
     settings = StreamSettings(reconnect=False)
     flow = make_direct_flow(settings=settings).iter_steps()
     next(flow), flow.send(OK)
@@ -201,7 +201,7 @@ def test_without_reconnect_stream_end_returns_and_loss_raises():
         flow.throw(ConnectionLost("broken"))
 
 
-def test_invalid_data_raises_after_earlier_events(item):
+def test_invalid_stream_data_raises_after_the_preceding_events_are_delivered(item):
     flow = make_direct_flow().iter_steps()
     next(flow), flow.send(OK)
 
@@ -219,7 +219,7 @@ def test_on_reconnect_is_not_called_for_first_connection():
     assert reported == [1]
 
 
-def test_invalid_data_from_one_relay_is_retried_at_another(item):
+def test_consumer_switches_to_another_relay_after_receiving_invalid_data(item):
     lost = []
     consumer, clock = make_tracked_flow(told=ConsumerHooks(on_disconnect=lost.append))
     flow = consumer.iter_steps()
@@ -240,7 +240,7 @@ MISSING = MissingEvents("0011223344556677", "client-1", 7, 9)
 
 
 @pytest.mark.parametrize("commands", [False, True])
-def test_gap_marker_is_reported_after_preceding_events(item, commands):
+def test_server_notice_of_missing_events_calls_on_gap_after_the_preceding_events(item, commands):
     marker = create_gap_marker(MISSING, "stream-1")
     reported = []
     consumer = make_direct_flow(
@@ -260,7 +260,7 @@ def test_gap_marker_is_reported_after_preceding_events(item, commands):
     assert len(reported) == 1, "a repeated marker is not reported again"
 
 
-def test_gap_marker_as_first_event_has_empty_last_seen():
+def test_missing_events_notice_before_any_event_is_reported_with_empty_last_seen_id():
     reported = []
     flow = make_direct_flow(ConsumerHooks(on_gap=reported.append)).iter_steps()
     next(flow), flow.send(OK)
@@ -268,7 +268,7 @@ def test_gap_marker_as_first_event_has_empty_last_seen():
     assert [(gap.last_seen, gap.missing) for gap in reported] == [("", MISSING)]
 
 
-def test_invalid_gap_marker_is_delivered_as_ordinary_event():
+def test_malformed_notice_of_missing_events_is_delivered_as_an_ordinary_event():
     other = Item("e", "s", "application/json", b'{"gap": "of the teeth"}', event_type=GAP_EVENT_TYPE)
     flow = make_direct_flow().iter_steps()
     next(flow), flow.send(OK)

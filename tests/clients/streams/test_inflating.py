@@ -47,7 +47,7 @@ def test_blocks_of_several_compressors_decode_as_one_stream():
     assert inflated("deflate", header, *blocks) == TEXT + b"other " * 50
 
 
-def test_zlib_header_may_arrive_byte_by_byte():
+def test_deflate_stream_is_decompressed_if_its_zlib_header_arrives_byte_by_byte():
     wire = deflated(TEXT)[0]
 
     assert inflated("deflate", wire[:1], wire[1:2], wire[2:]) == TEXT

@@ -77,7 +77,7 @@ def test_invalid_state_file_is_rejected(tmp_path, text):
         LastSeenPositionFile(path).read()
 
 
-def test_state_file_without_relay_keeps_original_format(tmp_path):
+def test_state_file_with_only_two_event_ids_is_read_and_saved_without_extra_fields(tmp_path):
     path = tmp_path / "seen"
     path.write_text('{"last_seen": "b", "before": "a"}\n')
     assert LastSeenPositionFile(path).read() == LastSeen("b", "a")

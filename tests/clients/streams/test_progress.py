@@ -29,7 +29,7 @@ from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.history.history import StreamHistory
 
 
-def test_resume_at_another_relay_requests_overlap(item):
+def test_consumer_switching_relay_requests_replay_of_earlier_events_and_drops_duplicates(item):
     consumer, clock = make_tracked_flow(settings=StreamSettings(overlap_s=7.5))
     flow = consumer.iter_steps()
     consume_for(60, flow, clock, item, node="r1")
@@ -48,7 +48,7 @@ def test_resume_at_another_relay_requests_overlap(item):
     )
 
 
-def test_resume_at_same_relay_requests_overlap_without_away(item):
+def test_reconnect_to_same_relay_requests_replay_but_omits_the_time_spent_away(item):
     """A restarted relay may have a different order of events."""
     consumer, clock = make_tracked_flow()
     flow = consumer.iter_steps()
@@ -58,14 +58,14 @@ def test_resume_at_same_relay_requests_overlap_without_away(item):
     assert flow.send(tracker_assignment(f"{ONE}?last-seen=e58&overlap=10&away=2")).query_params == AGAIN
 
 
-def test_resume_at_single_server_requests_no_overlap(item):
+def test_reconnect_to_a_single_server_sends_only_the_last_seen_parameter(item):
     flow = make_direct_flow().iter_steps()
     next(flow), flow.send(OK), flow.send(serialize_items(item(1), item(2))), flow.send(None)
     flow.send(b"")
     assert next(flow).query_params == (("last-seen", "e1"),)
 
 
-def test_no_gap_is_reported_if_server_knows_resume_event(item):
+def test_no_gap_is_reported_if_new_relay_knows_the_last_seen_event(item):
     gaps = []
     consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
     flow = consumer.iter_steps()
@@ -75,7 +75,7 @@ def test_no_gap_is_reported_if_server_knows_resume_event(item):
     assert gaps == []
 
 
-def test_gap_is_reported_if_server_lacks_resume_event(item):
+def test_gap_is_reported_if_new_relay_does_not_know_the_last_seen_event(item):
     gaps = []
     consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
     flow = consumer.iter_steps()
@@ -89,7 +89,7 @@ def test_gap_is_reported_if_server_lacks_resume_event(item):
     assert len(gaps) == 1
 
 
-def test_state_file_relay_decides_whether_restart_uses_overlap(item, tmp_path):
+def test_restarted_consumer_requests_extra_replay_only_from_a_relay_other_than_the_saved_one(item, tmp_path):
     state = LastSeenPositionFile(tmp_path / "seen")
     consumer, clock = make_tracked_flow(state=state)
     consume_for(3, consumer.iter_steps(), clock, item)
@@ -109,7 +109,7 @@ def test_state_file_relay_decides_whether_restart_uses_overlap(item, tmp_path):
 
 
 @pytest.mark.parametrize("at", [None, 1e12, float("nan"), float("inf"), float("-inf")])
-def test_away_is_omitted_if_age_of_position_is_unknown(item, tmp_path, at):
+def test_reconnect_omits_the_away_parameter_if_saved_position_has_no_valid_timestamp(item, tmp_path, at):
     state = LastSeenPositionFile(tmp_path / "seen")
     state.save(LastSeen("e2", "e1", ONE, at))
     flow = make_tracked_flow(state=state)[0].iter_steps()
@@ -121,7 +121,7 @@ def test_away_is_omitted_if_age_of_position_is_unknown(item, tmp_path, at):
     assert "away" not in dict(next(flow).query_params)
 
 
-def test_age_of_replayed_events_counts_from_resume_event(item, tmp_path):
+def test_reported_time_away_is_not_reset_by_replayed_events_while_catching_up(item, tmp_path):
     """Otherwise a third relay would skip events not yet replayed."""
     state = LastSeenPositionFile(tmp_path / "seen")
     consumer, clock = make_tracked_flow(state=state)
@@ -138,7 +138,7 @@ def test_age_of_replayed_events_counts_from_resume_event(item, tmp_path):
 
 
 @pytest.mark.parametrize("is_stamped", [True, False])
-def test_slow_consumer_resumes_with_whole_history(item, is_stamped):
+def test_consumer_lagging_behind_the_relay_history_gets_all_of_it_replayed_on_reconnect(item, is_stamped):
     consumer, clock = make_tracked_flow()
     history = StreamHistory("events", StreamConfig(history_items=1000), clock)
     flow = consumer.iter_steps()
@@ -164,7 +164,7 @@ def test_slow_consumer_resumes_with_whole_history(item, is_stamped):
 
 
 @pytest.mark.parametrize("ahead_s", [0.0, 300.0])
-def test_current_consumer_resumes_without_whole_history(item, ahead_s):
+def test_up_to_date_consumer_requests_replay_of_only_recent_events_at_a_new_relay(item, ahead_s):
     consumer, clock = make_tracked_flow()
     flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
@@ -179,7 +179,7 @@ def test_current_consumer_resumes_without_whole_history(item, ahead_s):
     )
 
 
-def test_publisher_clock_skew_does_not_reduce_event_age(item):
+def test_publisher_clock_running_ahead_does_not_shorten_the_reported_time_away(item):
     consumer, clock = make_tracked_flow()
     flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
@@ -194,7 +194,7 @@ def test_publisher_clock_skew_does_not_reduce_event_age(item):
     assert dict(flow.send(tracker_assignment(TWO)).query_params)["away"] == "610"
 
 
-def test_short_overlap_reports_gap_only_for_idle_publisher(item):
+def test_too_short_replay_reports_a_gap_only_for_a_publisher_last_seen_before_it(item):
     gaps = []
     consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
     flow = consumer.iter_steps()
@@ -219,7 +219,7 @@ def test_short_overlap_reports_gap_only_for_idle_publisher(item):
 @pytest.mark.parametrize(
     ("covered", "first"), [("40.000", 71), ("39.999", 71), ("28.000", 71), ("much", 71), ("0.000", 30)]
 )
-def test_sufficient_overlap_for_idle_publisher_reports_no_gap(item, covered, first):
+def test_no_gap_is_reported_if_replay_reaches_back_to_last_event_of_an_idle_publisher(item, covered, first):
     gaps = []
     consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
     flow = consumer.iter_steps()

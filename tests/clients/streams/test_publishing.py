@@ -19,7 +19,7 @@ def flow(*items, settings=None, as_json=False, compressed=False):
     return flows.publish(URL, items)
 
 
-def test_request_body_is_concatenated_native_events(item):
+def test_publish_request_body_is_the_encoded_events_concatenated_without_compression(item):
     call = next(flow(item(1), item(2)))
 
     assert (call.method, call.url, call.headers["content-type"]) == ("POST", URL, "application/ztreamy-event")
@@ -46,7 +46,7 @@ def test_publishing_no_events_sends_no_request():
         next(flow())
 
 
-def test_rejected_post_stops_later_posts(item):
+def test_400_response_to_one_batch_raises_instead_of_sending_the_remaining_batches(item):
     sending = flow(item(1), item(2), item(3), settings=StreamSettings(post_items=1))
     next(sending)
     assert sending.send(HttpReply(200)).body == encode_event(item(2))

@@ -28,7 +28,7 @@ def new_route(url=TRACKER, *others, trusted=()):
 
 
 @pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
-def test_redirect_updates_url_and_relay_id(status):
+def test_following_a_redirect_stores_the_new_url_and_the_relay_id_from_its_header(status):
     route = new_route()
     assert (route.url, route.was_redirected, route.relay_id) == (TRACKER, False, "")
     route.follow_redirect(redirect_to(RELAY, status, **{"triplewire-node": "r1"}), ())
@@ -41,7 +41,7 @@ def test_relative_location_is_resolved_and_fragment_removed():
     assert route.url == "https://tracker.example/events/stream?a=b"
 
 
-def test_only_consumers_own_parameters_are_stripped_from_location():
+def test_only_query_parameters_the_consumer_sets_itself_are_stripped_from_redirect_url():
     route = new_route()
     route.follow_redirect(
         redirect_to(f"{RELAY}?source=a&last-seen=x&source=b&overlap=3&ask=ASK%7B%7D"),
@@ -94,7 +94,7 @@ def test_downgrade_to_http_is_rejected_in_any_letter_case(url):
         new_route(url).follow_redirect(redirect_to("HTTP://relay.example/events/stream"), ())
 
 
-def test_relay_id_from_tracker_survives_failed_and_further_redirects():
+def test_relay_id_from_first_redirect_is_kept_after_a_rejected_or_further_redirect():
     route = new_route()
     with pytest.raises(BrokerRefused):
         route.follow_redirect(
@@ -160,7 +160,7 @@ def test_token_goes_only_to_configured_trusted_or_tracker_chosen_servers(url, ho
     assert route.may_send_token is shared
 
 
-def test_token_is_forwarded_to_any_configured_url():
+def test_token_is_sent_after_a_redirect_to_another_url_that_the_user_configured():
     route = RequestRedirectChain(STREAM, TokenForwardingPolicy([STREAM, RELAY]))
     route.follow_redirect(redirect_to(RELAY), ())
     assert route.may_send_token

@@ -20,7 +20,9 @@ async def wait_until(condition):
             await asyncio.sleep(0.005)
 
 
-async def test_mirror_marks_events_processed_only_after_publishing(stream, target, quick, item):
+async def test_copying_a_stream_advances_its_position_only_after_the_target_accepts_the_events(
+    stream, target, quick, item
+):
     lost = []
     target.replies.extend([(503, {}, b"")] * 6)
     async with (
@@ -44,7 +46,9 @@ async def test_mirror_marks_events_processed_only_after_publishing(stream, targe
     assert {error.status for error in lost} == {503}
 
 
-async def test_mirror_stops_when_target_rejects_events(stream, target, quick, item):
+async def test_copying_a_stream_raises_and_keeps_its_position_if_the_target_rejects_events(
+    stream, target, quick, item
+):
     stream.publish(item(1))
     target.replies.append((403, {}, b"not you"))
     async with (

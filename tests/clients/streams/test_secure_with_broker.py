@@ -66,7 +66,9 @@ def test_client_credentials_allow_publishing_and_consuming(url, settings, creden
         assert [item.event_id for item in islice(consumer, 1)] == [second.event_id]
 
 
-async def test_async_clients_work_over_tls_and_replace_invalid_token(url, settings, credentials):
+async def test_async_clients_exchange_events_over_tls_and_retry_an_invalid_token_with_a_new_one(
+    url, settings, credentials
+):
     good = credentials("all")
     tokens = iter(["no.good.token"])
     first, second = (new_item("s", "text/plain", body) for body in (b"one", b"two"))
@@ -111,7 +113,9 @@ def test_untrusted_certificate_raises_connection_lost(url):
         next(iter(consumer))
 
 
-def test_commands_publish_and_consume_with_identity(secured, url, settings, tmp_path, capsysbinary):
+def test_publish_and_consume_commands_succeed_on_secured_broker_with_identity_option(
+    secured, url, settings, tmp_path, capsysbinary
+):
     first, second = (new_item("s", "text/plain", body) for body in (b"one", b"two"))
     file = tmp_path / "items"
     file.write_bytes(encode_event(first) + encode_event(second))

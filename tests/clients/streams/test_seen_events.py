@@ -46,7 +46,7 @@ def test_monotonic_time_does_not_decrease():
     assert before <= monotonic_time_s()
 
 
-def test_oldest_ids_are_evicted_at_limit():
+def test_oldest_remembered_event_ids_are_evicted_at_the_limit():
     seen = seen_events_at(range(5), most=3)
     assert [f"e{n}" in seen for n in range(5)] == [False, False, True, True, True]
 
@@ -66,24 +66,24 @@ def test_long_ids_reduce_number_of_remembered_ids():
     assert seen.choose_resume_point(10.0) is None
 
 
-def test_no_resume_point_before_first_event():
+def test_no_event_is_chosen_to_resume_from_until_one_is_received_and_remembered():
     assert seen_events_at([]).choose_resume_point(10.0) is None
     assert seen_events_at([], before=["a", "b"]).choose_resume_point(10.0) is None
     assert seen_events_at([1.0], most=0).choose_resume_point(10.0) is None
 
 
-def test_resume_point_precedes_last_event_by_propagation_time():
+def test_consumer_resumes_from_an_event_old_enough_to_have_reached_all_relays():
     seen = seen_events_at([each / 10 for each in range(1000)])
     assert seen.choose_resume_point(10.0) == RelayResumePoint(
         f"e{999 - int(RELAY_PROPAGATION_TIME_S * 10)}", 10.0, 1099.9 - RELAY_PROPAGATION_TIME_S
     )
 
 
-def test_quiet_stream_resumes_at_last_sufficiently_old_event():
+def test_sparse_stream_resumes_from_newest_event_old_enough_to_have_reached_all_relays():
     assert resume_id_and_overlap(seen_events_at([50.0, 500.0, 500.5])) == ("e0", 10.0)
 
 
-def test_overlap_does_not_reach_before_first_connection():
+def test_requested_replay_period_does_not_start_before_the_first_connection():
     seen = seen_events_at([each / 10 for each in range(1, 81)])
     event_id, overlap_s = resume_id_and_overlap(seen)
     assert event_id == "e59"
@@ -94,7 +94,7 @@ def test_overlap_does_not_reach_before_first_connection():
     assert resume_id_and_overlap(seen_events_at([0.1])) == ("e0", pytest.approx(0.05))
 
 
-def test_overlap_does_not_reach_before_remembered_ids():
+def test_requested_replay_period_does_not_start_before_the_oldest_remembered_event():
     seen = seen_events_at([each / 100 for each in range(10_000)], most=500)
     event_id, overlap_s = resume_id_and_overlap(seen)
     known_s = 4.99 + 0.01  # since the last eviction
@@ -102,13 +102,13 @@ def test_overlap_does_not_reach_before_remembered_ids():
     assert overlap_s == pytest.approx(known_s - MAX_RELAY_ARRIVAL_SKEW_S - known_s / 4)
 
 
-def test_ids_from_previous_process_count_as_older():
+def test_consumer_just_after_restart_resumes_from_its_saved_event_id_without_extra_replay():
     seen = seen_events_at([0.4], before=["a", "b"])
     assert "a" in seen
     assert resume_id_and_overlap(seen) == ("b", 0.0)
 
 
-def test_gap_marker_is_never_a_resume_point():
+def test_notice_of_missing_events_is_remembered_but_never_chosen_to_resume_from():
     seen = seen_events_at([10.0, 20.0])
     seen.add_gap_marker_id("gap")
     assert "gap" in seen
@@ -118,7 +118,7 @@ def test_gap_marker_is_never_a_resume_point():
     assert "gap" not in seen
 
 
-def test_default_id_memory_covers_653_events_per_second():
+def test_default_number_of_remembered_ids_covers_the_replay_period_at_653_events_per_second():
     """This is the fastest stream that was measured."""
     settings = StreamSettings()
     longest_s = max(settings.overlap_s, RelayConfig().backfill_s)
@@ -133,7 +133,7 @@ def receive(seen, clock, at, event_id, origin, *, late_s=math.inf):  # noqa: PLR
     seen.add(event_id, origin, late_s)
 
 
-def test_idle_origin_extends_overlap_in_steps():
+def test_requested_replay_period_grows_to_cover_the_last_event_of_an_idle_publisher():
     clock = Clock()
     seen = SeenEvents(1000, clock)
     seen.on_connected()
@@ -148,7 +148,7 @@ def test_idle_origin_extends_overlap_in_steps():
     assert seen.origin_streams_idle_since(1080.0) == set()
 
 
-def test_overlap_extension_is_capped_at_one_minute():
+def test_replay_period_for_an_idle_publisher_grows_to_at_most_one_minute():
     clock = Clock()
     seen = SeenEvents(1000, clock)
     seen.on_connected()
@@ -159,7 +159,7 @@ def test_overlap_extension_is_capped_at_one_minute():
     assert resume_id_and_overlap(seen, overlap_s=90.0)[1] == 90.0, "unless the setting asks for more"
 
 
-def test_number_of_tracked_origins_is_bounded():
+def test_at_most_1024_event_origins_are_remembered_and_the_oldest_is_evicted():
     clock = Clock()
     seen = SeenEvents(10, clock)
     seen.on_connected()
@@ -170,7 +170,7 @@ def test_number_of_tracked_origins_is_bounded():
     assert "p" not in seen.origin_streams_idle_since(2000.0)
 
 
-def test_age_counts_from_publication_not_from_processing():
+def test_age_of_last_seen_event_counts_from_its_publication_not_from_its_processing():
     clock = Clock()
     seen = SeenEvents(1000, clock)
     seen.on_connected()
@@ -184,7 +184,7 @@ def test_age_counts_from_publication_not_from_processing():
     assert seen.max_resume_event_age_s() == 110.0
 
 
-def test_age_without_timestamp_counts_from_resume_event():
+def test_event_without_timestamp_is_assumed_as_old_as_the_position_the_consumer_resumed_from():
     clock = Clock()
     seen = SeenEvents(1000, clock)
     seen.on_connected()
@@ -205,7 +205,7 @@ def test_age_without_timestamp_counts_from_resume_event():
     assert seen.max_resume_event_age_s() == 1.0
 
 
-def test_age_does_not_reach_before_evicted_ids():
+def test_estimated_event_age_does_not_reach_back_to_events_whose_ids_were_evicted():
     clock = Clock()
     seen = SeenEvents(2, clock)
     seen.on_connected()
@@ -220,7 +220,7 @@ def test_age_does_not_reach_before_evicted_ids():
 
 
 @pytest.mark.parametrize(("age_s", "expected"), [(30.0, 35.0), (math.inf, math.inf)])
-def test_age_includes_time_since_previous_process(age_s, expected):
+def test_age_of_last_seen_event_includes_the_age_saved_by_the_previous_process(age_s, expected):
     clock = Clock()
     seen = SeenEvents(1000, clock, ["a", "b"], age_s)
     clock.now += 5.0
@@ -230,7 +230,7 @@ def test_age_includes_time_since_previous_process(age_s, expected):
     assert seen.max_resume_event_age_s() == expected + 1.0
 
 
-def test_replayed_events_do_not_extend_overlap_beyond_memory():
+def test_replay_period_after_repeated_reconnects_stays_within_the_remembered_events():
     clock = Clock()
     seen = SeenEvents(1000, clock)
     seen.on_connected()
@@ -248,7 +248,7 @@ def test_replayed_events_do_not_extend_overlap_beyond_memory():
     assert resume_id_and_overlap(seen) == ("e11", 10.0)
 
 
-def test_restarted_consumer_limits_overlap_to_events_since_saved_position():
+def test_restarted_consumer_requests_no_replay_from_before_its_saved_position():
     clock = Clock()
     seen = SeenEvents(1000, clock, ["a", "b"], 50.0)
     seen.on_connected(seen.max_resume_event_age_s())

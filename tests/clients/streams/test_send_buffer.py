@@ -9,7 +9,7 @@ def send_buffer(**settings):
     return UnacknowledgedEventBuffer(StreamSettings(**settings))
 
 
-def test_queued_events_enter_post_once_and_in_order():
+def test_queued_events_are_added_to_the_request_body_once_and_in_order():
     buffer = send_buffer()
     buffer.enqueue(b"a")
     buffer.enqueue(b"b")
@@ -46,7 +46,7 @@ def test_acknowledgment_drops_posted_events_but_not_queued_ones():
     assert buffer.is_fully_acknowledged
 
 
-def test_flush_is_ready_when_all_its_events_are_in_the_post():
+def test_buffer_reports_flush_as_sent_once_its_events_are_in_the_unacknowledged_request():
     buffer = send_buffer()
     buffer.enqueue(b"a")
     buffer.flush_until_event_count = buffer.published_event_count
@@ -69,7 +69,7 @@ def test_queue_limit_does_not_count_posted_events():
     assert not buffer.is_queue_full
 
 
-def test_oversized_event_is_posted_alone():
+def test_event_larger_than_the_request_size_limit_is_sent_in_a_request_of_its_own():
     buffer = send_buffer(post_bytes=3)
     for wire in (b"aaaaa", b"b"):
         buffer.enqueue(wire)

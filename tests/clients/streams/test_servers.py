@@ -34,7 +34,7 @@ def test_previous_relay_is_tried_after_first_url_and_before_others():
     assert urls(servers) == [TRACKER, OTHER, PLAIN]
 
 
-def test_previous_relay_keeps_its_token_permission():
+def test_reconnect_to_previous_relay_sends_token_only_if_a_tracker_redirected_there():
     servers = places(TRACKER)
     servers.record_connection_success(redirected_route(servers))
     assert [route.may_send_token for route in servers.iter_servers_to_try()] == [True, True]
@@ -43,7 +43,7 @@ def test_previous_relay_keeps_its_token_permission():
     assert [route.may_send_token for route in servers.iter_servers_to_try()] == [True, False]
 
 
-def test_tracker_receives_region_and_failed_relays():
+def test_tracker_request_names_the_region_and_the_recently_failed_relays_to_avoid():
     servers = places(TRACKER, PLAIN, region="eu")
     first, plain = servers.iter_servers_to_try()
     assert (servers.tracker_query_parameters(first), servers.tracker_query_parameters(plain)) == (
@@ -64,14 +64,14 @@ def test_tracker_receives_region_and_failed_relays():
     assert servers.tracker_query_parameters(first) == (("region", "eu"),)
 
 
-def test_avoided_relays_can_be_cleared():
+def test_clearing_avoided_relays_removes_them_from_the_tracker_request():
     servers = places(TRACKER)
     servers.record_connection_failure(redirected_route(servers))
     servers.clear_avoided_relays()
     assert servers.tracker_query_parameters(next(servers.iter_servers_to_try())) == ()
 
 
-def test_relay_counts_as_chosen_by_tracker_only_with_node_header():
+def test_relay_counts_as_chosen_by_tracker_only_if_the_redirect_has_a_node_id_header():
     servers = places(TRACKER, PLAIN)
     assert not servers.was_relay_chosen_by_tracker
     servers.record_connection_success(redirected_route(servers))
@@ -84,7 +84,7 @@ def test_relay_counts_as_chosen_by_tracker_only_with_node_header():
     assert not servers.was_relay_chosen_by_tracker
 
 
-def test_configured_server_is_never_avoided():
+def test_failed_server_that_the_user_configured_is_not_reported_to_tracker_as_one_to_avoid():
     servers = places(PLAIN, TRACKER)
     plain, tracker = servers.iter_servers_to_try()
     servers.record_connection_success(plain)
@@ -93,7 +93,7 @@ def test_configured_server_is_never_avoided():
     assert servers.tracker_query_parameters(tracker) == ()
 
 
-def test_several_servers_are_detected_from_urls_redirects_and_state():
+def test_has_several_servers_is_true_with_two_urls_a_saved_relay_or_after_a_redirect():
     assert not places(PLAIN).has_several_servers
     assert not places(PLAIN, relay=PLAIN).has_several_servers
     assert places(PLAIN, OTHER).has_several_servers
@@ -104,7 +104,7 @@ def test_several_servers_are_detected_from_urls_redirects_and_state():
     assert servers.has_several_servers
 
 
-def test_response_timeout_applies_only_to_trackers_and_relays():
+def test_short_response_timeout_applies_to_trackers_and_relays_but_not_to_plain_servers():
     servers = places(TRACKER, PLAIN, tracker_s=3.0)
     servers.record_connection_success(redirected_route(servers))
     assert [servers.response_timeout_s(route) for route in servers.iter_servers_to_try()] == [3.0, 3.0, None]

@@ -10,7 +10,7 @@ def bodies(source, *pieces):
     return [item.body for item in [*items, *source.finish()]]
 
 
-def test_native_input_is_parsed_byte_by_byte(item):
+def test_event_reader_returns_complete_events_from_input_fed_byte_by_byte(item):
     wire = encode_event(item(1)) + encode_event(item(2))
     source = EventReader()
 

@@ -29,7 +29,7 @@ def item(number, **fields):
         WHOLE.replace(b"Body-Length: 2\r\n", b"").removesuffix(b"ab"),
     ],
 )
-def test_strict_reader_accepts_what_ztreamy_accepts(wire):
+def test_emulated_ztreamy_parser_accepts_lf_line_ends_extra_headers_and_missing_body(wire):
     assert [each.event_id for each in StrictReader().feed(wire + SECOND)] == ["e1", "e2"]
     reader = StrictReader()
     assert len([each for byte in wire + SECOND for each in reader.feed(bytes([byte]))]) == 2
@@ -56,12 +56,12 @@ def test_strict_reader_accepts_what_ztreamy_accepts(wire):
         (WHOLE.replace(b"h: 2", b"h: two"), "Body-Length"),
     ],
 )
-def test_strict_reader_fails_on_input_that_breaks_ztreamy(wire, why):
+def test_emulated_ztreamy_parser_rejects_blank_lines_bad_headers_and_unknown_commands(wire, why):
     with pytest.raises(StrictParseError, match=why):
         StrictReader().feed(wire)
 
 
-def test_strict_reader_parses_n3_unless_disabled():
+def test_emulated_ztreamy_parser_accepts_valid_n3_and_invalid_n3_if_body_parsing_is_off():
     good = WHOLE.replace(b"text/plain", b"text/n3").replace(b"2\r\n\r\nab", b"13\r\n\r\n<a> <b> <c> .")
 
     assert len(StrictReader().feed(good)) == 1
@@ -74,7 +74,7 @@ def stream():
         yield server
 
 
-def test_strict_consumer_sends_ztreamy_headers_and_unescaped_last_seen(stream):
+def test_emulated_ztreamy_client_sends_pycurl_headers_and_unescaped_last_seen_id(stream):
     odd = Item("a b&c", "s", "text/plain")
     with StrictConsumer(f"{stream.url}/stream") as consumer:
         stream.until(lambda: stream.followers)
@@ -97,7 +97,7 @@ def test_strict_consumer_sends_ztreamy_headers_and_unescaped_last_seen(stream):
     assert consumer._next_url().endswith("?last-seen=a b&c")
 
 
-def test_strict_consumer_gives_up_on_4xx_and_retries_5xx(stream):
+def test_emulated_ztreamy_client_gives_up_on_4xx_and_retries_5xx(stream):
     stream.replies.extend(
         [(503, {}, b""), (302, {"Location": f"{stream.url}/priority"}, b""), (429, {}, b"")]
     )
@@ -109,7 +109,7 @@ def test_strict_consumer_gives_up_on_4xx_and_retries_5xx(stream):
     assert stream.requests[2][1] == "/events/priority"
 
 
-def test_strict_consumer_ignores_data_after_parse_error_until_reconnect(stream):
+def test_emulated_ztreamy_client_ignores_data_after_parse_error_until_reconnect(stream):
     with StrictConsumer(f"{stream.url}/stream") as consumer:
         stream.until(lambda: stream.followers)
         stream.publish(item(1))
@@ -124,7 +124,7 @@ def test_strict_consumer_ignores_data_after_parse_error_until_reconnect(stream):
 
 
 @pytest.mark.parametrize("clean", [True, False])
-def test_stream_finished_stops_strict_consumer_only_on_abort(stream, clean):
+def test_after_stream_finished_event_emulated_client_reconnects_only_on_a_clean_close(stream, clean):
     with StrictConsumer(f"{stream.url}/stream") as consumer:
         stream.until(lambda: stream.followers)
         stream.send(
@@ -143,7 +143,7 @@ def test_stream_finished_stops_strict_consumer_only_on_abort(stream, clean):
     assert len(stream.requests) == (2 if clean else 1)
 
 
-def test_strict_consumer_decodes_foreign_and_raw_deflate_blocks(stream):
+def test_emulated_ztreamy_client_decodes_raw_deflate_blocks_from_another_compressor(stream):
     raw = zlib.compressobj(wbits=-15)
     block = raw.compress(encode_event(item(2))) + raw.flush(zlib.Z_SYNC_FLUSH)
     with StrictConsumer(f"{stream.url}/compressed") as consumer:
@@ -190,7 +190,7 @@ class CannedServer:
 LINE = b'{"Event-Id": "e1", "Source-Id": "s", "Syntax": "text/plain", "Body": "ab"}'
 
 
-def test_json_consumer_splits_at_crlf_and_resumes_after_last_id(stream):
+def test_emulated_json_client_splits_events_at_crlf_and_resumes_after_last_id(stream):
     lines = [LINE + b"\r\n" + LINE.replace(b"e1", b"e2") + b"\r\n" + LINE, LINE.replace(b"e1", b"e3") + b"\n"]
     pieces = [zlib.compressobj() for _ in lines]
     bodies = [
@@ -206,14 +206,14 @@ def test_json_consumer_splits_at_crlf_and_resumes_after_last_id(stream):
     assert b"?last-seen=e2 HTTP" in server.asked[1]
 
 
-def test_json_consumer_fails_on_empty_line():
+def test_emulated_json_client_fails_on_an_empty_line():
     head = b"Content-Type: application/x-ldjson\r\n"
     with CannedServer(head, b"\r\n" + LINE + b"\r\n") as server, LineJsonConsumer(server.url) as consumer:
         consumer.reached(lambda: consumer.deaths)
     assert consumer.items == []
 
 
-def test_line_consumer_separates_body_from_adjoining_header():
+def test_emulated_line_based_client_separates_a_body_from_the_next_header_on_the_same_line():
     two = WHOLE.replace(b"2\r\n\r\nab", b"4\r\n\r\na\nb").replace(b"Body-Length: 4", b"Body-Length: 4")
     wire = WHOLE + two.replace(b"e1", b"e2") + SECOND.replace(b"e2", b"e3")
     with CannedServer(b"", wire) as server, LineConsumer(server.url) as consumer:
@@ -227,7 +227,7 @@ def test_line_consumer_separates_body_from_adjoining_header():
     assert b"Accept" not in server.asked[0]
 
 
-def test_line_consumer_fails_on_empty_line_between_events():
+def test_emulated_line_based_client_fails_on_an_empty_line_between_events():
     with CannedServer(b"", WHOLE + b"\r\n\r\n" + SECOND) as server, LineConsumer(server.url) as consumer:
         consumer.reached(lambda: consumer.deaths)
     assert [each.event_id for each in consumer.items] == ["e1"]

@@ -25,7 +25,7 @@ def test_consume_and_publish_urls_derive_from_any_stream_url(given, read, writte
     assert publish_url(given) == written
 
 
-def test_endpoint_argument_applies_if_url_has_none():
+def test_given_endpoint_name_is_appended_only_if_the_stream_url_has_none():
     assert consume_url(BASE, "priority") == f"{BASE}/priority"
     assert consume_url(f"{BASE}/stream", "priority") == f"{BASE}/stream"
     assert publish_url(BASE, "publish-cont") == f"{BASE}/publish-cont"
@@ -56,5 +56,5 @@ def test_url_without_stream_is_rejected_with_an_example(url):
         ("/events/compressed?x=/consume/events/compressed", False),
     ],
 )
-def test_tracker_url_is_recognized_by_its_path(path, tracker):
+def test_only_urls_ending_in_consume_stream_name_and_read_endpoint_are_tracker_urls(path, tracker):
     assert is_tracker_url(f"https://h:1{path}") is tracker

@@ -133,7 +133,7 @@ def test_republished_events_are_delivered_once(url, item):
     assert ids(delivered) == ids([item(1), item(2), item(3)])
 
 
-def test_gap_is_reported_only_if_history_is_too_short(broker, item, tmp_path):
+def test_resumed_consumer_reports_gap_only_if_broker_no_longer_has_the_missed_events(broker, item, tmp_path):
     short = f"{broker.streams.rstrip('/')}/short"
     gaps = []
 
@@ -183,7 +183,7 @@ def test_client_and_server_filters_select_same_event(url, item, capsysbinary, ar
     assert capsysbinary.readouterr().out == item(1).body + b"\n"
 
 
-async def test_mirror_copies_events_between_streams(url, item):
+async def test_copy_events_republishes_events_of_one_stream_to_another(url, item):
     copy = url.removesuffix("events") + "copy"
     consumer = AsyncStreamConsumer(f"{url}/priority", settings=QUICK, compressed=False)
     publisher = AsyncStreamPublisher(copy, settings=QUICK)
@@ -215,7 +215,7 @@ async def test_mirror_copies_events_between_streams(url, item):
         (LineConsumer, "/stream"),
     ],
 )
-def test_ztreamy_clients_read_events_from_triplewire_publisher(url, item, kind, target):
+def test_emulated_third_party_ztreamy_clients_receive_all_published_events(url, item, kind, target):
     mark = last_id(url)
     with kind(url + target) as consumer, StreamPublisher(url, settings=QUICK) as publisher:
         consumer.reached(lambda: consumer.requests)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from docs.conftest import ROOT
 
 
-def test_package_links_are_created_idempotently():
+def test_docs_startup_hook_links_sources_into_a_package_folder_and_can_run_twice():
     from generated import on_startup
 
     for _ in range(2):

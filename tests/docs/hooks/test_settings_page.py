@@ -30,7 +30,7 @@ def test_every_setting_is_documented(page):
     assert "streams.events.window_s" in documented
 
 
-def test_row_has_default_type_and_description(page):
+def test_table_row_of_a_setting_shows_its_default_type_and_description(page):
     default, kind, meaning = rows(page)["scheduler.queue_size"]
     assert (default, kind) == ("`1000`", "whole number")
     assert meaning.startswith("Maximum number of queued updates")

@@ -48,7 +48,9 @@ def test_any_text_stays_text(text):
         ("21", "string", "21"),
     ],
 )
-def test_placeholder_outside_a_string_is_a_json_value(value, datatype, expected):
+def test_placeholder_outside_a_json_string_renders_as_a_number_boolean_or_quoted_string(
+    value, datatype, expected
+):
     assert json.loads(render("[$v]", JSON, value, datatype)) == [expected]
 
 
@@ -62,13 +64,15 @@ def test_placeholder_outside_a_string_is_a_json_value(value, datatype, expected)
         {"body": "$room", "content_type": "application/yaml"},
     ],
 )
-async def test_unusable_template_stops_the_start(connector, receiver, settings):
+async def test_invalid_webhook_body_template_raises_config_error_at_startup(connector, receiver, settings):
     with pytest.raises(ConfigError, match=r"^outputs\.a"):
         async with connector("outputs", url=receiver.url, query=QUERY, **settings):
             pass
 
 
-async def test_each_row_is_a_signed_request(connector, engine, receiver, tmp_path):
+async def test_templated_webhook_sends_one_signed_request_per_result_row(
+    connector, engine, receiver, tmp_path
+):
     key = b"k" * 32
     (tmp_path / "secret").write_bytes(base64.b64encode(key))
     settings = {

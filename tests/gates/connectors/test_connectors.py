@@ -58,7 +58,9 @@ async def test_connector_directory_prevents_resending_after_a_restart(broker, tm
 @pytest.mark.parametrize(
     ("url", "library"), [("kafka://127.0.0.1:1/t", "aiokafka"), ("mqtt://127.0.0.1:1/t", "aiomqtt")]
 )
-async def test_missing_library_error_names_the_extra(broker, monkeypatch, tmp_path, url, library):
+async def test_missing_kafka_or_mqtt_library_error_names_the_pip_extra_to_install(
+    broker, monkeypatch, tmp_path, url, library
+):
     for name in [*sys.modules]:
         if name.startswith(
             (

@@ -80,7 +80,9 @@ DEVICES = {
 
 
 @pytest.mark.parametrize("kind", DEVICES)
-async def test_device_message_is_stored_from_settings_alone(kind, mosquitto, connector, profile, engine):
+async def test_common_device_payload_formats_are_stored_as_triples_using_only_configuration(
+    kind, mosquitto, connector, profile, engine
+):
     payload, settings, expected = DEVICES[kind]
     update = profile(
         "INSERT DATA { [] <urn:name> ?name ; <urn:t> ?t ; <urn:at> ?at }", name={}, t=DECIMAL, at=TIME
@@ -146,7 +148,9 @@ def stored(engine):
         ("$", "7"),
     ],
 )
-async def test_path_finds_its_value(template, stored, path, body):
+async def test_dotted_path_json_pointer_or_jsonpath_extracts_the_value_from_a_message(
+    template, stored, path, body
+):
     assert await stored(template(path), body) == ["7"]
 
 
@@ -167,7 +171,7 @@ async def test_path_finds_its_value(template, stored, path, body):
         *("/a/*/b", "/a~2", "$.a[", "$payload", "$message", "$name", "$key", "$topic.0", "$topic.3"),
     ],
 )
-def test_path_that_can_never_match_stops_the_start(template, path):
+def test_binding_path_that_can_never_match_raises_config_error(template, path):
     with pytest.raises(ConfigError, match=r"^inputs\.a\.bindings\.v"):
         template(path, url="mqtt://host/$share/group/a/+")
 
@@ -184,7 +188,7 @@ def test_path_that_can_never_match_stops_the_start(template, path):
         {"times": ("epoch_s",)},
     ],
 )
-def test_unusable_setting_stops_the_start(template, settings):
+def test_invalid_each_zone_or_times_setting_raises_config_error(template, settings):
     with pytest.raises(ConfigError, match=r"^inputs\.a"):
         template(**settings)
 
@@ -203,7 +207,9 @@ def test_unusable_setting_stops_the_start(template, settings):
         ('"2026-07-01T12:00:00"', {}, "2026-07-01T12:00:00"),
     ],
 )
-async def test_time_is_converted(template, stored, value, settings, expected):
+async def test_epoch_and_formatted_timestamps_are_stored_as_iso_date_times(
+    template, stored, value, settings, expected
+):
     assert await stored(template(declared=TIME, **settings), f'{{"v": {value}}}') == [expected]
 
 
@@ -241,7 +247,9 @@ def test_invalid_message_is_refused(template, settings, body, reason):
     "number", ["0.0008333333333333334", "5.551115123125783e-17", "3.4028235e38", "1e-05"]
 )
 @pytest.mark.parametrize("binding", [("$", {}), ("$", DECIMAL), ("$body", DECIMAL)])
-async def test_any_double_can_be_summed(template, stored, engine, number, binding):
+async def test_very_small_or_large_number_from_a_message_keeps_its_value_in_sparql_sum(
+    template, stored, engine, number, binding
+):
     await stored(template(*binding), number)
     ((total,),) = await engine.whole("SELECT (SUM(?v) AS ?sum) { ?s <urn:v> ?v }")
     assert float(total.value) == pytest.approx(float(number), abs=1e-18)
@@ -256,7 +264,9 @@ async def test_any_double_can_be_summed(template, stored, engine, number, bindin
         ("$.a[*].b[*]", "v", '{"a": [{"b": [{"v": 1}]}, {"b": [{"v": 2}]}]}'),
     ],
 )
-async def test_each_stores_every_element(template, stored, each, path, body):
+async def test_each_setting_stores_one_value_per_element_of_an_array_or_object(
+    template, stored, each, path, body
+):
     assert await stored(template(path, each=each), body) == ["1", "2"]
 
 
@@ -267,7 +277,9 @@ async def test_each_stores_every_element(template, stored, each, path, body):
         "INSERT { _:row <urn:v> ?v } WHERE {} ; DELETE WHERE { ?s <urn:other> ?o } # a comment",
     ],
 )
-async def test_each_works_for_any_update_text(template, stored, engine, sparql):
+async def test_each_setting_stores_all_elements_when_the_update_has_prefixes_or_comments(
+    template, stored, engine, sparql
+):
     values = [f'_:row }} ; DROP ALL # "{number}' for number in range(300)]
     assert await stored(template("$", sparql=sparql, each="$body"), json.dumps(values)) == sorted(values)
     ((subjects,),) = await engine.whole("SELECT (COUNT(DISTINCT ?s) AS ?n) { ?s <urn:v> ?v }")

@@ -126,7 +126,7 @@ def test_invalid_queue_file_is_reported_and_left_unchanged(tmp_path):
     assert path.read_bytes() == before
 
 
-def test_queue_is_full_at_its_limit_and_has_capacity_at_half():
+def test_queue_reports_full_above_its_byte_limit_and_room_again_after_draining():
     queue = UndeliveredEventQueue(None, OutputConfig(waiting_bytes=1000))
     queue.enqueue_result_changes([initial_results("a")])
     assert not queue.is_full

@@ -31,7 +31,7 @@ def test_event_body_equals_the_websocket_notification():
     assert part.cloud_event_type == "triplewire.changed"
 
 
-def test_change_is_split_into_one_message_per_key_value():
+def test_result_change_is_split_into_one_message_per_value_of_the_key_variable():
     old, new, other, none = (
         (ROOM, Literal("1")),
         (ROOM, Literal("2")),

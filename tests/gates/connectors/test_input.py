@@ -67,7 +67,9 @@ class FaultyWrites:
         return await self._scheduler.submit(update)
 
 
-async def test_session_keeps_messages_and_does_not_repeat_retained_ones(server, counter, engine):
+async def test_restarted_input_gets_missed_mqtt_messages_without_repeating_retained_ones(
+    server, counter, engine
+):
     await subscribed(counter, server)
     await publish(server, "site/a", add(1), add(2))
     async with counter(server) as health:
@@ -77,7 +79,7 @@ async def test_session_keeps_messages_and_does_not_repeat_retained_ones(server, 
         assert (await total(engine), health()["taken"], health()["trouble"]) == (7, 3, "")
 
 
-async def test_lost_connection_does_not_repeat_waiting_messages(server, quick):
+async def test_mqtt_messages_redelivered_after_a_reconnect_are_not_queued_twice(server, quick):
     link = ReconnectingMqttSubscriber(MqttSettings(host="127.0.0.1", port=server.port), quick)
     async with run_service(link.run()):
         await until(link.connected_event.is_set)
@@ -88,7 +90,7 @@ async def test_lost_connection_does_not_repeat_waiting_messages(server, quick):
         assert link.received_message_queue.qsize() == 10
 
 
-async def test_changed_topic_takes_effect(server, counter, engine):
+async def test_input_restarted_with_a_narrower_topic_applies_only_matching_messages(server, counter, engine):
     await subscribed(counter, server)
     await publish(server, "site/test/1", add(1000))
     await publish(server, "site/prod/1", add(1))
@@ -100,7 +102,9 @@ async def test_changed_topic_takes_effect(server, counter, engine):
     assert await total(engine) == 3
 
 
-async def test_topic_of_a_state_file_without_subscriptions_is_ignored(mosquitto, counter, engine, tmp_path):
+async def test_old_topic_is_ignored_even_if_the_state_file_does_not_record_subscriptions(
+    mosquitto, counter, engine, tmp_path
+):
     await subscribed(counter, mosquitto)
     with closing(sqlite3.connect(tmp_path / "inputs" / "a.db")) as file:
         file.execute("DROP TABLE subscriptions")
@@ -112,7 +116,9 @@ async def test_topic_of_a_state_file_without_subscriptions_is_ignored(mosquitto,
 
 
 @pytest.mark.parametrize("batch", [1, 100])
-async def test_bad_messages_do_not_affect_their_neighbors(mosquitto, counter, engine, caplog, batch):
+async def test_bad_mqtt_messages_are_refused_while_the_valid_ones_between_them_are_applied(
+    mosquitto, counter, engine, caplog, batch
+):
     def inspect(update):
         if '"1001"' in update.sparql:
             raise RequestError("refused by the store")
@@ -128,7 +134,9 @@ async def test_bad_messages_do_not_affect_their_neighbors(mosquitto, counter, en
     assert caplog.text.count("refused the message") == 4
 
 
-async def test_failing_disk_loses_nothing(mosquitto, counter, engine, monkeypatch):
+async def test_input_applies_every_message_once_despite_temporary_disk_errors(
+    mosquitto, counter, engine, monkeypatch
+):
     failures = {"state": 1, "store": 2}
 
     def fail(part):
@@ -149,7 +157,7 @@ async def test_failing_disk_loses_nothing(mosquitto, counter, engine, monkeypatc
         assert (await total(engine), health()["refused"]) == (5, 0)
 
 
-async def test_batch_combines_waiting_messages(mosquitto, counter, engine):
+async def test_batch_setting_applies_waiting_messages_in_fewer_updates(mosquitto, counter, engine):
     await subscribed(counter, mosquitto)
     await publish(mosquitto, "site/a", *[add(1)] * 200)
     updates = []
@@ -188,7 +196,9 @@ async def test_dropped_messages_of_qos_0_are_counted(mosquitto, counter, engine)
         await until(lambda: health()["taken"] + health()["lost"] == 50)
 
 
-async def test_unchanged_and_skipped_messages_are_counted(mosquitto, connector, profile, caplog):
+async def test_health_counts_skipped_messages_and_those_that_changed_no_triples(
+    mosquitto, connector, profile, caplog
+):
     update = profile(
         "INSERT { ?s <urn:t> ?t } WHERE { BIND(IRI(CONCAT('urn:', ?name)) AS ?s) }", name={}, t={}
     )
@@ -205,7 +215,9 @@ async def test_unchanged_and_skipped_messages_are_counted(mosquitto, connector, 
     assert "changed nothing" in caplog.text
 
 
-async def test_client_certificate_is_presented(mosquitto_with, counter, tmp_path):
+async def test_input_subscribes_to_an_mqtt_server_that_requires_a_client_certificate(
+    mosquitto_with, counter, tmp_path
+):
     authority = LocalAuthority(tmp_path)
     files = (f"cafile {authority.ca}", f"certfile {authority.certificate}", f"keyfile {authority.key}")
     mosquitto = mosquitto_with(*files, "require_certificate true")

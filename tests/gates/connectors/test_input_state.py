@@ -12,7 +12,7 @@ def message(mark, *, is_new=False):
     return InputMessage("a", b"", None, delivery_id=mark, is_first_delivery=is_new)
 
 
-def test_redelivered_message_gets_its_key_after_a_restart(tmp_path):
+def test_redelivered_message_gets_the_same_idempotency_key_after_a_restart(tmp_path):
     with closing(InputConnectorStateFile(tmp_path / "a.db")) as state:
         first = [key.text for key in state.assign_idempotency_keys([message("1"), message("2"), message("")])]
     with closing(InputConnectorStateFile(tmp_path / "a.db")) as again:
@@ -36,13 +36,13 @@ def test_idempotency_keys_share_a_prefix_and_have_rising_numbers():
     assert [*map(int, numbers)] == sorted({*map(int, numbers)})
 
 
-def test_every_message_in_flight_is_remembered():
+def test_redelivery_is_recognized_with_twelve_thousand_messages_in_flight():
     with closing(InputConnectorStateFile(None, in_flight=12_000)) as state:
         state.assign_idempotency_keys([message(str(number)) for number in range(12_000)])
         assert state.assign_idempotency_keys([message("0")])[0].is_from_earlier_delivery
 
 
-def test_earlier_topics_are_stale_until_the_new_one_is_confirmed():
+def test_previous_mqtt_topic_is_reported_as_stale_until_the_new_subscription_is_confirmed():
     with closing(InputConnectorStateFile(None)) as state:
         assert state.record_pending_mqtt_subscription("a") == ([], False)
         state.confirm_mqtt_subscription("a")

@@ -135,7 +135,7 @@ async def create_topic(kafka, name, partitions=1, **settings):
         await admin.close()
 
 
-async def test_input_reads_every_compression(kafka, connector, profile):
+async def test_input_accepts_gzip_lz4_snappy_and_zstd_compressed_records(kafka, connector, profile):
     codecs = ("gzip", "lz4", "snappy", "zstd")
     for codec in codecs:
         async with AIOKafkaProducer(bootstrap_servers=kafka.address, compression_type=codec) as producer:
@@ -147,7 +147,9 @@ async def test_input_reads_every_compression(kafka, connector, profile):
         assert (health()["refused"], health()["unchanged"]) == (0, 0)
 
 
-async def test_bad_records_do_not_affect_their_neighbors(kafka, connector, profile, engine):
+async def test_bad_kafka_records_are_refused_while_the_valid_ones_are_stored(
+    kafka, connector, profile, engine
+):
     await create_topic(kafka, "odd", **{"message.timestamp.after.max.ms": str(2**63 - 1)})
     async with AIOKafkaProducer(bootstrap_servers=kafka.address) as producer:
         for number in range(10):
@@ -173,7 +175,7 @@ async def test_events_without_a_key_stay_in_order(kafka):
     assert [int(record.value) for record in records] == [*range(41)]
 
 
-async def test_large_events_are_split_or_set_aside(kafka, connector, engine):
+async def test_events_too_large_for_kafka_are_split_or_skipped_as_undeliverable(kafka, connector, engine):
     """The topic's limit is lower than `message_bytes`, and one row is beyond the producer's limit as well."""
     await create_topic(kafka, "small", **{"max.message.bytes": "50000"})
     rows = " ".join(f"<urn:s> <urn:v> {number} ." for number in range(1000))

@@ -50,14 +50,14 @@ async def test_events_are_published_in_order_with_user_properties(mosquitto):
     }
 
 
-async def test_key_fills_exactly_one_topic_level(mosquitto):
+async def test_partition_key_is_percent_encoded_into_a_single_topic_level(mosquitto):
     sink = sink_to(mosquitto, "rooms/{key}/co2", key="room")
     (received,) = await collect_messages(mosquitto, 1, sink.send(events(1, "urn:a/b+#")))
     await sink.close()
     assert str(received.topic) == "rooms/urn:a%2Fb%2B%23/co2"
 
 
-async def test_negative_acknowledgment_raises_undelivered(mosquitto_with, tmp_path):
+async def test_publish_rejected_by_the_mqtt_server_raises_event_delivery_error(mosquitto_with, tmp_path):
     (tmp_path / "acl").write_text("topic read #\ntopic write open\n")
     mosquitto = mosquitto_with("max_queued_messages 1000", f"acl_file {tmp_path / 'acl'}")
     sink = sink_to(mosquitto)

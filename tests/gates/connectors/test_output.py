@@ -77,7 +77,7 @@ async def test_initial_results_and_each_change_are_delivered_in_order(broker, se
     assert receiver_values(server) == [3]
 
 
-async def test_changes_between_runs_are_delivered_as_one_message(broker, server, output):
+async def test_changes_made_while_an_output_is_stopped_are_delivered_as_one_message(broker, server, output):
     async with output() as connector:
         await until(lambda: connector.sent_event_count == 1)
     for value in range(5):

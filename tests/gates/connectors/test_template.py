@@ -39,7 +39,7 @@ def message(body, **more):
     return InputMessage("home/kitchen/t", body.encode(), NOON, **more)
 
 
-def test_json_members_fill_the_forced_bindings(template):
+def test_json_message_fields_are_substituted_for_the_variables_of_the_sparql_update(template):
     text = (
         template().convert(message('{"room": "urn:a", "t": 21.50, "by": null, "more": []}')).updates[0].sparql
     )

@@ -55,7 +55,7 @@ async def subscriber(server, protocol=aiomqtt.ProtocolVersion.V311):
             task.cancel()
 
 
-async def test_413_splits_the_event(connector, engine, receiver):
+async def test_event_refused_with_413_is_split_and_delivered_in_smaller_parts(connector, engine, receiver):
     receiver.check = lambda body: 413 if len(body) > 10_000 else None
     await insert(engine, *NUMBERS)
     async with connector("outputs", url=receiver.url, query=QUERY) as health:
@@ -69,7 +69,9 @@ async def test_413_splits_the_event(connector, engine, receiver):
     assert len({request.id for request in receiver.came}) == len(receiver.came)
 
 
-async def test_lower_message_bytes_applies_to_queued_events(connector, engine, receiver):
+async def test_lowering_the_message_size_limit_splits_events_that_are_already_queued(
+    connector, engine, receiver
+):
     receiver.check = lambda body: 500 if len(body) > 10_000 else None
     await insert(engine, *NUMBERS)
     async with connector("outputs", url=receiver.url, query=QUERY) as health:
@@ -80,7 +82,9 @@ async def test_lower_message_bytes_applies_to_queued_events(connector, engine, r
 
 
 @pytest.mark.parametrize("status", [400, 413, 422])
-async def test_rejected_event_is_set_aside(connector, engine, receiver, tmp_path, status):
+async def test_repeatedly_rejected_event_is_saved_to_a_file_and_later_events_are_delivered(
+    connector, engine, receiver, tmp_path, status
+):
     receiver.check = lambda body: status if b"poison" in body else None
     await insert(engine, "poison")
     async with connector("outputs", url=receiver.url, query=QUERY, rejections=2) as health:
@@ -99,7 +103,9 @@ async def test_rejected_event_is_set_aside(connector, engine, receiver, tmp_path
     ("response", "rejections"),
     [(401, 1), (404, 1), (429, 1), (500, 1), ((413, {"retry-after": "1"}), 1), (400, 0)],
 )
-async def test_other_errors_are_retried(connector, receiver, response, rejections):
+async def test_event_is_retried_and_not_discarded_after_errors_such_as_401_404_429_or_500(
+    connector, receiver, response, rejections
+):
     receiver.answer = lambda number: 200 if number else response
     async with connector("outputs", url=receiver.url, query=QUERY, rejections=rejections) as health:
         await until(lambda: health()["sent"] == 1)
@@ -118,7 +124,9 @@ async def test_410_stops_the_output_until_a_restart(connector, engine, receiver)
         await until(lambda: health()["sent"] == 2)
 
 
-async def test_any_key_makes_a_valid_mqtt_message(connector, engine, mosquitto):
+async def test_partition_keys_are_escaped_in_mqtt_topics_and_empty_or_huge_ones_are_skipped(
+    connector, engine, mosquitto
+):
     levels = {"pump\n": "pump%0A", "\x7f\x85": "%7F%C2%85", "\uffff": "%EF%BF%BF", "$SYS": "%24SYS", "ü": "ü"}
     await insert(engine, *levels, "", "x" * 70_000)
     url = f"mqtt://127.0.0.1:{mosquitto.port}/{{key}}"
@@ -135,7 +143,9 @@ async def test_any_key_makes_a_valid_mqtt_message(connector, engine, mosquitto):
     ("limit", "version"),
     [("max_packet_size", "5"), ("max_packet_size", "3.1.1"), ("message_size_limit", "5")],
 )
-async def test_size_limit_of_an_mqtt_server_is_respected(connector, engine, mosquitto_with, limit, version):
+async def test_events_over_the_mqtt_server_size_limit_are_split_or_skipped_as_undeliverable(
+    connector, engine, mosquitto_with, limit, version
+):
     mosquitto = mosquitto_with(f"{limit} 20000")
     await insert(engine, *NUMBERS)
     settings = {"url": f"mqtt://127.0.0.1:{mosquitto.port}/a", "mqtt_version": version, "rejections": 1}
@@ -149,7 +159,9 @@ async def test_size_limit_of_an_mqtt_server_is_respected(connector, engine, mosq
 
 
 @pytest.mark.slow
-async def test_output_to_a_server_of_mqtt_311(connector, engine, aedes):
+async def test_output_to_an_mqtt_311_server_skips_a_rejected_event_and_delivers_the_rest(
+    connector, engine, aedes
+):
     url = f"mqtt://127.0.0.1:{aedes.port}/a"
     async with subscriber(aedes) as messages, connector("outputs", url=url, query=QUERY) as health:
         await until(lambda: messages)

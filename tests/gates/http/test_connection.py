@@ -193,7 +193,7 @@ def test_url_up_to_64_kib_is_accepted_and_a_longer_one_gets_414(broker):
     assert "POST" in json.loads(body)["error_description"]
 
 
-def test_incomplete_head_is_disconnected_after_the_header_timeout(short_timeout_broker):
+def test_client_with_incomplete_headers_is_disconnected_after_the_header_timeout(short_timeout_broker):
     with (
         RawHttpConnection(short_timeout_broker.http) as silent,
         RawHttpConnection(short_timeout_broker.http) as slow,
@@ -297,7 +297,7 @@ def test_body_that_decompresses_beyond_the_limit_gets_413_and_keeps_the_connecti
         assert sparql.ask("ASK {}")
 
 
-def test_bodies_over_the_total_limit_get_429_until_memory_is_released(low_limit_broker):
+def test_requests_get_429_while_their_bodies_together_exceed_the_memory_limit(low_limit_broker):
     half = "#" * 90_000
     with (
         RawHttpConnection(low_limit_broker.http) as first,
@@ -320,7 +320,7 @@ def test_bodies_over_the_total_limit_get_429_until_memory_is_released(low_limit_
         until(lambda: sparql.query(half).status_code == 400)
 
 
-def test_http_and_websocket_connections_count_against_the_address_limit(low_limit_broker):
+def test_http_and_websocket_connections_count_against_the_socket_limit_per_ip_address(low_limit_broker):
     with (
         RawHttpConnection(low_limit_broker.http) as first,
         RawHttpConnection(low_limit_broker.http) as second,
@@ -342,7 +342,7 @@ def test_http_and_websocket_connections_count_against_the_address_limit(low_limi
         until(lambda: sparql.query("ASK {}").status_code == 200)
 
 
-def test_body_budget_admits_an_oversized_body_if_it_is_alone():
+def test_body_larger_than_the_total_memory_budget_is_admitted_if_it_is_the_only_one():
     """A total limit below the limit for one body must not make that body impossible."""
     bodies = RequestBodyMemoryBudget(10)
     bodies.reserve(15)

@@ -26,7 +26,7 @@ def make_deferred(outcomes):
     return LazyApplication(make), factory_calls
 
 
-async def test_concurrent_first_requests_create_the_application_once():
+async def test_concurrent_first_requests_create_the_lazy_asgi_application_once():
     application, factory_calls = make_deferred([None])
     assert not factory_calls
     handled = []
@@ -34,7 +34,7 @@ async def test_concurrent_first_requests_create_the_application_once():
     assert (sorted(handled), len(factory_calls)) == ([0, 1, 2, 3, 4], 1)
 
 
-async def test_cancelled_request_does_not_cancel_creation_for_others():
+async def test_cancelled_request_does_not_cancel_creating_the_asgi_application_for_others():
     application, factory_calls = make_deferred([None])
     handled = []
     first = asyncio.create_task(application("first", None, handled.append))
@@ -45,7 +45,7 @@ async def test_cancelled_request_does_not_cancel_creation_for_others():
     assert (handled, len(factory_calls)) == (["second"], 1)
 
 
-async def test_failed_creation_is_retried_on_the_next_request():
+async def test_failed_creation_of_the_asgi_application_is_retried_on_the_next_request():
     application, factory_calls = make_deferred([OSError("too many open files"), None])
     handled = []
     with pytest.raises(OSError, match="too many"):

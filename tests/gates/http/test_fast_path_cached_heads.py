@@ -68,14 +68,14 @@ def query_values(raw: RawHttpConnection) -> list[str]:
     return sorted(row["v"]["value"] for row in json.loads(body)["results"]["bindings"])
 
 
-def test_every_update_with_a_cached_head_is_applied(raw):
+def test_every_update_that_repeats_cached_http_headers_is_applied(raw):
     for number in range(10):
         raw.send(build_post("/update", f"INSERT DATA {{ <urn:s> <urn:p> {number} }}"))
         assert raw.response()[0] == 200
         assert query_values(raw) == [str(each) for each in range(number + 1)]
 
 
-def test_split_and_pipelined_requests_with_a_cached_head_are_served(raw):
+def test_split_and_pipelined_requests_that_repeat_cached_http_headers_are_served(raw):
     whole = build_post("/update", "INSERT DATA { <urn:s> <urn:p> 1 }")
     for _ in range(2):
         raw.send(whole)
@@ -90,7 +90,7 @@ def test_split_and_pipelined_requests_with_a_cached_head_are_served(raw):
     assert query_values(raw) == ["1", "2"]
 
 
-def test_declined_update_is_applied_exactly_once(raw):
+def test_update_too_expensive_for_the_fast_path_is_still_applied(raw):
     for number in range(3):
         # The property path makes this too expensive to run inline.
         text = f"INSERT {{ <urn:s> <urn:p> {number} }} WHERE {{ OPTIONAL {{ <urn:a> <urn:b>+ ?x }} }}"
@@ -99,7 +99,7 @@ def test_declined_update_is_applied_exactly_once(raw):
     assert query_values(raw) == ["0", "1", "2"]
 
 
-def test_status_and_cors_headers_belong_to_each_request(raw):
+def test_status_and_cors_headers_are_not_carried_over_from_the_previous_request(raw):
     for _ in range(3):
         raw.send(build_post("/update", "INSERT DATA { <urn:s> <urn:p> }"))
         status, fields, body = raw.response()
@@ -110,7 +110,7 @@ def test_status_and_cors_headers_belong_to_each_request(raw):
         assert (status, fields["Access-Control-Allow-Origin"]) == (200, "http://a.example")
 
 
-def test_concurrent_clients_get_their_deferred_responses_in_order(shared_broker):
+def test_concurrent_clients_each_get_their_pipelined_responses_in_order(shared_broker):
     with ExitStack() as stack:
         clients = [stack.enter_context(RawHttpConnection(shared_broker.http)) for _ in range(8)]
         for value in range(10, 30):
@@ -161,7 +161,7 @@ def send_slow_update(raw: RawHttpConnection) -> None:
     time.sleep(0.1)
 
 
-def test_requests_wait_behind_a_pending_response(short_timeout_broker):
+def test_pipelined_requests_are_answered_only_after_the_slow_update_before_them(short_timeout_broker):
     with RawHttpConnection(short_timeout_broker.http) as raw:
         send_slow_update(raw)
         for number in range(3):
@@ -180,7 +180,7 @@ def test_disconnect_during_a_pending_response_does_not_affect_other_clients(shor
 
 
 @pytest.mark.slow
-def test_pending_response_survives_the_keep_alive_timeout_and_sigterm():
+def test_running_update_still_gets_its_response_after_keep_alive_timeout_and_sigterm():
     shared_broker = RunningBroker.start("--set=limits.update_s=2", "--set=http.keep_alive_s=1")
     with RawHttpConnection(shared_broker.http) as raw:
         send_slow_update(raw)

@@ -94,7 +94,7 @@ def test_status_headers_and_body_equal_those_of_the_general_path(populated_broke
     assert first == second
 
 
-def test_body_split_across_writes_is_awaited(populated_broker):
+def test_request_whose_body_is_split_across_writes_gets_200(populated_broker):
     request_ = build_post("/query", QUERY, SELECT)
     with RawHttpConnection(populated_broker.http) as raw:
         for at in (len(request_) - 5, len(request_) - len(SELECT), 30):

@@ -85,7 +85,7 @@ def connect_client(monkeypatch):
     return connect
 
 
-async def test_head_and_body_in_separate_writes_take_the_fast_path(connect_client):
+async def test_request_with_headers_and_body_in_separate_writes_takes_the_fast_path(connect_client):
     async with connect_client(60) as client:
         for body in (b"abcd", b"\r\n\r\n", b"efgh"):
             await client.send(HEAD, body)
@@ -105,7 +105,7 @@ async def test_late_or_split_body_takes_the_general_path(connect_client, delay_s
         assert await client.response() == (201, b"abcd")
 
 
-async def test_request_is_rejected_even_if_its_body_never_arrives(connect_client):
+async def test_request_for_an_unknown_path_gets_404_even_if_its_body_never_arrives(connect_client):
     async with connect_client(0.05) as client:
         await client.send(HEAD.replace(b"update", b"early"))
         assert await client.response() == (404, b"")
@@ -120,13 +120,15 @@ async def test_request_is_rejected_even_if_its_body_never_arrives(connect_client
         (HEAD.replace(b"update", b"early").replace(b"Content-Length: 4", b"Transfer-Encoding: chunked"), 404),
     ],
 )
-async def test_head_is_not_held_for_expect_long_or_chunked_bodies(connect_client, head, status):
+async def test_fast_path_does_not_wait_for_the_body_of_long_chunked_or_100_continue_requests(
+    connect_client, head, status
+):
     async with connect_client(60) as client:
         await client.send(head)
         assert await client.response() == (status, b"")
 
 
-async def test_held_head_survives_the_keep_alive_timeout_and_shutdown(connect_client):
+async def test_request_awaiting_its_body_is_served_despite_keep_alive_timeout_and_shutdown(connect_client):
     async with connect_client(600) as client:
         await client.send(HEAD + b"abcd", HEAD)
         assert await client.response() == (200, b"abcd")
@@ -137,7 +139,7 @@ async def test_held_head_survives_the_keep_alive_timeout_and_shutdown(connect_cl
         assert await client.response() == (201, b"efgh")
 
 
-async def test_keep_alive_is_counted_from_the_last_request(connect_client):
+async def test_keep_alive_timeout_is_counted_from_the_last_request(connect_client):
     async with connect_client(600, keep_alive_s=100) as client:
         for _ in range(4):
             await client.send(HEAD + b"abcd")

@@ -56,7 +56,9 @@ async def apply_proxy_headers(peer, *headers):
         (PROXY, [(b"x-forwarded-for", b'";,=')], (PROXY, "http", "inner")),
     ],
 )
-async def test_hops_are_trusted_from_the_last_up_to_the_first_untrusted_address(peer, headers, expected):
+async def test_forwarded_headers_are_believed_only_as_far_as_trusted_proxies_added_them(
+    peer, headers, expected
+):
     assert await apply_proxy_headers(peer, *headers) == expected
 
 

@@ -36,7 +36,7 @@ async def test_quoted_text_round_trips(text):
 
 
 @pytest.mark.parametrize("shift", range(4))
-async def test_escape_at_a_real_chunk_boundary_is_not_split(shift, monkeypatch):
+async def test_percent_escape_across_a_chunk_boundary_is_decoded_correctly(shift, monkeypatch):
     monkeypatch.setattr(parameters, "BODY_DECODE_CHUNK_BYTES", BODY_DECODE_CHUNK_BYTES)
     data = b"x" * (BODY_DECODE_CHUNK_BYTES - shift) + b"%41%42"
 

@@ -128,12 +128,14 @@ async def test_body_is_the_concatenation_of_its_parts():
         ((b"x",), {"content_encoding": "identity, br"}, UnsupportedMediaType),
     ],
 )
-async def test_unreadable_body_raises_the_matching_error(parts, headers, error):
+async def test_oversized_interrupted_or_badly_compressed_body_raises_its_specific_error(
+    parts, headers, error
+):
     with pytest.raises(error):
         await make_request(*parts, **headers).read_body()
 
 
-async def test_missing_body_raises_deadline_exceeded():
+async def test_body_that_never_arrives_raises_deadline_exceeded():
     request = make_request(b"")
     request.receive = asyncio.Event().wait  # type: ignore[assignment]
 
@@ -141,7 +143,7 @@ async def test_missing_body_raises_deadline_exceeded():
         await request.read_body()
 
 
-async def test_compressed_body_is_decompressed_and_counted_as_sent():
+async def test_gzip_body_is_decompressed_and_its_compressed_size_is_counted_as_received():
     sent = gzip.compress(b"x" * 50)
     request = make_request(*([bytes([byte]) for byte in sent]), content_encoding="X-GZIP")
     request.limits = LimitsConfig(body_bytes=50)
@@ -151,7 +153,7 @@ async def test_compressed_body_is_decompressed_and_counted_as_sent():
     assert request.received_body_bytes == len(sent)
 
 
-async def test_compressed_bytes_without_output_count_against_the_limit():
+async def test_gzip_bytes_that_decompress_to_nothing_count_against_the_body_size_limit():
     """A gzip header may contain an endless file name."""
     endless = b"\x1f\x8b\x08\x08" + bytes(6) + b"n" * 100
     request = make_request(endless, b"n", b"n", content_encoding="gzip")
@@ -180,7 +182,7 @@ async def test_decompressing_a_body_yields_to_the_event_loop():
     assert turns > 38
 
 
-async def test_each_body_chunk_is_reserved_and_the_budget_may_reject_it():
+async def test_reading_a_body_reserves_memory_per_chunk_and_fails_when_the_budget_is_exceeded():
     reserved: list[int] = []
 
     def reserve(size):
@@ -196,7 +198,7 @@ async def test_each_body_chunk_is_reserved_and_the_budget_may_reject_it():
     assert reserved == [2, 3, 4]
 
 
-def test_address_comes_from_the_connection_and_may_be_unknown():
+def test_client_address_is_that_of_the_connection_or_none_if_unknown():
     request = make_request()
     assert request.client_address is None
     request.scope["client"] = ("192.0.2.1", 1)
@@ -213,7 +215,7 @@ async def test_utf_8_and_ascii_charsets_are_accepted(charset):
     assert await make_request(b"x", content_type=f"text/plain; charset={charset}").read_text() == "x"
 
 
-async def test_large_text_is_decoded_like_a_small_one():
+async def test_large_text_body_is_decoded_across_chunks_and_errors_give_the_overall_byte_offset():
     """Chunks split characters in two, and an error reports its offset in the whole body."""
 
     def read_text(body):
@@ -244,7 +246,7 @@ def test_url_without_a_host_header_uses_the_socket_address():
     ("host", "url"),
     [("example.org", "http://example.org/caf%C3%A9"), ("[::1]:8000", "http://[::1]:8000/caf%C3%A9")],
 )
-def test_url_keeps_the_clients_host_and_escapes(host, url):
+def test_request_url_uses_the_host_header_and_keeps_percent_escapes(host, url):
     assert make_request(path="/café", host=host).url == url
 
 

@@ -125,7 +125,7 @@ def test_small_response_is_not_compressed(sparql):
     assert "content-encoding" not in response.headers
 
 
-def test_error_body_is_sepas_flat_json_object(sparql):
+def test_error_body_is_json_with_error_status_code_and_error_description(sparql):
     response = sparql.query("SELECT")
 
     assert set(response.json()) == {"error", "status_code", "error_description"}

@@ -43,7 +43,7 @@ class RecordingGate:
 REQUEST = SimpleNamespace(header={"traceparent": "00-a", "tracestate": None}.get)
 
 
-async def test_trace_is_current_only_while_the_gate_serves():
+async def test_trace_is_the_current_trace_only_while_its_request_is_served():
     tracer, inner = RecordingTracer(), RecordingGate()
     await TracedGate(inner, tracer).serve(REQUEST, None)
     assert [type(trace) for trace in inner.courses] == [Trace]

@@ -40,7 +40,7 @@ async def test_admin_route_without_the_admin_scope_gets_403_and_changes_nothing(
 
 
 @pytest.mark.parametrize("access", [None, "", True, object(), Access("sensor", frozenset())])
-async def test_admin_route_rejects_anything_but_an_admin_access_in_the_scope(office, access):
+async def test_admin_route_gets_401_or_403_if_the_attached_access_rights_are_invalid_or_empty(office, access):
 
     async def application(scope, receive, send):
         scope["triplewire.access"] = access
@@ -154,7 +154,7 @@ async def test_invalid_jti_gets_400_and_keeps_the_client(office, jti):
     assert office.clients.find_active_client("sensor") is not None
 
 
-async def test_rotated_key_signs_and_the_old_key_still_verifies(office):
+async def test_key_rotation_switches_the_signing_key_and_older_tokens_stay_valid(office):
     headers = await office.bearer("boss")
     response = await office.post("/oauth/jwks/rotate", headers=headers)
     assert response.status_code == 201

@@ -61,14 +61,14 @@ async def test_call_is_rejected_while_the_queue_is_full(pool, unblock):
     assert await pool.run(int) == 0
 
 
-async def test_failed_call_releases_its_slot(pool):
+async def test_call_that_raises_frees_its_place_in_the_thread_pool(pool):
     for _ in range(10):
         with pytest.raises(ZeroDivisionError):
             await pool.run(lambda: 1 / 0)
     assert await pool.run(int) == 0
 
 
-async def test_cancelled_call_releases_its_slot_only_when_its_thread_is_done(pool, unblock):
+async def test_cancelled_call_frees_its_place_in_the_pool_only_when_its_thread_is_done(pool, unblock):
     """Otherwise cancelled calls would pile up in the executor's unbounded queue."""
     started = []
     tasks = [asyncio.create_task(pool.run(lambda: started.append(True) or unblock.wait())) for _ in range(5)]
@@ -110,7 +110,7 @@ async def test_failure_of_a_cancelled_call_is_not_reported_to_the_event_loop(poo
     assert reported == []
 
 
-async def test_one_slot_runs_several_calls_in_order(pool):
+async def test_reserved_thread_runs_several_calls_in_order(pool):
     done = []
     async with pool.reserve_thread() as slot:
         await slot.run(done.append, 1)

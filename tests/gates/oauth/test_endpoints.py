@@ -36,7 +36,7 @@ async def register(office, document, **headers):
         json.dumps(registration_of("sensor", name="ignored", alias=None)),
     ],
 )
-async def test_listed_identity_registers_and_gets_credentials_and_the_public_key(office, body):
+async def test_allowlisted_client_registers_and_gets_credentials_and_the_public_key(office, body):
     response = await register(office, body)
     assert response.status_code == 201
     assert response.headers["cache-control"] == "no-store"
@@ -56,7 +56,7 @@ async def test_registration_is_accepted_on_the_register_and_token_paths(office, 
     assert "client_secret" in response.json()["credentials"]
 
 
-async def test_unlisted_and_already_registered_identities_get_the_same_error(office):
+async def test_registering_a_disallowed_or_an_already_registered_client_gets_the_same_401(office):
     await office.register("sensor")
     responses = [await register(office, registration_of(identity)) for identity in ("sensor", "stranger")]
     assert all(is_error(response, 401, "not_authorized_identity") for response in responses)
@@ -119,7 +119,9 @@ async def test_exactly_one_of_concurrent_registrations_succeeds(office):
         (json.dumps(json.dumps(json.dumps(SENSOR))), "invalid_client_metadata"),
     ],
 )
-async def test_invalid_registration_gets_400_with_the_matching_code(office, document, code):
+async def test_invalid_registration_gets_400_with_invalid_grant_or_invalid_client_metadata(
+    office, document, code
+):
     assert is_error(await register(office, document), 400, code)
 
 
@@ -160,7 +162,7 @@ async def test_sepa_test_identity_gets_short_lived_tokens_without_the_admin_scop
     assert office.clients.list_clients() == []
 
 
-async def test_sepa_test_identity_is_not_special_unless_enabled(offices):
+async def test_sepatest_client_id_is_treated_like_any_other_unless_test_identity_is_enabled(offices):
     await offices(test_identity=True).register("SEPATest")
     office = offices()
     assert is_error(await register(office, registration_of("SEPATest")), 401, "not_authorized_identity")
@@ -175,7 +177,9 @@ async def test_sepa_test_identity_is_not_special_unless_enabled(offices):
 
 @pytest.mark.parametrize("path", ["/oauth/token", "/secure/oauth/token", "/oauth/register"])
 @pytest.mark.parametrize("body", ["", '""', "null", "{}", '{"grant_type": 1}', "[" * 10_000, "nonsense"])
-async def test_sepa_token_request_gets_201_regardless_of_its_body(office, path, body):
+async def test_json_token_request_with_valid_basic_credentials_gets_201_regardless_of_its_body(
+    office, path, body
+):
     secret = await office.register("sensor")
     headers = JSON | {"Authorization": basic("sensor", secret)}
     response = await office.post(path, headers=headers, content=body)
@@ -214,7 +218,9 @@ async def test_sepa_token_request_gets_201_regardless_of_its_body(office, path, 
         (basic("x" * 20_000, "y" * 20_000), 400, "unauthorized_client"),
     ],
 )
-async def test_invalid_sepa_credentials_get_sepas_error_codes(office, authorization, status, code):
+async def test_json_token_request_with_bad_credentials_gets_400_or_401_with_an_oauth_error_code(
+    office, authorization, status, code
+):
     await office.register("sensor")
     headers = JSON | ({} if authorization is None else {"Authorization": authorization})
     assert is_error(await office.post("/oauth/token", headers=headers, content='""'), status, code)
@@ -240,7 +246,7 @@ async def test_basic_scheme_is_case_insensitive(office, scheme):
         {},
     ],
 )
-async def test_json_media_types_wildcards_and_missing_headers_are_accepted(office, headers):
+async def test_token_request_may_use_any_json_media_type_wildcard_accept_or_neither_header(office, headers):
     secret = await office.register("sensor")
     headers |= {"Authorization": basic("sensor", secret)}
     assert (await office.post("/oauth/token", headers=headers)).status_code == 201
@@ -366,14 +372,14 @@ async def test_client_without_scopes_gets_no_token(office):
 # Token requests while the previous token is still valid
 
 
-async def test_each_request_gets_a_new_token_by_default(office):
+async def test_each_token_request_gets_a_new_token_by_default(office):
     secret = await office.register("sensor")
     tokens = {(await office.token("sensor", secret)).json()["access_token"] for _ in range(2)}
     assert len(tokens) == 2
     assert len({office.tokens.verify(token).jti for token in tokens}) == 2
 
 
-async def test_policy_same_returns_the_valid_token_until_scopes_change_or_it_is_revoked(offices):
+async def test_token_reuse_policy_returns_the_same_token_until_scopes_change_or_it_is_revoked(offices):
     office = offices(token_while_valid="same")
     secret = await office.register("sensor")
     first = (await office.token("sensor", secret)).json()
@@ -389,7 +395,7 @@ async def test_policy_same_returns_the_valid_token_until_scopes_change_or_it_is_
     assert third["access_token"] != other["access_token"]
 
 
-async def test_policy_refuse_rejects_a_client_that_has_a_valid_token(offices):
+async def test_client_with_a_valid_token_is_denied_a_second_one_under_the_refuse_policy(offices):
     """SEPA's paper specifies this behavior."""
     office = offices(token_while_valid="refuse")
     sensor, reader = await office.register("sensor"), await office.register("reader")

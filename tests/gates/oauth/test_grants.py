@@ -67,7 +67,7 @@ def test_token_lifetime_is_rounded_down_to_whole_seconds(backend):
     assert make_grants(backend, test_identity=True).grant("SEPATest").expires_in == 5
 
 
-def test_policy_same_issues_a_new_token_one_second_before_expiry(backend):
+def test_token_reuse_policy_issues_a_new_token_one_second_before_the_old_one_expires(backend):
     grants = make_grants(backend, token_while_valid="same")
     assert grants.grant("a").issued_token.token == "token 1"
     backend.now += 98.5
@@ -87,14 +87,14 @@ def test_revoked_token_is_replaced_by_a_new_one(backend, policy, revoked):
     assert grants.grant("a").issued_token.token == "token 2"
 
 
-def test_policy_same_issues_a_new_token_after_permissions_change(backend):
+def test_token_reuse_policy_issues_a_new_token_after_permissions_change(backend):
     grants = make_grants(backend, token_while_valid="same")
     grants.grant("a")
     backend.scopes = frozenset({Scope.QUERY})
     assert grants.grant("a").issued_token.scopes == {Scope.QUERY}
 
 
-def test_policy_refuse_issues_a_token_only_when_the_last_one_expires(backend):
+def test_refuse_policy_denies_a_second_token_until_the_first_is_about_to_expire(backend):
     grants = make_grants(backend, token_while_valid="refuse")
     grants.grant("a")
     backend.now += 98
@@ -114,7 +114,7 @@ def test_number_of_remembered_tokens_is_bounded(backend, policy, kept):
     assert "token 1" not in repr(grants.grant("another"))
 
 
-def test_only_newly_issued_tokens_are_counted(backend):
+def test_issued_tokens_metric_does_not_count_reused_tokens(backend):
     grants = make_grants(backend, token_while_valid="same")
     with measure_metric_increases(issued=metrics.TOKENS_ISSUED) as counted:
         for client in ("a", "a", "b"):

@@ -73,7 +73,7 @@ async def test_published_keys_verify_tokens_and_contain_no_private_parts(offices
     assert claims["client_id"] == "sensor"
 
 
-async def test_keys_and_metadata_support_head(office):
+async def test_head_request_for_public_keys_or_server_metadata_gets_200(office):
     async with office.http() as http:
         for path in ("/oauth/jwks", "/.well-known/oauth-authorization-server"):
             response = await http.head(path)

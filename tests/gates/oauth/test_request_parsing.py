@@ -91,7 +91,7 @@ def test_deeply_nested_json_is_rejected(opening):
         ({}, False),
     ],
 )
-def test_media_type_distinguishes_form_from_json(headers, form):
+def test_body_is_treated_as_a_form_only_if_its_content_type_is_form_urlencoded(headers, form):
     assert has_form_body(request(**headers)) == form
 
 

@@ -35,14 +35,14 @@ def test_any_text_is_encoded_as_valid_json(text):
     assert isinstance(json.loads(bytes(build_json_response({"name": text}).body)), dict)
 
 
-def test_token_response_has_the_token_both_flat_and_wrapped():
+def test_token_response_has_its_fields_at_the_top_level_and_again_under_token():
     issued = IssuedToken("a.b.c", "jti", 1.0, 1.0, frozenset({Scope.UPDATE, Scope.QUERY}))
     result = json.loads(bytes(build_token_response(TokenGrantResult(issued, 7), 201).body))
     flat = {"access_token": "a.b.c", "token_type": "bearer", "expires_in": 7, "scope": "query update"}
     assert result == {**flat, "token": flat}
 
 
-def test_error_response_has_the_headers_that_its_status_requires():
+def test_error_response_has_www_authenticate_for_401_and_retry_after_for_429():
     refused = build_error_response(Unauthorized("no", challenge='Basic realm="x"'))
     assert (refused.status_code, refused.headers["www-authenticate"]) == (401, 'Basic realm="x"')
     late = TooManyRequests("later")

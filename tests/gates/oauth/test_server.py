@@ -25,7 +25,7 @@ def verified_hashes(monkeypatch):
     return hashes
 
 
-async def test_unknown_client_and_wrong_secret_cost_the_same_hash(office, verified_hashes):
+async def test_unknown_client_and_wrong_secret_both_cost_one_argon2_verification(office, verified_hashes):
     """Otherwise the response time would reveal who is registered."""
     await office.register("sensor")
     for name in ("sensor", "nobody", "x%20y", "sensor%20"):
@@ -130,7 +130,7 @@ async def test_client_revoked_during_login_gets_no_token(office, monkeypatch):
     assert is_error(await office.token("sensor", secret), 400, "unauthorized_client")
 
 
-async def test_secret_replaced_during_login_gets_no_token(offices):
+async def test_login_gets_no_token_if_the_client_secret_is_replaced_meanwhile(offices):
     office = offices(reregistration=True)
     login = await office.server.authenticate([("sensor", await office.register("sensor"))], "192.0.2.1")
     await office.register("sensor")
@@ -138,7 +138,7 @@ async def test_secret_replaced_during_login_gets_no_token(offices):
         await office.server.issue_token(login)
 
 
-async def test_cached_secret_is_invalid_after_the_client_is_readmitted(office):
+async def test_old_cached_secret_is_rejected_after_a_revoked_client_registers_again(office):
     old = await office.register("sensor")
     assert (await office.token("sensor", old)).status_code == 201
     await office.server.revoke_client("sensor", readmit=True)
@@ -244,7 +244,7 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
     assert {name for names in threads.values() for name in names} == {"triplewire-clients_0"}
 
 
-async def test_rejection_by_a_full_queue_is_not_a_failed_attempt(offices):
+async def test_login_rejected_by_a_full_hashing_queue_does_not_count_as_a_failed_attempt(offices):
     office = offices(attempts_per_minute=1)
     office.server._secret_hashing_pool._remaining_capacity = 0
     with pytest.raises(TooManyRequests, match="log in or register at once"):

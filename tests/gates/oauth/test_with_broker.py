@@ -151,7 +151,7 @@ def test_openapi_document_lists_the_oauth_paths(secured, secrets):
     ].keys()
 
 
-def test_revocation_and_valid_tokens_survive_a_kill(secured, secrets):
+def test_revoked_tokens_stay_revoked_and_others_stay_valid_after_the_broker_is_killed(secured, secrets):
     boss, sensor = secrets["boss"], secrets["sensor"]
     headers = {}
     with secured.http() as http:

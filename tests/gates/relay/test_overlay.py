@@ -96,7 +96,7 @@ async def test_events_are_recovered_when_a_third_of_all_sends_is_lost():
         assert sum(node.counters.resent for node in overlay.nodes.values()) > 0
 
 
-async def test_lost_last_event_is_recovered_through_heads():
+async def test_dropped_last_event_is_recovered_without_any_later_event_being_published():
     async with tracker() as url, LocalOverlay(url) as overlay:
         await overlay.grow(5)
         some = items(20, "n00")
@@ -136,7 +136,7 @@ async def test_events_of_a_lone_publisher_reach_the_first_node_that_joins():
         await assert_all_received(overlay, {"n00": some})
 
 
-async def test_all_nodes_agree_after_the_publishing_node_is_killed():
+async def test_all_nodes_end_up_with_the_same_events_after_the_publishing_node_is_killed():
     async with tracker(improve_s=0) as url, LocalOverlay(url, delayed=True) as overlay:
         await overlay.grow(8)
         some = items(300, "n00")
@@ -157,7 +157,7 @@ async def test_all_nodes_agree_after_the_publishing_node_is_killed():
 @pytest.mark.parametrize(
     ("node_count", "replacements"), [(12, 4), pytest.param(64, 32, marks=pytest.mark.soak)]
 )
-async def test_overlay_recovers_while_nodes_are_replaced(node_count, replacements):
+async def test_overlay_stays_connected_and_loses_no_event_while_nodes_are_replaced(node_count, replacements):
     """Nodes are killed or leave in turn. The overlay stays connected, regains its degree, and loses no event."""
     async with tracker() as url, LocalOverlay(url, delayed=True) as overlay, TrackerProbe(url) as asked:
         await overlay.grow(node_count)

@@ -200,7 +200,7 @@ def test_cached_events_reach_all_consumers_after_the_partition(outcome):
             assert not reader.told
 
 
-def test_expired_events_are_reported_by_gap_markers_after_the_partition(outcome):
+def test_events_that_left_the_cache_during_a_partition_are_reported_to_consumers_as_lost(outcome):
     sent = outcome.sent[SHORT]
     for letter, readers in outcome.readers[SHORT].items():
         for reader in readers:

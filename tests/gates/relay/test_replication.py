@@ -41,7 +41,7 @@ async def feed(carrier):
     await made.close()
 
 
-async def test_stored_events_are_sent_but_duplicates_and_loops_are_not(feed, carrier):
+async def test_published_events_are_replicated_except_duplicates_and_those_that_looped_back(feed, carrier):
     receipt = await feed.publish([item("a"), item("b"), item("a")], "us")
     assert receipt == (2, 1, 0, 2)
     assert carrier.carried == [entry.event for entry in feed.history]
@@ -60,7 +60,7 @@ async def test_events_beyond_the_history_size_are_all_sent(carrier):
     await feed.close()
 
 
-async def test_publisher_waits_for_sending_but_local_consumers_do_not(feed, carrier):
+async def test_publish_waits_for_replication_but_local_consumers_get_the_event_at_once(feed, carrier):
     carrier.hold = asyncio.Event()
     heard = []
     feed.add_batch_listener(heard.append)
@@ -105,7 +105,7 @@ async def test_unsent_events_are_retried_and_block_new_ones_meanwhile(feed, carr
     assert ids(carrier.carried) == ["a", "b", "c"]
 
 
-async def test_retry_prepares_publishing_again(feed, carrier):
+async def test_replication_retry_asks_for_permission_to_publish_again_and_sends_the_event(feed, carrier):
     """The node may have dropped its chain while the store was slow."""
     forgets, publish, ready = True, carrier.publish_events, carrier.wait_until_allowed_to_publish
 
@@ -182,7 +182,7 @@ async def test_received_events_that_would_break_consumers_are_dropped(feed):
     assert feed.event_counts.unfit == 1
 
 
-async def test_received_events_wait_for_an_overloaded_store(carrier):
+async def test_event_from_another_node_is_stored_once_the_store_is_no_longer_overloaded(carrier):
     inner = open_memory_stream()
     refusals = iter([Overloaded("behind"), Overloaded("behind")])
     publish = inner.publish
@@ -253,7 +253,7 @@ async def test_stream_is_unavailable_while_received_events_cannot_be_stored(tmp_
     await feed.close()
 
 
-async def test_gap_marker_is_stored_once_in_order_and_not_sent(feed, carrier):
+async def test_lost_events_notice_is_stored_once_in_order_and_not_replicated(feed, carrier):
     await feed.accept_events([item("a")], "sensor-1")
     await feed.report_lost_events("00112233445566ff", "sensor-1", 4, 9)
     await feed.report_lost_events("00112233445566ff", "sensor-1", 4, 9)
@@ -265,7 +265,7 @@ async def test_gap_marker_is_stored_once_in_order_and_not_sent(feed, carrier):
     assert carrier.carried == []
 
 
-async def test_consumer_count_is_reported_until_the_feed_closes(feed, carrier):
+async def test_consumer_count_changes_are_reported_to_the_relay_node_until_the_stream_closes(feed, carrier):
     feed.adjust_consumer_count(1)
     feed.adjust_consumer_count(1)
     feed.adjust_consumer_count(-2)

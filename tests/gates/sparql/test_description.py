@@ -13,7 +13,7 @@ SD = "http://www.w3.org/ns/sparql-service-description#"
     "format_", [RdfFormat.TURTLE, RdfFormat.RDF_XML, RdfFormat.JSON_LD, RdfFormat.N_TRIPLES], ids=str
 )
 @pytest.mark.parametrize("path", ["/sparql", "/query", "/secure/sparql"])
-def test_description_lists_the_endpoint_languages_and_formats(broker, sparql, path, format_):
+def test_service_description_lists_the_endpoint_languages_and_formats(broker, sparql, path, format_):
     response = sparql.http.get(path, headers={"Accept": format_.media_type})
     triples = [quad.triple for quad in pyoxigraph.parse(response.content, format=format_)]
     properties = {(triple.predicate.value, triple.object) for triple in triples}
@@ -28,7 +28,7 @@ def test_description_lists_the_endpoint_languages_and_formats(broker, sparql, pa
     assert (f"{SD}inputFormat", NamedNode("http://www.w3.org/ns/formats/Turtle")) in properties
 
 
-def test_description_defaults_to_turtle_for_get_and_head(sparql):
+def test_service_description_defaults_to_turtle_for_get_and_head(sparql):
     get_response, head = sparql.http.get("/sparql"), sparql.http.head("/sparql")
 
     assert (
@@ -38,14 +38,14 @@ def test_description_defaults_to_turtle_for_get_and_head(sparql):
     assert head.content == b""
 
 
-def test_description_in_a_results_format_is_not_acceptable(sparql):
+def test_service_description_requested_as_csv_gets_406(sparql):
     response = sparql.http.get("/sparql", headers={"Accept": "text/csv"})
 
     assert response.status_code == 406
     assert "text/turtle" in response.json()["error_description"]
 
 
-def test_description_takes_the_endpoint_url_from_the_host_header(sparql):
+def test_service_description_takes_the_endpoint_url_from_the_host_header(sparql):
     response = sparql.http.get("/sparql", headers={"Host": "sparql.example.org"})
 
     assert "<http://sparql.example.org/sparql>" in response.text

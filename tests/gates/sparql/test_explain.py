@@ -17,7 +17,7 @@ DIRECT = {"Content-Type": "application/sparql-query"}
         lambda client: client.post("/explain", content=QUERY, headers=DIRECT),
     ],
 )
-def test_explanation_has_a_description_and_patterns_for_every_request_encoding(sparql, send_request):
+def test_explain_returns_evaluation_strategy_and_triple_patterns_for_get_form_and_post(sparql, send_request):
     response = send_request(sparql.http)
     assert response.status_code == 200
     assert response.headers["content-type"] == "application/json"
@@ -26,7 +26,7 @@ def test_explanation_has_a_description_and_patterns_for_every_request_encoding(s
     assert explanation["touched_by"][0] == "?s <urn:p> ?v in the default graph"
 
 
-def test_explanation_matches_the_entry_of_a_live_subscription(sparql):
+def test_explain_reports_the_same_evaluation_strategy_as_a_running_subscription_uses(sparql):
     text = "SELECT ?o { <urn:said:s> <urn:said:p> ?o }"
     followed = sparql.http.get("/explain", params={"query": text}).json()["followed"]
     with sparql.http.stream(
@@ -39,7 +39,7 @@ def test_explanation_matches_the_entry_of_a_live_subscription(sparql):
     assert followed.partition(";")[0] == unit["followed"]
 
 
-def test_next_is_the_earliest_time_at_which_the_clock_may_change_the_results(sparql):
+def test_explain_reports_the_earliest_time_at_which_now_may_change_the_results(sparql):
 
     def get_next_change(condition):
         text = f"SELECT ?s {{ ?s <urn:ends> ?t FILTER({condition}) }}"
@@ -55,7 +55,7 @@ def test_next_is_the_earliest_time_at_which_the_clock_may_change_the_results(spa
     assert get_next_change("?t < 5") is None
 
 
-def test_random_and_limited_queries_are_explained_as_fully_evaluated(sparql):
+def test_explain_reports_that_queries_with_rand_or_limit_are_fully_reevaluated(sparql):
     explanation = sparql.http.get("/explain", params={"query": "SELECT (RAND() AS ?t) { ?s ?p ?o }"}).json()
     assert explanation["touched_by"] == ["every change"]
     limited = sparql.http.get("/explain", params={"query": "SELECT * { ?s <urn:p> ?o } LIMIT 1"}).json()
@@ -71,7 +71,7 @@ def test_random_and_limited_queries_are_explained_as_fully_evaluated(sparql):
         (lambda client: client.put("/explain", content="x"), 405),
     ],
 )
-def test_invalid_request_is_rejected_as_by_the_query_operation(sparql, send_request, status):
+def test_invalid_explain_request_gets_400_405_or_413_with_a_description(sparql, send_request, status):
     response = send_request(sparql.http)
     assert response.status_code == status
     assert response.json()["error_description"]

@@ -81,7 +81,7 @@ def query_with_accept(sparql, query, accept):
 
 
 @pytest.mark.parametrize(("accept", "content_type"), RESULTS.items())
-def test_select_results_use_the_most_preferred_format(sparql, accept, content_type):
+def test_select_results_use_the_format_that_the_accept_header_prefers(sparql, accept, content_type):
     """The most specific media range counts (RFC 9110, 12.5.1), and JSON is the default."""
     response = query_with_accept(sparql, SELECT, accept)
 
@@ -91,7 +91,9 @@ def test_select_results_use_the_most_preferred_format(sparql, accept, content_ty
 
 
 @pytest.mark.parametrize(("accept", "content_type"), GRAPHS.items())
-def test_graph_results_use_the_most_preferred_format(sparql, accept, content_type):
+def test_construct_and_describe_results_use_the_format_that_the_accept_header_prefers(
+    sparql, accept, content_type
+):
     for query in (CONSTRUCT, "DESCRIBE <http://ex/s>"):
         response = query_with_accept(sparql, query, accept)
 

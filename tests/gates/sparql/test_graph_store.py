@@ -89,7 +89,7 @@ def test_default_graph_always_exists_and_delete_empties_it(sparql, put):
 @pytest.mark.parametrize(
     "path", ["/rdf-graph-store/people/1", "/rdf-graph-store/caf%C3%A9", "/secure/rdf-graph-store/x"]
 )
-def test_request_url_names_a_graph_directly(broker, sparql, put, path):
+def test_put_to_a_path_below_the_store_creates_a_graph_named_by_the_request_url(broker, sparql, put, path):
     """Graph Store Protocol, 4.1."""
     assert put("<> <p> 1 .", path).status_code == 201
     assert get_objects(sparql, f"{broker.http}{path}") == ["1"]
@@ -186,7 +186,7 @@ def test_every_rdf_format_can_be_uploaded(sparql, media_type, text):
         ),
     ],
 )
-def test_invalid_document_is_rejected_with_its_location_and_changes_nothing(
+def test_invalid_rdf_upload_gets_400_with_the_cause_and_changes_nothing(
     sparql, put, media_type, text, expected_text
 ):
     put("<s> <p> 'before' .", graph="http://ex/g")

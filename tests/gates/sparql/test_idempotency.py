@@ -25,14 +25,14 @@ def count_inserted(broker, name):
     return len(rows(broker, f"SELECT ?s {{ ?s <urn:{name}> 1 }}"))
 
 
-def test_repeated_requests_are_replayed(broker):
+def test_request_repeated_with_the_same_key_gets_its_first_response_and_is_not_reapplied(broker):
     assert_replayed(broker, "kinds", send_keyed_requests(broker, "kinds"))
 
 
 @pytest.mark.parametrize(
     "key", ["308d6e79-895b-4279-937b-192ddd5e5eab", "one", "one:", "one:-1", "a b:1", "one:1:x", "k" * 255]
 )
-def test_any_key_works_with_or_without_quotes(broker, key):
+def test_quoted_and_unquoted_idempotency_key_count_as_the_same_key(broker, key):
     name = uuid4()
     first, second = post(broker, key, build_insert(name)), post(broker, f'"{key}"', build_insert(name))
     assert (first.status_code, second.status_code) == (200, 200)
@@ -47,7 +47,7 @@ def test_malformed_key_is_refused(broker, key):
 
 
 @pytest.mark.parametrize("key", ["reused", "reused:1"])
-def test_key_of_another_request_is_refused(broker, key):
+def test_idempotency_key_reused_for_a_different_request_gets_422(broker, key):
     assert post(broker, key, build_insert("first")).status_code == 200
     for other in (
         [build_insert("second")],
@@ -60,7 +60,7 @@ def test_key_of_another_request_is_refused(broker, key):
     assert count_inserted(broker, "second") == 0
 
 
-def test_numbered_keys_count_up(broker):
+def test_new_idempotency_key_with_a_lower_counter_gets_409_but_a_used_one_is_replayed(broker):
     """An earlier request is replayed, and a new request with a lower number is refused."""
     keys = ["order:1000", "order:1002", "order:1000", "order:1001"]
     responses = [post(broker, key, build_insert("order")) for key in keys]
@@ -75,7 +75,7 @@ def test_failed_request_does_not_use_up_its_key(broker):
     assert count_inserted(broker, "failed") == 1
 
 
-def test_form_repeats_a_direct_post(broker):
+def test_update_retried_as_a_form_is_recognized_as_a_repeat_of_the_direct_post(broker):
     text = build_insert("form") + " " * 300_000
     post(broker, "form", text)
     again = httpx.post(
@@ -92,7 +92,7 @@ def test_concurrent_retries_are_applied_once(broker):
     assert count_inserted(broker, "concurrent") == 1
 
 
-def test_graph_store_put_and_delete_are_replayed(broker):
+def test_repeated_graph_store_put_and_delete_get_their_original_status(broker):
     def send(method, key, body=""):
         return post(
             broker, key, body, "/rdf-graph-store?graph=urn:replaced", "text/turtle", method
@@ -103,7 +103,7 @@ def test_graph_store_put_and_delete_are_replayed(broker):
     assert [send("POST", "put", "[] <urn:p> 1 ."), send("DELETE", "delete-again")] == [422, 404]
 
 
-def test_multipart_retry_may_have_another_boundary(broker):
+def test_multipart_upload_retried_with_another_boundary_is_applied_once(broker):
     url, files = (
         f"{broker.http}/rdf-graph-store?default",
         {"a": ("a.ttl", "[] <urn:parts> 1 .", "text/turtle")},
@@ -116,7 +116,7 @@ def test_multipart_retry_may_have_another_boundary(broker):
 
 
 @pytest.mark.slow
-def test_keys_survive_a_kill_and_a_backup(tmp_path):
+def test_idempotency_keys_are_remembered_after_a_kill_and_in_a_backup(tmp_path):
     broker = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
     try:
         responses = send_keyed_requests(broker, "durable")
@@ -134,7 +134,7 @@ def test_keys_survive_a_kill_and_a_backup(tmp_path):
 
 
 @pytest.mark.slow
-def test_each_client_has_its_own_keys(tmp_path):
+def test_equal_idempotency_keys_of_different_clients_do_not_collide(tmp_path):
     with SecuredBroker(tmp_path) as secured:
         tokens = {client: secured.headers(client) for client in ("all", "some", "admin")}
 

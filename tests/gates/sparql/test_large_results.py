@@ -101,7 +101,7 @@ def test_large_construct_results_are_streamed(sparql):
 
 
 @pytest.mark.parametrize("headers", ["", "Accept-Encoding: gzip\r\n", "Accept: text/csv\r\n"])
-def test_client_that_disconnects_frees_its_reader(broker, sparql, headers):
+def test_query_stops_running_when_its_client_disconnects(broker, sparql, headers):
     with RawHttpConnection(broker.http) as raw:
         raw.send(ENDLESS_REQUEST, headers, "\r\n")
         assert raw.line() == b"HTTP/1.1 200 OK\r\n"

@@ -76,7 +76,7 @@ def test_named_graph_uri_overrides_from_named(sparql, ask, text):
 
 
 @EVERY_PATH_AND_ENCODING
-def test_from_applies_if_the_request_names_no_dataset(sparql, ask):
+def test_from_clause_sets_the_dataset_if_the_request_has_no_graph_parameters(sparql, ask):
     assert get_values(ask(sparql.http, FROM_QUERY, {})) == ["a"]
     assert get_values(ask(sparql.http, "SELECT ?g FROM <http://ex/a> { GRAPH ?g { ?s ?p ?o } }", {})) == []
 
@@ -118,7 +118,7 @@ def test_form_media_type_parameters_and_case_are_ignored(sparql, path, media_typ
     assert get_values(response) == ["é"]
 
 
-def test_ask_returns_a_boolean_and_a_head(sparql):
+def test_ask_result_json_has_a_boolean_and_an_empty_head_member(sparql):
     """Some clients require the `head` member."""
     assert sparql.query("ASK { ?s ?p 'default' }").json() == {"head": {}, "boolean": True}
     assert sparql.query("ASK { ?s ?p 'other' }").json() == {"head": {}, "boolean": False}
@@ -146,7 +146,7 @@ def test_head_has_the_headers_of_get_and_no_body(sparql):
     assert head.headers["content-type"] == get_response.headers["content-type"]
 
 
-def test_head_of_an_invalid_query_gets_400_without_a_body(sparql):
+def test_head_request_with_an_invalid_query_gets_400_without_a_body(sparql):
     response = sparql.http.head("/query", params={"query": "SELECT"})
 
     assert (response.status_code, response.content) == (400, b"")

@@ -45,7 +45,7 @@ def get_copied_values(sparql):
 
 
 @EVERY_PATH_AND_ENCODING
-def test_update_gets_200_and_sepas_json_body(sparql, send):
+def test_successful_update_gets_200_with_a_json_update_done_message(sparql, send):
     """204 would not do: SEPA's Java client needs a body, and sepy needs status 200."""
     response = send(sparql.http, 'INSERT DATA { <http://ex/copied> <http://ex/p> "+&=%ÄΩ" }', {})
 
@@ -154,7 +154,7 @@ def test_update_without_operations_succeeds(sparql):
     assert sparql.try_update_on_event_loop("PREFIX ex: <http://ex/>").status_code == 200
 
 
-def test_relative_iris_resolve_as_in_queries(sparql):
+def test_relative_iris_in_updates_resolve_against_the_same_base_as_in_queries(sparql):
     sparql.update("INSERT DATA { <hello> <from> 'js' }")
 
     assert sparql.ask("ASK { <hello> <from> 'js' }")
@@ -182,7 +182,7 @@ def test_response_lists_the_changed_quads_on_request(broker, request_options):
     assert result["response"]["isJson"] is False
 
 
-def test_quads_count_returns_only_the_numbers_of_changed_quads(broker):
+def test_quads_count_parameter_returns_only_the_numbers_of_added_and_removed_quads(broker):
     update = "DELETE { ?s ?p ?o } INSERT { <http://ex/n> <http://ex/p> 1 , 2 } WHERE { ?s ?p ?o }"
     params = {"quads": "count"}
     counts = [
@@ -194,14 +194,14 @@ def test_quads_count_returns_only_the_numbers_of_changed_quads(broker):
     assert counts == [{"added": 2, "removed": 1}, {"added": 0, "removed": 0}]
 
 
-def test_response_has_no_quads_by_default(broker):
+def test_update_response_does_not_list_changed_quads_by_default(broker):
     result = httpx.post(
         f"{broker.http}/update", data={"update": "INSERT DATA { <urn:a> <urn:p> 3 }"}, timeout=30
     ).json()
     assert "quads" not in result
 
 
-def test_values_block_of_forced_bindings_with_undef_is_applied(sparql):
+def test_update_with_a_trailing_values_block_inserts_each_row_except_those_with_undef(sparql):
     """SEPA's Java client puts VALUES before the last brace, with UNDEF for missing values."""
     sparql.update(
         "INSERT { ?s <http://ex/is> ?o } WHERE { ?any <http://ex/p> 'default'  "

@@ -78,7 +78,7 @@ def test_literal_with_line_breaks_stays_in_one_event(client):
     ],
     ids=["form", "direct"],
 )
-def test_query_and_dataset_can_be_posted(client, request_):
+def test_subscription_by_post_uses_the_given_query_and_default_graph(client, request_):
     client.update("INSERT DATA { <a> <p> 'default' GRAPH <http://ex/g> { <a> <p> 'g' } }")
     with EventStream(client.http, ALL, "POST", **request_) as stream:
         event = stream.next_event()
@@ -86,7 +86,7 @@ def test_query_and_dataset_can_be_posted(client, request_):
     assert values(event.notification["addedResults"]) == [{"s": "http://localhost/a", "o": "g"}]
 
 
-def test_dataset_can_be_given_in_the_url(client):
+def test_default_graph_uri_in_the_url_restricts_the_subscription_to_that_graph(client):
     graphs = {"default-graph-uri": "http://ex/g", "named-graph-uri": "http://ex/h"}
     with EventStream(client.http, ALL, params=graphs) as stream:
         stream.next_event()
@@ -274,7 +274,7 @@ def test_resume_after_the_timeout_starts_a_new_subscription(client):
         assert stream.next_event().notification["sequence"] == 0
 
 
-def test_resume_takes_over_from_a_stream_that_still_looks_open(sparql):
+def test_resuming_with_last_event_id_closes_the_old_stream_and_continues_its_subscription(sparql):
     with EventStream(sparql.http, ALL) as old:
         last = old.next_event()
         with EventStream(sparql.http, ALL, headers={"Last-Event-ID": last.id}) as new:

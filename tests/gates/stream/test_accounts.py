@@ -157,7 +157,7 @@ async def test_byte_rate_limit_rejects_next_publish_request():
 
 
 @pytest.mark.slow
-async def test_continuous_publisher_is_throttled_without_loss(monkeypatch):
+async def test_streaming_publisher_over_its_byte_rate_is_throttled_without_losing_events(monkeypatch):
     charged, charge = [], RequestBodyQuotaMeter.charge_and_throttle
     monkeypatch.setattr(
         RequestBodyQuotaMeter,
@@ -248,7 +248,7 @@ class RecordingChannel:
         self.messages.append(message)
 
 
-async def test_worker_sends_nothing_for_clients_without_limits():
+async def test_worker_process_sends_no_quota_messages_for_clients_without_limits():
     channel, asking = RecordingChannel(), FakeCalls()
     accounts = RemoteQuotaAccounts(channel, asking, LimitsConfig())
     assert accounts.charge_request("", LOOPBACK) is None
@@ -265,7 +265,7 @@ async def test_worker_sends_nothing_for_clients_without_limits():
     await asked
 
 
-async def test_slot_is_released_only_after_its_acquisition_is_confirmed():
+async def test_worker_releases_quota_only_after_the_main_process_confirmed_its_acquisition():
     channel, asking = RecordingChannel(), FakeCalls()
     accounts = RemoteQuotaAccounts(channel, asking, LimitsConfig())
     key = ("subscriptions", "c", LOOPBACK)
@@ -292,7 +292,7 @@ async def test_slot_is_released_only_after_its_acquisition_is_confirmed():
     assert reported == ["refused"]
 
 
-def test_closed_ledger_releases_all_slots_once_and_refuses_new_ones():
+def test_closing_a_workers_quota_ledger_releases_its_quota_once_and_refuses_new_requests():
     accounts, quotas = accounts_of(client_subscriptions=2)
     key = ("subscriptions", "c", None)
     ledger = WorkerQuotaLedger(quotas)

@@ -57,7 +57,7 @@ def client_of(hub, access):
     return httpx.AsyncClient(transport=httpx.ASGITransport(routed), base_url="http://here")
 
 
-async def test_directory_is_served_with_security_headers(hub):
+async def test_list_of_streams_is_served_with_security_headers(hub):
     async with client_of(hub, Access("x", frozenset({Scope.SUBSCRIBE}))) as client:
         response = await client.get("/streams", headers={"Accept": "a/b"})
         assert response.json() == ["http://here:1", "a/b", "x"]
@@ -90,7 +90,7 @@ async def test_only_administrators_create_and_remove_streams(hub):
         assert (await client.get("/streams")).status_code == 200
 
 
-async def test_stream_is_created_with_settings_and_removed(hub):
+async def test_post_creates_a_stream_with_the_given_settings_and_delete_removes_it(hub):
     settings = {"kind": "filter", "of": ["events"], "only": ["source=a"], "window_s": 1}
     async with client_of(hub, UNRESTRICTED_ACCESS) as client:
         response = await client.post("/streams", json={"name": "a"} | settings)

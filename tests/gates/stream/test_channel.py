@@ -59,7 +59,7 @@ def test_messages_are_decoded_for_any_chunk_size(size):
         SparqlSyntaxError("no", line=1, column=2),
     ],
 )
-def test_errors_keep_class_and_attributes_across_channel(error):
+def test_errors_sent_between_processes_keep_their_class_and_attributes(error):
     received = []
     WorkerChannel(received.append, lambda: None).data_received(
         pack_message(WorkerCallResponse(1, None, SerializedError.from_error(error)))
@@ -75,7 +75,7 @@ def test_errors_keep_class_and_attributes_across_channel(error):
     assert str(results) == "no"
 
 
-async def test_calls_resolve_in_any_order_and_fail_on_disconnect():
+async def test_calls_to_the_main_process_accept_replies_in_any_order_and_fail_on_disconnect():
     here, there = socket.socketpair()
     loop = asyncio.get_running_loop()
     lost = []
@@ -104,7 +104,7 @@ async def test_calls_resolve_in_any_order_and_fail_on_disconnect():
     assert isinstance(EngineError("x"), BrokerError)
 
 
-async def test_channel_records_when_peer_stops_reading():
+async def test_worker_channel_is_marked_as_paused_while_the_other_process_does_not_read():
     here, there = socket.socketpair()
     channel = WorkerChannel(lambda _: None, lambda: None)
     await asyncio.get_running_loop().create_unix_connection(lambda: channel, sock=here)

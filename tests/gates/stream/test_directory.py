@@ -37,7 +37,7 @@ def catalogue(feeds, loop, access=UNRESTRICTED_ACCESS, accept="application/ld+js
     return json.loads(body)
 
 
-def test_directory_is_a_dcat_catalog_in_json_ld(loop):
+def test_list_of_streams_is_a_dcat_catalog_in_json_ld(loop):
     feeds = feeds_of(loop, "events", title="What happens")
     feeds["events"].accept_events(
         [item(f"e{number}", source_id=f"s{number % 2}") for number in range(6)], "us"
@@ -66,7 +66,7 @@ def test_directory_is_a_dcat_catalog_in_json_ld(loop):
     assert {row["i"].value for row in sensors} == {"s0", "s1"}
 
 
-def test_rate_and_sources_come_from_history(loop):
+def test_list_of_streams_reports_event_rate_and_event_sources_from_recent_history(loop):
     feeds = feeds_of(loop, "events")
     stream, directory = feeds["events"], StreamListRenderer(feeds, loop.wall)
 
@@ -85,7 +85,7 @@ def test_rate_and_sources_come_from_history(loop):
     assert told()["tw:itemsPerSecond"] == 0
 
 
-def test_sources_are_sampled_from_newest_events(loop):
+def test_list_of_streams_names_only_the_sources_of_the_newest_events(loop):
     feeds = feeds_of(loop, "events", history_items=10_000)
     items = [item(f"e{number}", source_id="old" if number < 1000 else "new") for number in range(6000)]
     feeds["events"].accept_events(items, "us")
@@ -94,7 +94,7 @@ def test_sources_are_sampled_from_newest_events(loop):
     assert [each["dct:identifier"] for each in described["sosa:madeBySensor"]] == ["new"]
 
 
-def test_overlay_stream_links_to_each_tracker(loop):
+def test_replicated_stream_is_listed_with_a_link_to_each_relay_discovery_server(loop):
     feeds = feeds_of(loop, "a.b", overlay=True) | feeds_of(loop, "c")
     trackers = ("http://t.example:8003", "https://u.example/")
     body, _ = StreamListRenderer(feeds, loop.wall, trackers).render(BASE, "", UNRESTRICTED_ACCESS)

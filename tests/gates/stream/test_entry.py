@@ -14,7 +14,7 @@ def batch_of(*numbers):
     )
 
 
-def test_native_encoding_has_no_separator_between_events():
+def test_batch_in_ztreamy_format_has_no_separator_between_events():
     batch = batch_of(1, 2)
     assert batch.ztreamy_format_bytes == encode_event(batch.entries[0].event) + encode_event(
         batch.entries[1].event
@@ -38,7 +38,7 @@ def test_batch_encodings_are_cached():
     assert batch.ldjson_bytes is batch.ldjson_bytes
 
 
-def test_after_returns_entries_beyond_a_number():
+def test_slicing_a_batch_after_an_event_number_returns_only_later_events():
     batch = batch_of(4, 5, 6)
     assert batch.slice_after_event_number(3) is batch
     assert ids(batch.slice_after_event_number(4)) == ["e5", "e6"]

@@ -32,7 +32,7 @@ def received_after_joining(last_seen, limit=None):
     return ids(first), [ids(batch.slice_after_event_number(position)) for batch in reader.batches]
 
 
-def test_stream_implements_feed_protocol():
+def test_stream_is_assignable_to_the_feed_type_and_exposes_its_name():
     stream: Feed = stream_of(SteppedLoop())
     assert stream.name == "events"
 
@@ -41,18 +41,18 @@ def test_consumer_without_last_seen_starts_with_next_whole_batch():
     assert received_after_joining(None) == ([], [["e4", "e5", "e6"]])
 
 
-def test_consumer_with_last_seen_gets_replay_then_pending_events():
+def test_resuming_consumer_gets_missed_events_then_those_waiting_for_the_next_batch():
     assert received_after_joining("e1") == (["e2", "e3"], [["e4", "e5", "e6"]])
     assert received_after_joining("unknown") == (["e1", "e2", "e3"], [["e4", "e5", "e6"]])
     assert received_after_joining(None, 1) == (["e3"], [["e4", "e5", "e6"]])
 
 
-def test_pending_event_already_seen_is_not_repeated():
+def test_resuming_consumer_is_not_resent_an_event_it_saw_before_its_batch_was_sent():
     assert received_after_joining("e4") == ([], [["e5", "e6"]])
     assert received_after_joining("e3", 0) == ([], [["e4", "e5", "e6"]])
 
 
-def test_priority_replay_includes_pending_events():
+def test_replay_for_an_unbatched_consumer_includes_events_waiting_for_the_next_batch():
     """Ztreamy's relays lose these events when they reconnect."""
     loop, stream = busy_stream()
     first, position = join_now(stream, "e2", None)
@@ -63,7 +63,7 @@ def test_priority_replay_includes_pending_events():
     assert [ids(batch.slice_after_event_number(position)) for batch in reader.now] == [["e6"]]
 
 
-def test_priority_join_during_publish_gets_no_duplicates():
+def test_unbatched_consumer_that_connects_during_a_publish_gets_no_duplicates():
     loop, stream = busy_stream()
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("e6")], "us")

@@ -11,7 +11,7 @@ from triplewire.broker.errors import Forbidden
 from triplewire.gates.stream.feed import FeedWrapper, ReadOnlyDerivedFeed
 
 
-def test_wrapper_delegates_to_wrapped_feed():
+def test_stream_wrapper_delegates_attributes_publishing_and_listeners_to_its_stream():
     loop = SteppedLoop()
     stream = stream_of(loop)
     feed = FeedWrapper(stream)
@@ -28,7 +28,7 @@ def test_wrapper_delegates_to_wrapped_feed():
     assert (feed.closed, reader.closed) == (True, 1)
 
 
-def test_derived_feed_rejects_publishing():
+def test_publishing_to_a_stream_derived_from_other_streams_is_forbidden():
     stream = stream_of(SteppedLoop(), kind="join", of=("a",))
     with pytest.raises(Forbidden, match="events: it is a join"):
         asyncio.run(ReadOnlyDerivedFeed(stream).publish([item("e1")], "us"))

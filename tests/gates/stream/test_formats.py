@@ -14,7 +14,7 @@ ITEMS = [item("1", b"two\r\nlines"), create_command_event(HEARTBEAT_COMMAND, "al
 BATCH = StreamEntryBatch("events", tuple(StreamEntry(n, each, 0.0) for n, each in enumerate(ITEMS, 1)))
 
 
-def test_native_format_concatenates_events():
+def test_batch_encoded_in_ztreamy_format_parses_back_into_the_same_events():
     assert EventReader().feed(ZTREAMY_WIRE_FORMAT.encode_batch(BATCH)) == ITEMS
 
 
@@ -24,7 +24,7 @@ def test_ldjson_format_has_one_crlf_line_per_event():
     assert rest == b""
 
 
-def test_sse_format_uses_event_ids_and_comments_for_heartbeats():
+def test_sse_format_gives_each_event_its_id_and_encodes_heartbeats_as_comments():
     first, alive, last, rest = SSE_FORMAT.encode_batch(BATCH).decode().split("\n\n")
     assert first.startswith("id: 1\ndata: {")
     assert json.loads(first.split("data: ")[1])["Body"] == "two\r\nlines"

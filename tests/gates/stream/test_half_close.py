@@ -73,12 +73,12 @@ async def test_half_close_delivers_last_response_on_uvloop():
     await check_last_response_arrives()
 
 
-async def test_half_close_tolerates_reset_on_asyncio():
+async def test_half_closing_a_connection_reset_by_the_client_raises_no_error_on_asyncio():
     await check_reset_connection_is_dropped()
 
 
 @on_uvloop
-async def test_half_close_tolerates_reset_on_uvloop():
+async def test_half_closing_a_connection_reset_by_the_client_raises_no_error_on_uvloop():
     await check_reset_connection_is_dropped()
 
 
@@ -94,7 +94,7 @@ class TlsTransport:
         self.closed = True
 
 
-def test_tls_connection_is_closed_fully():
+def test_tls_connection_is_closed_fully_because_it_cannot_be_half_closed():
     transport = TlsTransport()
     half_close(transport)
     assert transport.closed

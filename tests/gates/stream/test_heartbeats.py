@@ -34,7 +34,7 @@ HEARTBEAT_HEADER = "triplewire-sign-of-life"
         ("priority", "Accept: */*"),
     ],
 )
-async def test_response_head_announces_heartbeat_interval(method, access, header):
+async def test_response_header_announces_the_heartbeat_interval(method, access, header):
     async with serving() as port:
         client = await port.request(method, f"/events/{access}", header)
         assert client.headers[HEARTBEAT_HEADER] == "301"
@@ -48,7 +48,7 @@ async def test_websocket_handshake_announces_heartbeat_interval():
         assert socket.response.headers[HEARTBEAT_HEADER] == "301"
 
 
-async def test_workers_announce_same_heartbeat_interval():
+async def test_worker_processes_announce_the_same_heartbeat_interval_as_the_main_process():
     async with working(1) as port:
         assert (await port.follow("/events/stream")).headers[HEARTBEAT_HEADER] == "301"
         assert (await port.follow("/events/stream?source=a")).headers[HEARTBEAT_HEADER] == "602"
@@ -62,7 +62,7 @@ async def test_filtered_stream_announces_double_heartbeat_interval():
         assert (await port.request("GET", "/events/stream")).headers[HEARTBEAT_HEADER] == "301"
 
 
-async def test_filtered_consumer_gets_heartbeats_while_other_events_flow():
+async def test_filtered_consumer_gets_heartbeats_while_only_non_matching_events_are_published():
     async with serving({"window_most_s": 0.0}) as port:
         port.stream._idle_before_heartbeat_s = 0.05
         port.server._get_filtered_feed = FilteredFeedCache(port.server.config, Config().limits).get_feed
@@ -83,7 +83,7 @@ async def test_long_poll_announces_no_heartbeat_interval():
         assert (client.status, client.headers.get(HEARTBEAT_HEADER)) == (200, None)
 
 
-def test_heartbeat_interval_is_zero_if_disabled_and_otherwise_includes_window():
+def test_heartbeat_interval_is_idle_time_plus_batching_delay_or_zero_if_disabled():
     loop = SteppedLoop()
     assert stream_of(loop, silence_s=0.0).heartbeat_interval_s == 0
     assert stream_of(loop, silence_s=10.0, window_s=3.0).heartbeat_interval_s == 13
@@ -135,7 +135,9 @@ def test_idle_time_never_exceeds_announced_heartbeat_interval(silence_s, least_s
         (False, 0.0, 10.0, 0.0),
     ],
 )
-def test_overlay_stream_uses_shorter_nonzero_heartbeat_setting(overlay, everywhere_s, overlay_s, silence_s):
+def test_replicated_stream_uses_the_shorter_nonzero_of_general_and_relay_heartbeat_interval(
+    overlay, everywhere_s, overlay_s, silence_s
+):
     config = Config(
         stream=StreamGateConfig(heartbeat_s=everywhere_s), relay=RelayConfig(sign_of_life_s=overlay_s)
     )
@@ -144,7 +146,7 @@ def test_overlay_stream_uses_shorter_nonzero_heartbeat_setting(overlay, everywhe
 
 @pytest.mark.parametrize("workers", [0, 1])
 @pytest.mark.slow
-async def test_isolated_stream_ends_responses_and_returns_503(workers):
+async def test_stream_cut_off_from_other_relays_ends_responses_and_returns_503_until_reconnected(workers):
     select = FilteredFeedCache(StreamGateConfig(), Config().limits).get_feed
     async with working(workers) if workers else serving(select=select) as port:
         stream, there = port.stream, True

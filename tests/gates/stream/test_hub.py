@@ -60,7 +60,7 @@ async def hub_of(broker):
         await hub.close()
 
 
-async def test_hub_creates_every_kind_of_stream_in_dependency_order(hub_of, broker):
+async def test_configured_streams_of_every_kind_are_created_in_dependency_order(hub_of, broker):
     hub = hub_of(
         alarms=StreamConfig(kind="filter", of=("both",), only=("event-type=alarm",)),
         both=StreamConfig(kind="join", of=("events", "more")),
@@ -88,7 +88,9 @@ async def test_hub_creates_every_kind_of_stream_in_dependency_order(hub_of, brok
     await until(lambda: len(hub.feeds_by_stream_name["answers"].history) == 2)
 
 
-async def test_published_and_derived_streams_can_be_stored(hub_of, broker):
+async def test_rdf_events_of_published_and_filtered_streams_are_stored_in_their_configured_graphs(
+    hub_of, broker
+):
     hub = hub_of(
         events=StreamConfig(store_graph="urn:g"),
         alarms=StreamConfig(kind="filter", of=("events",), only=("event-type=alarm",), store_graph="urn:h"),
@@ -125,7 +127,7 @@ async def test_persistent_stream_is_restored_after_restart(hub_of, tmp_path):
     assert (await again.feeds_by_stream_name["events"].publish([item("e3")], "us")).last_event_number == 3
 
 
-async def test_close_drains_derived_streams_and_store(hub_of, broker):
+async def test_shutdown_first_delivers_pending_events_to_derived_streams_and_the_rdf_store(hub_of, broker):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",), store_graph="urn:g"))
     copy = hub.feeds_by_stream_name["copy"]
     ended = []
@@ -178,20 +180,22 @@ async def test_streams_are_added_and_removed_at_run_time(hub_of):
         ("a", {"kind": "filter", "of": ("events",), "only": ("x",)}, "expected kind=value"),
     ],
 )
-async def test_invalid_runtime_stream_is_rejected(hub_of, name, settings, told):
+async def test_adding_a_stream_with_invalid_name_or_settings_at_run_time_is_rejected(
+    hub_of, name, settings, told
+):
     hub = hub_of(events=StreamConfig())
     with pytest.raises(RequestError, match=told):
         hub.add_stream(name, StreamConfig(**settings))
     assert set(hub.feeds_by_stream_name) == {"events"}
 
 
-async def test_runtime_relay_stream_is_allowed_with_authentication(hub_of):
+async def test_stream_mirroring_a_remote_url_can_be_added_at_run_time_if_security_is_enabled(hub_of):
     hub = hub_of(security=True, events=StreamConfig())
     hub.add_stream("a", StreamConfig(kind="relay", url="http://127.0.0.1:9/y"))
     await until(lambda: hub.health()["of"]["a"]["trouble"])
 
 
-async def test_stream_beyond_limit_is_rejected(hub_of):
+async def test_adding_a_stream_beyond_the_maximum_number_of_streams_is_rejected(hub_of):
     hub = hub_of(most=2, events=StreamConfig())
     hub.add_stream("a", StreamConfig())
     with pytest.raises(MalformedRequest, match=r"stream\.streams"):
@@ -203,7 +207,9 @@ async def test_invalid_stream_setting_fails_startup(hub_of):
         hub_of(a=StreamConfig(kind="relay", url="nonsense"))
 
 
-async def test_failed_source_is_restarted(hub_of, monkeypatch):
+async def test_task_that_fills_a_derived_stream_is_restarted_after_an_error_without_losing_events(
+    hub_of, monkeypatch
+):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",)))
     monkeypatch.setattr("triplewire.gates.stream.hub._FAILED_TASK_RESTART_DELAY_S", 0.01)
     source = hub._streams_by_name["copy"].event_source
@@ -239,7 +245,7 @@ async def carried(broker):
     await hub.close()
 
 
-async def test_overlay_stream_replicates_local_events_and_stores_remote_ones(carried, broker):
+async def test_replicated_stream_sends_local_events_to_other_relays_and_stores_theirs(carried, broker):
     hub, carrier = carried
     assert set(carrier.sinks) == {"news", "more"}
     assert carrier.told == [("more", 1)]
@@ -260,7 +266,7 @@ async def test_overlay_stream_replicates_local_events_and_stores_remote_ones(car
 
 
 @pytest.mark.parametrize("endpoint", ["", "http://127.0.0.1:9"])
-async def test_overlay_stream_with_remote_store_logs_warning(broker, endpoint, caplog):
+async def test_replicated_stream_stored_in_a_remote_sparql_endpoint_logs_a_warning(broker, endpoint, caplog):
     """Such a stream has nowhere to keep its checkpoint."""
     config = Config(
         relay=RelayConfig(trackers=("http://127.0.0.1:9",)),
@@ -274,7 +280,7 @@ async def test_overlay_stream_with_remote_store_logs_warning(broker, endpoint, c
     await hub.close()
 
 
-async def test_only_overlay_streams_report_unreachable_relays(carried):
+async def test_only_replicated_streams_report_that_other_relays_are_unreachable(carried):
     hub, carrier = carried
     carrier.there = False
     streams = {name: held.stream for name, held in hub._streams_by_name.items()}
@@ -288,7 +294,7 @@ async def test_only_overlay_streams_report_unreachable_relays(carried):
     assert streams["more"].are_other_relays_reachable()
 
 
-async def test_health_reports_conflicts_missed_events_and_history_errors(hub_of, tmp_path):
+async def test_health_reports_event_id_conflicts_unstored_events_and_history_write_errors(hub_of, tmp_path):
     hub = hub_of(data=tmp_path, events=StreamConfig(keep=True, store_graph="urn:g"), more=StreamConfig())
     await hub.feeds_by_stream_name["events"].publish([item("e1"), item("e1", b"")], "us")
     health = hub.health()
@@ -337,7 +343,7 @@ async def test_stream_name_is_reserved_until_removal_completes(carried):
     assert "news" in hub.feeds_by_stream_name
 
 
-async def test_leaving_overlays_rejects_publishers_but_keeps_streams_open(carried):
+async def test_disconnecting_from_other_relays_rejects_publishers_but_keeps_streams_open(carried):
     hub, carrier = carried
     await hub.disconnect_from_relays()
     assert sorted(carrier.dropped) == ["more", "news"]

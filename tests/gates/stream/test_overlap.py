@@ -39,7 +39,7 @@ async def publish_sample_events(port):
         ("/events/stream", "Last-Event-ID: 3"),
     ],
 )
-async def test_overlap_replays_earlier_events_then_continues_live(path, header):
+async def test_overlap_parameter_replays_events_before_the_last_seen_one_then_continues_live(path, header):
     async with serving() as port:
         await publish_sample_events(port)
         query = SEEN if "Last-Event-ID" not in header else "last-seen=1&overlap=10"
@@ -51,7 +51,7 @@ async def test_overlap_replays_earlier_events_then_continues_live(path, header):
         assert consumer.nothing_more()
 
 
-async def test_overlap_works_for_ldjson_sse_websocket_and_long_poll():
+async def test_overlap_parameter_replays_earlier_events_in_ldjson_sse_websocket_and_long_poll():
     async with serving() as port:
         await publish_sample_events(port)
         lines = await port.follow(f"/events/stream?{SEEN}", "Accept: application/x-ldjson")
@@ -73,7 +73,7 @@ async def test_overlap_works_for_ldjson_sse_websocket_and_long_poll():
         assert [each["Event-Id"] for each in json.loads(await poll.body())] == ["1", "2", "3", "4", "5"]
 
 
-async def test_overlap_parameter_is_not_passed_to_filter():
+async def test_overlap_url_parameter_is_not_treated_as_an_event_filter():
     chosen = []
 
     def select(feed, conditions):
@@ -88,7 +88,7 @@ async def test_overlap_parameter_is_not_passed_to_filter():
         assert chosen == [(("source", "src-1"),)]
 
 
-async def test_overlap_header_reports_covered_seconds():
+async def test_response_header_reports_how_many_seconds_before_the_last_seen_event_are_replayed():
     async with serving() as port:
         await publish_sample_events(port)
         for query, reported in (
@@ -106,7 +106,7 @@ async def test_overlap_header_reports_covered_seconds():
         assert "overlap" in (await client.error())["error_description"]
 
 
-async def test_unknown_last_seen_with_overlap_replays_whole_history():
+async def test_unknown_last_seen_id_replays_the_whole_history_despite_an_overlap_parameter():
     async with serving() as port:
         await publish_sample_events(port)
         consumer = await port.follow("/events/stream?last-seen=none&overlap=1")
@@ -114,7 +114,7 @@ async def test_unknown_last_seen_with_overlap_replays_whole_history():
 
 
 @pytest.mark.parametrize("access", ["stream", "compressed", "priority"])
-async def test_unknown_last_seen_with_away_replays_only_recent_events(access):
+async def test_unknown_last_seen_id_replays_only_the_seconds_that_the_consumer_says_it_was_away(access):
     async with serving() as port:
         await publish_sample_events(port)
         history = port.stream.history
@@ -128,7 +128,7 @@ async def test_unknown_last_seen_with_away_replays_only_recent_events(access):
         assert [each.event_id for each in results] == ["5"]
 
 
-async def test_overlap_works_through_workers():
+async def test_worker_processes_replay_events_before_the_last_seen_one_if_overlap_is_requested():
     async with working(2) as port:
         await publish_sample_events(port)
         for _ in range(6):

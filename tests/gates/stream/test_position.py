@@ -47,7 +47,7 @@ def poll_ids_after(stream, seen, **headers):
 
 @pytest.mark.parametrize("access", ["stream", "priority", "compressed"])
 @pytest.mark.parametrize("before", [(), ("ä/1 %41?",)])
-def test_position_header_resumes_without_loss_or_duplicates(stream, access, before):
+def test_resuming_from_the_position_response_header_loses_and_repeats_no_events(stream, access, before):
     names = [f"{access} {name}" for name in before]
     publish(stream, *names)
     position, _ = connect_briefly(stream, access)
@@ -57,7 +57,7 @@ def test_position_header_resumes_without_loss_or_duplicates(stream, access, befo
         assert len(poll_ids_after(stream, unquote(position))) == 1, "nothing comes twice"
 
 
-def test_event_source_gets_position_as_id_of_empty_event(stream):
+def test_sse_response_starts_with_an_empty_event_whose_id_can_be_used_to_resume(stream):
     publish(stream, "known")
     _, first = connect_briefly(stream, accept="text/event-stream")
     assert first.startswith("id: alive:")
@@ -67,14 +67,14 @@ def test_event_source_gets_position_as_id_of_empty_event(stream):
     assert poll_ids_after(stream, "", **{"Last-Event-ID": seen}) == ["for the browser"]
 
 
-def test_empty_long_poll_reports_position(stream):
+def test_long_poll_without_events_returns_a_position_header_to_resume_from(stream):
     publish(stream, "polled before")
     answer = httpx.get(f"{stream.url}/long-polling?non-blocking=1", timeout=30)
     publish(stream, "between two polls")
     assert poll_ids_after(stream, unquote(answer.headers["Triplewire-Position"])) == ["between two polls"]
 
 
-def test_stream_consumer_saves_position_before_first_event(stream, tmp_path):
+def test_client_closed_before_its_first_event_resumes_from_its_state_file_without_loss(stream, tmp_path):
     publish(stream, "long ago")
     state = tmp_path / "seen"
     with StreamConsumer(stream.url, state=state) as first:

@@ -51,20 +51,20 @@ def test_last_seen_and_limit_are_parsed_and_empty_means_absent(query, last_seen,
     ("overlap", "seconds"),
     [("", None), ("0", 0.0), ("10", 10.0), ("2.5", 2.5), ("61", 60.0), ("9" * 9, 60.0)],
 )
-def test_overlap_is_parsed_and_capped_at_60_seconds(overlap, seconds):
+def test_overlap_url_parameter_is_parsed_as_seconds_and_capped_at_60(overlap, seconds):
     assert request(query=f"last-seen=x&overlap={overlap}").replay_parameters() == ("x", None, seconds, None)
 
 
 @pytest.mark.parametrize(
     ("away", "seconds"), [("", None), ("0", 0.0), ("2.5", 2.5), ("86400", 86400.0), ("9" * 9, 999_999_999.0)]
 )
-def test_away_is_parsed_as_seconds(away, seconds):
+def test_away_url_parameter_is_parsed_as_seconds(away, seconds):
     assert request(query=f"last-seen=x&away={away}").replay_parameters() == ("x", None, None, seconds)
 
 
 @pytest.mark.parametrize("name", ["overlap", "away"])
 @pytest.mark.parametrize("seconds", ["-1", "x", "nan", "inf", "1e3", "1.", ".5", "٣", "1,5", "9" * 10])
-def test_invalid_number_of_seconds_is_rejected(name, seconds):
+def test_overlap_or_away_parameter_that_is_not_a_number_of_seconds_is_rejected(name, seconds):
     """Ignoring it could lose events."""
     with pytest.raises(MalformedRequest, match=f"{name} must be a number of seconds"):
         request(query=f"{name}={seconds}").replay_parameters()
@@ -76,13 +76,13 @@ def test_last_event_id_header_overrides_last_seen():
 
 
 @pytest.mark.parametrize("limit", ["-1", "x", "1.5", "٣", "9" * 20])
-def test_non_numeric_limit_raises_not_found(limit):
+def test_invalid_past_events_limit_parameter_raises_not_found(limit):
     """Ztreamy responds with 404."""
     with pytest.raises(NotFound):
         request(query=f"past-events-limit={limit}").replay_parameters()
 
 
-def test_filter_parameters_exclude_protocol_parameters():
+def test_url_parameters_for_resuming_and_polling_are_not_treated_as_event_filters():
     asked = request(query="source=a&last-seen=1&overlap=5&away=9&source=b&non-blocking=1&event-type=T")
     assert asked.filter_parameters() == (("source", "a"), ("source", "b"), ("event-type", "T"))
     assert asked.is_non_blocking_poll
@@ -105,7 +105,7 @@ def test_accept_header_selects_wire_format(accept, form):
     assert request(accept=accept).requested_wire_format() is form
 
 
-def test_long_poll_negotiates_json_and_gzip():
+def test_request_accepts_json_or_gzip_only_if_its_accept_headers_ask_for_it():
     assert request(accept="application/json, text/javascript, */*; q=0.01").accepts_json
     assert not request(accept="*/*").accepts_json
     assert request(accept_encoding="gzip").accepts_gzip

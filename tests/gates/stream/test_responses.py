@@ -41,7 +41,7 @@ def test_chunk_has_hex_length_and_empty_data_gives_no_chunk():
     assert encode_http_chunk(b"") == b""
 
 
-def test_stream_head_has_expected_headers():
+def test_streaming_response_headers_declare_encoding_allow_cors_and_forbid_caching():
     status, headers, body = parsed(
         build_streaming_response_head(ZTREAMY_WIRE_FORMAT, deflate=True, chunked=True)
     )
@@ -63,7 +63,7 @@ def test_stream_head_has_expected_headers():
     )
 
 
-def test_header_is_appended_to_encoded_head():
+def test_adding_a_header_to_an_encoded_response_keeps_its_other_headers():
     head = build_streaming_response_head(ZTREAMY_WIRE_FORMAT, deflate=False, chunked=True)
     status, headers, body = parsed(add_header(head, "X-One", "2"))
     assert (status, headers.pop("X-One"), body) == (200, "2", b"")
@@ -87,7 +87,9 @@ def test_header_is_appended_to_encoded_head():
         (TooManyRequests("x"), 503, "Retry-After", "1"),
     ],
 )
-def test_error_response_has_expected_status_header_and_body(error, status, header, value):
+def test_error_response_has_the_errors_status_and_headers_and_a_json_body_only_below_500(
+    error, status, header, value
+):
     actual_status, headers, body = parsed(build_error_response(error))
     assert actual_status == status
     if status < 500:
@@ -105,7 +107,7 @@ def error_object(error, status):
 
 
 @pytest.mark.parametrize(("error", "status"), [(Overloaded("x"), 503), (TooManyRequests("x"), 429)])
-def test_publishers_get_429_and_error_bodies(error, status):
+def test_publisher_gets_429_for_rate_limits_and_503_for_overload_with_a_json_body(error, status):
     actual_status, _, body = parsed(build_error_response(error, publishing=True))
     assert (actual_status, json.loads(body)) == (status, error_object(error, status))
 

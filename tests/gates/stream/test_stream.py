@@ -28,7 +28,7 @@ def loop():
     return SteppedLoop()
 
 
-def test_stream_adds_its_id_and_a_missing_timestamp(loop):
+def test_accepted_event_gets_the_streams_id_appended_and_a_timestamp_if_it_has_none(loop):
     stream = stream_of(loop)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("e1", aggregator_ids=("relay-1",))], "us")
@@ -46,7 +46,7 @@ def test_publishers_timestamp_is_preserved(loop):
     assert stream.history.select_events_to_replay("?").entries[0].event.timestamp == "yesterday"
 
 
-def test_without_window_events_are_sent_in_next_iteration(loop):
+def test_without_batching_delay_events_are_sent_in_the_next_event_loop_iteration(loop):
     stream = stream_of(loop, window_s=0.0)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("e1")], "us")
@@ -58,7 +58,7 @@ def test_without_window_events_are_sent_in_next_iteration(loop):
     assert [ids(batch) for batch in reader.now] == [["e1", "e2"], ["e3"]]
 
 
-def test_window_combines_events_that_arrive_close_together(loop):
+def test_events_that_arrive_within_the_batching_window_are_sent_as_one_batch(loop):
     stream = stream_of(loop, window_s=0.5, window_most_s=0.5)
     reader = BatchRecorder(stream, loop)
     for event_id in ("e1", "e2", "e3"):
@@ -78,7 +78,7 @@ def test_window_combines_events_that_arrive_close_together(loop):
     assert [ids(batch) for batch in reader.now] == [["e1"], ["e2"], ["e3"], ["e4"], ["e5"]]
 
 
-def test_window_adapts_to_reported_send_time(loop):
+def test_batching_delay_grows_after_a_slow_send_and_shrinks_again_afterwards(loop):
     stream = stream_of(loop, window_s=0.0, window_most_s=1.0)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("e1")], "us")
@@ -95,7 +95,7 @@ def test_window_adapts_to_reported_send_time(loop):
     assert stream.batching_window.batch_period_s < 1e-6
 
 
-def test_window_counts_time_of_all_listeners(loop):
+def test_batching_delay_is_based_on_the_total_time_that_all_listeners_take(loop):
     stream = stream_of(loop, window_s=0.0, window_most_s=1.0)
     for seconds in (0.05, 0.1):
 
@@ -109,7 +109,7 @@ def test_window_counts_time_of_all_listeners(loop):
 
 
 @pytest.mark.parametrize(("count", "body"), [(MAX_BATCH_EVENTS, b""), (5, bytes(MAX_BATCH_BYTES // 5))])
-def test_full_batch_is_sent_before_window_ends(loop, count, body):
+def test_full_batch_is_sent_without_waiting_for_the_batching_delay(loop, count, body):
     stream = stream_of(loop, window_s=60.0, window_most_s=60.0)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("first")], "us")
@@ -121,7 +121,7 @@ def test_full_batch_is_sent_before_window_ends(loop, count, body):
     assert len(reader.batches[1]) == count
 
 
-def test_window_applies_again_after_full_batch(loop):
+def test_batching_delay_applies_again_after_a_full_batch_was_sent_early(loop):
     stream = stream_of(loop, window_s=60.0, window_most_s=60.0)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("first")], "us")
@@ -150,7 +150,7 @@ def test_publish_returns_before_listeners_are_notified(loop):
     assert reader.heard == reader.heard_now == ["e1"]
 
 
-def test_duplicate_ids_are_dropped_and_counted_in_receipt(loop):
+def test_events_with_duplicate_ids_are_dropped_and_counted_in_the_publish_result(loop):
     stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
     reader = BatchRecorder(stream, loop)
     assert stream.accept_events([item("e1"), item("e2"), item("e1")], "us") == (2, 1, 0, 2)
@@ -174,7 +174,7 @@ def test_all_listeners_receive_events_in_same_order(loop):
     assert readers[0].batches[-1] is readers[2].batches[-1]
 
 
-def test_event_with_streams_own_id_is_dropped_as_loop(loop):
+def test_event_that_already_passed_through_this_stream_is_dropped_as_a_loop(loop):
     stream = stream_of(loop)
     reader = BatchRecorder(stream, loop)
     receipt = stream.accept_events([item("e1", aggregator_ids=("a", "stream-1", "b")), item("e2")], "relay")
@@ -185,7 +185,7 @@ def test_event_with_streams_own_id_is_dropped_as_loop(loop):
 
 
 @pytest.mark.parametrize("name", [HEARTBEAT_COMMAND, SOURCE_STARTED_COMMAND, SOURCE_FINISHED_COMMAND])
-def test_allowed_commands_are_delivered_like_events(loop, name):
+def test_heartbeat_and_source_started_or_finished_commands_are_delivered_like_events(loop, name):
     stream = stream_of(loop)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([create_command_event(name, "c1", "src-1")], "us")
@@ -194,7 +194,7 @@ def test_allowed_commands_are_delivered_like_events(loop, name):
     assert (stream.history.find_entry_by_event_id("c1") is None) == (name == HEARTBEAT_COMMAND)
 
 
-def test_stream_finished_command_rejects_whole_request(loop):
+def test_publish_containing_a_stream_finished_command_is_rejected_entirely(loop):
     stream = stream_of(loop)
     with pytest.raises(Forbidden, match="Stream-Finished"):
         stream.accept_events([item("e1"), create_command_event(STREAM_FINISHED_COMMAND, "c1", "src-1")], "us")
@@ -240,7 +240,7 @@ def test_idle_stream_sends_repeated_heartbeats(loop):
     assert reader.batches[-1].first_event_number == 4
 
 
-def test_heartbeat_id_lets_another_relay_resume(loop):
+def test_heartbeat_id_can_be_used_to_resume_on_another_server_with_the_same_events(loop):
     stream, other = stream_of(loop, silence_s=60.0), stream_of(loop)
     reader = BatchRecorder(stream, loop)
     for each in (stream, other):
@@ -253,7 +253,7 @@ def test_heartbeat_id_lets_another_relay_resume(loop):
     assert ids(stream.history.select_events_to_replay(heartbeat.event.event_id).entries) == []
 
 
-def test_heartbeats_are_suspended_while_overlay_is_unreachable(loop):
+def test_heartbeats_are_suspended_while_other_relays_are_unreachable(loop):
     stream = stream_of(loop, silence_s=60.0)
     is_reachable = True
     stream.are_other_relays_reachable = lambda: is_reachable
@@ -271,7 +271,7 @@ def test_heartbeats_are_suspended_while_overlay_is_unreachable(loop):
     assert len(reader.batches) == 2
 
 
-def test_stream_becomes_isolated_after_three_missed_heartbeats(loop, caplog):
+def test_stream_counts_as_cut_off_after_other_relays_are_unreachable_for_three_heartbeats(loop, caplog):
     streams = [stream_of(loop, silence_s=silence_s) for silence_s in (10.0, 0.0)]
     stream, silent = streams
     is_reachable = False
@@ -315,7 +315,7 @@ def test_no_heartbeat_without_listeners_or_if_disabled(loop):
     assert reader.heard == []
 
 
-def test_pending_event_suppresses_heartbeat(loop):
+def test_no_heartbeat_is_sent_while_an_event_waits_for_its_batch(loop):
     stream = stream_of(loop, window_s=100.0, window_most_s=100.0, silence_s=60.0)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("e1")], "us")
@@ -361,7 +361,7 @@ def test_stream_counts_accepted_events_and_batches(loop):
     assert (stream.event_counters.taken, stream.event_counters.batches) == (6, 3)
 
 
-def test_persistent_stream_keeps_id_numbering_and_duplicates_after_restart(loop, tmp_path):
+def test_persistent_stream_keeps_its_id_numbering_and_duplicate_detection_after_restart(loop, tmp_path):
     config = StreamConfig(keep=True)
     stream = open_stream("events", config, loop, folder=tmp_path)
     stream.accept_events([item("e1"), item("e2")], "us")

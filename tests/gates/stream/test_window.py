@@ -22,7 +22,7 @@ def test_first_event_after_quiet_period_is_due_immediately():
     assert window.next_batch_due_at(99.0) == 10.5
 
 
-def test_event_after_multi_event_batch_waits_minimum_period():
+def test_event_after_a_batch_of_several_events_waits_the_minimum_batching_delay():
     window = BatchingWindow(0.5, 1.0)
     window.record_batch_sent(10.0, 3)
     assert window.next_batch_due_at(10.1) == 10.6
@@ -34,7 +34,7 @@ def test_event_after_multi_event_batch_waits_minimum_period():
 
 
 @pytest.mark.parametrize(("rate", "most"), [(4, 1.5), (40, 2.0)])
-def test_window_sends_fewer_batches_than_fixed_tick(rate, most):
+def test_adaptive_batching_sends_fewer_batches_than_a_fixed_interval_timer(rate, most):
     """A tick of 0.5 s sends 1.73 and 2 batches per second at these rates."""
     rng = random.Random(1)
     window, now, batches, waiting, due = BatchingWindow(0.5, 0.5), 0.0, 0, 0, math.inf
@@ -50,21 +50,21 @@ def test_window_sends_fewer_batches_than_fixed_tick(rate, most):
     assert batches / now < most
 
 
-def test_zero_minimum_adds_no_delay_without_load():
+def test_batching_with_a_minimum_delay_of_zero_adds_no_delay_without_load():
     window = BatchingWindow(0.0, 1.0)
     window.record_batch_sent(10.0, 1)
     assert window.next_batch_due_at(10.1) == 10.0
     assert window.batch_period_s == 0.0
 
 
-def test_slow_write_lengthens_period_immediately():
+def test_slow_send_immediately_lengthens_the_delay_before_the_next_batch():
     window = BatchingWindow(0.0, 1.0)
     window.record_batch_sent(10.0, 1)
     window.record_batch_send_duration(0.1)
     assert window.next_batch_due_at(10.1) == 10.0 + BATCH_PERIOD_TO_SEND_TIME_RATIO * 0.1
 
 
-def test_period_never_exceeds_maximum():
+def test_batching_delay_never_exceeds_its_maximum():
     window = BatchingWindow(0.1, 1.0)
     window.record_batch_sent(10.0, 1)
     window.record_batch_send_duration(60.0)
@@ -72,7 +72,7 @@ def test_period_never_exceeds_maximum():
 
 
 @pytest.mark.parametrize(("least", "most"), [(0.0, 0.0), (0.5, 0.0), (0.5, 0.5)])
-def test_period_is_fixed_if_maximum_is_not_above_minimum(least, most):
+def test_batching_delay_stays_at_its_minimum_if_the_maximum_is_not_higher(least, most):
     window = BatchingWindow(least, most)
     window.record_batch_sent(1.0, 1)
     window.record_batch_send_duration(60.0)
@@ -80,7 +80,7 @@ def test_period_is_fixed_if_maximum_is_not_above_minimum(least, most):
     assert window.batch_period_s == least
 
 
-def test_period_decays_to_minimum_when_load_ends():
+def test_batching_delay_decays_to_its_minimum_when_load_ends():
     window = BatchingWindow(0.01, 1.0)
     window.record_batch_sent(0.0, 1)
     window.record_batch_send_duration(0.2)
@@ -92,7 +92,7 @@ def test_period_decays_to_minimum_when_load_ends():
     assert window.batch_period_s == 0.01
 
 
-def test_slowest_reported_send_time_determines_period():
+def test_batching_delay_is_proportional_to_the_longest_reported_send_duration():
     window = BatchingWindow(0.0, 1.0)
     window.record_batch_sent(0.0, 1)
     for seconds in (0.01, 0.2, 0.03):

@@ -117,7 +117,7 @@ async def test_bodies_are_forwarded_byte_for_byte():
 
 
 @pytest.mark.parametrize("path", PATHS)
-async def test_response_head_is_sent_before_first_event(path):
+async def test_response_headers_are_sent_before_the_first_event(path):
     async with serving({"window_s": 60, "window_most_s": 60}) as port:
         consumer = await port.follow(f"/events/{path}")
         assert consumer.headers["cache-control"] == "no-store"
@@ -125,7 +125,7 @@ async def test_response_head_is_sent_before_first_event(path):
         assert "accept-encoding" in consumer.headers["vary"].lower()
 
 
-async def test_consumer_keeps_no_task_connection_or_request_object():
+async def test_connected_consumer_holds_no_asyncio_task_or_http_request_objects_in_memory():
     async with serving() as port:
         before = len(asyncio.all_tasks())
         for number in range(100):
@@ -181,7 +181,7 @@ async def test_disconnected_consumers_are_freed():
         assert len([each for each in served if each.feed is port.stream]) == 1
 
 
-async def test_server_sent_events_start_with_position_and_resume():
+async def test_sse_response_starts_with_a_resume_id_and_last_event_id_resumes_after_that_event():
     async with serving() as port:
         page = await port.follow("/events/stream", "Accept: text/event-stream")
         assert (await page.text()).startswith(b"id: alive:"), (

@@ -17,7 +17,7 @@ def list_connections(broker):
     return {connection["kind"]: connection for connection in response.json()["connections"]}
 
 
-def test_websocket_and_event_connections_are_listed_and_can_be_disconnected(fresh_broker):
+def test_websocket_and_sse_connections_are_listed_and_can_be_disconnected(fresh_broker):
     events = {"Accept": "text/event-stream"}
     query = {"query": "SELECT * { ?s <urn:connections> ?o }"}
     with (

@@ -13,11 +13,11 @@ from triplewire.gates.subscribers.delivery_state import (
 )
 
 
-def test_duplicate_rows_are_counted_once():
+def test_count_of_changed_result_rows_counts_duplicate_rows_once():
     assert count_changed_rows(delta([1, 1, 2], [3])) == 3
 
 
-def test_single_pending_delta_stays_shared_and_is_not_modified_by_coalescing():
+def test_merging_into_a_pending_notification_does_not_modify_the_original_result_change():
     first = delta([1])
     pending = CoalescedNotification(make_line_notification(1, first))
     assert pending.combined_delta() is first
@@ -31,7 +31,7 @@ def test_single_pending_delta_stays_shared_and_is_not_modified_by_coalescing():
     assert pending.estimated_bytes == ESTIMATED_ROW_BYTES
 
 
-def test_sequence_numbers_on_the_wire_rise_by_one():
+def test_sent_notifications_are_renumbered_consecutively():
     state = SubscriptionDeliveryState(make_line_notification(5), resumable=True)
     first = make_line_notification(5)
     assert state.assign_next_sequence_number(first) is first
@@ -54,7 +54,7 @@ def test_replay_combines_sent_and_missed_changes_after_a_sequence_number(sequenc
     assert state.combine_deltas_after_sequence(sequence) == change
 
 
-def test_earlier_unsent_notification_rewinds_the_sequence_number():
+def test_taking_back_an_unsent_notification_resets_the_last_sent_sequence_number_before_it():
     state = SubscriptionDeliveryState(make_line_notification(3), resumable=False)
     state.rewind_sequence_number(make_line_notification(1))
     state.rewind_sequence_number(make_line_notification(2))
@@ -64,7 +64,7 @@ def test_earlier_unsent_notification_rewinds_the_sequence_number():
     assert (state.last_sent_sequence_number, state.has_sent_first_notification) == (-1, False)
 
 
-def test_sealed_delta_stays_the_same_object_until_more_is_added():
+def test_merged_result_change_is_cached_until_another_change_is_merged():
     pending = CoalescedNotification(make_line_notification(1))
     pending.merge_delta(delta([7]))
     sealed = pending.compute_and_cache_delta()

@@ -15,7 +15,7 @@ def make_delta(count):
     return BindingsDelta(("x",), Counter((Literal(number),) for number in range(count)), Counter())
 
 
-async def test_large_delta_is_encoded_once_for_all_waiting_subscribers(monkeypatch):
+async def test_large_result_change_is_serialized_once_for_all_waiting_subscribers(monkeypatch):
     calls = []
     encode = send_queue.encode_added_and_removed_rows
     monkeypatch.setattr(
@@ -29,7 +29,7 @@ async def test_large_delta_is_encoded_once_for_all_waiting_subscribers(monkeypat
     assert send_queue._encoding_tasks_by_delta_id == {}
 
 
-async def test_only_large_unencoded_deltas_need_background_encoding():
+async def test_only_large_result_changes_not_yet_serialized_need_a_background_thread():
     delta = make_delta(send_queue.MAX_ROWS_ENCODED_ON_EVENT_LOOP + 1)
     assert send_queue.is_too_large_to_encode_on_loop(delta)
     assert not send_queue.is_too_large_to_encode_on_loop(

@@ -71,7 +71,7 @@ async def leased():
     assert connection.judge.listeners == []
 
 
-async def test_expiry_is_reported_for_each_subscription_after_a_delay(leased):
+async def test_token_expiry_is_reported_with_401_to_each_subscription_after_a_grace_period(leased):
     leased.subscribe(access(1010), "a", alias="mine")
     leased.subscribe(access(1010), "b", OTHER)
     assert await leased.heard() == [("a", 0), ("b", 0)]
@@ -106,7 +106,7 @@ async def test_valid_token_renews_all_subscriptions_of_the_same_client_only(leas
     assert await leased.heard() == [("a", 1), ("b", 1)]
 
 
-async def test_timely_renewal_extends_to_the_latest_expiry_without_an_error(leased):
+async def test_token_renewed_in_time_keeps_the_subscription_running_until_the_latest_expiry(leased):
     leased.subscribe(access(1010), "a")
     await leased.heard()
     leased.leases.renew_client_token(access(1030, jti="2"))
@@ -119,7 +119,7 @@ async def test_timely_renewal_extends_to_the_latest_expiry_without_an_error(leas
     assert await leased.heard() == [("a", 401)]
 
 
-async def test_subscription_ends_if_no_token_arrives_within_renew_s(leased):
+async def test_subscription_ends_if_its_expired_token_is_not_renewed_within_the_time_limit(leased):
     leased.subscribe(access(1010), "a")
     await leased.heard()
     leased.at(1010)
@@ -150,7 +150,7 @@ async def test_subscribing_again_with_the_same_alias_and_query_replaces_the_expi
     assert await leased.heard() == [("a", 401), ("b", 401), ("c", 0), ("d", 0), ("c", 1), ("d", 1)]
 
 
-async def test_renewal_shortly_after_expiry_causes_no_error(leased):
+async def test_token_renewal_shortly_after_expiry_causes_no_error(leased):
     leased.subscribe(access(1010), "a", alias="x")
     await leased.heard()
     leased.at(1010)
@@ -163,7 +163,7 @@ async def test_renewal_shortly_after_expiry_causes_no_error(leased):
     assert await leased.heard() == [("a", 1)]
 
 
-async def test_subscribe_after_an_explicit_renewal_replaces_nothing(leased):
+async def test_subscribing_again_after_an_explicit_token_renewal_keeps_the_old_subscription(leased):
     leased.subscribe(access(1010), "a", alias="x")
     leased.at(1010)
     leased.leases.renew_client_token(access(1020, jti="2"), is_explicit=True)
@@ -173,7 +173,9 @@ async def test_subscribe_after_an_explicit_renewal_replaces_nothing(leased):
 
 
 @pytest.mark.parametrize(("alias", "query"), [("y", QUERY), ("x", OTHER), (None, QUERY)])
-async def test_subscribe_with_another_alias_or_query_replaces_nothing(leased, alias, query):
+async def test_subscribing_with_another_alias_or_query_keeps_the_subscription_whose_token_expired(
+    leased, alias, query
+):
     leased.subscribe(access(1010), "a", alias="x")
     leased.at(1010)
     leased.subscribe(access(1020, jti="2"), "b", query, alias)
@@ -183,7 +185,7 @@ async def test_subscribe_with_another_alias_or_query_replaces_nothing(leased, al
     assert ("a", 1) in await leased.heard() or ("a", 0) in await leased.heard()
 
 
-async def test_subscribe_by_another_client_replaces_nothing(leased):
+async def test_subscribe_by_another_client_does_not_replace_a_subscription_whose_token_expired(leased):
     leased.subscribe(access(1010), "a", alias="x")
     leased.at(1010)
     leased.subscribe(access(1020, client="other"), "b", alias="x")
@@ -191,7 +193,7 @@ async def test_subscribe_by_another_client_replaces_nothing(leased):
     assert leased.ended == []
 
 
-async def test_foreign_and_unknown_subscriptions_give_the_same_error(leased):
+async def test_other_clients_subscription_and_unknown_subscription_give_the_same_error(leased):
     leased.subscribe(access(1010), "a")
     leased.leases.check_subscription_owner("a", access(1020, jti="2"))
     texts = set()
@@ -240,7 +242,7 @@ async def test_changed_write_rights_do_not_end_the_subscription(leased):
     assert await leased.heard() == [("a", 0), ("a", 1)]
 
 
-async def test_token_with_other_read_rights_ends_only_expired_subscriptions(leased):
+async def test_renewal_with_different_read_rights_ends_only_subscriptions_whose_token_expired(leased):
     leased.subscribe(access(1010), "a")
     leased.subscribe(access(1050, jti="2", rights=RESTRICTED_RIGHTS), "b")
     await leased.heard()
@@ -259,7 +261,7 @@ async def test_initial_results_are_withheld_if_the_token_expired_meanwhile(lease
     assert await leased.heard() == [("a", 401)]
 
 
-async def test_ended_subscription_gets_no_expiry_notice(leased):
+async def test_ended_subscription_gets_no_error_when_its_token_expires(leased):
     leased.subscribe(access(1010), "a")
     leased.leases.put(Unsubscribed("a"))
     leased.subscribe(access(1020, jti="2"), "b")
@@ -295,7 +297,7 @@ async def test_timer_ends_an_expired_subscription_without_further_activity():
     assert ended == ["a"]
 
 
-async def test_leases_exist_only_if_security_is_enabled():
+async def test_subscription_tokens_are_monitored_only_if_security_is_enabled():
     outbox, leases = create_send_queue(AllowAllAuthority(), LimitsConfig(), 1.0)
     assert (type(outbox), leases) == (BoundedSendQueue, None)
     outbox, leases = create_send_queue(ScriptedAuthority(), LimitsConfig(), 1.0)
@@ -303,7 +305,7 @@ async def test_leases_exist_only_if_security_is_enabled():
     assert isinstance(leases, SubscriptionTokenGuard)
 
 
-async def test_expiries_and_late_renewals_are_counted_once_for_each_client(leased):
+async def test_metrics_count_token_expiry_and_late_renewal_once_per_client_not_per_subscription(leased):
     with measure_metric_increases(out=metrics.TOKENS_EXPIRED, renewed=metrics.TOKENS_RENEWED) as counted:
         leased.subscribe(access(1010), "a")
         leased.subscribe(access(1010), "b", OTHER)

@@ -43,7 +43,7 @@ async def test_messages_are_sent_in_order_even_if_some_are_encoded_in_a_thread()
     assert [message for message, _ in await drain_outbox(queue)] == messages
 
 
-async def test_messages_added_while_running_are_sent():
+async def test_messages_queued_while_the_send_loop_runs_are_sent_in_order():
     queue = BoundedSendQueue(LimitsConfig())
     running = asyncio.create_task(drain_outbox(queue))
     for sequence in range(3):
@@ -120,7 +120,7 @@ async def test_changes_that_cancel_out_are_not_sent_and_use_no_sequence_number()
     assert [message.sequence for message, _ in await running] == [0, 1]
 
 
-async def test_coalescing_stops_when_the_queue_is_drained():
+async def test_notifications_are_sent_individually_again_once_the_full_queue_has_drained():
     queue = BoundedSendQueue(LimitsConfig(outbox_messages=2))
     gate = asyncio.Semaphore(0)
     sent = []
@@ -171,7 +171,7 @@ async def test_initial_results_are_never_coalesced_with_changes():
     assert sent == [(SPUID, 1), ("a", 0), ("a", 1), ("b", 0), ("b", 1)]
 
 
-async def test_end_of_a_subscription_is_sent_after_its_coalesced_changes():
+async def test_unsubscribed_or_error_message_is_sent_after_the_subscriptions_merged_changes():
     queue = BoundedSendQueue(LimitsConfig(outbox_messages=1))
     for sequence in range(3):
         for spuid in "ab":
@@ -219,7 +219,7 @@ async def test_changes_over_the_byte_limit_are_coalesced():
     assert [message.sequence for message, _ in await drain_outbox(queue)] == [0, 1, 2]
 
 
-async def test_overflow_empties_the_queue_and_raises_slow_subscriber():
+async def test_queue_overflow_discards_all_messages_and_raises_a_slow_subscriber_error():
     queue = BoundedSendQueue(LimitsConfig(outbox_messages=2, outbox_composed_bytes=ESTIMATED_ROW_BYTES * 100))
     for sequence in range(1, 50):
         queue.put(notification(sequence, BindingsDelta(("x",), Counter([(Literal(sequence),)]), Counter())))
@@ -272,7 +272,7 @@ async def test_sent_bytes_no_longer_count_against_the_limits():
     assert queue._queued_bytes == 0
 
 
-async def test_byte_count_returns_to_zero_after_coalescing():
+async def test_queued_byte_count_returns_to_zero_after_merged_notifications_are_sent():
     queue = BoundedSendQueue(LimitsConfig(outbox_messages=1))
     for sequence in range(30):
         queue.put(step(sequence))
@@ -306,7 +306,7 @@ def encodings(monkeypatch):
 
 
 @pytest.mark.parametrize("rows", [3, 5 * MAX_ROWS_ENCODED_ON_EVENT_LOOP])
-async def test_delta_is_encoded_once_for_all_subscribers(encodings, rows):
+async def test_result_change_is_serialized_once_for_all_subscribers(encodings, rows):
     delta = delta_of(rows)
     queues = [BoundedSendQueue(LimitsConfig()) for _ in range(50)]
     for number, queue in enumerate(queues):
@@ -321,7 +321,7 @@ async def test_delta_is_encoded_once_for_all_subscribers(encodings, rows):
     assert module._encoding_tasks_by_delta_id == {}
 
 
-async def test_single_coalesced_delta_is_still_encoded_once(encodings):
+async def test_result_change_shared_by_subscriptions_is_serialized_once_even_in_a_full_queue(encodings):
     queue, delta = BoundedSendQueue(LimitsConfig(outbox_messages=1)), delta_of(1)
     for number in range(100):
         queue.put(notification(1, delta, f"sepa://subscription/{number}"))
@@ -347,7 +347,7 @@ def get_numbers(bag):
     return sorted(int(row[0].value) for row in bag.elements())
 
 
-async def test_lost_queue_hands_over_unseen_unsent_and_later_changes_as_one_delta():
+async def test_after_a_disconnect_all_changes_the_client_missed_are_returned_as_one_change():
     queue = BoundedSendQueue(LimitsConfig())
     queue.start_resumable(notification(0, delta_of(0)))
     queue.put(step(1))
@@ -369,7 +369,7 @@ async def test_lost_queue_hands_over_unseen_unsent_and_later_changes_as_one_delt
     assert queue.pop_missed_changes(SPUID, 1) is None
 
 
-async def test_lost_queue_hands_over_an_empty_delta_if_nothing_was_missed():
+async def test_after_a_disconnect_an_empty_change_is_returned_if_the_client_missed_nothing():
     queue = BoundedSendQueue(LimitsConfig())
     queue.start_resumable(notification(0))
     await send_until_idle(queue)
@@ -378,7 +378,7 @@ async def test_lost_queue_hands_over_an_empty_delta_if_nothing_was_missed():
     assert queue.pop_missed_changes(SPUID, 0) == BindingsDelta(("x",), Counter(), Counter())
 
 
-async def test_lost_queue_keeps_only_active_resumable_subscriptions_that_the_client_knows():
+async def test_disconnect_keeps_only_active_resumable_subscriptions_already_confirmed_to_the_client():
     queue = BoundedSendQueue(LimitsConfig())
     queue.put(notification(0, spuid="plain"))
     queue.start_resumable(notification(0, spuid="ended"))
@@ -395,7 +395,7 @@ async def test_lost_queue_keeps_only_active_resumable_subscriptions_that_the_cli
 
 
 @pytest.mark.parametrize("bound", [{"resume_messages": 5}, {"resume_rows": 10}])
-async def test_replay_history_of_a_connection_is_bounded(bound):
+async def test_notifications_kept_for_resuming_are_limited_by_message_and_row_count(bound):
     queue = BoundedSendQueue(LimitsConfig(**bound))
     for spuid in "ab":
         queue.start_resumable(notification(0, delta_of(0), spuid))
@@ -421,7 +421,7 @@ async def test_ended_subscription_is_removed_from_the_replay_history():
     assert queue.mark_lost() == frozenset()
 
 
-async def test_lost_queue_that_overflows_cannot_be_resumed():
+async def test_subscription_cannot_be_resumed_if_changes_missed_while_disconnected_exceed_the_limit():
     queue = BoundedSendQueue(LimitsConfig(outbox_composed_bytes=ESTIMATED_ROW_BYTES * 50))
     queue.start_resumable(notification(0, delta_of(0)))
     await send_until_idle(queue)
@@ -446,7 +446,7 @@ async def test_missed_change_with_different_variables_prevents_resuming():
     assert not queue.can_replay_from(SPUID, 0)
 
 
-async def test_takeover_interrupts_a_blocked_send():
+async def test_resuming_on_another_connection_interrupts_a_blocked_send_on_the_old_one():
     queue = BoundedSendQueue(LimitsConfig())
     queue.start_resumable(notification(0))
 
@@ -474,7 +474,7 @@ async def test_resumed_subscription_continues_its_own_sequence_numbers():
     assert [json.loads(text)["notification"]["sequence"] for _, text in sent] == [8, 9, 10]
 
 
-async def test_coalescing_and_closing_are_each_counted_once_in_the_metrics():
+async def test_metrics_count_a_slow_subscriber_once_when_throttled_and_once_when_disconnected():
     queue = BoundedSendQueue(LimitsConfig(outbox_messages=2, outbox_composed_bytes=10 * ESTIMATED_ROW_BYTES))
     with measure_metric_increases(
         composed=metrics.SLOW_SUBSCRIBERS_COALESCED, closed=metrics.SLOW_SUBSCRIBERS_DISCONNECTED

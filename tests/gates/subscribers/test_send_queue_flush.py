@@ -59,13 +59,13 @@ async def test_first_flush_writes_immediately_and_later_messages_are_batched(con
     assert await connection.all_written() == [[1], [2, 3], [4]]
 
 
-async def test_flush_does_not_write_to_a_full_buffer(connection):
+async def test_flush_leaves_messages_queued_while_the_socket_buffer_is_full(connection):
     connection.is_writable = False
     assert connection.flushed(step(1)) == []
     assert await connection.all_written() == [[1]]
 
 
-async def test_flush_leaves_a_large_delta_to_the_task_and_does_not_overtake_it(connection):
+async def test_flush_leaves_a_large_notification_to_the_send_loop_and_keeps_message_order(connection):
     assert connection.flushed(notification(1, delta_of(20 * MAX_ROWS_ENCODED_ON_EVENT_LOOP)), step(2)) == []
     await asyncio.sleep(0)
     assert connection.flushed(step(3)) == []

@@ -11,7 +11,7 @@ from triplewire.gates.subscribers.delivery_state import ESTIMATED_ROW_BYTES, Coa
 from triplewire.gates.subscribers.withholding import WithheldNotifications
 
 
-def test_withheld_changes_are_coalesced_and_their_size_is_tracked():
+def test_held_back_result_changes_are_merged_into_one_and_their_size_is_tracked():
     withheld = WithheldNotifications(None)
     assert withheld.add(make_line_notification(1)) == 2 * ESTIMATED_ROW_BYTES
     assert withheld.add(CoalescedNotification(make_line_notification(2, delta([2], [1])))) == 0
@@ -20,7 +20,7 @@ def test_withheld_changes_are_coalesced_and_their_size_is_tracked():
     assert [change.combined_delta() for change in withheld.coalesced_notifications] == [delta()]
 
 
-def test_single_withheld_delta_stays_shared():
+def test_single_held_back_result_change_is_not_copied():
     withheld, change = WithheldNotifications(None), delta([1])
     withheld.add(make_line_notification(1, change))
 

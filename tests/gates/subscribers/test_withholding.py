@@ -149,7 +149,7 @@ async def test_end_of_a_withheld_subscription_is_sent_without_its_changes():
     assert queue._queued_bytes == 0
 
 
-async def test_dropped_subscription_is_ignored_until_the_core_ends_it():
+async def test_messages_for_a_dropped_subscription_are_discarded_until_it_is_unsubscribed():
     queue = make_queue()
     queue.put(notification(0, spuid=A))
     queue.put(step(1, A))
@@ -163,7 +163,7 @@ async def test_dropped_subscription_is_ignored_until_the_core_ends_it():
     assert await send_until_idle(queue) == [notification(0, spuid=A)]
 
 
-async def test_withheld_changes_are_handed_over_on_resume():
+async def test_changes_withheld_for_an_expired_token_are_included_when_the_subscription_resumes():
     queue = make_queue()
     queue.start_resumable(notification(0, spuid=A))
     await send_until_idle(queue)
@@ -178,7 +178,7 @@ async def test_withheld_changes_are_handed_over_on_resume():
     assert (get_numbers(change.added), get_numbers(change.removed)) == ([3], [0])
 
 
-async def test_token_that_expires_during_encoding_withholds_the_notification():
+async def test_notification_is_withheld_if_the_token_expires_while_it_is_being_serialized():
     queue = make_queue()
     queue_lengths = []
 
@@ -202,7 +202,7 @@ async def test_token_that_expires_during_encoding_withholds_the_notification():
     assert queue_lengths == [2]
 
 
-async def test_notice_is_sent_in_order_without_ending_a_subscription():
+async def test_token_renewed_message_is_sent_in_order_without_ending_a_subscription():
     queue = make_queue()
     queue.put(notification(0, spuid=A))
     queue.put_status_message(TokenRenewedMessage(5))

@@ -39,7 +39,7 @@ def expand_values(text):
 
 
 @pytest.mark.parametrize("example", EXAMPLES["tests"], ids=lambda example: example["name"][:40])
-def test_rules_fire_for_the_same_instances_as_in_prometheus(example):
+def test_built_in_alert_evaluator_fires_the_same_alerts_as_prometheus(example):
     alerts = AlertEvaluator(list, lambda: now)
     interval = parse_duration(example.get("interval", "1m"))
     series = []
@@ -89,7 +89,7 @@ def test_unsupported_promql_is_rejected():
             compile_promql(text)
 
 
-def test_alert_summary_names_this_broker_and_formats_the_value():
+def test_low_disk_alert_summary_says_this_broker_and_gives_the_free_space_in_mib():
     alerts = AlertEvaluator(list, lambda: 600.0)
     for timestamp in range(0, 601, 60):
         alerts.add_sample("triplewire_journal_free_bytes", frozenset(), timestamp, 5e8)

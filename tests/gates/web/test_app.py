@@ -21,7 +21,7 @@ def test_html_has_the_endpoint_paths_and_no_external_urls(sparql):
     assert "//" not in response.text
 
 
-def test_html_revalidates_with_304_and_keeps_its_policy(sparql):
+def test_html_page_revalidates_with_304_and_the_same_content_security_policy(sparql):
     response = sparql.http.get("/")
 
     assert response.headers["cache-control"] == "no-cache"
@@ -30,7 +30,7 @@ def test_html_revalidates_with_304_and_keeps_its_policy(sparql):
     assert revalidation.headers["content-security-policy"] == response.headers["content-security-policy"]
 
 
-def test_policy_allows_only_own_files_and_the_stream_port(sparql):
+def test_content_security_policy_allows_only_own_origin_and_the_event_stream_port(sparql):
     policy = dict(
         part.split(" ", 1) for part in sparql.http.get("/").headers["content-security-policy"].split("; ")
     )
@@ -48,7 +48,7 @@ def test_policy_allows_only_own_files_and_the_stream_port(sparql):
 
 
 @pytest.mark.parametrize("host", ["[::1]", "a b", "x;script-src *", "-", "x" * 300, "a:1 http://b"])
-def test_unsafe_host_header_is_left_out_of_the_policy(host):
+def test_unsafe_host_header_is_left_out_of_the_content_security_policy(host):
     assert "connect-src 'self'; base-uri" in _build_page_security_policy(f"http://{host}:8001")
     assert "connect-src 'self' https://localhost:8444; base-uri" in _build_page_security_policy(
         "https://localhost:8444"
@@ -73,7 +73,7 @@ def test_health_reports_counters_and_accepts_head(sparql):
     assert sparql.http.head("/").status_code == 200
 
 
-def test_queries_that_differ_only_in_constants_are_listed_once(sparql):
+def test_subscriptions_whose_queries_differ_only_in_constants_are_listed_as_one_entry(sparql):
     texts = [f"SELECT ?s {{ ?s <urn:told:p> <urn:told:{number}> }}" for number in range(3)]
     lines = []
     with contextlib.ExitStack() as stack:
@@ -114,7 +114,7 @@ def test_openapi_document_includes_the_fastapi_routes(sparql):
     assert "/health" in document["paths"]
 
 
-def test_all_modules_except_the_coastlines_are_preloaded(sparql):
+def test_page_preloads_its_javascript_modules_except_the_world_map_data(sparql):
     modules = re.findall(r'<link rel="modulepreload" href="([^"]+)">', sparql.http.get("/").text)
 
     assert len(modules) > 50

@@ -159,7 +159,7 @@ def test_subscriptions_are_counted_by_strategy_and_query_form(persistent_broker)
     }
 
 
-def test_errors_are_counted_by_gate_and_status(persistent_broker):
+def test_errors_are_counted_by_protocol_and_status_code(persistent_broker):
     httpx.post(f"{persistent_broker.http}/update", data={"update": "NO"}, timeout=30)
     httpx.get(f"{persistent_broker.streams}/nothing/stream", timeout=30)
     with Subscriber(persistent_broker.ws) as subscriber:
@@ -172,7 +172,7 @@ def test_errors_are_counted_by_gate_and_status(persistent_broker):
     assert counts == {("http", "400"): 1, ("stream", "404"): 1, ("websocket", "400"): 1}
 
 
-def test_query_latency_and_stream_events_are_measured(persistent_broker):
+def test_metrics_report_query_latency_and_the_number_and_size_of_stream_events(persistent_broker):
     for _ in range(3):
         httpx.get(
             f"{persistent_broker.http}/query", params={"query": "ASK {}"}, timeout=30
@@ -201,7 +201,7 @@ def test_issued_tokens_and_rejected_requests_are_counted(tmp_path):
 
 
 @pytest.mark.slow
-def test_leader_reports_the_backlog_of_a_stalled_follower(persistent_broker):
+def test_leader_metrics_report_that_a_stalled_replica_is_behind(persistent_broker):
     snapshot = httpx.get(f"{persistent_broker.http}/journal/snapshot", timeout=30).content
     epoch = load_snapshot(io.BytesIO(snapshot), pyoxigraph.Store()).epoch
     journal_stream = httpx.stream(

@@ -22,7 +22,7 @@ def logger_and_handler():
     logger.removeHandler(handler)
 
 
-def test_warnings_and_rejections_are_retained_and_repeats_are_counted(logger_and_handler):
+def test_recent_errors_list_keeps_warnings_and_rejected_requests_and_counts_repeats(logger_and_handler):
     logger, handler = logger_and_handler
     logger.info("update ok")
     logger.info("%s refused", "one", extra={"is_failure": True})

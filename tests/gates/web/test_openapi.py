@@ -43,7 +43,7 @@ def find_references(node):
     )
 
 
-def test_sparql_application_and_router_paths_are_described(document):
+def test_openapi_document_lists_the_sparql_paths_and_all_fastapi_routes(document):
     assert set(document["paths"]) == {
         "/query",
         "/change",
@@ -75,7 +75,7 @@ def test_every_operation_lists_authentication_and_rate_limit_errors(document):
             assert {"401", "403", "429"} <= set(operation["responses"])
 
 
-def test_shared_path_accepts_queries_and_updates():
+def test_path_configured_for_both_queries_and_updates_is_documented_with_both_media_types():
     path_item = build_openapi(FastAPI(), PathsConfig(query="/sparql", update="/sparql"))["paths"]["/sparql"]
 
     assert {"application/sparql-query", "application/sparql-update"} < set(

@@ -23,7 +23,7 @@ async def http():
         yield client
 
 
-def test_policy_allows_at_most_one_other_origin():
+def test_content_security_policy_allows_connections_to_at_most_one_other_origin():
     assert "connect-src 'self'; " in build_security_policy()
     assert "connect-src 'self' http://there:1; " in build_security_policy("http://there:1")
     assert "require-trusted-types-for 'script'; trusted-types 'none'" in build_security_policy()

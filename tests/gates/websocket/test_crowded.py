@@ -40,14 +40,16 @@ async def crowded_scheduler(monkeypatch):
     await running.scheduler.close(30)
 
 
-async def test_delayed_subscribe_requests_all_succeed_in_order(crowded_scheduler):
+async def test_subscribe_requests_delayed_by_an_overloaded_broker_all_succeed_in_order(crowded_scheduler):
     running, client = crowded_scheduler
     running.gate.set()
     received = [json.loads(await client.recv()) for _ in range(12)]
     assert [message.get("notification", {}).get("alias") for message in received] == list(map(str, range(12)))
 
 
-async def test_client_that_disconnects_while_delayed_is_removed(crowded_scheduler):
+async def test_client_that_disconnects_while_its_requests_wait_for_an_overloaded_broker_is_removed(
+    crowded_scheduler,
+):
     running, client = crowded_scheduler
     await client.close()
     await until(lambda: not running.scheduler.subscriber_count)

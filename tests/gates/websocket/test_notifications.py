@@ -104,7 +104,7 @@ def test_aggregate_change_removes_the_old_row_and_adds_the_new_row(subscriber, s
     assert values(notified["removedResults"]) == [{"n": "0"}]
 
 
-def test_every_kind_of_term_has_its_json_encoding(subscriber, sparql):
+def test_notification_encodes_literals_iris_and_blank_nodes_as_sparql_results_json(subscriber, sparql):
     subscriber.subscribe("SELECT ?o { <a> <p> ?o }")
     sparql.update("INSERT DATA { <a> <p> 'x', 'x'@EN, 1, <i>, _:b }")
 

@@ -78,7 +78,7 @@ def test_message_without_a_valid_token_gets_401_and_keeps_the_socket(client, bro
     assert subscribe(client, broker)["sequence"] == 0
 
 
-def test_raw_token_at_the_top_level_is_accepted(client, broker):
+def test_token_without_bearer_prefix_at_the_top_level_of_the_message_is_accepted(client, broker):
     """sepy sends its token this way."""
     received = client.exchange({"subscribe": {"sparql": QUERY}, "authorization": broker.token()})
 
@@ -116,7 +116,7 @@ def test_changes_withheld_after_revocation_arrive_as_one_notification_after_rene
     assert get_added_values(notification) == ["2", "4"]
 
 
-def test_timely_renewal_causes_no_error(client, broker):
+def test_notifications_continue_without_error_if_the_token_is_renewed_before_it_is_revoked(client, broker):
     token = broker.token()
     client.subscribe(QUERY, authorization=token)
     for number in range(3):
@@ -127,7 +127,7 @@ def test_timely_renewal_causes_no_error(client, broker):
         assert client.notification()["sequence"] == number + 1
 
 
-def test_subscribe_and_unsubscribe_renew_existing_subscriptions(client, broker):
+def test_new_token_in_a_subscribe_or_unsubscribe_message_also_renews_other_subscriptions(client, broker):
     first_spuid = subscribe_and_lapse(client, broker, alias="one")
     broker.update("INSERT DATA { <a> <p> 1 }")
     client.say({"subscribe": {"sparql": "ASK {}", "alias": "two", "authorization": broker.token()}})
@@ -187,7 +187,7 @@ def test_expired_token_stops_notifications_and_then_ends_the_subscription(tmp_pa
         assert_nothing_is_pending(client)
 
 
-def test_other_client_on_the_same_connection_cannot_unsubscribe(client, broker):
+def test_client_cannot_end_another_clients_subscription_on_the_same_connection(client, broker):
     spuid = subscribe(client, broker)["spuid"]
     received = client.exchange({"unsubscribe": {"spuid": spuid, "authorization": broker.token("admin")}})
     assert received["error"] == "sid_not_found"

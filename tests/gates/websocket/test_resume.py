@@ -74,7 +74,9 @@ def test_resume_without_missed_changes_gets_an_empty_notification(subscriber, sp
     assert received == {"spuid": spuid, "sequence": 1, "addedResults": empty, "removedResults": empty}
 
 
-def test_resume_takes_over_from_a_connection_that_still_looks_open(subscriber, sparql, url):
+def test_resuming_closes_the_old_connection_if_still_open_and_continues_its_subscription(
+    subscriber, sparql, url
+):
     with Subscriber(url) as half_open:
         spuid = half_open.subscribe(ALL, resume={})["spuid"]
         received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
@@ -85,7 +87,9 @@ def test_resume_takes_over_from_a_connection_that_still_looks_open(subscriber, s
 
 
 @pytest.mark.parametrize("resume", [None, True])
-def test_lost_subscription_that_did_not_opt_in_ends_immediately(subscriber, sparql, url, resume):
+def test_subscription_not_marked_as_resumable_ends_as_soon_as_its_connection_is_lost(
+    subscriber, sparql, url, resume
+):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume=resume)["spuid"]
     drop_connection(lost)
@@ -120,7 +124,7 @@ def test_resume_from_an_unsent_sequence_number_starts_a_new_subscription(subscri
     sparql.wait_for_health(subscriptions=1, away=0)
 
 
-def test_only_resumable_subscriptions_of_a_connection_are_retained(subscriber, sparql, url):
+def test_only_resumable_subscriptions_are_kept_after_their_connection_is_lost(subscriber, sparql, url):
     lost = Subscriber(url)
     spuids = [lost.subscribe(ALL, **extra)["spuid"] for extra in ({"resume": {}}, {})]
     drop_connection(lost)
@@ -141,7 +145,7 @@ def test_resume_after_the_timeout_starts_a_new_subscription(short_resume_broker)
             assert (received["sequence"], get_objects(received["addedResults"])) == (0, ["1"])
 
 
-def test_resume_s_of_zero_retains_no_subscriptions(broker_with):
+def test_resume_timeout_of_zero_keeps_no_subscriptions_after_a_lost_connection(broker_with):
     running = broker_with("limits.resume_s=0")
     with Sparql(running.http) as sparql:
         lost = Subscriber(running.ws)

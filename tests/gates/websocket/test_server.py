@@ -43,7 +43,7 @@ def low_limit_url(request, low_limit_broker):
     )
 
 
-def test_ping_message_is_answered(subscriber):
+def test_unsubscribe_with_the_reserved_ping_id_is_acknowledged_and_keeps_the_connection(subscriber):
     """The reserved spuid is not an unknown subscription, and the connection stays usable."""
     ping = {"spuid": "urn:triplewire:ping"}
     assert subscriber.exchange({"unsubscribe": ping}) == {"unsubscribed": ping}

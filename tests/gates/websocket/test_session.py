@@ -40,7 +40,7 @@ def test_subscribe_is_answered_by_a_notification_with_sequence_zero(subscriber, 
     }
 
 
-def test_empty_initial_results_list_their_variables_and_omit_the_alias(subscriber):
+def test_empty_first_notification_lists_its_variables_and_has_no_alias_if_none_was_given(subscriber):
     notification = subscriber.subscribe(ALL)
 
     assert set(notification) == {"spuid", "sequence", "addedResults", "removedResults"}
@@ -97,7 +97,7 @@ def test_unsubscribe_ends_one_subscription_and_keeps_the_socket(subscriber, spar
     assert subscriber.subscribe(ALL)["sequence"] == 0
 
 
-def test_second_unsubscribe_gets_sid_not_found_with_status_500(subscriber):
+def test_unsubscribing_twice_gets_a_subscription_not_found_error_with_status_500(subscriber):
     """This matches SEPA's engine, whose Java client would retry a 404."""
     spuid = subscriber.subscribe(ALL)["spuid"]
     subscriber.exchange({"unsubscribe": {"spuid": spuid}})
@@ -155,7 +155,7 @@ def test_error_message_has_code_status_description_and_alias(
     "message",
     [{"neither": 1, "alias": "top"}, {"subscribe": 7, "alias": "top"}, {"unsubscribe": None, "alias": "top"}],
 )
-def test_top_level_alias_is_echoed_if_the_request_is_unreadable(subscriber, message):
+def test_error_for_a_malformed_message_echoes_its_top_level_alias_field(subscriber, message):
     assert subscriber.exchange(message)["alias"] == "top"
 
 
@@ -169,7 +169,7 @@ def test_top_level_alias_is_echoed_if_the_request_is_unreadable(subscriber, mess
         {"authorization": "Bearer abc"},
     ],
 )
-def test_extra_fields_of_real_clients_are_ignored(subscriber, members):
+def test_extra_or_empty_fields_in_a_subscribe_message_are_ignored(subscriber, members):
     """These fields were observed from sepy, sepa-js and the Java API."""
     received = subscriber.exchange(
         {"subscribe": {"sparql": ALL} | members, "authorization": "raw", "headers": {}, "foreign": [1]}
@@ -213,7 +213,7 @@ def test_lone_surrogate_does_not_break_the_connection(subscriber, sparql, messag
 
 
 @pytest.mark.parametrize("path", ["/", "/nowhere", "/subscribe/x", "/secure", "/Subscribe", "/sparql"])
-def test_every_message_on_a_wrong_path_gets_wrong_path(broker, url, path):
+def test_every_message_on_an_unknown_websocket_path_gets_a_404_wrong_path_error(broker, url, path):
     """As in SEPA's engine, the handshake succeeds on any path."""
     base = url.removesuffix("/subscribe")
     with Subscriber(f"{base}{path}") as client:

@@ -53,7 +53,7 @@ def test_pattern_matches_quads_by_constants_repeated_variables_and_graph():
     assert analysis.match_quad(quad("a", "p", "a")) == {Variable("s"): node("a")}
 
 
-def test_constants_are_in_the_canonical_form_of_the_store():
+def test_literal_in_a_query_pattern_is_converted_to_the_canonical_form_of_the_store():
     (analysis,) = analyze_text(
         'SELECT * { ?s :p 01.50 , "1"^^<http://www.w3.org/2001/XMLSchema#byte> }'
     ).triple_patterns[:1]
@@ -77,13 +77,15 @@ def test_constants_are_in_the_canonical_form_of_the_store():
         ("SELECT * {GRAPH ?g {?g ?p ?o}}", (), (), False, GraphSet(None)),
     ],
 )
-def test_pattern_graphs_follow_from_clauses_protocol_and_union_setting(text, default, named, union, expected):
+def test_graphs_a_pattern_reads_depend_on_from_clauses_request_dataset_and_union_setting(
+    text, default, named, union, expected
+):
     (analysis,) = analyze_text(text, default, named, union_default_graph=union).triple_patterns
 
     assert analysis.graphs == expected
 
 
-def test_creating_a_graph_affects_only_graph_clauses_that_need_no_quad():
+def test_creating_an_empty_graph_affects_only_queries_whose_graph_clause_can_match_it():
     created = QuadDelta(frozenset(), frozenset(), frozenset({node("g")}))
 
     assert analyze_text("SELECT * { GRAPH ?g {} }").is_affected_by(created)
@@ -142,7 +144,7 @@ def test_describe_matches_quads_of_its_resource_and_of_blank_nodes():
         ("SELECT * { ?s :p [ :q ?o ] }", ["s", "o"]),
     ],
 )
-def test_each_pattern_gets_the_expected_keys(text, expected):
+def test_analysis_finds_for_each_pattern_the_variables_that_identify_its_affected_rows(text, expected):
     analysis = key_names(text)
 
     assert sorted(expected) == sorted(analysis)
@@ -170,7 +172,7 @@ def test_each_pattern_gets_the_expected_keys(text, expected):
         ("SELECT * { ?s :p ?o {| :q ?x |} }", FullEvaluationReason.NOT_UNDERSTOOD),
     ],
 )
-def test_query_without_keys_reports_its_full_evaluation_reason(text, reason):
+def test_query_that_cannot_be_evaluated_incrementally_reports_the_reason(text, reason):
     analysis = analyze_text(text)
 
     assert reason in analysis.full_evaluation_reasons
@@ -209,7 +211,7 @@ def test_queries_that_differ_in_pattern_constants_share_a_template():
     assert two.parameter_values == (NamedNode("urn:b"), Literal("y", language="en"))
 
 
-def test_repeated_constant_becomes_a_single_parameter():
+def test_constant_repeated_in_a_query_becomes_a_single_template_parameter():
     """Two parameters for one constant would form a Cartesian product."""
     one = analyze_text("SELECT ?m { ?m :to <urn:a> . <urn:a> :name ?n }").parameterized_query
     two = analyze_text("SELECT ?m { ?m :to <urn:b> . <urn:b> :name ?n }").parameterized_query
@@ -219,7 +221,7 @@ def test_repeated_constant_becomes_a_single_parameter():
     assert (one.parameter_values, two.parameter_values) == ((NamedNode("urn:a"),), (NamedNode("urn:b"),))
 
 
-def test_constant_column_is_removed_from_the_template_and_restored_per_instance():
+def test_projected_constant_is_kept_out_of_the_shared_template_but_remains_a_result_column():
     analysis = analyze_text("SELECT (<urn:a> AS ?to) ?m { ?m :to <urn:a> }").parameterized_query
 
     assert "urn:a" not in analysis.template_query.sparql
@@ -246,7 +248,7 @@ def test_query_without_parameterizable_constants_has_no_template(text):
     assert analyze_text(text).parameterized_query is None
 
 
-def test_select_with_keys_adds_unprojected_keys_and_drops_order_by():
+def test_query_rewritten_to_project_extra_variables_appends_them_and_drops_order_by():
     analysis = analyze_text("SELECT ?v { ?s :p ?v } ORDER BY ?v")
 
     assert analysis.projected_variables == (Variable("v"),)
@@ -257,7 +259,7 @@ def test_select_with_keys_adds_unprojected_keys_and_drops_order_by():
     )
 
 
-def test_analysis_reports_form_columns_and_certain_variables():
+def test_analysis_reports_query_form_projected_variables_and_always_bound_variables():
     assert analyze_text("ASK { ?s ?p ?o }").form is QueryForm.ASK
     assert analyze_text("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").projected_variables == tuple(
         map(Variable, "soab")
@@ -270,7 +272,7 @@ def test_analysis_reports_form_columns_and_certain_variables():
 # --- cost -----------------------------------------------------------------------------------------------------------
 
 
-def test_queries_of_one_shape_are_parsed_once():
+def test_queries_that_differ_only_in_constants_are_analyzed_once():
     text = 'SELECT ?m ?t {{ ?m :to <urn:user:{}> ; :from ?f ; :text ?t . ?f :name "{}" OPTIONAL {{ ?m :at ?d }} }}'
     analyze_query_shape.cache_clear()
     for number in range(50):
@@ -282,7 +284,7 @@ def test_queries_of_one_shape_are_parsed_once():
 # --- the applications -------------------------------------------------------------------------------------------------
 
 
-def test_chat_query_has_keys_and_a_template_shared_by_all_users():
+def test_chat_query_is_incremental_and_has_one_template_for_all_users():
     profile = Profile.load(ROOT / "conf" / "chat" / "chat.jsap")
     mine, yours = (profile.query("SENT", receiver=f"urn:user:{name}") for name in ("me", "you"))
 

@@ -432,7 +432,7 @@ def check_random_queries(text, dataset, union, seed):
 
 @pytest.mark.hypothesis
 @pytest.mark.timeout(600)
-def test_analysis_is_sound_for_random_queries():
+def test_analysis_of_random_queries_never_misses_a_result_row_that_an_update_changes():
     COVERAGE_COUNTS.clear()
     check_random_queries()
     print(dict(COVERAGE_COUNTS))
@@ -476,7 +476,7 @@ def _read_quads(file, graph):
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 @pytest.mark.slow
 @pytest.mark.needs_data("w3c")
-def test_analysis_is_sound_for_w3c_queries_with_random_deltas(case):
+def test_analysis_of_w3c_queries_never_misses_a_result_row_that_an_update_changes(case):
     dataset = load_case_dataset(case)
     query = Query(case.text)
     dataset.bag(query)  # fail here, because `check_query` skips a query that the store cannot evaluate
@@ -489,7 +489,7 @@ def test_analysis_is_sound_for_w3c_queries_with_random_deltas(case):
 
 @pytest.mark.slow
 @pytest.mark.needs_data("w3c")
-def test_all_w3c_queries_are_understood():
+def test_analysis_can_parse_and_analyze_every_w3c_evaluation_query():
     assert CASES
     assert [
         case.name

@@ -39,7 +39,7 @@ def parse(text):
         ("xsd:dateTime(?t) < NOW()", 0),
     ],
 )
-def test_comparison_with_now_yields_a_threshold_in_any_arrangement(condition, later):
+def test_comparison_with_now_yields_variable_and_time_offset_however_it_is_arranged(condition, later):
     usage = find_now_usage(parse(f"SELECT ?s {{ ?s :p ?t FILTER({condition}) }}"))
     assert usage == NowFunctionUsage(frozenset({TimeThreshold("t", later)}))
 
@@ -53,7 +53,7 @@ def test_comparison_with_now_yields_a_threshold_in_any_arrangement(condition, la
         f"SELECT ?s {{ ?s :p ?t FILTER NOT EXISTS {{ ?s :q ?u FILTER(?t < NOW() - {FIVE_MINUTES}) }} }}",
     ],
 )
-def test_threshold_is_found_through_bind_having_and_exists(text):
+def test_comparison_with_now_is_found_through_bind_having_and_exists(text):
     assert find_now_usage(parse(text)) == NowFunctionUsage(frozenset({TimeThreshold("t", 5 * MINUTE)}))
 
 
@@ -67,7 +67,7 @@ def test_threshold_is_found_through_bind_having_and_exists(text):
         (f"MINUTES(NOW() - {FIVE_MINUTES}) = 1", CalendarPeriod("minute", -5 * MINUTE)),
     ],
 )
-def test_date_part_of_now_yields_a_calendar_period(condition, period):
+def test_query_on_the_day_hour_or_minute_of_now_is_found_to_change_once_per_that_period(condition, period):
     assert find_now_usage(parse(f"ASK {{ ?s :p ?day FILTER({condition}) }}")) == NowFunctionUsage(
         calendar_periods=frozenset({period})
     )
@@ -88,14 +88,14 @@ def test_date_part_of_now_yields_a_calendar_period(condition, period):
         "SELECT ?s { ?s :p ?t FILTER(COALESCE(?t, NOW()) > ?u) }",
     ],
 )
-def test_unsupported_use_of_now_is_unpredictable(text):
+def test_unsupported_use_of_now_marks_the_times_of_result_changes_as_unpredictable(text):
     usage = find_now_usage(parse(text))
     assert usage is not None
     assert not usage.has_predictable_change_times
 
 
 @pytest.mark.parametrize("text", ["SELECT ?s { ?s ?p ?t FILTER(NOW(", "SELECT NOW"])
-def test_unparsable_query_with_now_is_unpredictable(text):
+def test_unparsable_query_with_now_is_marked_as_changing_at_unpredictable_times(text):
     """The query may be in the dialect of a remote endpoint, so the analysis must not raise."""
     timing = analyze_query(Query(text)).time_dependence
     assert timing is not None
@@ -129,12 +129,12 @@ def test_now_in_names_and_strings_is_not_a_use_of_the_clock():
         ("FILTER EXISTS { ?s :q ?u FILTER(?t < NOW()) }", None),
     ],
 )
-def test_filters_are_normalized_only_if_all_compare_a_variable_with_now(filters, found):
+def test_now_comparisons_are_extracted_only_if_all_filters_compare_a_variable_with_now(filters, found):
     comparisons = find_now_comparisons(parse(f"SELECT ?s {{ ?s :p ?t ; :q ?u {filters} }}"))
     assert (comparisons if comparisons is None else [comparison[:3] for comparison in comparisons]) == found
 
 
-def test_comparison_text_has_expanded_prefixes():
+def test_text_of_an_extracted_now_comparison_has_its_prefixes_expanded():
     (usage,) = find_now_comparisons(
         parse("ASK { ?s ?p ?t FILTER(x:dateTime(?t) < NOW() - 'PT1S'^^x:duration) }")
     )

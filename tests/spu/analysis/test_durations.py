@@ -32,7 +32,7 @@ def test_duration_is_parsed_to_nanoseconds_unless_it_has_months(text, length):
 
 @pytest.mark.parametrize("kind", ["duration", "dayTimeDuration"])
 @pytest.mark.parametrize("name", ["t", "seen", "last", "begins", "expires"])
-def test_adding_a_duration_works_for_any_variable_name(name, kind):
+def test_datetime_plus_duration_gives_the_later_time_whatever_the_variable_is_called(name, kind):
     """Without the rewrite, whether Oxigraph can compute the sum depends on the variable's name."""
     store = Store()
     store.update(f'{XSD} INSERT DATA {{ <urn:s> <urn:p> "2020-12-24T18:40:00Z"^^xsd:dateTime }}')
@@ -42,7 +42,7 @@ def test_adding_a_duration_works_for_any_variable_name(name, kind):
     assert total.value == "2020-12-24T18:45:00Z"
 
 
-def test_strings_and_subtractions_are_not_rewritten():
+def test_duration_sum_rewriting_leaves_strings_and_subtractions_unchanged():
     text = f"{XSD} SELECT (\"+ 'P1D'^^xsd:duration\" AS ?x) (?t - 'P1D'^^xsd:duration AS ?y) (?t + 'P1D' AS ?z) {{}}"
     translated = translate_query_for_oxigraph(text, Prologue.get_cached()).build_text()
     assert "( \"+ 'P1D'^^xsd:duration\" AS ?x )" in translated

@@ -40,7 +40,7 @@ def test_query_with_casts_and_builtins_is_affected_only_by_matching_quads():
     assert not is_affected(text, Quad(NamedNode("urn:t"), NamedNode("urn:p"), Literal("1")))
 
 
-def test_default_graph_includes_named_graphs_unless_they_are_separate():
+def test_named_graph_write_affects_default_graph_query_unless_store_keeps_graphs_separate():
     in_graph = Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal("1"), NamedNode("urn:g"))
     text = "SELECT ?o { :s :p ?o }"
     assert is_affected(text, in_graph)

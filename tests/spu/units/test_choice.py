@@ -141,7 +141,7 @@ def choose_for(text, most_rows=1000):
 
 
 @pytest.mark.parametrize(("text", "unit", "way", "shared"), EXPECTED_CHOICES)
-def test_query_gets_the_cheapest_exact_spu(text, unit, way, shared):
+def test_each_kind_of_query_is_assigned_its_expected_incremental_evaluator(text, unit, way, shared):
     query = Query(PROLOGUE + text)
     choice = choose_for(text)
     assert choice is not None
@@ -156,7 +156,7 @@ def test_query_gets_the_cheapest_exact_spu(text, unit, way, shared):
 
 
 @pytest.mark.parametrize("text", FULLY_EVALUATED_QUERIES)
-def test_query_without_an_incremental_strategy_gets_no_spu(text):
+def test_query_that_needs_full_evaluation_is_assigned_no_incremental_evaluator(text):
     assert choose_for(text) is None
 
 
@@ -171,7 +171,7 @@ def test_query_without_an_incremental_strategy_gets_no_spu(text):
         "CONSTRUCT { ?s :made ?o } { ?s :p ?o }",
     ],
 )
-def test_join_enforces_the_limit_on_changed_rows(text):
+def test_incremental_join_raises_too_large_above_the_limit_on_changed_rows(text):
     """Joins bypass the store's evaluation, which enforces that limit for other SPUs."""
     quads = (Quad(NamedNode(f"{EX}{number}"), NamedNode(f"{EX}p"), Literal(1)) for number in range(6))
     rest = (Quad(NamedNode(f"{EX}{number}"), NamedNode(f"{EX}q"), NamedNode(f"{EX}a")) for number in range(6))
@@ -191,7 +191,7 @@ def test_join_enforces_the_limit_on_changed_rows(text):
         ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?s :q ?x } }", 2000),
     ],
 )
-def test_full_evaluation_of_a_shared_template_is_assumed_to_cost_more(text, keys):
+def test_full_evaluation_is_assumed_to_cost_double_for_a_query_shared_across_constants(text, keys):
     costs = choose_for(text).spu.changed_row_finder._cost_model
     assert costs.is_per_key_evaluation_cheaper(keys)
     assert not costs.is_per_key_evaluation_cheaper(keys + 1)
@@ -209,28 +209,28 @@ def test_full_evaluation_of_a_shared_template_is_assumed_to_cost_more(text, keys
         ("SELECT ?s { ?s :p :a }", "SELECT ?s { ?s :p ?a }", False),
     ],
 )
-def test_sharing_key_is_equal_only_for_queries_that_differ_in_constants(one, other, alike):
+def test_queries_share_an_evaluator_only_if_they_differ_in_nothing_but_constants(one, other, alike):
     keys = [query_sharing_key(analyze_query(Query(PROLOGUE + text))) for text in (one, other)]
     assert (keys[0] == keys[1]) is alike
 
 
-def test_queries_over_different_graphs_have_different_sharing_keys():
+def test_queries_over_different_graphs_do_not_share_an_evaluator():
     text = f"{PROLOGUE} SELECT ?o {{ :a :p ?o }}"
     queries = [Query(text), Query(text, ("urn:g",)), Query(text, (), ("urn:g",))]
     assert len({query_sharing_key(analyze_query(query)) for query in queries}) == 3
 
 
-def test_select_and_ask_have_different_sharing_keys():
+def test_select_and_ask_with_the_same_pattern_do_not_share_an_evaluator():
     analysis = analyze_query(Query(f"{PROLOGUE} SELECT ?o {{ :a :p ?o }}"))
     assert query_sharing_key(replace(analysis, form=QueryForm.ASK)) != query_sharing_key(analysis)
 
 
-def test_query_without_constants_is_its_own_sharing_key():
+def test_query_without_constants_shares_an_evaluator_only_with_identical_queries():
     query = Query(f"{PROLOGUE} SELECT ?s {{ ?s :p ?o }}")
     assert query_sharing_key(analyze_query(query)) == query
 
 
-def test_pattern_with_more_than_16_triples_is_evaluated_by_key():
+def test_query_with_more_than_16_triple_patterns_is_partly_requeried_instead_of_joined():
     few, many = (" . ".join(f"?s :p{number} ?o{number}" for number in range(count)) for count in (16, 17))
     assert isinstance(choose_for(f"SELECT * {{ {few} }}").spu.changed_row_finder, ChangedRowJoinFinder)
     assert isinstance(choose_for(f"SELECT * {{ {many} }}").spu.changed_row_finder, KeyedChangedRowFinder)

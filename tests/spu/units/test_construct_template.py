@@ -82,7 +82,7 @@ TEMPLATE_QUERIES = [
 
 
 @pytest.mark.parametrize("text", TEMPLATE_QUERIES)
-def test_graph_equals_oxigraphs_up_to_blank_node_labels(text):
+def test_constructed_graph_equals_that_of_oxigraph_up_to_blank_node_labels(text):
     store = make_store(DATA, "GRAPH :g { :a :p 9 }")
     assert_same_graph(store, text)
 
@@ -154,7 +154,7 @@ def test_blank_nodes_from_the_data_keep_their_labels():
     assert data[1] in {row[2] for row in rows}
 
 
-def test_construct_respects_the_dataset_of_the_request():
+def test_construct_reads_the_default_graph_named_in_the_request():
     store = make_store(DATA, "GRAPH :g { :a :p 9 }")
     query = Query(f"{PROLOGUE} CONSTRUCT {{ _:x :p ?o }} {WHERE}", (f"{EX}g",))
     rows = StableBlankNodeConstruct.from_query(query).evaluate(store).rows
@@ -198,7 +198,7 @@ ADVANCED_TEMPLATE_QUERIES = [
 
 
 @pytest.mark.parametrize("text", ADVANCED_TEMPLATE_QUERIES)
-def test_triple_terms_reifiers_and_construct_where_are_stable(text):
+def test_triple_terms_reifiers_and_construct_where_get_the_same_blank_nodes_each_time(text):
     store = make_store(DATA, "GRAPH :g { :a :p 9 }", base_iri="http://base/")
     rows = assert_same_graph(store, text)
     construct = StableBlankNodeConstruct.from_query(Query(PROLOGUE + text))

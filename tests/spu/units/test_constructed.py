@@ -188,7 +188,7 @@ def test_duplicate_solutions_get_distinct_and_stable_blank_nodes():
     assert spu.current_results(store).bag() == first_delta.added + third.added
 
 
-def test_unbound_and_invalid_triples_are_left_out():
+def test_construct_omits_triples_with_unbound_variables_or_illegal_terms():
     """SPARQL 1.1 Query, 16.2."""
     text = "CONSTRUCT { ?s :made ?x . ?o :of ?s . ?s ?x :b } { ?s :p ?o OPTIONAL { ?s :q ?x } }"
     store, spu = embedded(), make_spu(Query(PROLOGUE + text))

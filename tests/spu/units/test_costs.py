@@ -12,7 +12,7 @@ seconds = st.floats(1e-6, 10)
 
 
 @pytest.mark.parametrize("limit", [0, 1, 64])
-def test_default_ratio_applies_until_both_costs_are_measured(limit):
+def test_cost_model_uses_its_default_limit_until_partial_and_full_evaluation_are_timed(limit):
     new, keys, whole = EvaluationCostModel(limit), EvaluationCostModel(limit), EvaluationCostModel(limit)
     keys.record_per_key_duration(5, 1000)
     whole.record_full_evaluation_duration(1000)
@@ -29,7 +29,7 @@ def test_cheaper_method_is_chosen_after_one_measurement_of_each(for_keys, for_wh
     assert costs.is_per_key_evaluation_cheaper(key_count) is (key_count * (for_keys / keys) <= for_whole)
 
 
-def test_evaluation_of_zero_keys_is_not_a_measurement():
+def test_cost_model_ignores_the_timing_of_a_partial_evaluation_that_covered_nothing():
     costs = EvaluationCostModel(10)
     costs.record_per_key_duration(0, 100)
     costs.record_full_evaluation_duration(0.1)
@@ -49,7 +49,7 @@ def test_estimate_stays_between_the_lowest_and_highest_measurement(for_keys, for
 
 
 @pytest.mark.parametrize(("first", "later"), [(1.0, 100.0), (100.0, 1.0)])
-def test_old_measurements_fade_out(first, later):
+def test_cost_estimate_converges_to_the_recent_evaluation_times(first, later):
     costs = EvaluationCostModel(3)
     costs.record_per_key_duration(1, 1.0)
     costs.record_full_evaluation_duration(first)

@@ -182,14 +182,14 @@ def test_order_dependent_aggregates_remove_only_rows_that_were_sent(data, update
     )
 
 
-def test_stored_rows_follow_the_order_of_a_new_evaluation():
+def test_stored_aggregate_rows_are_sorted_like_their_groups_in_a_new_evaluation():
     fresh = Bindings(("x", "s"), ((1, "c"), (2, "a"), (3, "b"), (4, "d")))
     stored_rows = Counter([(2.5, "a"), (3.5, "b"), (1, "c"), (9, "e")])
     assert _order_stored_rows(fresh, stored_rows, {"s"}).rows == ((1, "c"), (2.5, "a"), (3.5, "b"), (9, "e"))
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_aggregate_queries_with_group_keys_use_the_grouped_spu(shape):
+def test_supported_aggregate_queries_are_maintained_incrementally_per_group(shape):
     choice = choose_spu(ANALYSE(Query(PROLOGUE + shape.format(room="<urn:hall>"))), ANALYSE, 1000)
     assert isinstance(choice.spu, AggregateQuerySpu)
 
@@ -204,12 +204,12 @@ def test_aggregate_queries_with_group_keys_use_the_grouped_spu(shape):
         "SELECT ?s (COUNT(*) AS ?n) { ?s :p* ?o } GROUP BY ?s",
     ],
 )
-def test_aggregates_without_usable_group_keys_do_not_use_the_grouped_spu(text):
+def test_aggregate_queries_whose_changed_groups_cannot_be_found_are_not_maintained_per_group(text):
     choice = choose_spu(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
     assert choice is None or not isinstance(choice.spu, AggregateQuerySpu)
 
 
-def test_update_of_300_groups_gives_correct_results():
+def test_update_of_300_groups_notifies_300_rows_that_agree_with_a_new_evaluation():
     store = embedded()
     core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     query = Query(f"{PROLOGUE} SELECT ?s (SUM(?v) AS ?n) {{ ?o :by ?s ; :value ?v }} GROUP BY ?s")
@@ -236,6 +236,6 @@ def test_update_of_300_groups_gives_correct_results():
         "SELECT (SUM(IF(EXISTS { ?o :p ?x }, 1, 0)) AS ?n) { ?s :q ?o }",
     ],
 )
-def test_exists_outside_where_changes_groups_whose_solutions_stay(query):
+def test_grouped_results_stay_current_when_only_an_exists_in_having_or_select_changes(query):
     updates = [f"{verb} DATA {{ :a :p :a }}" for verb in ("DELETE", "INSERT")]
     assert_changes_match_results(ANALYSE, ":a :q :c . :b :q :a . :a :p :a", [PROLOGUE + query], updates)

@@ -190,7 +190,7 @@ def test_join_finds_the_difference_between_two_evaluations(asked_queries, deltas
     ],
 )
 @pytest.mark.parametrize("width", [30, 31, 32, 33, 34, 60])
-def test_join_is_correct_when_a_subject_crosses_the_prefetch_limit(text, width):
+def test_join_agrees_with_full_evaluation_when_a_subject_has_too_many_quads_to_prefetch(text, width):
     query = Query(f"{PROLOGUE} SELECT * {{ {text} }}")
     few = {Quad(A, Q, B, DEFAULT), Quad(A, POINTS, C, DEFAULT), Quad(B, Q, A, DEFAULT)}
     few |= {Quad(C, R, Literal(1), DEFAULT), Quad(D, R, Literal(2), DEFAULT), Quad(A, POINTS, D, DEFAULT)}
@@ -235,7 +235,7 @@ def insertion(*quads):
 
 
 @pytest.mark.parametrize("known", [(), (P,), (P, Q)])
-def test_star_needs_one_lookup_for_all_its_changed_quads(known):
+def test_join_of_patterns_with_one_subject_needs_one_lookup_for_all_its_changed_quads(known):
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x ; :r ?y }}"))
     store.apply_replicated_delta(
         JournalReplayRequest(
@@ -252,7 +252,7 @@ def test_star_needs_one_lookup_for_all_its_changed_quads(known):
     assert counting.lookups == [(A, None, None, DEFAULT)]
 
 
-def test_subject_with_many_quads_is_not_read_completely():
+def test_join_reads_fewer_than_100_quads_of_a_subject_that_has_1000():
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x }}"))
     wide = [Quad(A, WIDE, Literal(number), DEFAULT) for number in range(1000)]
     delta = insertion(Quad(A, P, B, DEFAULT), Quad(A, Q, B, DEFAULT))
@@ -274,7 +274,7 @@ def test_quads_that_match_no_pattern_cause_no_further_lookup():
     assert not [pattern for pattern in counting.lookups if pattern[0] != A]
 
 
-def test_pattern_outside_a_star_is_looked_up_with_its_predicate():
+def test_join_looks_up_a_lone_pattern_on_another_subject_by_subject_and_predicate():
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o . ?o :q ?x }}"))
     store.apply_replicated_delta(
         JournalReplayRequest(insertion(Quad(B, Q, C, DEFAULT)), 0, allows_sequence_gap=True)
@@ -304,7 +304,7 @@ def test_patterns_with_bound_variables_are_joined_first():
     assert counting.quads_read < 10
 
 
-def test_failed_write_leaves_no_state_for_the_next():
+def test_failed_write_does_not_affect_the_changed_rows_found_for_the_next_write():
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o ; :q ?x }}"))
     store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 , 2 ; :q 3 }}"))
     one, four, five = (Quad(A, p, Literal(value), DEFAULT) for p, value in ((P, 1), (Q, 4), (P, 5)))
@@ -314,7 +314,7 @@ def test_failed_write_leaves_no_state_for_the_next():
 
 
 @pytest.mark.parametrize("where", ["?a :p ?b . ?c :q ?d", "?a :p ?b . ?c :q ?c"])
-def test_join_stops_reading_at_its_step_budget(where):
+def test_join_that_reads_too_many_quads_stops_and_raises_time_budget_exceeded(where):
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ {where} }}"), 100_000)
     store.apply_replicated_delta(
         JournalReplayRequest(
@@ -328,7 +328,7 @@ def test_join_stops_reading_at_its_step_budget(where):
 
 
 @pytest.mark.parametrize("comes", [True, False])
-def test_more_changed_rows_than_the_limit_are_refused(comes):
+def test_join_raises_too_large_if_more_rows_change_than_the_row_limit_allows(comes):
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT ?x {{ ?s :p _:b ; :q ?x }}"), 12)
     four, three = (frozenset(Quad(A, Q, Literal(i), DEFAULT) for i in range(count)) for count in (4, 3))
     stored = frozenset(Quad(A, P, Literal(i), DEFAULT) for i in range(4))
@@ -356,5 +356,5 @@ def test_more_changed_rows_than_the_limit_are_refused(comes):
 @pytest.mark.parametrize(
     ("text", "words"), [("?s :p ?o", "one pattern"), ("?s :p ?o ; :q ?x", "joined from the change outwards")]
 )
-def test_description_distinguishes_one_pattern_from_a_join(text, words):
+def test_evaluation_strategy_text_says_whether_the_query_is_one_pattern_or_a_join(text, words):
     assert make_finder(Query(f"{PROLOGUE} SELECT * {{ {text} }}")).strategy_description.startswith(words)

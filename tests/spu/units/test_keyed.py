@@ -144,7 +144,7 @@ def make_finder(text, *settings_):
     return KeyedChangedRowFinder(analyze_query(Query(PROLOGUE + text)), *settings_)
 
 
-def test_row_that_agrees_with_several_keys_is_counted_once():
+def test_row_reached_from_several_changed_quads_is_reported_as_added_once():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o . ?o :q ?x FILTER(?s != :z) }")
     (added, removed), given = store_spy.apply_update(
         "INSERT DATA { :a :p :b . :b :q 1 , 2 . :c :p :b }", finder
@@ -158,7 +158,7 @@ def test_row_that_agrees_with_several_keys_is_counted_once():
     assert len(given) == 4
 
 
-def test_subsumed_key_values_are_not_evaluated():
+def test_variable_binding_covered_by_a_more_general_one_is_not_reevaluated_separately():
     store_spy, finder = (
         RecordingStore(),
         make_finder("SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } ?o :r ?y }", 2),
@@ -169,7 +169,7 @@ def test_subsumed_key_values_are_not_evaluated():
     assert sorted(map(len, given)) == [1, 2]
 
 
-def test_star_query_is_evaluated_once_per_subject():
+def test_query_whose_patterns_share_a_subject_is_reevaluated_once_per_changed_subject():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s ?x { ?s :p ?o ; :q ?x FILTER(?x > 0) }")
     (added, _), given = store_spy.apply_update("INSERT DATA { :a :p 1 , 2 ; :q 3 }", finder)
     assert added.total() == 2
@@ -182,13 +182,13 @@ def test_delta_that_matches_no_pattern_causes_no_evaluation(text):
     assert store_spy.apply_update(text, finder) == ((Counter(), Counter()), [])
 
 
-def test_pattern_without_keys_causes_full_evaluation():
+def test_change_that_cannot_be_narrowed_to_variable_bindings_reevaluates_the_whole_query():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s ?y { { ?s :p ?o } UNION { ?y :r ?z } }")
     (added, _), given = store_spy.apply_update("INSERT DATA { :b :r :c }", finder)
     assert (added.total(), given) == (1, [None])
 
 
-def test_unknown_delta_causes_full_evaluation():
+def test_write_with_unknown_changes_reevaluates_the_whole_query():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
     finder.before_write(None, store_spy)
     store_spy.store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1 }}"))
@@ -207,7 +207,7 @@ def test_unknown_delta_causes_full_evaluation():
         ("{ ?d :state ?s . ?s :value ?v } UNION { ?d :was ?s . ?s :value ?v }", ":s2 :value 7", {"d2"}),
     ],
 )
-def test_key_lookup_reaches_only_the_affected_keys(pattern, change, came):
+def test_change_reevaluates_only_the_resources_linked_to_the_changed_quad(pattern, change, came):
     store_spy, finder = RecordingStore(), make_finder(f"SELECT DISTINCT ?d {{ {pattern} }}")
     store_spy.apply_update(
         "INSERT DATA { :d1 a :D ; :state :s1 . :d2 a :D ; :state :s2 . :s1 :value 1 }", finder
@@ -219,7 +219,7 @@ def test_key_lookup_reaches_only_the_affected_keys(pattern, change, came):
     assert not terms & {"d1", "s1"}
 
 
-def test_failed_write_leaves_no_state_for_the_next():
+def test_failed_write_does_not_affect_the_changed_rows_found_for_the_next_write():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s ?o { ?s :p ?o FILTER(?o > 0) }")
     store_spy.apply_update("INSERT DATA { :a :p 1 }", finder)
     gone = store_spy.store.apply_update(Update(f"{PROLOGUE} DELETE DATA {{ :a :p 1 }}"))
@@ -234,13 +234,13 @@ def insert_subjects(count, value):
     return "INSERT DATA {{ {} }}".format(" . ".join(f":s{number} :p {value}" for number in range(count)))
 
 
-def test_full_evaluation_is_chosen_above_the_default_number_of_keys():
+def test_whole_query_is_reevaluated_above_the_default_number_of_changed_subjects():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }", 3)
     assert store_spy.apply_update(insert_subjects(3, 1), finder)[1] != [None]
     assert store_spy.apply_update(insert_subjects(4, 2), finder)[1] == [None]
 
 
-def test_measured_costs_decide_between_keyed_and_full_evaluation(monkeypatch):
+def test_faster_of_per_subject_and_whole_query_evaluation_is_chosen_once_both_are_timed(monkeypatch):
     store_spy = RecordingStore(key_s=1, whole_s=5)
     monkeypatch.setattr(keyed, "time", SimpleNamespace(perf_counter=store_spy.perf_counter))
     finder = make_finder("SELECT ?s ?o { ?s :p ?o FILTER(?o > 0) }", 3)
@@ -252,14 +252,14 @@ def test_measured_costs_decide_between_keyed_and_full_evaluation(monkeypatch):
     assert (added.total(), given) == (6, [None])
 
 
-def test_too_many_key_values_cause_full_evaluation(monkeypatch):
+def test_write_that_affects_more_variable_bindings_than_the_cap_reevaluates_the_whole_query(monkeypatch):
     monkeypatch.setattr(keyed, "_MAX_KEY_BINDINGS_PER_WRITE", 5)
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o FILTER(?o > 0) }")
     assert len(store_spy.apply_update(insert_subjects(5, 1), finder)[1]) == 5
     assert store_spy.apply_update(insert_subjects(6, 2), finder)[1] == [None]
 
 
-def test_rows_include_unprojected_keys_at_the_reported_indexes():
+def test_changed_rows_include_unprojected_join_variables_at_the_reported_column_indexes():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?x { ?s :p ?o . ?o :q ?x FILTER(?x > 0) }")
     (added, _), _ = store_spy.apply_update("INSERT DATA { :a :p :b . :b :q 1 }", finder)
     ((row, count),) = added.items()

@@ -57,7 +57,7 @@ def test_initial_results_are_evaluated_once_for_all_subscribers():
     assert len(dataset.asked) == 2
 
 
-def test_before_write_evaluates_nothing():
+def test_naive_evaluator_runs_no_query_before_a_write():
     dataset = ScriptedDataset()
     spu = NaiveSpu(SELECT)
     spu.before_write(None, dataset)

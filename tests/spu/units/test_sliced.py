@@ -107,7 +107,7 @@ def test_top_rows_loaded_before_later_updates_are_brought_up_to_date(data, updat
     )
 
 
-def test_tied_row_stays_in_the_results_until_it_is_removed():
+def test_new_row_that_ties_at_the_limit_does_not_displace_a_row_already_in_the_results():
     core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     some = " . ".join(f":s{number} :value 21" for number in range(200))
     core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {some} . :top :value 30 }}"))
@@ -137,12 +137,12 @@ def test_tied_row_stays_in_the_results_until_it_is_removed():
         ("SELECT * { ?s :p ?v } LIMIT 3", None),
     ],
 )
-def test_only_order_by_one_variable_with_limit_is_split_off(text, part):
+def test_order_by_and_limit_are_split_from_a_query_only_for_one_sort_variable_and_no_offset(text, part):
     parts = split_off_order_by_and_limit(parse_query(text))
     assert (parts and parts[1]) == part
 
 
 @pytest.mark.parametrize("pattern", PATTERNS)
-def test_order_by_with_limit_uses_the_sliced_spu(pattern):
+def test_query_with_order_by_and_limit_is_assigned_the_incremental_top_rows_evaluator(pattern):
     text = f"{PROLOGUE} SELECT ?s {{ {pattern} }} ORDER BY ?v LIMIT 2"
     assert isinstance(choose_spu(ANALYSE(Query(text)), ANALYSE, 1000).spu, OrderedLimitSpu)

@@ -106,7 +106,7 @@ def is_shared(text):
 
 
 @pytest.mark.parametrize("shape", SHAPES[:3] + SHAPES[4:5] + SHAPES[11:12])
-def test_typical_queries_with_constants_share_a_template_spu(shape):
+def test_typical_queries_that_differ_only_in_constants_share_one_evaluator(shape):
     assert is_shared(shape.format(x=A, y=P))
 
 
@@ -120,11 +120,11 @@ def test_typical_queries_with_constants_share_a_template_spu(shape):
         "SELECT ?s { ?s ?p ?o }",
     ],
 )
-def test_queries_without_keys_or_constants_do_not_share_an_spu(text):
+def test_query_with_limit_total_count_now_star_path_or_no_constants_gets_no_shared_evaluator(text):
     assert not is_shared(text)
 
 
-def test_many_instances_use_one_group_that_ends_with_the_last():
+def test_subscriptions_differing_in_a_constant_share_one_evaluator_until_the_last_ends():
     subscriptions = SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE)
     core = Core(embedded(), subscriptions)
     spuids = []
@@ -144,7 +144,7 @@ def test_many_instances_use_one_group_that_ends_with_the_last():
     assert not core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ :t :p <urn:7> }}")).subscriber_messages
 
 
-def test_update_with_500_keys_reports_all_rows():
+def test_update_of_500_subjects_notifies_all_500_added_or_removed_rows():
     core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     core.execute_request(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?n {{ ?s :p {A} ; :q ?n }}"), 1))
     block = " ".join(f":s{i} :p {A} ; :q {i % 3} ." for i in range(500))

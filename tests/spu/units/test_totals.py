@@ -101,7 +101,7 @@ def test_running_totals_agree_with_oxigraph_or_request_an_evaluation(first, more
 
 @pytest.mark.parametrize("function", FUNCTIONS)
 @pytest.mark.slow
-def test_replacing_values_needs_no_evaluation(function):
+def test_running_aggregate_stays_correct_without_a_store_query_when_values_are_replaced(function):
     functions = frozenset([function])
     group = [Literal(number) for number in range(1000)]
     totals = RunningTotals.from_result_columns(functions, aggregate_in_store(group, functions)[1])
@@ -116,7 +116,7 @@ def test_replacing_values_needs_no_evaluation(function):
             )
 
 
-def test_max_needs_an_evaluation_only_after_its_reserve_is_used_up():
+def test_running_max_needs_a_store_query_only_after_all_cached_top_values_are_removed():
     totals = RunningTotals(frozenset(["MAX"]))
     for number in range(1000):
         totals.add_or_remove_value(Literal(number), 1)

@@ -117,7 +117,7 @@ def run_examples(query_lists, step_lists, numbers=NUMBERS):
 
 
 @pytest.mark.hypothesis
-def test_spus_agree_with_naive_spu_for_all_query_forms():
+def test_notifications_agree_with_full_reevaluation_for_all_query_forms():
     spu_names = run_examples(
         st.lists(queries, min_size=2, max_size=8),
         st.lists(st.one_of(changes(), changes(), changes(), queries), max_size=6),
@@ -130,7 +130,7 @@ def test_spus_agree_with_naive_spu_for_all_query_forms():
 
 
 @pytest.mark.hypothesis
-def test_spus_agree_with_naive_spu_for_aggregates():
+def test_notifications_agree_with_full_reevaluation_for_aggregates():
     spu_names = run_examples(
         st.lists(aggregates | counting_cases, min_size=2, max_size=8),
         st.lists(st.one_of(changes(plain), changes(plain), changes(plain), aggregates), max_size=6),
@@ -140,7 +140,7 @@ def test_spus_agree_with_naive_spu_for_aggregates():
 
 
 @pytest.mark.hypothesis
-def test_shared_spus_agree_with_naive_spu_for_many_instances():
+def test_notifications_agree_with_full_reevaluation_for_queries_that_differ_in_constants():
     spu_names = run_examples(
         st.lists(cases(), min_size=4, max_size=16).map(lambda subscribed: [*subscribed, subscribed[0]]),
         st.lists(st.one_of(changes(), changes(), changes(), cases(), st.just(HUB)), max_size=6),
@@ -149,7 +149,7 @@ def test_shared_spus_agree_with_naive_spu_for_many_instances():
 
 
 @pytest.mark.hypothesis
-def test_shared_spus_agree_with_naive_spu_for_every_spelling_of_a_constant():
+def test_notifications_agree_with_full_reevaluation_for_every_spelling_of_a_constant():
     """`1` and `01` are one term in the store, and numbers, dates and language tags have many spellings."""
     spu_names = run_examples(
         st.lists(constant_cases, min_size=8, max_size=24),
@@ -158,7 +158,7 @@ def test_shared_spus_agree_with_naive_spu_for_every_spelling_of_a_constant():
     assert tally_name(QueryTemplateSpu, ChangedRowJoinFinder) in spu_names
 
 
-def test_graph_variable_around_a_sub_select_is_not_used_as_a_key():
+def test_notifications_agree_with_full_reevaluation_for_graph_variable_around_a_sub_select():
     """Oxigraph leaves the variable unbound unless something else binds it."""
     judged = CheckedCore(CoverageCounts())
     inner = "{ SELECT DISTINCT * { ?s :p ?o } } OPTIONAL { ?s :q ?s }"

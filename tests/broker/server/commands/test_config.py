@@ -8,7 +8,7 @@ from triplewire.broker.config import Config, load
 from triplewire.clients import cli
 
 
-def test_default_output_is_a_commented_loadable_settings_file(capsys, tmp_path):
+def test_config_command_prints_the_defaults_as_a_commented_loadable_toml_file(capsys, tmp_path):
     assert cli.run(["config"]) == 0
     text = capsys.readouterr().out
     assert "# 0: any free port" in text
@@ -17,7 +17,7 @@ def test_default_output_is_a_commented_loadable_settings_file(capsys, tmp_path):
     assert load(file, environment={}) == Config()
 
 
-def test_effective_settings_mark_values_that_differ_from_defaults(capsys, tmp_path, monkeypatch):
+def test_config_command_annotates_changed_settings_with_their_default_values(capsys, tmp_path, monkeypatch):
     monkeypatch.setenv("TRIPLEWIRE_LIMITS__QUERY_S", "7")
     file = tmp_path / "broker.toml"
     file.write_text(
@@ -45,7 +45,7 @@ def test_effective_settings_mark_values_that_differ_from_defaults(capsys, tmp_pa
     assert load(again, environment={}) == load(file, overrides=arguments[3::2])
 
 
-def test_environment_is_applied_only_with_effective_option(capsys, monkeypatch):
+def test_config_command_shows_environment_overrides_only_with_the_effective_option(capsys, monkeypatch):
     monkeypatch.setenv("TRIPLEWIRE_HTTP__PORT", "8010")
     assert cli.run(["config"]) == 0
     assert "8010" not in capsys.readouterr().out

@@ -69,7 +69,7 @@ def test_json_dump_prints_one_object_per_record(data, capsys):
 
 
 @pytest.mark.parametrize(("at", "value"), [(["--at", "5"], "5"), (["--at", "15"], "15"), ([], "20")])
-def test_restore_writes_the_dataset_at_a_record(data, tmp_path, capsys, at, value):
+def test_restore_writes_the_dataset_as_it_was_at_the_given_sequence_number(data, tmp_path, capsys, at, value):
     out = tmp_path / "out.nq"
     assert cli.run(["journal", "restore", str(data), str(out), *at]) == 0
     assert out.read_text().split()[2] == f'"{value}"'
@@ -83,7 +83,7 @@ def test_restore_accepts_a_time_with_or_without_zone(data, tmp_path):
         assert out.read_text().split()[2] == '"20"'
 
 
-def test_restore_refuses_invalid_or_unavailable_positions(data, tmp_path, capsys):
+def test_restore_refuses_an_unparsable_time_or_a_nonexistent_sequence_number(data, tmp_path, capsys):
     out = tmp_path / "out.nq"
     assert cli.run(["journal", "restore", str(data), str(out), "--at", "noon"]) == 2
     assert "neither a time nor" in capsys.readouterr().err

@@ -92,7 +92,7 @@ def test_private_keys_are_readable_only_by_their_owner(made):
     assert made.stat().st_mode & 0o777 == 0o700
 
 
-def test_certificates_have_expected_lifetimes_and_constraints(made):
+def test_generated_ca_lasts_ten_years_and_the_server_certificate_825_days_without_being_a_ca(made):
     server, chained = x509.load_pem_x509_certificates((made / "server.pem").read_bytes())
     ca = x509.load_pem_x509_certificate((made / "ca.pem").read_bytes())
     assert chained == ca
@@ -106,7 +106,7 @@ def test_certificates_have_expected_lifetimes_and_constraints(made):
     ]
 
 
-def test_output_is_valid_toml_without_secrets(tmp_path, capsys):
+def test_keys_init_prints_valid_toml_settings_without_private_keys(tmp_path, capsys):
     directory = tmp_path / 'a "quoted" place'
     assert cli.run(["keys", "init", str(directory)]) == 0
     printed = capsys.readouterr().out
@@ -119,7 +119,7 @@ def test_output_is_valid_toml_without_secrets(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("name", ["ca.pem", "ca.key", "server.pem", "server.key"])
-def test_existing_file_or_link_is_not_overwritten(tmp_path, capsys, name):
+def test_keys_init_does_not_overwrite_an_existing_file_or_link(tmp_path, capsys, name):
     (tmp_path / name).symlink_to(tmp_path / "elsewhere")
     assert cli.run(["keys", "init", str(tmp_path)]) == 1
     assert f"{tmp_path} has {name} already" in capsys.readouterr().err.replace("\n", " ")
@@ -134,7 +134,9 @@ def test_invalid_host_name_is_refused(tmp_path, capsys, host):
 
 
 @pytest.mark.parametrize(("name", "there"), [("a_host.local", True), ("no host", False), ("", False)])
-def test_local_host_name_is_included_if_valid(tmp_path, capsys, monkeypatch, name, there):
+def test_certificate_includes_the_local_host_name_only_if_that_name_is_valid(
+    tmp_path, capsys, monkeypatch, name, there
+):
     monkeypatch.setattr(socket, "gethostname", lambda: name)
     assert cli.run(["keys", "init", str(tmp_path / "tls")]) == 0
     server = x509.load_pem_x509_certificates((tmp_path / "tls" / "server.pem").read_bytes())[0]

@@ -20,7 +20,7 @@ def started(monkeypatch):
     return found
 
 
-def test_relay_options_override_the_file_and_set_overrides_them(started, tmp_path):
+def test_relay_options_override_the_settings_file_and_the_set_option_is_applied_too(started, tmp_path):
     file = tmp_path / "relay.toml"
     file.write_text('[relay]\nregion = "Rome"\nlinger_s = 3\n[streams."a.b"]\noverlay = true\n')
     ca = tmp_path / "ca.pem"
@@ -42,12 +42,12 @@ def test_relay_options_override_the_file_and_set_overrides_them(started, tmp_pat
     assert not config.security.enabled
 
 
-def test_relay_without_identity_has_no_login(started):
+def test_relay_started_without_the_identity_option_has_no_login_url(started):
     assert cli.run(["relay", "--tracker", TRACKER, "--stream", "news"]) == 0
     assert (started[0].relay.identity, started[0].relay.login) == ("", "")
 
 
-def test_relay_on_the_network_needs_explicit_security_settings(started, capsys):
+def test_relay_on_a_non_loopback_address_is_refused_until_authentication_and_tls_are_set(started, capsys):
     arguments = ["relay", "--tracker", TRACKER, "--stream", "news", "--host", "192.0.2.1"]
     assert cli.run(arguments) == cli.EXIT_USAGE
     assert "without authentication" in capsys.readouterr().err

@@ -25,7 +25,7 @@ def test_serve_without_options_uses_default_settings(ran):
     assert (config.stream.port, config.stream.workers) == (8001, 0)
 
 
-def test_serve_options_become_settings(ran, tmp_path):
+def test_host_port_and_data_options_of_serve_set_the_corresponding_settings(ran, tmp_path):
     ports = ["--http-port", "1", "--ws-port", "2", "--stream-port", "3", "--stream-workers", "4"]
     cli.run(["serve", "--host", "::1", *ports, "--data", str(tmp_path)])
 
@@ -65,7 +65,7 @@ def test_options_override_the_settings_file(ran, tmp_path):
     assert (config.http.port, config.websocket.port, config.store.data) == (5, 7, "")
 
 
-def test_engine_jpar_option_is_applied(ran, tmp_path):
+def test_engine_jpar_option_loads_the_http_port_from_a_sepa_settings_file(ran, tmp_path):
     file = tmp_path / "engine.jpar"
     file.write_text('{"gates": {"ports": {"http": 8123}}}')
 

@@ -16,7 +16,7 @@ def taken():
         yield one.getsockname()[1], other.getsockname()[1]
 
 
-def test_serve_names_every_port_in_use(taken, capsys):
+def test_serve_exits_with_an_error_that_lists_every_port_already_in_use(taken, capsys):
     ports = ["--http-port", str(taken[0]), "--ws-port", str(taken[1]), "--stream-port", "0"]
     assert cli.run(["serve", *ports]) == 1
     said = capsys.readouterr().err
@@ -25,7 +25,7 @@ def test_serve_names_every_port_in_use(taken, capsys):
     )
 
 
-def test_tracker_and_relay_name_their_ports_in_use(taken, capsys):
+def test_tracker_and_relay_commands_exit_with_an_error_naming_the_option_of_a_port_in_use(taken, capsys):
     assert cli.run(["tracker", "--port", str(taken[0])]) == 1
     assert f"port {taken[0]} is in use, perhaps by another broker: --port takes" in capsys.readouterr().err
     relay = ["relay", "--tracker", "http://127.0.0.1:1", "--stream", "news", "--stream-port", str(taken[1])]

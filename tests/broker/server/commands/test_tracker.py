@@ -51,7 +51,7 @@ def test_secure_option_enables_authentication(run):
     assert config.security.enabled
 
 
-def test_tracker_on_the_network_needs_tls_or_explicit_opening(run):
+def test_tracker_may_listen_on_all_interfaces_with_tls_and_auth_or_with_open_to_network(run):
     assert run("--host", "0.0.0.0", "--set", "security.open_to_network=true")[1] == 0
     secured = [
         "--secure",

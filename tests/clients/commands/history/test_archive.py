@@ -109,7 +109,9 @@ def test_query_prints_observations_hourly_statistics_and_replaced_values(archive
     assert capsys.readouterr().out.splitlines()[1].split()[-2:] == ["2", "6"]
 
 
-def test_rollup_loads_statistics_and_updates_only_those_with_late_observations(archived_broker, tmp_path):
+def test_rollup_command_stores_hourly_statistics_and_changes_them_only_after_late_data(
+    archived_broker, tmp_path
+):
     broker, archive, _ = archived_broker
     rollup = ["rollup", "--archive", archive, "--url", broker.http, "--from", "2020-05-04", "--grace", "0s"]
     rollup += ["--statistic", "mean", "--statistic", "count", "--base", "http://example.org/"]

@@ -34,12 +34,12 @@ def test_generate_writes_rows_to_file_or_standard_output(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("share", ["2", "-1%", "101%", "some", "nan"])
-def test_generate_rejects_broken_share_outside_0_to_1(tmp_path, capsys, share):
+def test_generate_command_rejects_fraction_of_corrupt_rows_outside_0_to_1(tmp_path, capsys, share):
     assert run_history("generate", "--rows", 3, f"--broken={share}", tmp_path / "a.csv") == 2
     assert "not a share" in " ".join(capsys.readouterr().err.split())
 
 
-def test_parts_loads_with_low_priority_and_skips_loaded_lines(fake, tmp_path, capsys):
+def test_parts_command_uploads_with_low_priority_and_skips_already_loaded_lines(fake, tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
     assert run_history("parts", tmp_path / "parts", "--url", fake.http) == 0
     assert len(fake.store) == len(LINES)
@@ -53,7 +53,7 @@ def test_parts_loads_with_low_priority_and_skips_loaded_lines(fake, tmp_path, ca
     assert capsys.readouterr().err.startswith("150 quads loaded in ")
 
 
-def test_parts_resends_everything_if_broker_lost_the_data(fake, tmp_path, capsys):
+def test_parts_command_uploads_everything_again_if_broker_lost_the_data(fake, tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
     assert run_history("parts", tmp_path / "parts", "--url", fake.http) == 0
     fake.store.clear()
@@ -63,7 +63,7 @@ def test_parts_resends_everything_if_broker_lost_the_data(fake, tmp_path, capsys
     assert len(fake.store) == len(LINES)
 
 
-def test_parts_sends_token_without_printing_it_and_loads_into_graph(fake, tmp_path, capsys):
+def test_parts_command_sends_token_without_printing_it_and_loads_into_given_graph(fake, tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
     assert (
         run_history("parts", tmp_path / "parts", "--url", fake.http, "--graph", "g:1", "--token", "s3cret")
@@ -75,7 +75,7 @@ def test_parts_sends_token_without_printing_it_and_loads_into_graph(fake, tmp_pa
     assert "s3cret" not in "".join(capsys.readouterr())
 
 
-def test_parts_loads_into_data_directory_of_stopped_broker(tmp_path, capsys):
+def test_parts_command_loads_files_into_data_directory_of_stopped_broker(tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
     assert run_history("parts", tmp_path / "parts", "--data", tmp_path / "data") == 0
 
@@ -85,7 +85,7 @@ def test_parts_loads_into_data_directory_of_stopped_broker(tmp_path, capsys):
     )  # Repeating the load adds nothing.
 
 
-def test_parts_respects_chunk_size_options(fake, tmp_path):
+def test_parts_command_uploads_chunks_of_the_size_that_the_options_set(fake, tmp_path):
     write_parts(tmp_path / "parts", LINES, 1)
     bounds = ("--chunk-least", 10, "--chunk-most", 10, "--chunk-ms", 5)
     assert run_history("parts", tmp_path / "parts", "--url", fake.http, *bounds) == 0
@@ -102,18 +102,20 @@ def test_parts_respects_chunk_size_options(fake, tmp_path):
         (["--url", "http://127.0.0.1:9"], 3, "can't reach"),
     ],
 )
-def test_parts_reports_bad_options_with_standard_exit_codes(tmp_path, capsys, arguments, code, words):
+def test_parts_command_exits_with_2_for_bad_options_and_3_for_unreachable_broker(
+    tmp_path, capsys, arguments, code, words
+):
     write_parts(tmp_path / "parts", LINES)
     assert run_history("parts", tmp_path / "parts", *arguments) == code
     assert words in " ".join(capsys.readouterr().err.split())
 
 
-def test_parts_reports_directory_without_manifest(tmp_path, capsys):
+def test_parts_command_exits_with_1_for_directory_without_manifest(tmp_path, capsys):
     assert run_history("parts", tmp_path / "none") == 1
     assert "none: there is no manifest.json" in capsys.readouterr().err
 
 
-def test_remote_parts_without_spark_suggest_installing_the_extra(capsys, monkeypatch):
+def test_loading_from_hdfs_without_pyspark_suggests_installing_the_spark_extra(capsys, monkeypatch):
     import sys
 
     monkeypatch.setitem(sys.modules, "pyspark", None)

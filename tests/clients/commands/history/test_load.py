@@ -111,7 +111,7 @@ def mapped(form, tmp_path, monkeypatch):
     return arguments, produced
 
 
-def test_load_reuses_mapped_parts_and_removes_them_when_finished(fake, mapped, capsys, state):
+def test_retried_load_reuses_converted_files_and_successful_load_deletes_them(fake, mapped, capsys, state):
     arguments, produced = mapped
     assert run_load(*arguments, "--url", "http://127.0.0.1:9") == 3
     assert "mapped before" in read_stderr(capsys)
@@ -128,7 +128,7 @@ def test_load_reuses_mapped_parts_and_removes_them_when_finished(fake, mapped, c
 
 
 @pytest.mark.parametrize("change", ["a.csv", "mapping.toml", "--anew", "--max-rejected=5"])
-def test_load_maps_again_if_inputs_change_or_restart_is_requested(mapped, change, tmp_path):
+def test_load_reruns_the_mapping_if_inputs_change_or_restart_is_requested(mapped, change, tmp_path):
     arguments, produced = mapped
     if not change.startswith("-"):
         with (tmp_path / change).open("a") as file:
@@ -138,7 +138,7 @@ def test_load_maps_again_if_inputs_change_or_restart_is_requested(mapped, change
     assert len(produced) == 2
 
 
-def test_load_keeps_parts_in_out_and_loads_them_only_if_destination_is_given(fake, mapped, tmp_path):
+def test_out_option_keeps_converted_files_and_uploads_them_only_if_url_is_given(fake, mapped, tmp_path):
     arguments, produced = mapped
     assert run_load(*arguments, "--out", "out") == 0
     assert produced[1].directory == str(tmp_path / "out")

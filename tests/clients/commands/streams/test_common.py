@@ -52,7 +52,7 @@ def test_refusal_exits_with_1_and_unreachable_server_with_3(stream, capsys):
     assert cli.run(["relay", "http://127.0.0.1:1/events", stream.url]) == 3
 
 
-def test_token_is_sent_by_consume_and_publish(stream, tmp_path):
+def test_consume_and_publish_commands_send_token_option_as_bearer_header(stream, tmp_path):
     stream.publish(item(1))
     assert consume(stream, "--token", "t", "--last-seen", "none", "--count", "1") == 0
     file = tmp_path / "empty"

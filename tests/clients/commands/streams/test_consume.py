@@ -57,7 +57,9 @@ def test_lost_connection_is_reported_and_reopened(stream):
         ("ldjson", None),
     ],
 )
-def test_format_option_selects_events_bodies_or_ldjson(stream, capsysbinary, form, printed):
+def test_format_option_prints_whole_events_only_bodies_or_line_delimited_json(
+    stream, capsysbinary, form, printed
+):
     stream.publish(item(1), item(2))
 
     assert consume(stream, "--last-seen", "none", "--count", "1", "--format", form) == 0
@@ -80,7 +82,9 @@ def test_state_file_resumes_after_the_last_printed_event(stream, tmp_path, capsy
 
 
 @pytest.mark.parametrize("here", [True, False])
-def test_filters_are_sent_to_the_server_unless_filter_here(stream, capsysbinary, here):
+def test_filters_are_sent_to_the_server_or_applied_locally_with_filter_here_option(
+    stream, capsysbinary, here
+):
     stream.publish(item(1), item(2, event_type="é T"))
 
     arguments = ["--filter", "event-type=é T", "--filter", "source=s", *(["--filter-here"] if here else [])]
@@ -90,7 +94,7 @@ def test_filters_are_sent_to_the_server_unless_filter_here(stream, capsysbinary,
     assert stream.requests[0][1] == f"/events/compressed?{asked}last-seen=none"
 
 
-def test_gap_is_reported_with_the_surrounding_event_ids(stream, tmp_path, capsysbinary):
+def test_possibly_missed_events_are_reported_with_the_surrounding_event_ids(stream, tmp_path, capsysbinary):
     (tmp_path / "seen").write_text('{"last_seen": "e2", "before": "e1"}')
     stream.publish(item(7))
 
@@ -98,7 +102,7 @@ def test_gap_is_reported_with_the_surrounding_event_ids(stream, tmp_path, capsys
     assert capsysbinary.readouterr().err == b"triplewire: events may be missing between e2 and e7\n"
 
 
-def test_gap_markers_are_reported_and_not_printed_as_events(stream, capsysbinary):
+def test_notices_of_lost_events_go_to_stderr_and_are_not_printed_as_events(stream, capsysbinary):
     lost = (
         MissingEvents("00ff", "client\x1b", 7, 9),
         MissingEvents("00ff", "", 12, 12),
@@ -119,7 +123,7 @@ def test_gap_markers_are_reported_and_not_printed_as_events(stream, capsysbinary
     ]
 
 
-def test_second_tracker_is_used_when_the_first_is_down(stream, capsysbinary):
+def test_consume_finds_the_stream_through_second_discovery_server_if_first_is_down(stream, capsysbinary):
     stream.publish(item(1), item(2))
     arguments = ["--last-seen", "none", "--count", "2", "--format", "bodies", "--region", "eu"]
     with FakeTracker() as dead, FakeTracker({"r1": stream.url.removesuffix("/events")}) as tracker:
@@ -130,7 +134,7 @@ def test_second_tracker_is_used_when_the_first_is_down(stream, capsysbinary):
     assert stream.requests[0][1] == "/events/compressed?source=s&last-seen=none"
 
 
-def test_every_url_is_validated_before_connecting(stream, capsys):
+def test_invalid_url_among_several_is_a_usage_error(stream, capsys):
     assert consume(stream, "nonsense") == 2
     assert "URL" in capsys.readouterr().err
 

@@ -54,7 +54,7 @@ def test_lines_from_a_pipe_are_published_as_they_arrive(stream):
     assert process.errors == "3 events published\n"
 
 
-def test_malformed_event_exits_with_1_and_gives_its_number(stream, tmp_path, capsys):
+def test_malformed_event_exits_with_1_and_reports_its_position_in_the_file(stream, tmp_path, capsys):
     file = tmp_path / "items"
     file.write_bytes(encode_event(item(1)) + b"\r\n")
 

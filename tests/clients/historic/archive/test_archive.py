@@ -15,7 +15,7 @@ from triplewire.clients.historic.journal.origin import JournalPosition
 INITIAL_MANIFEST = ArchiveManifest.create_initial(JournalPosition(7, "e"), 1_000)
 
 
-def test_manifest_round_trips_and_keeps_its_name_across_generations():
+def test_archive_manifest_round_trips_and_its_successor_keeps_the_archive_urn():
     assert ArchiveManifest.decode(INITIAL_MANIFEST.encode()) == INITIAL_MANIFEST
     second = INITIAL_MANIFEST.with_next_generation(JournalPosition(9, "f"))
     assert (second.generation, second.folded, second.place) == (2, (0, 1), JournalPosition(9, "f"))

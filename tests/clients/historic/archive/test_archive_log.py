@@ -44,7 +44,7 @@ def write_sink_log(path, **texts):
         (log / name.strip("_").replace("__", ".")).write_text("\n".join(["v1", *lines]))
 
 
-def test_relocated_files_are_listed_from_newest_compact_log_onward(tmp_path):
+def test_files_of_moved_archive_are_listed_from_newest_compacted_spark_log_onward(tmp_path):
     old = f"file:///old%20place/{FOLDER}/day=2026-05-04"
     write_sink_log(
         tmp_path, _8=[f"{old}/z"], _9__compact=[f"{old}/a", f"{old}/b%20c"], _10=[f"{old}/d", f"-{old}/a"]
@@ -55,12 +55,12 @@ def test_relocated_files_are_listed_from_newest_compact_log_onward(tmp_path):
     ]
 
 
-def test_archive_at_original_path_needs_no_relocated_files(tmp_path):
+def test_moved_file_listing_is_none_for_an_archive_at_its_original_path(tmp_path):
     write_sink_log(tmp_path, _0=[f"{tmp_path.as_uri()}/{FOLDER}/day=2026-05-04/a"])
     assert list_sink_files_if_moved(FakeHadoopFolder(tmp_path), FOLDER) is None
 
 
-def test_moved_archive_returns_only_logged_files_with_their_day(spark, tmp_path):
+def test_moved_archive_reads_only_files_in_spark_log_and_keeps_their_day_column(spark, tmp_path):
     schema = spark.createDataFrame([], UNCOMPACTED_ROW_SCHEMA).schema
     row = [F.lit(None).cast(field.dataType).alias(field.name) for field in schema if field.name != "day"]
     rows = spark.range(1).select(*row, F.lit("2026-05-04").cast("date").alias("day"))

@@ -105,7 +105,7 @@ def test_archive_of_trimmed_journal_starts_with_dataset_from_snapshot(spark, tmp
     assert replay_changes(rows) == everything
 
 
-def test_expired_records_raise_journal_gap_with_first_retained_record(spark, tmp_path):
+def test_archiver_raises_gap_error_if_journal_has_dropped_unarchived_records(spark, tmp_path):
     """An archive with a silent gap would be worse than no archive."""
     data = tmp_path / "data"
     with start_persistent_broker(data) as broker:
@@ -123,7 +123,7 @@ def test_expired_records_raise_journal_gap_with_first_retained_record(spark, tmp
         run_archiver(spark, JournalSourceOptions(data=str(data)), tmp_path / "out")
 
 
-def test_journal_restored_from_backup_raises_journal_gap(spark, tmp_path):
+def test_archiver_raises_gap_error_if_journal_was_restored_from_an_older_backup(spark, tmp_path):
     """The restored journal reuses sequence numbers that the archive already has."""
     data, backup = tmp_path / "data", tmp_path / "backup"
     with start_persistent_broker(data) as broker:

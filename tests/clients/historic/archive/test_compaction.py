@@ -51,7 +51,7 @@ def test_compaction_merges_past_days_without_loss_and_detects_second_writer(spar
         compact_current_generation(archive, manifest)
 
 
-def test_interrupted_compaction_is_ignored_and_repeated(spark, tmp_path):
+def test_interrupted_compaction_leaves_archive_intact_and_is_redone_by_next_run(spark, tmp_path):
     data, out = tmp_path / "data", tmp_path / "out"
     archive = Archive(spark, str(out))
     append_records(data, YESTERDAY, 4)

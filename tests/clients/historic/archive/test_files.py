@@ -8,7 +8,7 @@ from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.spark.hadoop import HadoopFolder
 
 
-def test_write_new_never_replaces_a_file_and_ignores_leftover_drafts(spark, tmp_path):
+def test_write_if_absent_never_replaces_a_file_and_ignores_leftover_temporary_files(spark, tmp_path):
     files = HadoopFolder(spark, str(tmp_path / "out"))
     assert files.list_names("manifest") == []
     assert files.write_if_absent("manifest/1.json", "é\n")

@@ -19,7 +19,7 @@ def example_iri(number):
 
 
 @pytest.mark.parametrize("graph", [None, "http://example.org/g"])
-def test_only_changed_results_in_the_graph_are_deleted_in_batches(graph):
+def test_batched_deletes_remove_only_outdated_statistics_from_the_target_graph(graph):
     at = [] if graph is None else [NamedNode(graph)]
     store = Store()
     remaining = {Quad(example_iri(number), RESULT, Literal(number / 4), *at) for number in range(1200)}
@@ -41,7 +41,7 @@ def test_only_changed_results_in_the_graph_are_deleted_in_batches(graph):
     assert set(store) == remaining
 
 
-def test_each_delete_update_is_sent_to_the_client():
+def test_deletes_for_outdated_statistics_are_sent_through_the_sparql_client():
 
     class Client:
         def __init__(self):
@@ -58,7 +58,7 @@ def test_each_delete_update_is_sent_to_the_client():
     assert client.updates == list(build_outdated_value_deletes(results, None))
 
 
-def test_unchanged_results_of_any_magnitude_are_not_deleted():
+def test_up_to_date_statistics_of_any_magnitude_are_not_deleted():
     store = Store()
     numbers = [1e300, 1e-7, -3.0, 0.1, 123456789.123]
     store.extend([Quad(example_iri(at), RESULT, Literal(number)) for at, number in enumerate(numbers)])

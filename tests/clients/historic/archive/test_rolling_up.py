@@ -31,7 +31,7 @@ def observation_quads(number, time):
     return frozenset(Quad(subject, NamedNode(SOSA + name), object_) for name, object_ in parts.items())
 
 
-def test_only_complete_periods_before_the_grace_time_are_rolled_up(spark, tmp_path):
+def test_hourly_statistics_omit_partial_hours_and_hours_still_open_for_late_data(spark, tmp_path):
     data = tmp_path / "data"
     journal = Journal.open(data, JournalConfig())
     for number in range(12):  # One observation every half hour, journaled without delay.

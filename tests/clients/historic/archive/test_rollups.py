@@ -83,7 +83,7 @@ def test_each_statistic_is_an_observation_with_interval_procedure_and_provenance
         assert not properties[f"{SOSA}resultTime"]
 
 
-def test_same_samples_give_same_quads_and_other_period_gives_other_iris(spark):
+def test_rollup_rdf_is_deterministic_and_hourly_and_daily_rollups_have_distinct_iris(spark):
     samples = spark.createDataFrame(SAMPLES[:1], SCHEMA)
     hourly = RollupSettings("hour", ARCHIVE, BASE, ("mean",))
     quads = parse_lines(build_rollup_ntriples(samples, hourly))

@@ -122,7 +122,7 @@ def observation_changes(number, time, result_time, sensor="s", heat="heat"):
     return [Change(number, time, True, (None, subject, *part)) for part in parts]
 
 
-def test_slice_filters_by_sensor_property_graph_and_arrival_delay(spark):
+def test_archive_query_filters_by_sensor_property_graph_and_arrival_delay(spark):
     history = [
         *observation_changes(1, DAY, "2026-05-04T00:00:00Z"),
         *observation_changes(2, DAY + timedelta(days=9), "2026-05-04T01:00:00Z"),

@@ -117,7 +117,7 @@ def made(spark, tmp_path_factory):
     return mapping, lines_in(reduce(lambda one, other: one.unionByName(other), frames))
 
 
-def test_joins_match_reference_evaluator(made):
+def test_spark_joins_give_same_quads_and_rejected_rows_as_python_reference(made):
     """The rules cover zero to two keys, templates, constants, nulls, and invalid rows on both sides."""
     mapping, result = made
     nulled = [{name: value or None for name, value in row.items()} for row in READINGS]

@@ -295,7 +295,7 @@ def test_epoch_seconds_and_milliseconds_match_reference(spark, values):
 
 
 @pytest.mark.usefixtures("large_input_settings")
-def test_first_matching_time_pattern_is_used_also_for_joined_columns(spark):
+def test_spark_parses_times_with_alternative_patterns_like_the_python_reference(spark):
     values = [
         "29.03.2020 02:30",
         "28.03.2020 14:05",

@@ -48,7 +48,7 @@ def as_parameter(case):
 
 
 @pytest.mark.parametrize("case", [as_parameter(case) for case in cases()])
-def test_spark_output_matches_rml_test_case(spark, case, tmp_path):
+def test_spark_produces_the_expected_output_of_each_supported_rml_test_case(spark, case, tmp_path):
     """A case that is listed as unsupported must fail."""
 
     def evaluate(mapping):

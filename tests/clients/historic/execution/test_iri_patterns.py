@@ -48,7 +48,7 @@ INVALID_IRIS = (
 
 
 @pytest.mark.parametrize("text", [*VALID_IRIS, *INVALID_IRIS])
-def test_java_iri_patterns_agree_with_the_python_pattern(text):
+def test_java_and_python_iri_regexes_accept_and_reject_the_same_texts(text):
     result = (
         bool(IRI_SHAPE_REGEX.search(text))
         and not re.search(INVALID_PERCENT_ESCAPE_PATTERN, text)
@@ -74,5 +74,5 @@ def test_java_iri_patterns_agree_with_the_python_pattern(text):
         ("a", False),
     ],
 )
-def test_iri_prefix_is_safe_only_after_the_authority_has_ended(text, is_safe):
+def test_template_prefix_guarantees_a_valid_iri_only_if_it_extends_past_the_authority(text, is_safe):
     assert prefix_guarantees_valid_iri(text) == is_safe

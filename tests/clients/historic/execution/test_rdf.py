@@ -72,7 +72,7 @@ def test_equally_named_files_in_two_directories_get_distinct_blank_node_iris(spa
     }
 
 
-def test_rdf_source_needs_no_rules_and_duplicates_are_removed(spark, tmp_path):
+def test_ntriples_source_is_converted_without_mapping_rules_and_deduplicated(spark, tmp_path):
     (tmp_path / "in").mkdir()
     (tmp_path / "in" / "a.nt").write_text(f"{LINES[1]}\n{LINES[4]}\n")
     (tmp_path / "in" / "b.nt.gz").write_bytes(

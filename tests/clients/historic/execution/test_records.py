@@ -32,7 +32,7 @@ RECORDS = {
 }
 
 
-def test_record_has_subject_type_sensor_and_time_of_its_line(spark):
+def test_subject_observation_type_sensor_and_time_are_extracted_from_nquads_lines(spark):
     frame = spark.createDataFrame([(line,) for line in RECORDS], "line string")
     result = records_from_nquads_lines(frame, rows=3).collect()
     assert [row.quads for row in result] == [line if line.startswith("<") else None for line in RECORDS]

@@ -42,14 +42,14 @@ def rows_at_times(*clocks, file="a", series="", first=0):
         ((2.00, 2.00, 2.15, 2.30, 2.30), {1, 4}, 1),
     ],
 )
-def test_row_order_identifies_rows_in_the_second_hour(clocks, second, unclear):
+def test_row_order_identifies_rows_in_second_pass_of_repeated_daylight_saving_hour(clocks, second, unclear):
     """Rows may be oldest first, newest first or sorted by time. A single pass through the hour is ambiguous."""
     result, left = find_rows_in_second_occurrence(rows_at_times(*clocks))
     assert {row.row_index for row in result} == second
     assert len(left) == unclear
 
 
-def test_interleaved_series_and_separate_files_are_resolved_independently():
+def test_repeated_daylight_saving_hour_is_resolved_separately_per_series_and_file():
     one, other = rows_at_times(1, 2, 2, 3, series="one"), rows_at_times(1, 2, 2, 3, series="other", first=4)
     result, _ = find_rows_in_second_occurrence([*one, *other, *rows_at_times(1, 2, 2, 3, file="b")])
     assert {(row.file_uri, row.row_index) for row in result} == {("a", 2), ("a", 6), ("b", 2)}
@@ -86,6 +86,6 @@ def test_interleaved_series_and_separate_files_are_resolved_independently():
         ((), "", False),
     ],
 )
-def test_only_wall_clock_formats_in_daylight_saving_zones_can_repeat(formats, zone, expected):
+def test_only_local_time_formats_in_daylight_saving_zones_count_as_ambiguous(formats, zone, expected):
     """A date means midnight, which repeats in only a few zones."""
     assert can_be_dst_ambiguous(TimeFormat(formats, zone)) is expected

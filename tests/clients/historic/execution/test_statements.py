@@ -101,18 +101,18 @@ def test_record_has_sorted_distinct_quads(spark, each, expected):
         ],
     ],
 )
-def test_record_without_quads_has_no_subject_but_counts_its_row(spark, each):
+def test_row_with_only_null_objects_gives_no_quads_but_is_still_counted(spark, each):
     result = build_record(spark, ROW, *each)
     assert (result.subject, result.made, result.rows) == (None, 0, 1)
 
 
-def test_null_subject_gives_record_without_subject(spark):
+def test_row_with_null_subject_gives_an_output_record_with_null_subject(spark):
     result = build_record(spark, (None, *ROW[1:]), quad_factory(constant_term("<urn:p>"), column_term("o")))
     assert result.subject is None
 
 
 @pytest.mark.parametrize("sorted_", [False, True])
-def test_record_has_observation_type_sensor_and_latest_time(spark, sorted_):
+def test_observation_type_sensor_and_latest_time_are_extracted_from_a_subjects_quads(spark, sorted_):
     row = (
         "<urn:s>",
         "<urn:sensor>",

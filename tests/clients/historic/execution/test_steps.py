@@ -7,7 +7,7 @@ from pyspark.sql import functions as F  # noqa: N812
 from triplewire.clients.historic.execution.texts import RDF_TERM_SELECT_STEP, IntermediateSparkColumns
 
 
-def test_equal_keys_share_one_column_that_later_steps_can_use(spark):
+def test_intermediate_spark_column_stored_twice_under_one_key_is_added_only_once(spark):
     steps = IntermediateSparkColumns()
     text = steps.store(0, "text", F.concat(F.col("x"), F.lit("-")))
     again = steps.store(0, "text", F.lit("never made"))

@@ -27,7 +27,7 @@ def create_builder(spark):
     return StringColumnBuilder(SourceTable(MappingSource("s", "", "csv", nulls=()), frame, frame))
 
 
-def test_template_encodes_values_and_is_null_if_any_value_is_null(spark):
+def test_iri_template_percent_encodes_values_and_is_null_if_any_value_is_null(spark):
     builder = create_builder(spark)
     result = builder.build(TEMPLATE, PercentEncoding.IRI)
     assert result.constant_prefix == "o/"
@@ -38,7 +38,7 @@ def test_template_encodes_values_and_is_null_if_any_value_is_null(spark):
     assert [row.text for row in produced.collect()] == expected
 
 
-def test_repeated_expression_returns_cached_columns(spark):
+def test_column_builder_returns_cached_result_for_same_expression_and_encoding(spark):
     builder = create_builder(spark)
     lookup = LookupTableExpression(SourceFieldReference("x"), (("x", "y"),))
     assert builder.build(lookup, PercentEncoding.NONE) is builder.build(lookup, PercentEncoding.NONE)
@@ -46,7 +46,7 @@ def test_repeated_expression_returns_cached_columns(spark):
     assert builder.build(TEMPLATE, PercentEncoding.NONE) is not builder.build(TEMPLATE, PercentEncoding.IRI)
 
 
-def test_bound_builder_has_its_own_cache_and_shares_steps(spark):
+def test_derived_column_builder_starts_with_empty_cache_and_shares_intermediate_columns(spark):
     builder = create_builder(spark)
     reference = SourceFieldReference("x")
     bound = builder.with_bound_reference(reference, F.to_variant_object(F.array(F.lit("z")))[0])

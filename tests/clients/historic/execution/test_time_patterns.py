@@ -84,6 +84,6 @@ def test_iso_8601_variants_are_normalized_and_ambiguous_texts_are_not(text, writ
     assert (text if re.search(ISO_TIME_PATTERN, text) else None) == written
 
 
-def test_iso_end_of_day_matches_only_exact_midnight():
+def test_iso_hour_24_regex_accepts_24_00_00_and_rejects_24_00_01():
     assert re.search(ISO_HOUR_24_PATTERN, "2024-03-31T24:00:00Z")
     assert not re.search(ISO_HOUR_24_PATTERN, "2024-03-31T24:00:01Z")

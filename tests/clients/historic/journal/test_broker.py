@@ -35,7 +35,7 @@ def wait_for_snapshots(broker):
     until(lambda: journal(broker)["bytes_since_snapshot"] <= 8192)
 
 
-def test_http_origin_reads_records_and_snapshot_and_detects_gaps(tmp_path):
+def test_http_journal_source_reads_records_and_snapshot_and_raises_on_missing_history(tmp_path):
     with start_persistent_broker(tmp_path, *FREQUENT_SNAPSHOT_OPTIONS) as broker:
         send_sample_updates(broker, 60)
         origin = create_origin(broker.http)

@@ -52,7 +52,7 @@ def test_invalid_quad_line_raises_syntax_error():
         list(split_nquads_into_terms(b"<http://a> <http://b>\n"))
 
 
-def test_record_rows_list_removals_before_additions():
+def test_journal_record_yields_rows_for_removed_quads_before_added_quads():
     p = NamedNode("http://example.org/p")
     old, new = Quad(p, p, Literal(1)), Quad(p, p, Literal(2), p)
     record = JournalRecord.from_delta(QuadDelta(frozenset({new}), frozenset({old})), 7, 1_000, "who")

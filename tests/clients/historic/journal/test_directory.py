@@ -75,7 +75,7 @@ def test_small_batch_limit_still_advances_through_all_records(tmp_path):
     assert len(places) > 5
 
 
-def test_record_is_readable_only_after_it_can_no_longer_be_undone(tmp_path, monkeypatch):
+def test_journal_record_is_readable_only_after_it_can_no_longer_be_rolled_back(tmp_path, monkeypatch):
     clock = FakeTime(time.time())
     monkeypatch.setattr("triplewire.clients.historic.journal.directory.time", clock)
     append_records(tmp_path, PAST, 2)
@@ -97,7 +97,7 @@ def test_record_is_readable_only_after_it_can_no_longer_be_undone(tmp_path, monk
         journal.close()
 
 
-def test_trimmed_segments_raise_journal_gap_and_move_the_start(tmp_path):
+def test_reading_trimmed_records_raises_gap_error_and_oldest_position_moves_forward(tmp_path):
     append_records(tmp_path, PAST, 40, SMALL_JOURNAL)
     journal = Journal.open(tmp_path, SMALL_JOURNAL)
     try:
@@ -126,7 +126,7 @@ def test_trimmed_segments_raise_journal_gap_and_move_the_start(tmp_path):
         journal.close()
 
 
-def test_sequence_number_reused_in_another_epoch_raises_journal_gap(tmp_path):
+def test_sequence_number_reused_by_a_diverged_journal_copy_raises_gap_error(tmp_path):
     append_records(tmp_path / "a", PAST, 3)
     shutil.copytree(tmp_path / "a", tmp_path / "b")
     append_records(tmp_path / "a", PAST, 3)

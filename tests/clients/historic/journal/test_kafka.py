@@ -44,7 +44,7 @@ def expire_all_records(sharing):
     pytest.fail(sharing.brokers[0].log)
 
 
-def test_kafka_origin_resumes_at_bookmark_and_detects_gaps(sharing):
+def test_kafka_journal_source_resumes_at_saved_position_and_raises_on_missing_records(sharing):
     origin = create_origin(sharing)
     with pytest.raises(JournalReadError, match="no broker has its journal there"):
         origin.find_oldest_state()
@@ -66,7 +66,7 @@ def test_kafka_origin_resumes_at_bookmark_and_detects_gaps(sharing):
         update(broker, "INSERT DATA { :a :p 4 }")
 
 
-def test_archive_and_rollup_include_snapshot_and_topic_records(sharing, spark, tmp_path):
+def test_archive_from_kafka_includes_both_snapshot_data_and_later_topic_records(sharing, spark, tmp_path):
     broker, archive = sharing.start(), str(tmp_path / "archive")
 
     def observe(value):

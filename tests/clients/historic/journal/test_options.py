@@ -35,7 +35,7 @@ def test_exactly_one_of_data_and_url_is_required():
             JournalSourceOptions.from_spark_options(options)
 
 
-def test_options_choose_the_origin_and_hide_the_token():
+def test_options_create_directory_or_http_journal_source_and_hide_token_in_repr():
     assert isinstance(JournalSourceOptions(data="/a").create_journal_source(), DirectoryJournalSource)
     options = JournalSourceOptions(url="http://localhost:1", token="very-secret")
     assert isinstance(options.create_journal_source(), HttpJournalSource)

@@ -22,7 +22,7 @@ def test_positions_sort_by_sequence_and_convert_to_spark_offsets():
 
 
 @pytest.mark.parametrize("kind", [JournalGap, JournalUnavailable, JournalReadError])
-def test_error_raised_on_executor_is_recovered_with_its_class(kind):
+def test_journal_error_wrapped_by_spark_is_restored_with_its_class_and_message(kind):
     text = f"Job aborted:\nTraceback:\n  File x\n{kind.__module__}.{kind.__qualname__}: record 3 is gone\n\tat org.x"
     result = to_history_error(PySparkException(text))
     assert (type(result), str(result)) == (kind, "record 3 is gone")
@@ -31,6 +31,6 @@ def test_error_raised_on_executor_is_recovered_with_its_class(kind):
         raise PySparkException(text)
 
 
-def test_other_spark_error_is_wrapped_without_stack_trace():
+def test_unrecognized_spark_error_becomes_history_error_without_jvm_stack_trace():
     result = to_history_error(PySparkException("no space left\n\nJVM stacktrace: ..."))
     assert (type(result), str(result)) == (HistoryError, "no space left")

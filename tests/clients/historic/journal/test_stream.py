@@ -43,7 +43,7 @@ def test_offsets_advance_only_when_records_are_appended(tmp_path):
     assert create_reader(tmp_path, after="5", epoch="e").initialOffset() == {"sequence": 5, "epoch": "e"}
 
 
-def test_default_read_limit_bounds_the_batch(tmp_path):
+def test_batch_bytes_option_limits_the_size_of_a_streaming_batch(tmp_path):
     append_records(tmp_path, PAST, 10)
     reader = create_reader(tmp_path, batch_bytes="300")
     assert reader.getDefaultReadLimit() == ReadMaxBytes(300)
@@ -51,7 +51,7 @@ def test_default_read_limit_bounds_the_batch(tmp_path):
     assert 0 < end["sequence"] < 5
 
 
-def test_available_now_trigger_ignores_later_records(tmp_path):
+def test_spark_available_now_trigger_ignores_records_appended_after_its_start(tmp_path):
     append_records(tmp_path, PAST, 4)
     reader = create_reader(tmp_path)
     reader.prepareForTriggerAvailableNow()

@@ -18,7 +18,7 @@ def converged_size(line_s, overhead_s=0.0):
 
 
 @pytest.mark.parametrize("line_s", [10e-6, 40e-6, 200e-6])
-def test_chunk_size_converges_to_target_duration(line_s):
+def test_upload_chunk_size_adapts_until_a_request_takes_the_target_duration(line_s):
     assert converged_size(line_s) * line_s == pytest.approx(SETTINGS.target_duration_s, rel=0.05)
 
 
@@ -45,7 +45,7 @@ def test_one_slow_response_at_most_halves_the_chunk_size():
     assert size.next_chunk_line_count == pytest.approx(before, rel=0.1)
 
 
-def test_too_large_response_caps_size_even_below_the_minimum():
+def test_chunk_rejected_as_too_large_caps_later_chunks_even_below_the_minimum_size():
     size = UploadChunkSizer(SETTINGS)
     size.record_chunk_too_large(60)
     for _ in range(20):

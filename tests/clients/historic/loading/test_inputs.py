@@ -49,7 +49,7 @@ def test_changed_or_new_file_changes_the_fingerprint(files, source, changed):
     assert fingerprint_of(files, source) != before
 
 
-def test_total_bytes_covers_all_path_forms_and_is_infinite_if_remote(files):
+def test_total_source_size_sums_files_globs_and_folders_and_is_infinite_if_remote(files):
     (files / "a [1].csv").write_text("12345")
     assert total_source_bytes([str(files / "a [1].csv")]) == 5
     assert total_source_bytes([f"{{{files}/one.csv,{files}/two.csv}}", str(files / "folder")]) == 50
@@ -77,7 +77,7 @@ def test_remote_sources_are_fingerprinted_by_path(files):
     assert one == same != other
 
 
-def test_inputs_file_matches_saved_values_until_removed(tmp_path):
+def test_fingerprint_file_matches_only_the_saved_fingerprint_and_none_after_removal(tmp_path):
     environment = {"XDG_STATE_HOME": str(tmp_path)}
     inputs = InputFingerprintFile("hdfs://a/parts", environment)
     assert not inputs.matches_fingerprint("f", "m")
@@ -92,7 +92,7 @@ def test_inputs_file_matches_saved_values_until_removed(tmp_path):
     assert not inputs.matches_fingerprint("f", "m")
 
 
-def test_corrupt_inputs_file_does_not_match(tmp_path):
+def test_corrupt_fingerprint_file_is_treated_as_a_mismatch(tmp_path):
     inputs = InputFingerprintFile("parts", {"XDG_STATE_HOME": str(tmp_path)})
     inputs.save("f", "m")
     (path,) = (tmp_path / "triplewire").iterdir()

@@ -55,12 +55,12 @@ def test_updates_take_the_brokers_fast_path(quads):
     assert {serialize_quad(quad) for quad in result[1]} == set(lines)
 
 
-def test_small_graphs_share_one_update():
+def test_graphs_with_few_quads_share_one_update_and_larger_graphs_get_their_own():
     assert len(build_insert_updates([b"<a:s> <a:p> <a:o> <g:%d> .\n" % n for n in range(100)])) == 1
     assert len(build_insert_updates([b"<a:s> <a:p> <a:%d> <g:%d> .\n" % (n, n % 2) for n in range(100)])) == 2
 
 
-def test_triples_go_into_the_default_graph_argument():
+def test_triples_go_into_the_target_graph_while_quads_keep_their_own_graph():
     store = Store()
     for update in build_insert_updates(
         [b"<a:s> <a:p> 'x' .\n".replace(b"'", b'"'), b"<a:s> <a:p> <a:o> <g:1> .\n"], "g:2"

@@ -28,7 +28,7 @@ def test_repeated_load_sends_nothing_unless_restarted_or_graph_differs(fake, tmp
     assert len(fake.store) == 2 * len(LINES)
 
 
-def test_local_parts_are_opened_without_spark(tmp_path):
+def test_local_nquads_part_files_are_opened_without_starting_spark(tmp_path):
     write_parts(tmp_path, LINES)
 
     def never():

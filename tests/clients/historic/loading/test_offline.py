@@ -28,7 +28,7 @@ def parse_quads(lines):
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_new_directory_gets_a_snapshot_and_no_journal_records(tmp_path, engine):
+def test_load_into_new_data_directory_stores_all_quads_without_journal_records(tmp_path, engine):
     progress = []
     files = write_parts(tmp_path / "parts", LINES, 3, gzipped=True)
     load_into_data_directory(files, tmp_path / "data", engine=engine, on_progress=progress.append)
@@ -38,7 +38,7 @@ def test_new_directory_gets_a_snapshot_and_no_journal_records(tmp_path, engine):
     assert progress[-1] == files.total_bytes
 
 
-def test_existing_directory_journals_only_new_quads(tmp_path):
+def test_load_into_existing_data_directory_journals_only_new_quads(tmp_path):
     load_into_data_directory(write_parts(tmp_path / "a", LINES[:300]), tmp_path / "data")
     load_into_data_directory(write_parts(tmp_path / "a", LINES[:300]), tmp_path / "data")
     assert list(iter_journal_records(tmp_path / "data")) == []
@@ -57,7 +57,7 @@ def test_offline_load_puts_triples_into_the_given_graph(tmp_path):
 
 @pytest.mark.parametrize("there", [0, 30])
 @pytest.mark.parametrize("damage", ["no quad", "no part"])
-def test_unreadable_parts_leave_the_directory_unchanged(tmp_path, damage, there):
+def test_load_of_corrupt_or_missing_file_leaves_the_stored_quads_unchanged(tmp_path, damage, there):
     if there:
         load_into_data_directory(write_parts(tmp_path / "a", LINES[:there]), tmp_path / "data")
     files = write_parts(tmp_path / "b", [*LINES, b"nonsense\n"] if damage == "no quad" else LINES)

@@ -58,7 +58,7 @@ def count_updates(fake):
 
 
 @pytest.mark.parametrize("gzipped", [False, True])
-def test_all_parts_are_loaded_in_chunks_with_progress(fake, client, tmp_path, gzipped):
+def test_loader_uploads_all_files_in_chunks_and_reports_progress_after_each(fake, client, tmp_path, gzipped):
     progress = []
     files = write_parts(tmp_path, LINES, 3, gzipped=gzipped)
     loaded = create_loader(client, files, on_progress=progress.append).run()
@@ -73,7 +73,7 @@ def test_all_parts_are_loaded_in_chunks_with_progress(fake, client, tmp_path, gz
     assert progress_file_for(files).read() == LoadPosition(3)
 
 
-def test_every_request_has_the_clients_low_priority(fake, tmp_path):
+def test_every_load_request_carries_the_clients_priority_header(fake, tmp_path):
     with SparqlClient(fake.http, settings=ClientSettings(urgency=6)) as urgent:
         create_loader(urgent, write_parts(tmp_path, LINES)).run()
 
@@ -120,7 +120,7 @@ def test_one_deleted_quad_does_not_restart_the_load(fake, client, tmp_path):
     assert gone not in fake.store
 
 
-def test_load_resumes_if_token_may_not_query(fake, client, tmp_path):
+def test_load_resumes_at_saved_position_if_its_verification_query_gets_403(fake, client, tmp_path):
     files = write_parts(tmp_path, LINES, 3)
     progress_file_for(files).save(LoadPosition(1))
     loaded = create_loader(client, files, on_progress=reply_after_lines(fake, 400, [(403, {}, b"no")])).run()
@@ -208,7 +208,7 @@ def test_invalid_line_is_reported_by_part_and_line_number(fake, client, tmp_path
 
 
 @pytest.mark.parametrize("change", [1, -1])
-def test_part_with_wrong_line_count_raises_parts_error(client, tmp_path, change):
+def test_file_whose_line_count_differs_from_the_manifest_fails_the_load(client, tmp_path, change):
     files = write_parts(tmp_path, LINES, 1)
     manifest = json.loads((tmp_path / "manifest.json").read_text())
     manifest["parts"][0]["lines"] += change
@@ -220,7 +220,7 @@ def test_part_with_wrong_line_count_raises_parts_error(client, tmp_path, change)
     assert progress_file_for(files).read() != LoadPosition(1)
 
 
-def test_load_into_graph_also_verifies_progress_in_that_graph(fake, client, tmp_path):
+def test_repeated_load_into_named_graph_finds_its_data_there_and_does_not_restart(fake, client, tmp_path):
     files = write_parts(tmp_path, LINES, 2)
     settings = OnlineLoadSettings(chunk_settings=FIXED_CHUNKS, target_graph="g:1")
     create_loader(client, files, settings).run()
@@ -280,7 +280,7 @@ def test_restarted_broker_without_journal_receives_everything_again(tmp_path):
         broker.kill()
 
 
-def test_progress_of_other_parts_is_ignored(tmp_path):
+def test_saved_load_progress_is_ignored_for_a_different_set_of_files(tmp_path):
     files = write_parts(tmp_path, LINES, 4)
     progress_file_for(files).save(LoadPosition(2))
     assert progress_file_for(write_parts(tmp_path, LINES, 3)).read() == START_POSITION

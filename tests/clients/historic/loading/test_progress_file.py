@@ -43,7 +43,7 @@ def test_position_saved_for_another_manifest_reads_as_start(tmp_path):
     ],
     ids=range(6),
 )
-def test_malformed_progress_file_is_rejected_with_advice(tmp_path, text):
+def test_malformed_progress_file_raises_error_that_advises_removing_it(tmp_path, text):
     (tmp_path / "progress.json").write_text(text)
     with pytest.raises(HistoryError, match=r"progress\.json.* remove it"):
         progress_in(tmp_path).read()
@@ -62,7 +62,7 @@ def test_failed_save_keeps_the_previous_position(tmp_path, monkeypatch):
     assert len(list(tmp_path.iterdir())) == 1
 
 
-def test_progress_file_is_hidden_beside_local_parts_per_destination(tmp_path):
+def test_each_destination_gets_its_own_hidden_progress_file_beside_local_data_files(tmp_path):
     one, other = (locate_progress_file(str(tmp_path), "m", url, {}) for url in ("http://a/", "http://b/"))
 
     assert one.path.parent == other.path.parent == tmp_path
@@ -70,7 +70,7 @@ def test_progress_file_is_hidden_beside_local_parts_per_destination(tmp_path):
     assert one.path.name.startswith(".")
 
 
-def test_progress_file_of_remote_parts_is_in_the_state_directory(tmp_path):
+def test_progress_file_for_remote_data_files_is_in_a_private_xdg_state_directory(tmp_path):
     environment = {"XDG_STATE_HOME": str(tmp_path / "state")}
     files = {
         locate_progress_file(directory, "m", url, environment).path

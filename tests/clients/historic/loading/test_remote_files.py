@@ -9,7 +9,7 @@ from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesErr
 LINES = observations(50)
 
 
-def test_parts_are_fetched_through_hadoop(tmp_path, spark):
+def test_gzipped_nquads_files_fetched_through_hadoop_arrive_complete(tmp_path, spark):
     write_parts(tmp_path / "a b", LINES, 3, gzipped=True)
     files = NQuadsPartFiles("hdfs://there", create_hadoop_fetcher(spark, f"file://{tmp_path}/a b/"))
     stream = files.open_concatenated(lambda _: None)

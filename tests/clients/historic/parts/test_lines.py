@@ -14,7 +14,7 @@ def collect_line_numbers(rows, table):
     return sorted((row.file, row.place, row.line) for row in add_line_numbers(rows, table).collect())
 
 
-def test_line_number_adds_lines_of_preceding_splits_of_the_same_file(spark):
+def test_line_number_counts_the_lines_in_earlier_spark_splits_of_the_same_file(spark):
     locations = [
         ("a", 100, 7),
         ("a", 100, 8),
@@ -31,7 +31,7 @@ def test_line_number_adds_lines_of_preceding_splits_of_the_same_file(spark):
     assert collect_line_numbers(rows, SourceTable(SOURCE, rows, lines)) == expected
 
 
-def test_multiline_rows_are_numbered_by_summed_heights(spark):
+def test_line_number_counts_every_line_of_preceding_multiline_rows(spark):
     lines = spark.createDataFrame(
         [("a", 0, 0, 1), ("a", 0, 1, 3), ("a", 0, 2, 1), ("b", 0, 0, 9)], f"{LOCATION_SCHEMA}, height int"
     )

@@ -25,7 +25,7 @@ def test_sample_is_a_thousandth_of_the_source_within_size_limits(size, fraction)
     assert choose_sample_fraction(size) == pytest.approx(fraction)
 
 
-def test_boundaries_are_evenly_spaced_and_never_leave_first_part_empty():
+def test_partition_boundaries_are_evenly_spaced_and_never_leave_first_partition_empty():
     assert _choose_partition_boundaries(SUBJECTS, 4) == ["<s025>", "<s050>", "<s075>"]
     assert _choose_partition_boundaries(SUBJECTS, 1) == []
     assert _choose_partition_boundaries([], 9) == []
@@ -33,7 +33,7 @@ def test_boundaries_are_evenly_spaced_and_never_leave_first_part_empty():
     assert _choose_partition_boundaries(["<a>"] * 9, 3) == []
 
 
-def test_part_count_follows_estimated_size_and_core_count(spark):
+def test_partition_count_grows_with_estimated_size_and_large_input_gets_one_per_core(spark):
     lines = [(f"{subject} <p> <o> .",) for subject in SUBJECTS] + [('{"raw":"x"}',)] * 50
     frame = records_from_nquads_lines(spark.createDataFrame(lines, "line string"))
     size = sum(len(line) + 1 for (line,) in lines[:100])
@@ -56,7 +56,7 @@ def test_part_count_follows_estimated_size_and_core_count(spark):
     )
 
 
-def test_subject_with_many_distinct_records_is_marked_large(spark):
+def test_only_subject_with_many_distinct_quads_is_flagged_as_oversized(spark):
     lines = [f"<a> <p> <o{number}> ." for number in range(30)]
     lines += [f"<b> <p> <o{number}> ." for number in range(29)] + ["<c> <p> <o> ."] * 500
     frame = records_from_nquads_lines(spark.createDataFrame([(line,) for line in lines], "line string"))
@@ -65,7 +65,7 @@ def test_subject_with_many_distinct_records_is_marked_large(spark):
     ).oversized_subjects == ["<a>"]
 
 
-def test_subject_equal_to_boundary_belongs_to_the_following_part(spark):
+def test_subject_equal_to_a_boundary_belongs_to_the_following_partition(spark):
     texts = ["<a> .", "<b> .", "<b>", "<c> .", "<z> ."]
     frame = spark.createDataFrame([(text,) for text in texts], "line string")
     rows = frame.select(

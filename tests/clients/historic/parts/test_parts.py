@@ -56,7 +56,7 @@ def read_parts(out):
 
 
 @pytest.mark.parametrize("compression", [pytest.param("gzip", marks=pytest.mark.spark_smoke_test), "none"])
-def test_parts_are_globally_sorted_and_distinct_and_keep_subjects_together(
+def test_output_files_are_globally_sorted_and_deduplicated_and_keep_subjects_together(
     spark, tmp_path, compression, monkeypatch
 ):
     monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_PARTITIONING", 1)
@@ -83,7 +83,7 @@ def test_parts_are_globally_sorted_and_distinct_and_keep_subjects_together(
     assert not (tmp_path / "manifest.json").exists()
 
 
-def test_manifest_lists_parts_mapping_and_sources(spark, tmp_path):
+def test_manifest_lists_the_output_files_the_mapping_and_the_sources(spark, tmp_path):
     manifest = write_nquads_part_files(
         lines_frame(spark, LINES), str(tmp_path / "out"), mapping="m", sources=("a", "b")
     )
@@ -106,7 +106,7 @@ def test_interrupted_run_cannot_be_loaded_and_does_not_affect_next_run(spark, tm
 
 
 @pytest.mark.slow
-def test_existing_parts_are_replaced_only_with_overwrite(spark, tmp_path):
+def test_existing_output_files_are_replaced_only_with_the_overwrite_option(spark, tmp_path):
     """The manifest is removed first, so that incomplete new parts are never loaded."""
     write_nquads_part_files(lines_frame(spark, LINES[:3]), str(tmp_path))
     with pytest.raises(HistoryError, match="has parts already"):
@@ -120,7 +120,7 @@ def test_existing_parts_are_replaced_only_with_overwrite(spark, tmp_path):
     assert read_parts(tmp_path) == [sorted(LINES[3:5], key=str.encode)]
 
 
-def test_empty_input_gives_manifest_without_parts(spark, tmp_path):
+def test_empty_input_gives_a_manifest_that_lists_no_files(spark, tmp_path):
     assert write_nquads_part_files(lines_frame(spark, LINES).where("false"), str(tmp_path)).parts == ()
     assert read_parts(tmp_path) == []
 

@@ -40,7 +40,7 @@ LINES = [
 ]
 
 
-def test_report_counts_observations_and_sensor_coverage(spark, tmp_path):
+def test_report_gives_observation_count_and_time_range_overall_and_per_sensor(spark, tmp_path):
     frame = spark.createDataFrame([(line,) for line in LINES], "line string")
     written = write_sorted_quad_records(
         records_from_nquads_lines(frame, rows=2), str(tmp_path), PartFileSettings(), None

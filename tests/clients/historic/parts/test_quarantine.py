@@ -60,7 +60,7 @@ def test_rejections_are_counted_by_reason_and_repeated_header_is_ignored(found):
     assert reasons == {"bad number": 4, "missing value": 1, "too many columns": 1}
 
 
-def test_quarantine_is_written_sorted_with_line_numbers_and_truncated_text(found):
+def test_rejected_rows_are_written_sorted_with_line_numbers_and_truncated_text(found):
     quarantine, folder = found
     (folder / "rejected").mkdir()
     (folder / "rejected" / "old.json").write_text("old")
@@ -85,7 +85,7 @@ def test_quarantine_is_written_sorted_with_line_numbers_and_truncated_text(found
     )
 
 
-def test_run_without_rejections_writes_no_quarantine(spark, tmp_path):
+def test_run_without_rejected_rows_creates_no_folder_for_them(spark, tmp_path):
     (tmp_path / "one").write_text("x,y\n1,1\n")
     quarantine = build_quarantine(spark, tmp_path, tmp_path / "out", "one")
     assert quarantine.count_rejections() == (0, {})

@@ -55,7 +55,9 @@ def random_records(rng, subjects, rows):
 
 
 @pytest.mark.parametrize("how", [(3, 200, 10_000), (40, 150, 3), (2, 300, 5)])
-def test_merged_records_equal_sorted_set_of_lines_also_for_large_subjects(spark, tmp_path, monkeypatch, how):
+def test_merging_quads_by_subject_gives_sorted_distinct_lines_even_for_huge_subjects(
+    spark, tmp_path, monkeypatch, how
+):
     subjects, rows, large = how
     monkeypatch.setattr("triplewire.clients.historic.parts.sorting._OVERSIZED_SUBJECT_MIN_RECORDS", large)
     rng = random.Random(subjects)
@@ -93,7 +95,7 @@ def test_merged_records_equal_sorted_set_of_lines_also_for_large_subjects(spark,
     assert sorted(row.value for row in rejected) == [f'{{"raw":"{number}"}}' for number in range(4)]
 
 
-def test_single_line_records_give_same_parts_as_grouped_records(spark, tmp_path):
+def test_output_file_is_the_same_whether_quads_arrive_singly_or_grouped_by_subject(spark, tmp_path):
     given = random_records(random.Random(7), 20, 100)
     lines = [line for one in given if one[0] and one[1] for line in one[1].split("\n")]
     whole = write_sorted_quad_records(

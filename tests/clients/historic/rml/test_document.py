@@ -34,7 +34,7 @@ def test_triples_maps_are_recognized_by_type_or_properties(tmp_path):
     assert [str(node) for node in result.list_triples_maps()] == ["<#A>", "<#B>", "<http://example.com/C>"]
 
 
-def test_foreign_properties_are_ignored_and_misspelled_properties_rejected(tmp_path):
+def test_non_rml_properties_are_ignored_and_misspelled_rml_properties_rejected(tmp_path):
     (node,) = parse_document(
         tmp_path, "<#A> a rml:TriplesMap ; ex:note 'x' ; rml:subjectMap [] ."
     ).list_triples_maps()
@@ -55,7 +55,7 @@ def test_single_valued_property_is_rejected_if_repeated_across_namespaces(tmp_pa
     assert len(node.get_children("subjectMap", "subject map")) == 2
 
 
-def test_literal_and_resource_are_rejected_in_each_others_place(tmp_path):
+def test_literal_where_a_resource_is_expected_is_rejected_and_vice_versa(tmp_path):
     (node,) = parse_document(tmp_path, "<#A> rml:subjectMap 'x' ; rml:baseIRI [] .").list_triples_maps()
     with pytest.raises(MappingProblem, match="subjectMap is a text"):
         node.get_children("subjectMap", "subject map")

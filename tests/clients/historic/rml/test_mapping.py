@@ -41,7 +41,7 @@ def test_each_predicate_object_and_graph_combination_gives_one_rule(tmp_path):
     assert (lines, rejections) == (expected, [])
 
 
-def test_rml_old_rml_and_r2rml_namespaces_give_the_same_plan(tmp_path):
+def test_current_rml_legacy_rml_and_r2rml_namespaces_parse_to_the_same_mapping(tmp_path):
     texts = [
         '<#A> rml:logicalSource [ rml:source "a.csv" ; rml:referenceFormulation rml:CSV ] ; rml:subject ex:s ; '
         'rml:predicateObjectMap [ rml:predicate ex:p ; rml:objectMap [ rml:reference "v" ] ] .',
@@ -56,7 +56,7 @@ def test_rml_old_rml_and_r2rml_namespaces_give_the_same_plan(tmp_path):
     assert all(other == first for other in others)
 
 
-def test_r2rml_table_is_a_csv_file_beside_the_mapping(tmp_path):
+def test_r2rml_table_name_resolves_to_a_csv_file_beside_the_mapping(tmp_path):
     mapping = rml(
         tmp_path,
         r"""

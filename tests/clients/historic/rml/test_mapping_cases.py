@@ -7,7 +7,7 @@ from support.rml_case import EXCEPTIONS, cases, evaluate_in_python
 
 
 @pytest.mark.parametrize("case", cases(), ids=str)
-def test_reference_evaluator_output_matches_rml_test_case(case, tmp_path):
+def test_python_reference_produces_the_expected_output_of_each_supported_rml_test_case(case, tmp_path):
     if str(case) in EXCEPTIONS:
         with pytest.raises(AssertionError):
             case.check(tmp_path, evaluate_in_python)

@@ -39,7 +39,7 @@ def test_rml_root_selects_the_base_directory(tmp_path):
     )
 
 
-def test_null_values_default_to_none_in_rml_io_and_empty_string_in_csvw(tmp_path):
+def test_rml_source_has_no_null_values_by_default_and_csvw_source_has_empty_string(tmp_path):
     assert parse_source(tmp_path, logical_source("rml:path 'a.csv'")).nulls == ()
     assert parse_source(tmp_path, logical_source("rml:path 'a.csv' ; rml:null '' , '-999'")).nulls == (
         "",

@@ -24,7 +24,7 @@ from triplewire.clients.historic.rml.vocabulary import (
         ("http://example.com/template", None),
     ],
 )
-def test_rml_namespaces_share_local_names_and_csvw_keeps_its_prefix(iri, expected):
+def test_iris_of_all_rml_namespaces_shorten_to_local_names_and_csvw_keeps_its_prefix(iri, expected):
     assert rml_local_name(iri) == expected
 
 

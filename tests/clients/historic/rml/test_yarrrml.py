@@ -37,7 +37,7 @@ def read_yarrrml(folder, text, name="m.yml"):
     return read_mapping(folder / name)
 
 
-def test_shorthand_notations_produce_the_expected_quads(tmp_path):
+def test_yarrrml_shorthands_give_types_language_tags_datatypes_and_iris(tmp_path):
     row = {"id": "1", "name": "Ann", "age": "007", "page": "http://ann.example/"}
     lines, rejections = plain_mapping([row], read_yarrrml(tmp_path, PEOPLE))
     start, end = "<http://example.com/person/1>", " <http://example.com/g> ."
@@ -55,7 +55,7 @@ def test_shorthand_notations_produce_the_expected_quads(tmp_path):
     assert (lines, rejections) == ({f"{start} {pair}{end}" for pair in predicate_objects}, [])
 
 
-def test_equal_condition_joins_mappings_in_either_parameter_order(tmp_path):
+def test_yarrrml_equal_condition_joins_sources_even_if_parent_parameter_comes_first(tmp_path):
     text = """
 mappings:
   work:
@@ -83,7 +83,7 @@ mappings:
     assert map_sources(rows, mapping)[0] == {"<http://e/book/1> <http://e/by> <http://e/person/b> ."}
 
 
-def test_every_source_and_subject_combination_is_mapped(tmp_path):
+def test_yarrrml_with_several_sources_and_subjects_gives_triples_for_each_combination(tmp_path):
     text = """
 base: http://b/
 mappings:

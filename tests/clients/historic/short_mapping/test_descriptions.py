@@ -23,7 +23,7 @@ value = "v"
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
 
-def test_description_from_separate_file_uses_the_observations_sensor_iris(tmp_path):
+def test_sensor_metadata_from_a_second_csv_gets_the_same_sensor_iri_as_observations(tmp_path):
     mapping = form(
         tmp_path,
         HEAD
@@ -55,7 +55,7 @@ def test_description_from_separate_file_uses_the_observations_sensor_iris(tmp_pa
     assert f"{start.strip()} ." in {line.split(" ", 2)[2] for line in lines if "madeBySensor" in line}
 
 
-def test_description_with_constants_needs_no_file(tmp_path):
+def test_sensor_metadata_given_as_constants_yields_triples_without_its_own_source_file(tmp_path):
     mapping = form(
         tmp_path,
         HEAD + 'sensor = "sensor/roof"\nlabel = { text = "Roof" }\nlatitude = 52.5\naltitude = 34\n',
@@ -84,6 +84,6 @@ def test_description_with_constants_needs_no_file(tmp_path):
         ('sensor = "a"\nlabel = "x"\nsource = { path = "a.csv" }', "main source"),
     ],
 )
-def test_invalid_description_is_reported_by_key(tmp_path, text, problem):
+def test_invalid_description_table_raises_mapping_error_with_its_cause(tmp_path, text, problem):
     with pytest.raises(MappingError, match=problem):
         form(tmp_path, HEAD + text)

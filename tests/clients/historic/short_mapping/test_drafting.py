@@ -72,7 +72,7 @@ INFLUX_FILE = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01
         ("t,id,v\n2024-01-01,1,5\n2024-01-01,2,5\n2024-01-01,3,5\n", ['sensor = { column = "id" }']),
     ],
 )
-def test_draft_is_a_valid_mapping_with_the_detected_settings(tmp_path, text, lines):
+def test_mapping_drafted_from_csv_is_valid_and_has_the_detected_columns_and_formats(tmp_path, text, lines):
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
     result = draft_mapping_from_csv(tmp_path / "data.csv")
     assert [line for line in lines if line not in result.splitlines()] == []
@@ -89,7 +89,7 @@ def test_draft_is_a_valid_mapping_with_the_detected_settings(tmp_path, text, lin
     ],
     ids=["windows-1252", "UTF-16", "gzip"],
 )
-def test_draft_detects_encoding_and_compression(tmp_path, data, line):
+def test_mapping_is_drafted_from_windows_1252_utf_16_and_gzipped_csv_files(tmp_path, data, line):
     (tmp_path / "data.csv").write_bytes(data)
     assert line in draft_mapping_from_csv(tmp_path / "data.csv").splitlines()
 
@@ -104,13 +104,13 @@ def test_draft_detects_encoding_and_compression(tmp_path, data, line):
         (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", "not text"),
     ],
 )
-def test_draft_rejects_file_without_times_or_numbers(tmp_path, data, message):
+def test_drafting_a_mapping_fails_for_a_file_without_times_or_numbers(tmp_path, data, message):
     (tmp_path / "data.csv").write_bytes(data)
     with pytest.raises(SourceError, match=message):
         draft_mapping_from_csv(tmp_path / "data.csv")
 
 
-def test_draft_comments_on_column_with_units_in_its_cells(tmp_path):
+def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cells(tmp_path):
     (tmp_path / "data.csv").write_text("t,a,b\n2024-01-01,1,5.5 C\n2024-01-02,2,6 C\n", encoding="utf-8")
     *_, last = draft_mapping_from_csv(tmp_path / "data.csv").splitlines()
     assert last == "# left out: 'b' has text beside its numbers, such as '5.5 C'"
@@ -136,12 +136,12 @@ def test_draft_comments_on_column_with_units_in_its_cells(tmp_path):
         ("timezone,Asia/Tokyo,\nt,v,w\n2024-01-01 10:00,3,4\n", "the file says 'Asia/Tokyo'"),
     ],
 )
-def test_draft_writes_uncertain_guesses_as_comments(tmp_path, text, said):
+def test_drafted_mapping_mentions_uncertain_guesses_and_omitted_columns(tmp_path, text, said):
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
     assert said in draft_mapping_from_csv(tmp_path / "data.csv")
 
 
-def test_missing_code_applies_to_other_columns_unless_readings_are_near_it(tmp_path):
+def test_drafted_mapping_treats_minus_999_as_null_except_in_columns_with_values_near_it(tmp_path):
     """Another column may have the code further down, but a meter that feeds in may really measure it."""
     text = "t,rain,air,power\n2024-01-01,-999,-5,-800\n2024-01-02,2,3,400\n"
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
@@ -149,7 +149,7 @@ def test_missing_code_applies_to_other_columns_unless_readings_are_near_it(tmp_p
     assert ["nulls = [-999]" in one for one in observations] == [True, True, False]
 
 
-def test_draft_says_how_many_rows_of_a_long_file_were_read(tmp_path, monkeypatch):
+def test_drafted_mapping_says_how_many_rows_of_a_long_file_were_sampled(tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.clients.historic.short_mapping.sheet._MAX_SAMPLE_BYTES", 50)
     (tmp_path / "data.csv").write_text(LONG_FILE, encoding="utf-8")
     assert "the first 2 rows" in draft_mapping_from_csv(tmp_path / "data.csv")
@@ -161,7 +161,7 @@ def test_suffix_of_duplicate_column_name_is_not_taken_as_unit(tmp_path):
     assert "unit" not in draft_mapping_from_csv(tmp_path / "data.csv")
 
 
-def test_draft_command_prints_the_mapping(tmp_path, capsys):
+def test_draft_command_prints_the_mapping_drafted_from_a_csv_file(tmp_path, capsys):
     (tmp_path / "data.csv").write_text(METER_FILE, encoding="utf-8")
     assert cli.run(["history", "draft", str(tmp_path / "data.csv")]) == 0
     assert capsys.readouterr().out == draft_mapping_from_csv(tmp_path / "data.csv")

@@ -21,7 +21,7 @@ value = "v"
 """
 
 
-def test_short_mapping_gives_plan_with_base_and_source_beside_the_file(tmp_path):
+def test_toml_mapping_is_read_with_its_base_iri_and_source_path_relative_to_the_file(tmp_path):
     mapping = form(tmp_path, SHORT_MAPPING)
     assert mapping.base_iri == "https://example.org/"
     assert mapping.sources[0].path == str(tmp_path / "a.csv")
@@ -35,7 +35,7 @@ def test_missing_file_and_invalid_toml_are_reported_with_the_path(tmp_path):
         form(tmp_path, "base = ")
 
 
-def test_all_short_mapping_problems_are_reported_in_one_error(tmp_path):
+def test_all_problems_of_a_toml_mapping_are_reported_in_one_error(tmp_path):
     with pytest.raises(MappingError) as raised:
         form(
             tmp_path,
@@ -55,7 +55,7 @@ def test_unknown_top_level_key_is_reported_with_suggestion(tmp_path, name):
         form(tmp_path, f'{name} = "x"\n' + SHORT_MAPPING)
 
 
-def test_custom_prefixes_are_expanded_and_validated(tmp_path):
+def test_custom_prefix_is_expanded_and_prefix_that_is_not_an_iri_is_rejected(tmp_path):
     mapping = form(
         tmp_path,
         'prefixes = { ex = "urn:ex:" }\n' + SHORT_MAPPING.replace('"temperature"', '"ex:temperature"'),

@@ -45,24 +45,24 @@ def parse_sensor_name(value, known=None) -> ResourceIriSpec:
         ("sensor/größe", BASE + "sensor/größe", "gr%C3%B6%C3%9Fe"),
     ],
 )
-def test_string_resolves_to_constant_iri_with_last_segment_as_key(text, iri, key):
+def test_sensor_given_as_string_resolves_to_constant_iri_identified_by_its_last_segment(text, iri, key):
     assert parse_sensor_name(text) == ResourceIriSpec(ConstantTerm(iri), (key,))
 
 
-def test_column_name_gives_iri_below_base_and_kind():
+def test_sensor_given_as_column_gives_iri_template_of_base_sensor_and_cell_value():
     column = SourceFieldReference("station")
     assert parse_sensor_name({"column": "station"}) == ResourceIriSpec(
         StringTemplate((BASE + "sensor/", column)), (column,)
     )
 
 
-def test_iri_column_is_used_unchanged():
+def test_sensor_given_as_iri_column_uses_the_cell_value_as_its_iri():
     assert parse_sensor_name({"iri": "s"}) == ResourceIriSpec(
         SourceFieldReference("s"), (SourceFieldReference("s"),)
     )
 
 
-def test_template_resolves_against_base_or_prefix_with_columns_as_key():
+def test_sensor_iri_template_is_resolved_against_the_base_iri_or_its_prefix():
     a, b = SourceFieldReference("a"), SourceFieldReference("b")
     assert parse_sensor_name({"template": "x/{a}-{b}"}) == ResourceIriSpec(
         StringTemplate((BASE + "x/", a, "-", b)), (a, "/", b)
@@ -73,14 +73,14 @@ def test_template_resolves_against_base_or_prefix_with_columns_as_key():
     assert parse_sensor_name({"template": "{a}"}) == ResourceIriSpec(StringTemplate((BASE, a)), (a,))
 
 
-def test_names_table_gives_lookup_with_column_as_key():
+def test_names_setting_gives_a_lookup_table_from_cell_values_to_iris():
     column = SourceFieldReference("kind")
     result = parse_sensor_name({"column": "kind", "names": {"t": "ex:temperature", "rh": "humidity"}})
     table = (("t", BASE + "vocabulary#temperature"), ("rh", BASE + "humidity"))
     assert result == ResourceIriSpec(LookupTableExpression(column, table), (column,))
 
 
-def test_unit_symbols_resolve_as_constants_and_in_lookups():
+def test_unit_symbol_resolves_to_qudt_iri_both_as_constant_and_as_cell_value():
     degrees = "http://qudt.org/vocab/unit/DEG_C"
     assert parse_sensor_name("°C", UNIT_IRI_BY_SYMBOL).iri_expression == ConstantTerm(degrees)
     assert parse_sensor_name("unit:DEG_C", UNIT_IRI_BY_SYMBOL).iri_expression == ConstantTerm(degrees)
@@ -105,12 +105,12 @@ def test_unit_symbols_resolve_as_constants_and_in_lookups():
         ("°c", UNIT_IRI_BY_SYMBOL, "'°c' is not known; did you mean"),
     ],
 )
-def test_invalid_name_raises_problem_with_its_cause(value, known, problem):
+def test_invalid_iri_setting_raises_an_error_with_its_cause(value, known, problem):
     with pytest.raises(MappingProblem, match=problem):
         parse_sensor_name(value, known)
 
 
-def test_unknown_key_and_invalid_lookup_entry_are_both_recorded():
+def test_unknown_key_and_invalid_lookup_entry_are_reported_in_one_error():
     with pytest.raises(
         MappingError, match=r"sensor\.colum: is not a valid key; did you mean column"
     ) as raised:
@@ -118,7 +118,7 @@ def test_unknown_key_and_invalid_lookup_entry_are_both_recorded():
     assert "sensor.names.x: the prefix q: is not known" in str(raised.value)
 
 
-def test_missing_name_is_recorded_and_replaced_by_placeholder():
+def test_missing_sensor_setting_is_reported_and_parsed_as_a_placeholder_iri():
     problems = MappingProblemCollector("f.toml")
     assert RESOLVER.parse_iri_setting(ConfigTable({}, "", problems), "sensor") is PARSE_ERROR_PLACEHOLDER_IRI
     with pytest.raises(MappingError, match="sensor: is missing"):

@@ -97,7 +97,7 @@ def test_different_sensors_properties_and_times_give_distinct_observations(tmp_p
     assert sum(line.endswith(f"<{SOSA}Observation> .") for line in lines) == 12
 
 
-def test_missing_value_is_skipped_unless_gaps_are_rejected(tmp_path):
+def test_row_without_value_is_skipped_by_default_and_rejected_with_gaps_reject_setting(tmp_path):
     row = {"s": "a", "t": "2026-07-01", "v": None}
     assert map_rows(tmp_path, HEAD + TEMPERATURE_OBSERVATION, row) == (set(), [])
     assert map_rows(tmp_path, HEAD + TEMPERATURE_OBSERVATION + 'gaps = "reject"\n', row) == (
@@ -123,7 +123,7 @@ def test_missing_value_is_skipped_unless_gaps_are_rejected(tmp_path):
         ("err 3", '"ERR 3"', True),
     ],
 )
-def test_missing_value_markers_give_no_observation(tmp_path, text, nulls, is_gap):
+def test_null_nan_and_configured_no_data_values_give_no_observation(tmp_path, text, nulls, is_gap):
     nulls = f"nulls = [{nulls}]\n"
     lines, rejections = map_rows(
         tmp_path, HEAD + TEMPERATURE_OBSERVATION + nulls, {"s": "a", "t": "2026-07-01", "v": text}
@@ -142,7 +142,7 @@ def test_missing_value_markers_give_no_observation(tmp_path, text, nulls, is_gap
         ({"s": "a", "t": "2026-07-01", "v": "21 C"}, RowRejectionReason.BAD_NUMBER),
     ],
 )
-def test_rejected_row_produces_no_quads(tmp_path, row, reason):
+def test_row_with_missing_sensor_bad_time_or_bad_number_is_rejected_without_quads(tmp_path, row, reason):
     assert map_rows(tmp_path, HEAD + TEMPERATURE_OBSERVATION, row) == (set(), [(0, reason)])
 
 
@@ -255,12 +255,12 @@ def test_procedure_phenomenon_time_and_graph_are_added_if_configured(tmp_path):
         ('gaps = "keep"\n' + HEAD + TEMPERATURE_OBSERVATION, "gaps: must be one of skip, reject"),
     ],
 )
-def test_invalid_observation_is_reported_by_key(tmp_path, text, problem):
+def test_invalid_observation_setting_raises_mapping_error_that_names_its_key(tmp_path, text, problem):
     with pytest.raises(MappingError, match=problem):
         form(tmp_path, text)
 
 
-def test_name_distinguishes_two_observations_of_one_property(tmp_path):
+def test_name_setting_gives_distinct_iris_to_two_observations_of_one_property(tmp_path):
     text = (
         HEAD
         + TEMPERATURE_OBSERVATION

@@ -19,7 +19,7 @@ def collect_problems(values, read) -> str:
     return ""
 
 
-def test_valid_values_and_defaults_are_returned():
+def test_config_table_getters_return_valid_values_or_defaults_without_errors():
 
     def read(table: ConfigTable) -> None:
         assert table.get_string("a") == "x"
@@ -65,7 +65,7 @@ def test_value_of_wrong_type_is_reported_with_key_path(values, ask, problem):
     assert problem in collect_problems(values, ask)
 
 
-def test_unrequested_key_is_reported_with_suggestion_and_valid_keys():
+def test_unknown_config_key_is_reported_with_suggestion_and_valid_keys():
 
     def read(table: ConfigTable) -> None:
         table.get_string("value")
@@ -78,7 +78,7 @@ def test_unrequested_key_is_reported_with_suggestion_and_valid_keys():
     )
 
 
-def test_try_parse_records_problem_and_returns_fallback():
+def test_config_value_that_fails_to_parse_is_reported_and_replaced_by_the_fallback():
 
     def broken() -> str:
         raise MappingProblem("no IRI")

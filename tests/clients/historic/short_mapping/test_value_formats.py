@@ -73,6 +73,6 @@ def test_only_numeric_datatypes_get_a_number_format(values, expected):
         ({"decimal": ",", "grouping": ","}, "grouping: can't be ','"),
     ],
 )
-def test_invalid_datatype_or_separator_is_reported_by_key(values, problem):
+def test_invalid_datatype_or_separator_raises_mapping_error_that_names_its_key(values, problem):
     with pytest.raises(MappingError, match=problem):
         parse_table(parse_value_format, **values)

@@ -40,7 +40,7 @@ def test_unknown_encoding_raises_source_error(spark, name):
 
 
 @pytest.mark.parametrize("multiline", [False, True])
-def test_undefined_byte_rejects_only_its_row(spark, tmp_path, multiline):
+def test_byte_undefined_in_the_encoding_rejects_only_its_own_csv_row(spark, tmp_path, multiline):
     (tmp_path / "a.csv").write_bytes(b"x,y\n\x81,1\n\x80,2\n")
     rows = read_source_rows(spark, tmp_path / "a.csv", "csv", encoding="windows-1252", multiline=multiline)
     assert [(row.line, row.fault, row.row) for row in rows] == [

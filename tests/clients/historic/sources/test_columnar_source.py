@@ -32,7 +32,9 @@ LITERALS_BY_TYPE = {
 
 
 @pytest.mark.parametrize("format_", ["parquet", "orc"])
-def test_typed_columns_give_natural_literals_and_nulls_give_none(spark, tmp_path, format_):
+def test_parquet_and_orc_columns_give_literals_of_matching_xsd_type_and_nulls_give_none(
+    spark, tmp_path, format_
+):
     columns = ", ".join(f"{expression} AS `{name}`" for name, (expression, _) in LITERALS_BY_TYPE.items())
     nulls = ", ".join(f"NULLIF({expression}, {expression})" for expression, _ in LITERALS_BY_TYPE.values())
     frame = spark.sql(f"SELECT 1 AS n, {columns} UNION ALL SELECT 2, {nulls}")
@@ -58,7 +60,7 @@ def test_rows_are_numbered_per_file_and_include_partition_columns(spark, tmp_pat
     assert '{"n":0,"day":"2026-01-01"}' in {row.raw for row in rows}
 
 
-def test_array_column_rejects_its_row_as_not_a_value(spark, tmp_path):
+def test_mapping_an_array_column_to_a_literal_rejects_the_row(spark, tmp_path):
     spark.sql("SELECT 1 AS n, array(1, 2) AS list").write.parquet(str(tmp_path / "in"))
     mapping = mapping_of(tmp_path / "in", "parquet", *literals("list"))
     (line,) = lines_in(

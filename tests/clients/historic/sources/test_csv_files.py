@@ -58,7 +58,7 @@ def test_each_file_is_read_with_its_own_header(spark, tmp_path):
     ]
 
 
-def test_invalid_lines_have_correct_numbers_across_splits(spark, tmp_path):
+def test_invalid_csv_lines_keep_their_line_numbers_when_spark_splits_the_file(spark, tmp_path):
     broken = {
         3: ("1", "too few columns"),
         40: ("1,2,3", "too many columns"),
@@ -125,7 +125,9 @@ def test_quoted_cells_follow_rfc_4180(spark, tmp_path):
         ('x,y\n 1 ," 2 "\n', {"trimmed": True}, {"x": "1", "y": " 2 "}),
     ],
 )
-def test_dialect_options_and_unusual_column_names_are_supported(spark, tmp_path, text, options, expected):
+def test_csv_cells_are_read_with_custom_delimiters_quotes_encodings_and_odd_headers(
+    spark, tmp_path, text, options, expected
+):
     write_csv_files(tmp_path, a=text)
     rows = read_source_rows(spark, tmp_path / "a.csv", "csv", **options)
     assert [row.row for row in rows] == [expected]

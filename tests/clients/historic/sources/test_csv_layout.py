@@ -39,7 +39,7 @@ def layout_for_columns(text, *names, time="time", **more):
         ("time,t\n,21.5\n", ("t",), ("time", "t"), 1),
     ],
 )
-def test_header_is_the_line_with_most_expected_names(text, names, columns, head):
+def test_line_with_most_expected_column_names_is_detected_as_the_csv_header(text, names, columns, head):
     result = layout_for_columns(text, *names)
     assert result.columns == columns
     assert len(result.preamble_lines) == head

@@ -75,14 +75,14 @@ def test_empty_directory_raises_source_error(spark, tmp_path):
 
 
 @pytest.mark.parametrize("data", [b"x,y\nz", b"x,y\r\nz", b"x,y", b"", b"\n\n", b"\xff\x00 z\n"])
-def test_file_head_is_returned_decompressed(spark, tmp_path, data):
+def test_first_bytes_of_a_file_are_returned_decompressed(spark, tmp_path, data):
     (tmp_path / "a.csv").write_bytes(data)
     (tmp_path / "a.csv.gz").write_bytes(gzip.compress(data))
     for name in ("a.csv", "a.csv.gz"):
         assert read_file_head(spark, (tmp_path / name).as_uri()) == data
 
 
-def test_missing_endless_or_corrupt_file_head_raises_source_error(spark, tmp_path):
+def test_reading_start_of_missing_or_corrupt_file_or_overlong_line_raises_source_error(spark, tmp_path):
     for name in ("none.csv", "long.csv", "plain.csv.gz"):
         path = tmp_path / name
         if name != "none.csv":

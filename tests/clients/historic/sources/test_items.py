@@ -28,7 +28,7 @@ TEXT_EVENT = Item("e2", "src", "text/plain", "21 \u00b0C\n".encode())
 BINARY_EVENT = Item("e3", "src", "application/octet-stream", b"\xff\xfe")
 
 
-def test_events_become_rows_and_invalid_events_become_faults(spark, tmp_path):
+def test_events_in_a_file_become_rows_and_invalid_events_get_a_rejection_reason(spark, tmp_path):
     wire = b"".join(map(encode_event, (JSON_EVENT, TEXT_EVENT, BINARY_EVENT)))
     unfit = b"Event-Id: e4\r\nSource-Id: src\r\nSyntax: nonsense\r\nBody-Length: 2\r\n\r\nab"
     (tmp_path / "a.items").write_bytes(wire + unfit + encode_event(JSON_EVENT))

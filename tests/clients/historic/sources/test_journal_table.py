@@ -24,7 +24,7 @@ def data(tmp_path_factory):
     return directory
 
 
-def test_each_change_is_a_row_numbered_by_its_record(spark, data):
+def test_each_journaled_quad_change_becomes_a_row_numbered_by_its_sequence_number(spark, data):
     rows = read_source_rows(spark, data, "journal")
     produced = sorted(
         (
@@ -39,7 +39,7 @@ def test_each_change_is_a_row_numbered_by_its_record(spark, data):
     assert sum(not row.row["added"] for row in rows) == 2
 
 
-def test_journal_columns_keep_their_types_in_a_mapping(spark, data):
+def test_boolean_journal_column_is_mapped_to_an_xsd_boolean_literal(spark, data):
     subject = ("http://e/", SourceFieldReference("sequence"))
     mapping = mapping_of(data, "journal", *literals("added", "object", subject=subject))
     produced = set(

@@ -113,7 +113,7 @@ def test_invalid_document_gives_one_faulty_row_and_empty_document_none(spark, tm
     assert row.row == {"x": 5}
 
 
-def test_each_json_value_keeps_its_own_type(spark, tmp_path):
+def test_mixed_type_json_values_are_mapped_by_spark_as_by_the_python_reference(spark, tmp_path):
     rows = [
         {"n": 1, "v": 1, "deep": {"list": [1, "x", 2.5]}},
         {"n": 2, "v": 1.0, "deep": {"list": []}},

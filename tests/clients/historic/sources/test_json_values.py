@@ -44,7 +44,7 @@ def test_json_text_with_trailing_content_parses_as_null(spark):
     assert [values[text] for text in TEXTS[:3]] == [1, {"a": [1]}, "x"]
 
 
-def test_path_steps_select_members_and_elements_or_null(spark):
+def test_json_path_selects_members_and_array_elements_and_gives_null_if_absent(spark):
     document = {"a b": {"it's": [1, {"x": 2}], 'say "x"': 3, "1a": 4}, "o": {"x": 5, "y": 6}}
     value = F.try_parse_json(F.lit(json.dumps(document)))
     one = F.array(get_json_at_path(value, ("o",), "variant"))

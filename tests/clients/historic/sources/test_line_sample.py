@@ -44,13 +44,13 @@ def test_full_fraction_samples_nearly_every_line_once(spark, files):
     assert len(result) > 0.99 * len(lines)
 
 
-def test_sample_is_a_local_relation_without_scan(spark, files):
+def test_line_sample_is_held_in_memory_so_its_spark_plan_scans_no_file(spark, files):
     frame = sample_lines(spark, files[0], 0.01, "UTF-8").selectExpr("upper(value) AS u")
     plan = frame._jdf.queryExecution().optimizedPlan().toString()
     assert plan.startswith("LocalRelation")
 
 
-def test_compressed_file_or_endless_line_cannot_be_sampled(spark, tmp_path):
+def test_line_sample_is_none_for_compressed_file_or_overlong_line(spark, tmp_path):
     packed = tmp_path / "a.csv.gz"
     packed.write_bytes(gzip.compress(b"a\nb\n" * 1000))
     assert sample_lines(spark, [packed.as_uri()], 0.5, "UTF-8") is None

@@ -95,7 +95,7 @@ FILES = {
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_realistic_file_yields_exactly_its_readings(spark, tmp_path, name):
+def test_messy_logger_and_meter_csv_files_are_mapped_to_exactly_their_readings(spark, tmp_path, name):
     text, data, expected = FILES[name]
     result, report = map_files(spark, tmp_path, text, data__csv=data)
     assert result == expected
@@ -123,7 +123,7 @@ def test_files_of_one_source_may_differ_in_columns_delimiter_and_encoding(spark,
     assert [note.rpartition("/")[2] for note in report.notes] == ["2022 [a].csv: no column rh"]
 
 
-def test_gzipped_json_lines_with_nanoseconds_nan_and_missing_codes_are_mapped(spark, tmp_path):
+def test_gzipped_json_lines_are_mapped_skipping_nan_and_configured_null_values(spark, tmp_path):
     rows = [
         ("1711852200000000000", 12.5),
         ("1711852200500000000", float("nan")),
@@ -165,7 +165,7 @@ def test_preview_shows_first_quads_and_rejections_without_writing(spark, tmp_pat
     assert sorted(path.name for path in tmp_path.iterdir()) == ["data.csv", "m.toml"]
 
 
-def test_only_repeated_autumn_hour_is_noted_as_ambiguous(spark, tmp_path):
+def test_report_notes_repeated_daylight_saving_hour_as_ambiguous_but_not_skipped_hour(spark, tmp_path):
     """A logger that ignores daylight saving time also writes the skipped spring hour."""
     text = short_mapping_text('column = "when"\nformats = ["yyyy-MM-dd HH:mm"]\n' + BERLIN, "v")
     rows, report = map_files(spark, tmp_path, text, a__csv="when,v\n2024-03-31 02:30,1\n2024-10-27 02:30,2\n")

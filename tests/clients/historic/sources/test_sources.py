@@ -18,7 +18,7 @@ def test_unknown_format_is_rejected_with_valid_choices(spark):
         open_source_table(spark, MappingSource("s", "x.xls", "xls"))
 
 
-def test_file_splits_are_pinned_unless_already_configured(spark):
+def test_spark_min_partition_number_is_set_to_default_parallelism_unless_configured(spark):
     before = spark.conf.get(PINNED, None)
     try:
         spark.conf.unset(PINNED)

@@ -22,7 +22,7 @@ def table(spark):
     return SourceTable(MappingSource("s", "", "parquet", nulls=("NA", "-")), frame, frame)
 
 
-def test_references_resolve_into_structs_arrays_and_json_with_null_markers(spark, table):
+def test_field_references_read_structs_arrays_and_json_and_turn_no_data_values_to_null(spark, table):
     references = {
         "text": SourceFieldReference("x"),
         "struct": SourceFieldReference("y.z[1]", ("y", "z", 1)),
@@ -52,7 +52,7 @@ def test_missing_column_error_lists_available_columns(table, reference):
         table.resolve_field_reference(reference)
 
 
-def test_sample_is_a_repeatable_fraction_of_the_rows(table):
+def test_table_sample_has_about_the_requested_fraction_and_the_same_size_each_time(table):
     counts = {table.sample(0.1).dataframe.count() for _ in range(2)}
     assert len(counts) == 1
     assert 50 < counts.pop() < 200

@@ -19,22 +19,22 @@ def assert_has_attribute(owner, name):
 
 
 @pytest.mark.parametrize("name", ["_active_spark_context", "_gateway"])
-def test_spark_context_class_has_the_private_attribute(name):
+def test_spark_context_class_still_has_the_private_attributes_we_rely_on(name):
     assert_has_attribute(pyspark.SparkContext, name)
 
 
 @pytest.mark.parametrize("name", ["_jvm", "_jsc", "_jsparkSession"])
-def test_session_has_the_private_attribute(spark, name):
+def test_spark_session_still_has_the_private_attributes_we_rely_on(spark, name):
     assert_has_attribute(spark, name)
 
 
-def test_pyspark_looks_up_functions_through_the_cache(spark):
+def test_pyspark_function_call_fills_our_cache_of_jvm_function_lookups(spark):
     functions.soundex("name")
     cached_class = getattr(internals.get_jvm(spark), "org.apache.spark.sql.functions")
     assert set(vars(cached_class)) > {"_java_class"}, "PySpark no longer uses cache_function_lookups"
 
 
-def test_spark_is_running_while_a_session_exists(spark):
+def test_spark_and_jvm_are_reported_as_running_while_a_session_exists(spark):
     assert internals.is_spark_running()
     assert internals.is_jvm_running()
 

@@ -23,7 +23,7 @@ def write_fake_java(folder, version):
     return file
 
 
-def test_java_home_has_priority(tmp_path):
+def test_suitable_java_in_java_home_is_chosen(tmp_path):
     write_fake_java(tmp_path, "21.0.1")
     assert java.find_java_home({"JAVA_HOME": str(tmp_path), "PATH": ""}) == str(tmp_path)
 
@@ -37,7 +37,7 @@ def test_unsuitable_java_home_is_an_error_without_fallback(tmp_path, version, sa
         java.find_java_home({"JAVA_HOME": str(tmp_path), "PATH": ""})
 
 
-def test_suitable_java_on_path_needs_no_java_home(tmp_path):
+def test_no_java_home_is_chosen_if_java_on_path_is_recent_enough(tmp_path):
     write_fake_java(tmp_path, "17.0.2")
     assert java.find_java_home({"PATH": str(tmp_path / "bin")}) is None
 

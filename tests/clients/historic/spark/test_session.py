@@ -28,7 +28,7 @@ def test_user_settings_override_defaults_but_not_required_settings():
     assert merged["spark.sql.session.timeZone"] == "UTC"
 
 
-def test_cluster_session_gets_no_local_defaults():
+def test_cluster_session_gets_no_default_driver_host_or_memory():
     """Remote executors must be able to reach the driver."""
     assert "spark.driver.host" not in build_session_settings("spark://master:7077", {})
     assert "spark.driver.memory" not in build_session_settings("", {})
@@ -56,7 +56,7 @@ def test_spark_starts_without_log_output(tmp_path):
     assert [line for line in process.stderr.splitlines() if "incubator" not in line] == []
 
 
-def test_short_run_disables_code_generation_only_for_local_master():
+def test_short_job_flag_disables_spark_code_generation_only_for_local_master():
     chosen = build_session_settings("local[*]", {"spark.sql.shuffle.partitions": "7"}, is_short=True)
     assert chosen["spark.sql.codegen.wholeStage"] == "false"
     assert chosen["spark.sql.shuffle.partitions"] == "7"

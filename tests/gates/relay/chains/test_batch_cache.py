@@ -52,7 +52,7 @@ def test_oldest_batches_are_evicted_by_size_and_age():
     assert cached_ranges(kept) == {make_chain_id(0): (3, 3), make_chain_id(1): (4, 4)}
 
 
-def test_newest_batch_of_a_chain_outlives_the_age_limit():
+def test_newest_batch_of_each_publisher_stays_cached_beyond_the_age_limit():
     kept = BatchCache(300, 60.0)
     for number in range(3):
         kept.add(placeholder_batch(number + 1, chain=make_chain_id(number // 2)), 0.0)
@@ -70,7 +70,7 @@ def test_newest_batch_of_a_chain_outlives_the_age_limit():
     assert (cached_ranges(kept), len(kept)) == ({make_chain_id(0): (5, 5), make_chain_id(2): (1, 1)}, 2)
 
 
-def test_newest_batch_of_the_local_chain_is_never_evicted():
+def test_newest_locally_published_batch_is_never_evicted():
     kept = BatchCache(300, 60.0)
     kept.add(placeholder_batch(1), 0.0, is_local=True)
     kept.add(placeholder_batch(2, size=400), 0.0, is_local=True)
@@ -110,7 +110,7 @@ def test_overlapping_batch_is_not_cached():
     assert cached_ranges(kept) == {CHAIN: (3, 5)}
 
 
-def test_range_can_be_limited_to_recent_batches():
+def test_cached_event_range_since_a_given_time_excludes_older_batches():
     kept = BatchCache(10_000, 60.0)
     for number in range(10):
         kept.add(placeholder_batch(number + 1), float(number))
@@ -122,7 +122,7 @@ def test_range_can_be_limited_to_recent_batches():
     assert [kept.get_first_recent_event_number(CHAIN, since) for since in (2.0, 7.0, 20.0)] == [3, 8, None]
 
 
-def test_removing_a_chain_frees_its_bytes():
+def test_removing_a_publishers_batches_reduces_the_cache_size():
     kept = BatchCache(10_000, 60.0)
     for number in range(6):
         kept.add(placeholder_batch(number + 1, chain=make_chain_id(number % 2)), 0.0)
@@ -136,7 +136,7 @@ def test_removing_a_chain_frees_its_bytes():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("are_old", [True, False])
-def test_removing_many_chains_is_fast(are_old):
+def test_removing_fifty_thousand_publishers_from_a_large_cache_finishes_in_time(are_old):
     """Removing a chain must not scan the batches of other chains: at this size that would hit the test timeout."""
     kept = BatchCache(100_000_000, 60.0)
     for number in range(50_000):

@@ -162,7 +162,7 @@ def places_of(tmp_path):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_newest_batch_proves_a_gap_that_another_neighbor_fills(places_of):
+async def test_restarted_node_fetches_missed_events_from_a_second_neighbor_if_the_first_lacks_them(places_of):
     kept = [make_batch(number) for number in range(1, 9)]
     link, other = FakeNeighbor("a", kept[7:], 8), FakeNeighbor("b", kept, 8)
     back = RestartedNode(places_of(4), link, other)
@@ -176,7 +176,7 @@ async def test_newest_batch_proves_a_gap_that_another_neighbor_fills(places_of):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_cached_events_are_recovered_and_the_rest_is_reported(places_of):
+async def test_restarted_node_recovers_events_that_a_neighbor_cached_and_reports_the_rest_lost(places_of):
     back = RestartedNode(places_of(4), FakeNeighbor("a", [make_batch(7), make_batch(8)], 8))
     back.certify()
     back.tell(7, 8)
@@ -188,7 +188,7 @@ async def test_cached_events_are_recovered_and_the_rest_is_reported(places_of):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_unproven_loss_is_reported_but_the_events_are_still_accepted_later(places_of):
+async def test_events_reported_as_possibly_lost_are_still_accepted_when_they_arrive_later(places_of):
     back = RestartedNode(places_of(4), FakeNeighbor("a", newest=8))
     back.certify()
     back.tell(9, 8)
@@ -202,7 +202,7 @@ async def test_unproven_loss_is_reported_but_the_events_are_still_accepted_later
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_chain_started_during_the_downtime_is_requested_from_its_beginning(places_of):
+async def test_restarted_node_catches_up_on_a_new_publisher_from_its_first_event(places_of):
     back = RestartedNode(
         places_of(4), FakeNeighbor("a", [make_batch(number, chain=OTHER) for number in (3, 4)], 4)
     )
@@ -228,7 +228,7 @@ async def test_node_that_missed_nothing_requests_nothing(places_of):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_new_stream_starts_at_the_position_of_its_neighbors(tmp_path):
+async def test_new_stream_starts_after_its_neighbors_newest_event_without_requesting_older_ones(tmp_path):
     places = PublisherChainCheckpoints(tmp_path / "p", "me", 0, 1000)
     link = FakeNeighbor("a", newest=8)
     back = RestartedNode(places, link)
@@ -253,7 +253,7 @@ async def test_new_stream_starts_at_the_position_of_its_neighbors(tmp_path):
     (700, False, True, False),  # The node never had neighbors.
 ])  # fmt: skip
 @pytest.mark.usefixtures("simulated_time")
-async def test_stream_wide_marker_is_sent_only_if_chains_may_have_been_forgotten(
+async def test_restarted_node_reports_possible_loss_only_if_whole_publishers_may_have_been_missed(
     places_of, ago_s, there, is_known, is_told
 ):
     left_at = time.time() - ago_s
@@ -271,7 +271,7 @@ async def test_stream_wide_marker_is_sent_only_if_chains_may_have_been_forgotten
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_damaged_checkpoints_request_everything_and_report_a_possible_loss(tmp_path):
+async def test_node_with_a_damaged_checkpoint_file_refetches_all_events_and_reports_possible_loss(tmp_path):
     (tmp_path / "p").write_bytes(b"TWSp")
     back = RestartedNode(
         PublisherChainCheckpoints(tmp_path / "p", "me", 9, 1000),
@@ -285,7 +285,7 @@ async def test_damaged_checkpoints_request_everything_and_report_a_possible_loss
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_number_of_markers_for_claimed_chains_is_bounded(places_of):
+async def test_loss_notices_after_a_restart_are_capped_at_100_publishers_plus_one_summary(places_of):
     back = RestartedNode(places_of(), FakeNeighbor("a", newest=8))
     for number in range(150):
         chain = number.to_bytes(8, "big")
@@ -297,7 +297,7 @@ async def test_number_of_markers_for_claimed_chains_is_bounded(places_of):
 
 
 @pytest.mark.usefixtures("simulated_time")
-async def test_reconnection_catches_up_like_a_restart(places_of):
+async def test_reconnected_node_fetches_the_events_that_it_missed_while_disconnected(places_of):
     back = RestartedNode(
         places_of(1), FakeNeighbor("a", newest=0), FakeNeighbor("b", [make_batch(2), make_batch(3)], 3)
     )

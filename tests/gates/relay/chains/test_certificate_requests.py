@@ -31,7 +31,7 @@ def test_certificates_are_requested_in_limited_groups():
     assert len(needs) == 0 and needs.mark_certificate_received(CHAIN, 0.2) == {}
 
 
-def test_second_announcer_is_asked_only_after_the_first_times_out():
+def test_second_peer_is_asked_for_a_certificate_only_after_the_first_times_out():
     needs, a, b = CertificateFetcher(1_000), FakeLink("a"), FakeLink("b")
     needs.queue_certificate_request(CHAIN, a, HEAD)
     needs.send_requests(0.0)
@@ -48,7 +48,7 @@ def test_second_announcer_is_asked_only_after_the_first_times_out():
     }
 
 
-def test_invented_chains_are_dropped_after_three_attempts():
+def test_unanswered_certificate_request_is_dropped_after_three_attempts():
     needs, liar, b = CertificateFetcher(1_000), FakeLink("liar"), FakeLink("b")
     for number in range(500):
         needs.queue_certificate_request(make_chain_id(number), liar, HEAD)
@@ -63,7 +63,7 @@ def test_invented_chains_are_dropped_after_three_attempts():
     assert sum(request_sizes(liar)) == 1_500
 
 
-def test_flood_of_invented_chains_does_not_block_other_links():
+def test_peer_announcing_many_fake_publishers_does_not_block_requests_to_other_peers():
     needs, liar, b = CertificateFetcher(1_000), FakeLink("liar"), FakeLink("b")
     made_up = 0
     for now in range(20):
@@ -75,7 +75,7 @@ def test_flood_of_invented_chains_does_not_block_other_links():
 
 
 @pytest.mark.parametrize("liar_is_first", [True, False])
-def test_real_chain_among_invented_ones_is_requested_from_the_honest_link(liar_is_first):
+def test_real_certificate_is_requested_from_an_honest_peer_despite_fake_announcements(liar_is_first):
     needs, liar, b = CertificateFetcher(1_000), FakeLink("liar"), FakeLink("b")
     for number in range(MAX_CERTIFICATES_PER_REQUEST):
         needs.queue_certificate_request(make_chain_id(number), liar, HEAD)
@@ -96,7 +96,7 @@ def test_number_of_pending_certificates_is_bounded():
     assert 80 <= len(needs) < 300
 
 
-def test_closed_link_passes_its_requests_to_other_announcers():
+def test_certificate_requests_move_to_another_peer_when_a_link_closes():
     needs, a, b = CertificateFetcher(1_000), FakeLink("a"), FakeLink("b")
     for number in range(2):
         needs.queue_certificate_request(make_chain_id(number), a, HEAD)
@@ -110,7 +110,7 @@ def test_closed_link_passes_its_requests_to_other_announcers():
     assert len(needs) == 0
 
 
-def test_unknown_batches_trigger_one_request_per_link_and_second():
+def test_batches_of_unknown_publishers_cause_one_certificate_request_per_link_per_second():
     needs, a, b = CertificateFetcher(1_000), FakeLink("a"), FakeLink("b")
     for number in range(100):
         needs.request_certificate_for_batch(make_chain_id(number), a, number / 100)

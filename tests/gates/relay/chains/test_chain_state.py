@@ -25,7 +25,7 @@ def gap_ranges(state):
     return [(gap.first_event_number, gap.last_event_number) for gap in state.missing_event_ranges]
 
 
-def test_gap_can_be_filled_at_either_end_in_the_middle_or_entirely():
+def test_received_events_shrink_split_or_remove_a_range_of_missing_events():
     made = make_chain((1, 9), (20, 29))
 
     assert made.mark_events_received(1, 2) == (True, None)
@@ -53,7 +53,7 @@ def test_gaps_agree_with_a_set_of_missing_numbers(parts):
         )
 
 
-def test_gap_is_split_only_at_an_inner_number():
+def test_missing_event_range_can_be_split_only_at_a_number_inside_it():
     made = make_chain((3, 9))
 
     assert made.split_gap_at_event_number(3) is None
@@ -63,7 +63,7 @@ def test_gap_is_split_only_at_an_inner_number():
     assert gap_ranges(made) == [(3, 4), (5, 8), (9, 9)]
 
 
-def test_lost_gap_is_reported_only_when_its_turn_comes():
+def test_lost_events_are_reported_only_after_all_earlier_events_are_delivered():
     made = make_chain((1, 2), (4, 4))
     for first in (5, 3):
         made.buffer_batch(placeholder_batch(first))
@@ -86,7 +86,7 @@ def test_lost_gap_is_reported_only_when_its_turn_comes():
     ) == (6, 0, [], [])
 
 
-def test_holders_are_the_peers_whose_claims_overlap_the_range():
+def test_peer_lookup_returns_peers_whose_announced_range_overlaps_the_wanted_events():
     made = make_chain()
     made.announced_ranges_by_peer = {"a": (1, 10), "b": (8, 20), "none": (9, 8)}
 
@@ -95,7 +95,7 @@ def test_holders_are_the_peers_whose_claims_overlap_the_range():
     assert made.find_peers_with_events(21, 30) == frozenset()
 
 
-def test_absent_range_shrinks_the_claim():
+def test_peers_announced_range_shrinks_when_it_reports_events_as_unavailable():
     made = make_chain(newest=0)
     made.announced_ranges_by_peer = {"a": (1, 10)}
 
@@ -109,7 +109,7 @@ def test_absent_range_shrinks_the_claim():
     assert made.announced_ranges_by_peer == {}
 
 
-def test_claimed_tail_spans_all_claims_beyond_the_newest_event():
+def test_unreceived_range_spans_all_peer_announcements_beyond_the_newest_received_event():
     made = make_chain(newest=10)
     assert made.get_announced_unreceived_range() is None
 

@@ -40,7 +40,7 @@ def open_caught_up(open_, **settings):
     return checkpoints
 
 
-def test_stream_stays_new_until_its_first_catch_up_finishes(open_):
+def test_checkpoint_file_marks_a_stream_as_new_until_its_first_catch_up_finishes(open_):
     assert (open_().is_stream_new, open_().get_last_stored_event_number(A)) == (True, None)
     places = open_()
     places.set_next_event_number(A, 5)
@@ -62,7 +62,7 @@ def test_stream_stays_new_until_its_first_catch_up_finishes(open_):
     assert (open_().is_stream_new, open_().get_last_stored_event_number(B)) == (False, 0)
 
 
-def test_positions_survive_reopening(open_, clock):
+def test_last_stored_event_numbers_survive_reopening_the_checkpoint_file(open_, clock):
     places = open_caught_up(open_)
     places.set_next_event_number(A, 5)
     places.mark_locally_published(B)
@@ -97,7 +97,7 @@ def test_file_is_written_once_a_second_after_changes_and_rarely_otherwise(open_,
         assert (path.read_bytes() != written) == is_written
 
 
-def test_file_ahead_of_its_stream_or_of_another_stream_is_not_trusted(open_):
+def test_checkpoint_file_ahead_of_its_stream_or_from_another_stream_is_invalid(open_):
     places = open_caught_up(open_, last=10)
     places.set_next_event_number(A, 5)
     places.set_last_stream_event_number(12)
@@ -112,7 +112,7 @@ def test_file_ahead_of_its_stream_or_of_another_stream_is_not_trusted(open_):
         )
 
 
-def test_frozen_checkpoints_ignore_new_positions(open_):
+def test_checkpoints_ignore_new_event_numbers_after_updating_is_stopped(open_):
     places = open_caught_up(open_)
     places.set_next_event_number(A, 5)
     places.stop_updating()
@@ -121,7 +121,7 @@ def test_frozen_checkpoints_ignore_new_positions(open_):
     assert open_().get_last_stored_event_number(A) == 4
 
 
-def test_least_recently_active_chain_is_evicted(open_):
+def test_full_checkpoint_table_evicts_the_least_recently_active_publisher(open_):
     places = open_caught_up(open_, most=2)
     for chain, following in ((A, 2), (B, 2), (A, 3), (C, 2)):
         places.set_next_event_number(chain, following)

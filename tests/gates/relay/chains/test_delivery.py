@@ -30,7 +30,7 @@ def make_queue(sink, most=10, room=lambda: None):
     return EventDeliveryQueue(sink, most, lambda chain: f"of {chain.decode()}", room, counted), counted
 
 
-async def test_batches_and_markers_are_delivered_in_order():
+async def test_event_batches_and_loss_notices_are_delivered_in_queue_order():
     sink = RecordingSink()
     some = items(5)
     gives, counted = make_queue(sink)
@@ -43,7 +43,7 @@ async def test_batches_and_markers_are_delivered_in_order():
     await gives.close()
 
 
-async def test_overloaded_sink_is_retried_and_other_failures_become_gaps(monkeypatch):
+async def test_delivery_is_retried_on_overload_and_reported_as_lost_on_an_unexpected_error(monkeypatch):
     monkeypatch.setattr(delivery, "_SINK_RETRY_DELAY_S", 0.01)
 
     class FailingSink(RecordingSink):
@@ -81,7 +81,7 @@ async def test_failing_capacity_callback_does_not_stop_deliveries(caplog):
     await gives.close()
 
 
-async def test_signed_batch_with_malformed_events_becomes_a_gap():
+async def test_malformed_events_in_a_signed_batch_are_reported_as_lost():
     sink = RecordingSink()
     gives, counted = make_queue(sink)
     good = sign_batch(CHAIN, 1, items(2), KEY)

@@ -7,7 +7,7 @@ from support.signed_batches import CHAIN, make_chain_id
 from triplewire.gates.relay.chains.duplicates import DuplicateEventFilter
 
 
-def test_events_in_order_are_new_only_once():
+def test_event_numbers_are_reported_as_new_only_the_first_time_they_are_seen():
     duplicates = DuplicateEventFilter()
 
     assert duplicates.mark_seen(CHAIN, 1, 3, 0.0) == [(1, 3)]
@@ -17,7 +17,7 @@ def test_events_in_order_are_new_only_once():
     assert duplicates.find_unseen_ranges(CHAIN, 1, 9) == [(5, 9)]
 
 
-def test_gaps_are_filled_in_any_order():
+def test_skipped_event_numbers_count_as_new_in_any_order_of_arrival():
     duplicates = DuplicateEventFilter()
     duplicates.mark_seen(CHAIN, 1, 1, 0.0)
     duplicates.mark_seen(CHAIN, 10, 10, 0.0)
@@ -51,7 +51,7 @@ def test_events_before_the_first_batch_count_as_seen():
     assert duplicates.mark_seen(CHAIN, 98, 99, 0.0) == []
 
 
-def test_events_after_a_set_start_count_as_new():
+def test_only_events_after_the_configured_start_number_count_as_new():
     duplicates = DuplicateEventFilter()
     duplicates.start_after_event_number(CHAIN, 90, 0.0)
 
@@ -62,7 +62,7 @@ def test_events_after_a_set_start_count_as_new():
     assert duplicates.mark_seen(CHAIN, 1, 1, 0.0) == []
 
 
-def test_false_start_claim_cannot_hide_signed_batches():
+def test_falsely_high_start_number_does_not_make_real_events_count_as_duplicates():
     duplicates = DuplicateEventFilter()
     duplicates.start_after_event_number(CHAIN, 2**62, 0.0)
 
@@ -71,7 +71,7 @@ def test_false_start_claim_cannot_hide_signed_batches():
     assert duplicates.mark_seen(CHAIN, 6, 6, 0.0) == [(6, 6)]
 
 
-def test_lowest_start_claim_wins():
+def test_duplicate_filter_uses_the_lowest_of_several_announced_start_numbers():
     duplicates = DuplicateEventFilter()
     duplicates.start_after_event_number(CHAIN, 50, 0.0)
     duplicates.start_after_event_number(CHAIN, 20, 0.0)
@@ -82,7 +82,7 @@ def test_lowest_start_claim_wins():
     assert duplicates.find_unseen_ranges(CHAIN, 1, 100) == [(21, 99)]
 
 
-def test_evicted_chain_still_recognizes_replayed_events():
+def test_replayed_events_of_an_evicted_publisher_are_still_recognized_as_duplicates():
     duplicates = DuplicateEventFilter(max_chains=2)
     for number in range(3):
         duplicates.mark_seen(make_chain_id(number), 1, 5, float(number))
@@ -94,7 +94,7 @@ def test_evicted_chain_still_recognizes_replayed_events():
     assert duplicates.is_duplicate(make_chain_id(2), 1, 5)
 
 
-def test_idle_chains_expire():
+def test_duplicate_filter_forgets_the_missing_events_of_idle_publishers():
     duplicates = DuplicateEventFilter(idle_s=600.0)
 
     def has_gap_by_chain():
@@ -115,7 +115,7 @@ def test_idle_chains_expire():
     assert has_gap_by_chain() == [False, True, False]
 
 
-def test_memory_of_evicted_chains_is_bounded():
+def test_duplicate_filter_remembers_only_a_limited_number_of_evicted_publishers():
     duplicates = DuplicateEventFilter(max_chains=2)
     for number in range(5):
         duplicates.mark_seen(make_chain_id(number), 1, 5, float(number))
@@ -129,7 +129,7 @@ def test_memory_of_evicted_chains_is_bounded():
     ]
 
 
-def test_gap_limit_evicts_the_lowest_gaps_of_the_chain_with_most():
+def test_filter_over_its_limit_drops_the_oldest_missing_ranges_of_the_publisher_with_most():
     duplicates = DuplicateEventFilter(max_gaps=10)
     duplicates.mark_seen(make_chain_id(1), 1, 1, 0.0)
     duplicates.mark_seen(make_chain_id(1), 3, 3, 0.0)

@@ -190,7 +190,7 @@ async def test_new_neighbor_receives_the_cached_ranges():
     await here.forwarding.close()
 
 
-async def test_new_neighbor_gets_urgent_certificates_and_must_request_others(here):
+async def test_new_neighbor_gets_certificates_of_active_publishers_and_must_request_the_rest(here):
     here.certify(OTHER, has_events=True)
     here.certify(b"busy....", has_events=True)
     here.forwarding.handle_received_batch(make_batch(7, chain=b"busy...."), here.links[0])
@@ -230,7 +230,7 @@ async def test_certificate_requests_are_rate_limited():
     await here.forwarding.close()
 
 
-async def test_new_link_gets_few_certificates_despite_ten_thousand_chains():
+async def test_new_link_gets_a_bounded_number_of_certificates_despite_ten_thousand_publishers():
     here = ForwarderHarness("a")
     for number in range(9_999):
         chain = number.to_bytes(8, "big")
@@ -245,7 +245,7 @@ async def test_new_link_gets_few_certificates_despite_ten_thousand_chains():
     await here.forwarding.close()
 
 
-async def test_certificate_of_a_running_chain_is_forwarded_as_begun():
+async def test_forwarded_certificate_says_whether_its_publisher_has_already_sent_events():
     here = ForwarderHarness()
     a, b, c = here.links
     here.certify(OTHER, has_events=True, earlier_claims={b: AnnouncedEventRange(3, 2, 3)})
@@ -264,7 +264,7 @@ async def test_certificate_of_a_running_chain_is_forwarded_as_begun():
     await here.forwarding.close()
 
 
-async def test_claims_about_the_local_chain_are_ignored():
+async def test_neighbors_announcement_does_not_change_the_range_a_node_offers_of_its_own_events():
     here = ForwarderHarness("a", source="", backfill_s=0.05)
     here.forwarding.add_neighbor(other := FakeLink("b"))
     here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 0)}), other)
@@ -276,7 +276,7 @@ async def test_claims_about_the_local_chain_are_ignored():
     await here.forwarding.close()
 
 
-async def test_certificate_of_a_quiet_chain_is_not_sent_to_new_links(monkeypatch):
+async def test_certificate_of_an_idle_publisher_is_not_sent_to_new_neighbors(monkeypatch):
     monkeypatch.setattr("triplewire.gates.relay.chains.forwarding._FIRST_BATCH_EXPECTED_WITHIN_S", 0.1)
     here = ForwarderHarness(has_events=True)
     here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (3, 5)}), here.links[0])
@@ -291,7 +291,7 @@ async def test_certificate_of_a_quiet_chain_is_not_sent_to_new_links(monkeypatch
     await here.forwarding.close()
 
 
-async def test_rejoining_node_reports_expired_events_at_once():
+async def test_rejoining_node_at_once_reports_events_that_are_no_longer_cached_as_lost():
     here = ForwarderHarness("a", has_events=True, backfill_s=0.05)
     (a,) = here.links
     here.forwarding.handle_received_batch(make_batch(1, 3), a)
@@ -308,7 +308,7 @@ async def test_rejoining_node_reports_expired_events_at_once():
     await here.forwarding.close()
 
 
-async def test_chain_start_is_announced_before_its_batches_are_forwarded():
+async def test_publishers_start_number_is_announced_before_its_batches_are_forwarded():
     """A publisher's new neighbor fetches the first events while later ones flow, and its own neighbors need them too."""
     here = ForwarderHarness()
     a, b, c = here.links
@@ -335,7 +335,7 @@ async def test_chain_start_is_announced_before_its_batches_are_forwarded():
         await each.forwarding.close()
 
 
-async def test_unannounced_chain_starts_at_its_first_batch():
+async def test_first_received_batch_sets_the_announced_start_of_a_publisher_if_none_is_known():
     here = ForwarderHarness(has_events=True)
     b = here.links[1]
     fifth = make_batch(5)
@@ -355,7 +355,9 @@ async def test_unannounced_chain_starts_at_its_first_batch():
     await here.forwarding.close()
 
 
-async def test_first_events_may_arrive_out_of_order_long_after_the_certificate(here, monkeypatch):
+async def test_first_events_arriving_out_of_order_long_after_the_certificate_are_all_delivered(
+    here, monkeypatch
+):
     loop = asyncio.get_running_loop()
     now = loop.time
     monkeypatch.setattr(loop, "time", lambda: now() + 60)
@@ -388,7 +390,7 @@ async def test_events_published_during_a_disconnection_are_recovered():
         await each.forwarding.close()
 
 
-async def test_expired_events_from_a_disconnection_are_reported_as_a_gap(monkeypatch):
+async def test_events_that_left_the_cache_during_a_disconnection_are_reported_as_lost(monkeypatch):
     """The chain's newest batch stays cached, and proves that earlier events existed."""
     monkeypatch.setattr(gaps, "_MIN_WAIT_AFTER_LAST_RETRY_S", 0.1)
     settings = {"kept_s": 0.1, "backfill_s": 0.1, "silent_s": 0.05, "ping_s": 0.05, "gap_tries": 1}
@@ -413,7 +415,9 @@ async def test_expired_events_from_a_disconnection_are_reported_as_a_gap(monkeyp
 
 
 @pytest.mark.parametrize(("is_new", "first"), [(True, 3), (False, 1)])
-async def test_new_member_requests_only_backfill_and_old_member_everything(is_new, first):
+async def test_newly_joined_node_requests_only_recent_events_and_an_established_node_requests_all(
+    is_new, first
+):
     here = ForwarderHarness("ab", kept_s=0.2, backfill_s=0.1)
     if not is_new:
         await asyncio.sleep(0.11)
@@ -423,7 +427,7 @@ async def test_new_member_requests_only_backfill_and_old_member_everything(is_ne
     await here.forwarding.close()
 
 
-async def test_events_sent_to_a_lost_last_neighbor_are_handed_to_the_next():
+async def test_events_sent_just_before_the_last_neighbor_was_lost_are_resent_to_the_next_neighbor():
     here = ForwarderHarness("a", silent_s=0.2, ping_s=0.1)
     here.certify(b"mine....", source="")
     here.forwarding.publish_local_batch(make_batch(1, chain=b"mine...."))
@@ -445,7 +449,7 @@ async def test_events_sent_to_a_lost_last_neighbor_are_handed_to_the_next():
     await here.forwarding.close()
 
 
-async def test_handover_sends_heads_first_so_that_the_newcomer_sees_no_gap():
+async def test_new_neighbor_gets_cached_ranges_before_unsent_batches_and_reports_no_loss():
     one = ForwarderHarness("a", source="")
     for number in range(1, 6):
         one.forwarding.publish_local_batch(make_batch(number))
@@ -465,7 +469,7 @@ async def test_handover_sends_heads_first_so_that_the_newcomer_sees_no_gap():
         await each.forwarding.close()
 
 
-async def test_deferred_batches_evicted_from_the_cache_are_requested_again():
+async def test_batches_evicted_while_waiting_for_a_slow_sink_are_requested_again():
     here = ForwarderHarness("a", sink_parcels=2, kept_bytes=3_000)
     here.forwarding.set_delivery_delay_p99(50.0)
     here.sink.may_take = asyncio.Event()
@@ -493,7 +497,7 @@ async def test_deferred_batches_evicted_from_the_cache_are_requested_again():
     await here.forwarding.close()
 
 
-async def test_deferred_chain_evicted_entirely_is_reported_as_a_gap(monkeypatch):
+async def test_publishers_events_all_evicted_while_waiting_for_a_slow_sink_are_reported_as_lost(monkeypatch):
     monkeypatch.setattr(gaps, "_MIN_WAIT_AFTER_LAST_RETRY_S", 0.1)
     here = ForwarderHarness("a", sink_parcels=1, kept_bytes=2_000, gap_tries=1)
     here.forwarding.set_delivery_delay_p99(50.0)
@@ -508,7 +512,7 @@ async def test_deferred_chain_evicted_entirely_is_reported_as_a_gap(monkeypatch)
     await here.forwarding.close()
 
 
-async def test_heads_received_while_the_sink_is_full_apply_later():
+async def test_events_announced_while_the_sink_is_full_are_requested_once_it_has_room():
     here = ForwarderHarness("a", sink_parcels=1)
     here.sink.may_take = asyncio.Event()
     for number in range(1, 4):
@@ -519,7 +523,7 @@ async def test_heads_received_while_the_sink_is_full_apply_later():
     await here.forwarding.close()
 
 
-async def test_lost_late_and_forgotten_events_are_counted(monkeypatch):
+async def test_counters_record_lost_events_late_arrivals_and_abandoned_resend_requests(monkeypatch):
     monkeypatch.setattr(gaps, "_MIN_WAIT_AFTER_LAST_RETRY_S", 0.1)
     here = ForwarderHarness("a", gap_tries=1)
     here.forwarding.set_delivery_delay_p99(50.0)
@@ -534,7 +538,7 @@ async def test_lost_late_and_forgotten_events_are_counted(monkeypatch):
     await here.forwarding.close()
 
 
-async def test_quiet_chain_is_announced_once_to_all_neighbors(here):
+async def test_event_range_of_an_idle_publisher_is_announced_once_to_all_neighbors(here):
     here.forwarding.handle_received_batch(make_batch(1), here.links[0])
     here.forwarding.run_periodic_work()
     assert not here.links[1].of(CachedEventRangesMessage)
@@ -548,7 +552,7 @@ async def test_quiet_chain_is_announced_once_to_all_neighbors(here):
     assert all(len(link.of(CachedEventRangesMessage)) == 1 for link in here.links)
 
 
-async def test_resend_reply_has_batches_before_absent_ranges(here):
+async def test_resend_reply_sends_cached_batches_before_listing_unavailable_events(here):
     """In the other order, the peer would ask another neighbor for events that are on their way."""
     a = here.links[0]
     there = [make_batch(3), make_batch(4), make_batch(8)]
@@ -578,7 +582,7 @@ async def test_oversized_resend_request_is_answered_in_part(here):
     assert a.of(EventsUnavailableReply) == [EventsUnavailableReply(CHAIN, 2, 999)]
 
 
-async def test_non_neighbor_is_served_only_the_local_chain(here):
+async def test_non_neighbor_may_request_resends_only_of_locally_published_events(here):
     x = FakeLink("x")
     here.forwarding.handle_received_batch(make_batch(1), here.links[0])
     here.forwarding.handle_resend_request(ResendRequest(CHAIN, 1, 1), x)
@@ -607,7 +611,7 @@ async def test_resend_limit_is_per_node_and_survives_reconnection():
     await here.forwarding.close()
 
 
-async def test_gap_is_requested_from_holders_then_other_neighbors_then_the_origin(here):
+async def test_missing_events_are_requested_from_announcers_then_neighbors_then_the_publisher(here):
     a, b, c = here.links
     here.forwarding.handle_received_batch(make_batch(1), a)
     here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 3)}), b)
@@ -630,7 +634,7 @@ async def test_gap_is_requested_from_holders_then_other_neighbors_then_the_origi
     await until(lambda: len(here.sink.ids) == 4)
 
 
-async def test_silent_neighbor_that_claims_everything_does_not_block_recovery(here):
+async def test_missing_event_is_requested_from_other_neighbors_if_its_announcer_never_answers(here):
     a, b, c = here.links
     here.forwarding.set_delivery_delay_p99(50.0)
     here.forwarding.handle_received_batch(make_batch(1), b)
@@ -640,7 +644,7 @@ async def test_silent_neighbor_that_claims_everything_does_not_block_recovery(he
     assert ResendRequest(CHAIN, 2, 2) in a.said
 
 
-async def test_requests_to_a_lost_neighbor_are_redirected_at_once(here):
+async def test_resend_requests_to_a_disconnected_neighbor_go_to_another_neighbor_at_once(here):
     _, b, _ = here.links
     here.forwarding.handle_received_batch(make_batch(1), b)
     here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 3)}), b)
@@ -650,7 +654,7 @@ async def test_requests_to_a_lost_neighbor_are_redirected_at_once(here):
     assert any(link.of(ResendRequest) for link in here.links if link is not b)
 
 
-async def test_chains_beyond_the_limit_are_refused_until_idle_ones_expire():
+async def test_publishers_beyond_the_limit_are_refused_until_idle_ones_expire():
     here = ForwarderHarness(chains=2, chain_idle_s=0.2)
     here.forwarding.handle_received_batch(make_batch(1), here.links[0])
     assert here.certify(b"second..")
@@ -662,7 +666,7 @@ async def test_chains_beyond_the_limit_are_refused_until_idle_ones_expire():
     await here.forwarding.close()
 
 
-async def test_local_chain_expires_before_remote_chains():
+async def test_idle_local_publisher_is_evicted_sooner_than_an_idle_remote_publisher():
     here = ForwarderHarness(chain_idle_s=1.0)
     assert here.certify(b"mine....", source="")
     here.forwarding.publish_local_batch(make_batch(1, chain=b"mine...."))
@@ -679,7 +683,7 @@ async def test_local_chain_expires_before_remote_chains():
     await here.forwarding.close()
 
 
-async def test_heads_include_events_that_the_node_is_still_waiting_for(here):
+async def test_range_announced_to_a_new_neighbor_includes_events_the_node_is_still_waiting_for(here):
     a, *_ = here.links
     here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 5)}), a)
     here.forwarding.handle_received_batch(make_batch(6), a)
@@ -698,7 +702,7 @@ async def test_heads_include_events_that_the_node_is_still_waiting_for(here):
     await there.forwarding.close()
 
 
-async def test_claimed_events_are_requested_again_over_a_new_link():
+async def test_announced_events_are_requested_when_their_neighbor_reconnects():
     here = ForwarderHarness(gap_tries=1)
     a, b, c = here.links
     here.forwarding.handle_received_batch(make_batch(1), a)
@@ -715,7 +719,7 @@ async def test_claimed_events_are_requested_again_over_a_new_link():
 
 
 @pytest.mark.parametrize("tries", [1, 5])
-async def test_heads_received_before_sharing_apply_once_the_stream_is_shared(tries):
+async def test_events_announced_by_a_peer_are_requested_once_it_becomes_a_neighbor(tries):
     here = ForwarderHarness(gap_tries=tries)
     a, *others = here.links
     here.forwarding.handle_received_batch(make_batch(1), a)

@@ -20,7 +20,7 @@ def make_schedule(tries=5):
     return ResendRequestSchedule(Random(1), tries, 100.0)
 
 
-def test_gaps_are_popped_in_order_of_due_time():
+def test_resend_schedule_returns_requests_in_order_of_due_time():
     times = make_schedule()
     gaps = [make_gap(due) for due in (3.0, 1.0, 2.0)]
     for each in gaps:
@@ -31,7 +31,7 @@ def test_gaps_are_popped_in_order_of_due_time():
     assert [times.pop_due_gap(3.0) for _ in range(4)] == [gaps[1], gaps[2], gaps[0], None]
 
 
-def test_postponed_gap_needs_no_new_entry():
+def test_postponed_resend_request_becomes_due_at_its_new_time_without_rescheduling():
     times, later = make_schedule(), make_gap(1.0)
     times.schedule_gap(later)
     later.next_attempt_at = 5.0
@@ -41,7 +41,7 @@ def test_postponed_gap_needs_no_new_entry():
     assert times.pop_due_gap(5.0) is later
 
 
-def test_gap_moved_earlier_is_popped_once_at_the_new_time():
+def test_resend_request_rescheduled_earlier_becomes_due_once_at_the_new_time():
     times, sooner = make_schedule(), make_gap(5.0)
     times.schedule_gap(sooner)
     sooner.next_attempt_at = 1.0
@@ -54,7 +54,7 @@ def test_gap_moved_earlier_is_popped_once_at_the_new_time():
     assert times.pop_due_gap(9.0) is sooner
 
 
-def test_closed_and_lost_gaps_are_never_due():
+def test_no_resend_request_is_due_for_events_that_arrived_or_were_given_up():
     times = make_schedule()
     closed, lost = make_gap(1.0), make_gap(2.0)
     times.schedule_gap(closed)
@@ -66,7 +66,7 @@ def test_closed_and_lost_gaps_are_never_due():
     assert times.pop_due_gap(10.0) is None
 
 
-def test_filled_gaps_do_not_accumulate_in_the_heap():
+def test_resend_schedule_stays_small_after_many_satisfied_requests():
     times = make_schedule()
     still = make_gap(50.0)
     times.schedule_gap(still)
@@ -91,7 +91,7 @@ def test_retry_delays_grow_up_to_a_limit(tries):
     assert times.first_request_delay_s + sum(waits) <= times.max_wait_before_giving_up_s
 
 
-def test_remainder_of_a_split_gap_keeps_its_request_state():
+def test_splitting_a_missing_event_range_copies_its_retry_state_to_the_second_part():
     whole = make_gap(1.0, 2, 9)
     whole.resend_request_count, whole.peers_without_events, whole.last_requested_event_number = 2, {"a"}, 8
 

@@ -96,7 +96,7 @@ async def test_flush_sends_pending_events_once():
     assert len(sent) == 2
 
 
-async def test_oversized_event_fails_without_leaving_a_gap(monkeypatch):
+async def test_oversized_event_raises_an_error_without_using_up_a_sequence_number(monkeypatch):
     seal = publishing.sign_batch
     monkeypatch.setattr(
         publishing, "sign_batch", lambda *given: seal(*given, BatchLimits(max_events_bytes=1_000))

@@ -61,7 +61,7 @@ def test_batches_in_order_are_delivered_at_once():
     assert into.get_next_event_number(CHAIN) == 4
 
 
-def test_early_batches_are_buffered_until_the_gap_is_filled():
+def test_out_of_order_batches_are_buffered_until_the_missing_event_arrives():
     into = make_sequencer()
 
     assert add_batches(into, 1, 3, 4) == [1]
@@ -76,7 +76,7 @@ def test_early_batches_are_buffered_until_the_gap_is_filled():
     assert into.pop_due_resend_requests(10.0) == []
 
 
-def test_gap_filled_in_time_is_never_requested():
+def test_missing_event_that_arrives_in_time_is_never_requested():
     into = make_sequencer()
     add_batches(into, 1, 3)
 
@@ -86,7 +86,7 @@ def test_gap_filled_in_time_is_never_requested():
     assert into.resend_request_count == 0
 
 
-def test_gap_is_requested_after_three_times_the_p99_delay():
+def test_missing_events_are_requested_after_three_times_the_p99_delivery_delay():
     into = make_sequencer()
     add_batches(into, 1, 4, now=5.0)
 
@@ -103,7 +103,7 @@ def test_gap_is_requested_after_three_times_the_p99_delay():
 
 
 @pytest.mark.parametrize(("p99_ms", "patience_s"), [(1.0, 0.15), (100.0, 0.3), (1e9, 9.0)])
-def test_p99_delay_is_clamped(p99_ms, patience_s):
+def test_wait_before_a_resend_request_is_clamped_for_extreme_p99_delays(p99_ms, patience_s):
     into = make_sequencer()
     into.delivery_delay_p99_ms = p99_ms
     add_batches(into, 1, 3)
@@ -112,7 +112,7 @@ def test_p99_delay_is_clamped(p99_ms, patience_s):
     assert into.next_deadline() == pytest.approx(patience_s)
 
 
-def test_gap_that_a_neighbor_claims_is_requested_promptly():
+def test_missing_events_are_requested_sooner_when_a_neighbor_announces_it_has_them():
     into = make_sequencer()
     add_batches(into, 1, 4)
     into.record_peer_event_range(CHAIN, 1, 4, "near", 0.1)
@@ -122,7 +122,7 @@ def test_gap_that_a_neighbor_claims_is_requested_promptly():
     assert (want.first_event_number, want.last_event_number, want.peers_with_events) == (2, 3, {"near"})
 
 
-def test_claim_outside_a_gap_does_not_hasten_its_request():
+def test_announcement_of_unrelated_events_does_not_hasten_a_resend_request():
     into = make_sequencer()
     add_batches(into, 1, 4)
 
@@ -132,7 +132,7 @@ def test_claim_outside_a_gap_does_not_hasten_its_request():
     assert into.next_deadline() == pytest.approx(PATIENCE_S)
 
 
-def test_heads_reveal_a_lost_last_batch():
+def test_events_announced_beyond_the_last_received_one_are_requested():
     into = make_sequencer()
     add_batches(into, 1)
     into.record_peer_event_range(CHAIN, 1, 1, "a", 1.0)
@@ -151,7 +151,7 @@ def test_heads_reveal_a_lost_last_batch():
     assert into.next_deadline() is None
 
 
-def test_rejoined_chain_resumes_at_its_position_or_after_a_marker():
+def test_delivery_after_rejoining_resumes_where_it_stopped_or_reports_the_skipped_events():
     into = make_sequencer()
     add_batches(into, 1, 2, 5)
     into.record_peer_event_range(CHAIN, 1, 9, "a", 0.0)
@@ -170,7 +170,7 @@ def test_rejoined_chain_resumes_at_its_position_or_after_a_marker():
     assert requested_ranges(into, 3.0) == [(21, 29)]
 
 
-def test_positions_remembered_after_leaving_are_bounded():
+def test_reset_sequencer_remembers_next_event_numbers_for_a_limited_number_of_publishers():
     into = make_sequencer(max_publisher_chains=2)
     for number in range(5):
         add_batches(into, 1)
@@ -179,7 +179,7 @@ def test_positions_remembered_after_leaving_are_bounded():
     assert len(into._next_numbers_when_stream_left) == 2
 
 
-def test_chain_known_only_from_heads_starts_at_the_oldest_claim():
+def test_unseen_publishers_events_are_requested_from_the_oldest_number_any_peer_announces():
     into = make_sequencer()
     into.record_peer_event_range(CHAIN, 5, 6, "a", 0.0)
     into.record_peer_event_range(CHAIN, 4, 7, "b", 0.0)
@@ -192,7 +192,7 @@ def test_chain_known_only_from_heads_starts_at_the_oldest_claim():
     assert into.next_deadline() is None
 
 
-def test_later_batch_does_not_repeat_a_request_in_progress():
+def test_later_batch_does_not_repeat_a_pending_resend_request():
     into = make_sequencer()
     into.record_peer_event_range(CHAIN, 1, 3, "a", 0.0)
     into.pop_due_resend_requests(SOON_S)
@@ -203,7 +203,7 @@ def test_later_batch_does_not_repeat_a_request_in_progress():
     assert add_batches(into, 1, 2, 3, 4, now=0.3) == [1, 2, 3, 4, 5]
 
 
-def test_proving_a_requested_tail_does_not_postpone_its_retry():
+def test_later_batch_does_not_postpone_the_retry_of_a_pending_resend_request():
     into = make_sequencer()
     into.record_peer_event_range(CHAIN, 1, 3, "a", 0.0)
     into.pop_due_resend_requests(SOON_S)
@@ -212,7 +212,7 @@ def test_proving_a_requested_tail_does_not_postpone_its_retry():
     assert 1.0 * PATIENCE_S <= into.next_deadline() <= 1.1 * PATIENCE_S + SOON_S
 
 
-def test_unanswered_tail_is_forgotten_without_a_marker():
+def test_announced_events_that_never_arrive_are_abandoned_without_a_loss_notice():
     into = make_sequencer(max_resend_attempts=2)
     add_batches(into, 1)
     for now in (0.0, 100.0):
@@ -223,14 +223,14 @@ def test_unanswered_tail_is_forgotten_without_a_marker():
     assert into.counters.forgotten == 2
 
 
-def test_signed_batch_before_the_claimed_start_is_delivered():
+def test_batch_numbered_below_the_announced_start_is_still_delivered():
     into = make_sequencer()
     into.start_after_event_number(CHAIN, 50, 0.0)
 
     assert add_batches(into, 5, 6) == [5, 6]
 
 
-def test_claimed_events_before_the_set_start_are_not_requested():
+def test_announced_events_before_the_configured_start_number_are_not_requested():
     into = make_sequencer()
     into.record_peer_event_range(CHAIN, 1, 9, "a", 0.0)
     into.start_after_event_number(CHAIN, 7, 0.0)
@@ -241,7 +241,7 @@ def test_claimed_events_before_the_set_start_are_not_requested():
     assert into.get_next_event_number(CHAIN) == 10
 
 
-def test_first_batch_of_a_new_chain_may_arrive_second():
+def test_new_publishers_first_two_batches_are_delivered_in_order_when_they_arrive_swapped():
     into = make_sequencer()
     into.start_after_event_number(CHAIN, 0, 0.0)
 
@@ -249,7 +249,7 @@ def test_first_batch_of_a_new_chain_may_arrive_second():
     assert add_batches(into, 1) == [1, 2]
 
 
-def test_new_chain_is_requested_from_the_lowest_backfill_start():
+def test_new_publishers_events_are_requested_from_the_lowest_start_that_peers_suggest():
     into = make_sequencer()
     into.record_peer_event_range(CHAIN, 1, 9, "a", 0.0, backfill_start=8)
     into.record_peer_event_range(CHAIN, 1, 9, "b", 0.0, backfill_start=7)
@@ -263,7 +263,7 @@ def test_new_chain_is_requested_from_the_lowest_backfill_start():
     assert requested_ranges(into, 0.3 + SOON_S) == [(11, 12)]
 
 
-def test_later_heads_do_not_move_the_backfill_start_forward():
+def test_later_announcement_does_not_raise_the_first_event_number_to_request():
     into = make_sequencer()
     into.record_peer_event_range(CHAIN, 1, 9, "a", 0.0, backfill_start=10)
     assert into.next_deadline() is None
@@ -273,7 +273,7 @@ def test_later_heads_do_not_move_the_backfill_start_forward():
     assert requested_ranges(into, 100.0 + SOON_S) == [(10, 12)]
 
 
-def test_events_marked_as_published_become_gaps():
+def test_events_known_to_exist_are_reported_as_lost_if_they_never_arrive():
     into = make_sequencer(max_resend_attempts=1)
     add_batches(into, 1, 4)
     assert into.has_missing_events(CHAIN, 2, 2) and into.has_missing_events(CHAIN, 5, 5)
@@ -291,7 +291,7 @@ def test_events_marked_as_published_become_gaps():
     ) == (7, 5, 6)
 
 
-def test_empty_claim_sets_the_next_expected_event():
+def test_peer_announcing_no_cached_events_still_sets_the_next_expected_event_number():
     into = make_sequencer()
     into.record_peer_event_range(CHAIN, 8, 7, "a", 0.0)
 
@@ -300,7 +300,7 @@ def test_empty_claim_sets_the_next_expected_event():
     assert add_batches(into, 8) == [8, 9]
 
 
-def test_unannounced_chain_starts_at_its_first_batch():
+def test_delivery_without_a_known_start_begins_at_the_first_batch_and_drops_earlier_ones():
     into = make_sequencer()
 
     assert add_batches(into, 7, 8) == [7, 8]
@@ -308,7 +308,7 @@ def test_unannounced_chain_starts_at_its_first_batch():
     assert into.counters.late == 1
 
 
-def test_unfilled_gap_becomes_a_marker_after_the_last_attempt():
+def test_missing_events_are_reported_as_lost_after_the_last_resend_attempt():
     into = make_sequencer(max_resend_attempts=3)
     add_batches(into, 1, 4, 5, 7)
     asked = []
@@ -337,7 +337,7 @@ def test_unfilled_gap_becomes_a_marker_after_the_last_attempt():
     )
 
 
-def test_delay_between_gap_requests_grows():
+def test_delay_between_repeated_resend_requests_grows():
     into = make_sequencer()
     add_batches(into, 1, 3)
     times = []
@@ -352,7 +352,7 @@ def test_delay_between_gap_requests_grows():
     assert [0 <= found / wait - 1 <= 0.1 for found, wait in zip(waits, expected, strict=True)] == [True] * 6
 
 
-def test_batch_for_a_reported_gap_is_dropped_and_counted():
+def test_event_arriving_after_it_was_reported_lost_is_dropped_and_counted_as_late():
     into = make_sequencer()
     add_batches(into, 1, 3)
     assert run_until(into, 100.0) == [(2, 2), 3]
@@ -362,7 +362,7 @@ def test_batch_for_a_reported_gap_is_dropped_and_counted():
     assert add_batches(into, 4, now=100.0) == [4]
 
 
-def test_batch_still_fills_a_lost_gap_whose_marker_is_not_delivered_yet():
+def test_given_up_event_is_still_delivered_if_it_arrives_before_its_loss_is_reported():
     into = make_sequencer(max_resend_attempts=1)
     add_batches(into, 1, 3)
     add_batches(into, 5, now=0.01)
@@ -374,7 +374,7 @@ def test_batch_still_fills_a_lost_gap_whose_marker_is_not_delivered_yet():
     assert run_until(into, 100.0) == [(2, 2), 3, 4, 5]
 
 
-def test_gap_in_one_chain_does_not_block_another():
+def test_missing_event_of_one_publisher_does_not_block_delivery_for_another():
     into = make_sequencer()
     into.add_batch(placeholder_batch(1, chain=make_chain_id(1)), 0.0)
     into.add_batch(placeholder_batch(3, chain=make_chain_id(1)), 0.0)
@@ -383,7 +383,7 @@ def test_gap_in_one_chain_does_not_block_another():
     assert delivered_numbers(into.add_batch(placeholder_batch(2, chain=make_chain_id(2)), 0.0)) == [2]
 
 
-def test_absent_reply_triggers_a_new_request_without_using_an_attempt():
+def test_events_unavailable_reply_triggers_a_new_request_without_counting_as_a_retry():
     into = make_sequencer()
     add_batches(into, 1, 3)
     (want,) = into.pop_due_resend_requests(PATIENCE_S)
@@ -404,7 +404,7 @@ def test_absent_reply_triggers_a_new_request_without_using_an_attempt():
     assert (want.failed_attempt_count, want.peers_without_events) == (1, frozenset())
 
 
-def test_absent_reply_for_unrequested_events_is_ignored():
+def test_events_unavailable_reply_for_unrequested_events_is_ignored():
     into = make_sequencer()
     add_batches(into, 1, 3)
 
@@ -414,7 +414,7 @@ def test_absent_reply_for_unrequested_events_is_ignored():
     assert into.pop_due_resend_requests(0.1) == []
 
 
-def test_unproven_tail_is_requested_only_from_its_claimants():
+def test_events_known_only_from_announcements_are_requested_only_from_the_announcing_peers():
     into = make_sequencer()
     add_batches(into, 1)
     into.record_peer_event_range(CHAIN, 1, 5, "a", 0.0)
@@ -437,7 +437,7 @@ def test_unproven_tail_is_requested_only_from_its_claimants():
     assert into.counters.markers == 0
 
 
-def test_false_claims_cannot_make_the_sequencer_skip_future_events():
+def test_false_range_announcements_cannot_make_the_sequencer_skip_future_events():
     into = make_sequencer()
     into.record_peer_event_range(CHAIN, 2**62, 2**62 + 5, "liar", 0.0)
     now = 0.0
@@ -450,7 +450,7 @@ def test_false_claims_cannot_make_the_sequencer_skip_future_events():
     assert (into.next_deadline(), into.counters.markers, into.counters.late) == (None, 0, 0)
 
 
-def test_false_claims_do_not_use_up_the_attempts_of_a_real_gap():
+def test_false_range_announcements_do_not_use_up_the_retries_for_really_missing_events():
     into = make_sequencer(max_resend_attempts=2)
     add_batches(into, 1)
     into.record_peer_event_range(CHAIN, 1, 50, "liar", 0.0)
@@ -463,7 +463,7 @@ def test_false_claims_do_not_use_up_the_attempts_of_a_real_gap():
     assert (want.first_event_number, want.last_event_number, want.failed_attempt_count) == (2, 4, 0)
 
 
-def test_long_gap_is_requested_in_parts():
+def test_long_range_of_missing_events_is_requested_in_parts():
     into = make_sequencer(max_events_per_request=10, max_resend_attempts=2)
     into.record_peer_event_range(CHAIN, 1, 25, "a", 0.0)
     now, asked, found = 0.0, [], []
@@ -480,7 +480,7 @@ def test_long_gap_is_requested_in_parts():
     assert now < 25 * 0.05 + 2 * SOON_S
 
 
-def test_gap_is_not_requested_again_while_its_reply_is_arriving():
+def test_missing_events_are_not_requested_again_while_the_reply_is_still_arriving():
     into = make_sequencer()
     add_batches(into, 1, 100)
     (want,) = into.pop_due_resend_requests(PATIENCE_S)
@@ -491,7 +491,7 @@ def test_gap_is_not_requested_again_while_its_reply_is_arriving():
         assert into.pop_due_resend_requests(now) == []
 
 
-def test_gap_is_split_where_a_claim_starts():
+def test_part_of_a_missing_range_that_a_peer_has_is_recovered_and_the_rest_reported_lost():
     into = make_sequencer(max_events_per_request=10, max_resend_attempts=1)
     add_batches(into, 1)
     into.add_batch(placeholder_batch(61), 0.0)
@@ -508,7 +508,7 @@ def test_gap_is_split_where_a_claim_starts():
     assert delivered_numbers(found) == [(2, 30), *range(31, 62)]
 
 
-def test_adjacent_lost_gaps_are_merged_into_one_marker():
+def test_adjacent_ranges_of_lost_events_are_reported_in_one_loss_notice():
     into = make_sequencer(max_resend_attempts=1)
     add_batches(into, 1, 61)
     into.record_peer_event_range(CHAIN, 31, 61, "a", 0.0)
@@ -517,7 +517,7 @@ def test_adjacent_lost_gaps_are_merged_into_one_marker():
     assert (into.counters.markers, into.counters.lost) == (1, 59)
 
 
-def test_new_gap_is_split_at_an_earlier_claim():
+def test_missing_events_that_a_peer_already_announced_are_requested_before_the_others():
     into = make_sequencer(max_events_per_request=10)
     into.start_after_event_number(CHAIN, 0, 0.0)
     into.record_peer_event_range(CHAIN, 31, 60, "a", 0.0)
@@ -560,7 +560,7 @@ def test_buffered_batch_inside_a_larger_one_is_delivered_once():
 
 
 @pytest.mark.parametrize("limits", [{"max_buffered_batches": 3}, {"max_buffered_bytes": 300}])
-def test_full_buffer_gives_up_the_oldest_gap_early(limits):
+def test_full_reorder_buffer_reports_the_oldest_missing_event_as_lost_early(limits):
     into = make_sequencer(**limits)
     add_batches(into, 1, 3, 5, 7)
 
@@ -575,7 +575,7 @@ def test_full_buffer_gives_up_the_oldest_gap_early(limits):
     assert add_batches(into, 4, 6, 8) == [4, 5, 6, 7, 8, 9]
 
 
-def test_chain_with_the_largest_buffer_gives_up_its_gap_first():
+def test_full_reorder_buffer_gives_up_first_on_the_publisher_with_most_buffered_batches():
     into = make_sequencer(max_buffered_batches=5)
     add_batches(into, 1, 3)
     for first in (1, 3, 5, 7, 9):
@@ -589,7 +589,7 @@ def test_chain_with_the_largest_buffer_gives_up_its_gap_first():
     assert add_batches(into, 2) == [2, 3]
 
 
-def test_least_recently_used_chain_is_evicted_but_keeps_its_position():
+def test_least_recently_used_publisher_is_evicted_but_keeps_its_next_event_number():
     into = make_sequencer(max_publisher_chains=2)
     add_batches(into, 1, 3)
     for number in (1, 2):
@@ -603,7 +603,7 @@ def test_least_recently_used_chain_is_evicted_but_keeps_its_position():
     assert add_batches(into, 4, now=3.0) == [4]
 
 
-def test_evicted_chain_delivers_its_markers_and_buffered_batches():
+def test_evicting_a_publisher_delivers_its_buffered_batches_and_reports_its_missing_events():
     into = make_sequencer(max_publisher_chains=1)
     add_batches(into, 1, 3)
     into.start_after_event_number(make_chain_id(1), 0, 1.0)
@@ -613,7 +613,7 @@ def test_evicted_chain_delivers_its_markers_and_buffered_batches():
     assert into.next_deadline() is None
 
 
-def test_evicted_chain_does_not_request_delivered_events_again():
+def test_delivered_events_of_an_evicted_publisher_are_not_requested_again():
     into = make_sequencer(chain_idle_timeout_s=600.0)
     add_batches(into, 1, 2)
     into.start_after_event_number(make_chain_id(1), 0, 601.0)
@@ -625,7 +625,7 @@ def test_evicted_chain_does_not_request_delivered_events_again():
     assert requested_ranges(into, 603.0) == [(3, 3)]
 
 
-def test_claims_and_gap_splits_are_bounded():
+def test_announcements_from_hundreds_of_peers_cause_a_bounded_number_of_resend_requests():
     into = make_sequencer()
     add_batches(into, 1, 1_000)
     for number in range(2, 900):

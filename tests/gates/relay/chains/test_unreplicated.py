@@ -25,7 +25,7 @@ def publish(kept, first, now):
     return parcel
 
 
-def test_events_published_without_neighbors_are_handed_over_once(kept, unheard):
+def test_events_published_without_neighbors_are_returned_for_resending_only_once(kept, unheard):
     assert not unheard and unheard.pop_unreplicated_batches(0.0) == []
     some = [publish(kept, number, 0.0) for number in range(1, 5)]
     for parcel in some[1:]:
@@ -35,7 +35,7 @@ def test_events_published_without_neighbors_are_handed_over_once(kept, unheard):
     assert not unheard and unheard.pop_unreplicated_batches(1.0) == []
 
 
-def test_expired_events_are_not_handed_over(kept, unheard):
+def test_unreplicated_events_that_left_the_cache_are_not_returned_for_resending(kept, unheard):
     unheard.record_unreplicated_batch(publish(kept, 1, 0.0))
     unheard.record_unreplicated_batch(publish(kept, 2, 50.0))
     kept.evict_over_limits(70.0)
@@ -46,7 +46,7 @@ def test_expired_events_are_not_handed_over(kept, unheard):
     assert unheard.pop_unreplicated_batches(200.0) == []
 
 
-def test_events_sent_shortly_before_losing_the_last_neighbor_are_handed_over(kept, unheard):
+def test_events_sent_shortly_before_losing_the_last_neighbor_are_returned_for_resending(kept, unheard):
     some = [publish(kept, number, 10.0 * number) for number in range(1, 4)]
     unheard.handle_last_neighbor_lost(CHAIN, 35.0)
     assert unheard.pop_unreplicated_batches(35.0) == some[2:]
@@ -56,7 +56,7 @@ def test_events_sent_shortly_before_losing_the_last_neighbor_are_handed_over(kep
     assert not unheard
 
 
-def test_removed_or_unrelated_chain_has_nothing_to_hand_over(kept, unheard):
+def test_untracked_or_unknown_publisher_has_no_unreplicated_events(kept, unheard):
     unheard.handle_last_neighbor_lost(None, 0.0)
     unheard.handle_last_neighbor_lost(make_chain_id(1), 0.0)
     assert not unheard

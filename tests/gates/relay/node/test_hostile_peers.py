@@ -135,7 +135,7 @@ async def test_malformed_frame_closes_only_its_own_link(three):
         assert all(wire.is_open for peer, wire in attacker.wires.items() if peer != "n00")
 
 
-async def test_publisher_of_gaps_does_not_make_nodes_overload_the_tracker(three):
+async def test_publisher_that_skips_sequence_numbers_does_not_make_nodes_overload_the_tracker(three):
     """Every second sequence number is skipped, so the nodes keep asking for the chain's origin."""
     async with attacked(three, publishes=True) as attacker:
         await attacker.certified()
@@ -153,7 +153,7 @@ async def test_publisher_of_gaps_does_not_make_nodes_overload_the_tracker(three)
         assert not any(refused.values()), refused
 
 
-async def test_flood_of_valid_certificates_is_limited_by_relay_chains():
+async def test_flood_of_valid_certificates_is_refused_beyond_the_configured_publisher_limit():
     async with tracker(improve_s=0) as url, LocalOverlay(url, chains=200) as overlay:
         await overlay.grow(3)
         key = TrackerSigningKey(Ed25519PrivateKey.generate())

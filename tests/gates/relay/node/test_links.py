@@ -107,7 +107,7 @@ async def test_messages_arrive_in_order_in_both_directions_and_in_few_frames(pai
     assert pair.a.counters.control_out == pair.b.counters.data_out == len(sent)
 
 
-async def test_simultaneous_dials_keep_the_link_of_the_smaller_id(pair):
+async def test_simultaneous_connections_keep_the_one_opened_by_the_node_with_the_smaller_id(pair):
     pair.b.reach(pair.a)
     for _ in range(3):
         pair.b.links.dial("a")
@@ -118,7 +118,7 @@ async def test_simultaneous_dials_keep_the_link_of_the_smaller_id(pair):
     await until(lambda: ("a", b"still there") in pair.b.got)
 
 
-async def test_lost_link_is_redialed_while_it_is_wanted(pair):
+async def test_lost_link_is_reopened_only_while_its_peer_is_still_a_connection_target(pair):
     old = pair.b.links.get("a")
     old.abort()
     await until(lambda: pair.b.links.get("a") not in {None, old} and pair.a.counters.links_opened == 2)
@@ -154,7 +154,7 @@ async def test_link_without_a_valid_ticket_is_refused_with_401(pair, headers):
     assert pair.b.counters.links_refused == before + 1
 
 
-async def test_links_and_unauthenticated_connections_are_limited():
+async def test_excess_links_get_429_and_the_oldest_unauthenticated_connections_are_aborted():
     async with LinkedPair(settings={"links": 1}) as pair:
         headers = {NODE_ID_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
         with pytest.raises(InvalidStatus) as refused:
@@ -198,7 +198,7 @@ async def test_invalid_frame_closes_only_its_own_link(pair, frame):
     await until(lambda: ("a", b"still there") in pair.b.got)
 
 
-async def test_data_before_admission_aborts_the_connection(pair):
+async def test_data_sent_before_authorization_finishes_aborts_the_connection(pair):
     port = pair.b.links.port
     head = f"GET /links HTTP/1.1\r\nHost: x\r\n{NODE_ID_HEADER}: c\r\nAuthorization: Bearer {VALID_TICKET}\r\nConnection: Upgrade\r\n"
     head += f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: {WEBSOCKET_SUBPROTOCOL}\r\n"
@@ -283,7 +283,7 @@ async def test_messages_sent_right_after_the_handshake_are_not_lost(pair, monkey
         await until(partial(pair.a.got.__contains__, ("b", hi)))
 
 
-async def test_dial_right_after_a_finished_dial_task_connects():
+async def test_dialing_a_peer_right_after_the_previous_attempt_ended_opens_a_link():
     a, b = RecordingHandler("a"), RecordingHandler("b")
     await b.links.listen()
     a.links.dial("b")
@@ -324,7 +324,7 @@ async def test_process_stall_does_not_move_the_last_received_time_into_the_futur
                 assert connection.last_received_at <= connection.loop.time()
 
 
-async def test_slow_admission_does_not_count_as_silence():
+async def test_slow_authorization_of_a_link_does_not_trigger_its_idle_timeout():
     async with LinkedPair(settings={"ping_s": 0.1, "silent_s": 0.4}) as pair:
         slow = asyncio.Event()
 
@@ -377,7 +377,7 @@ async def test_tls_link_needs_a_trusted_certificate(tmp_path):
         await c.links.close()
 
 
-async def test_link_port_also_serves_pages():
+async def test_peer_link_port_also_answers_plain_http_health_and_metrics_requests():
 
     async def open_page(authorization):
         return "text/plain", f"for {authorization}".encode()
@@ -406,7 +406,7 @@ async def test_link_that_closes_at_once_is_redialed_with_backoff(pair):
     assert 2 < pair.a.counters.links_opened < 8
 
 
-async def test_impaired_link_keeps_the_order_under_varying_delays():
+async def test_link_with_simulated_jitter_delivers_messages_in_order():
 
     class JitteryNetwork:
         def __init__(self):

@@ -47,7 +47,7 @@ def instruct(member, counter, *peers, epoch="e", **more):
     return is_applied
 
 
-async def test_stream_is_shared_once_both_ends_have_sent_join(member):
+async def test_peer_becomes_a_forwarding_neighbor_once_both_ends_have_sent_join(member):
     a, b = FakeLink("a"), FakeLink("b")
     instruct(member, 1, a, "b")
     assert a.said == [JoinStreamMessage("news", TICKET)] and "a" not in member.event_forwarder
@@ -61,7 +61,7 @@ async def test_stream_is_shared_once_both_ends_have_sent_join(member):
     assert member.changed == ["news", "news"]
 
 
-async def test_older_instructions_are_ignored_unless_the_epoch_is_new(member):
+async def test_older_tracker_instructions_are_ignored_unless_the_tracker_epoch_changed(member):
     """Instructions with the same counter apply, because their tickets may be newer."""
     assert instruct(member, 5, "a")
     assert not instruct(member, 4, "b")
@@ -71,7 +71,7 @@ async def test_older_instructions_are_ignored_unless_the_epoch_is_new(member):
     assert (member.build_status_report().epoch, member.build_status_report().counter) == ("f", 1)
 
 
-async def test_refusals_are_ordered_with_other_instructions(member):
+async def test_trackers_join_refusal_applies_only_if_it_is_the_newest_instruction(member):
     assert instruct(member, 5, "a")
     assert not instruct(member, 4, refused="not for you")
     assert not member.join_refusal_reason
@@ -114,7 +114,7 @@ async def test_node_without_neighbors_is_disconnected_unless_it_is_the_only_node
     assert member.is_connected  # It was connected until just now.
 
 
-async def test_old_neighbor_is_left_when_its_replacement_joins(member):
+async def test_old_neighbor_is_dropped_only_when_its_replacement_has_joined(member):
     a, b, c = FakeLink("a"), FakeLink("b"), FakeLink("c")
     for link in (a, b):
         member.handle_join_message(link)
@@ -127,7 +127,7 @@ async def test_old_neighbor_is_left_when_its_replacement_joins(member):
     assert a.said[-1] == LeaveStreamMessage("news")
 
 
-async def test_old_neighbor_is_left_if_its_replacement_fails_or_times_out(member, monkeypatch):
+async def test_old_neighbor_is_dropped_if_its_replacement_fails_or_times_out(member, monkeypatch):
     monkeypatch.setattr(membership, "_MIN_JOIN_MESSAGE_INTERVAL_S", 0.0)
     a, b = FakeLink("a"), FakeLink("b")
     for link in (a, b):
@@ -145,7 +145,7 @@ async def test_old_neighbor_is_left_if_its_replacement_fails_or_times_out(member
     assert set(member.event_forwarder.neighbor_links) == {"a"}
 
 
-async def test_surplus_neighbors_are_left_at_once(member):
+async def test_neighbors_that_the_tracker_removes_without_replacement_are_dropped_at_once(member):
     links = [FakeLink(name) for name in "abcd"]
     for link in links:
         member.handle_join_message(link)
@@ -154,7 +154,9 @@ async def test_surplus_neighbors_are_left_at_once(member):
     assert set(member.event_forwarder.neighbor_links) == {"a", "b"}
 
 
-async def test_unassigned_peer_is_sent_leave_after_a_timeout(member, monkeypatch):
+async def test_joining_peer_that_the_tracker_never_assigns_gets_a_leave_message_after_a_timeout(
+    member, monkeypatch
+):
     monkeypatch.setattr(membership, "_UNASSIGNED_PEER_JOIN_TIMEOUT_S", 0.05)
     x, y = FakeLink("x"), FakeLink("y")
     member.handle_join_message(x)
@@ -192,7 +194,9 @@ async def test_repeated_joins_to_one_peer_are_rate_limited(member, monkeypatch):
     await until(let_in)
 
 
-async def test_join_is_sent_again_after_a_leave_only_with_new_instructions(member, monkeypatch):
+async def test_join_message_is_resent_to_a_departed_peer_only_after_new_tracker_instructions(
+    member, monkeypatch
+):
     monkeypatch.setattr(membership, "_MIN_JOIN_MESSAGE_INTERVAL_S", 0.0)
     a = FakeLink("a")
     member.handle_join_message(a)

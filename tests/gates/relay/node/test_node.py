@@ -103,7 +103,7 @@ async def test_invalid_or_foreign_tickets_are_refused_with_401(overlay):
     assert node.counters.links_refused == len(bad)
 
 
-async def test_unassigned_peer_with_a_valid_ticket_gets_no_events(overlay):
+async def test_peer_with_a_valid_ticket_gets_no_events_unless_the_tracker_assigns_it(overlay):
     node = overlay.nodes["n00"]
     ticket = add_trusted_key(overlay, "n00").sign_link_ticket(STREAM, "x", "n00", "e", time.time() + 600)
     async with RawPeer(node, "x", ticket) as stranger:
@@ -171,7 +171,9 @@ async def test_resend_request_for_an_unjoined_stream_is_ignored(overlay):
         assert stranger.heard == []
 
 
-async def test_heads_wait_until_the_key_of_their_certificate_is_fetched(overlay, monkeypatch):
+async def test_announced_event_range_is_recorded_after_the_certificates_signing_key_is_fetched(
+    overlay, monkeypatch
+):
     node, later = overlay.nodes["n00"], time.time() + 600
     newer, publisher = (
         TrackerSigningKey(Ed25519PrivateKey.generate()),
@@ -203,7 +205,7 @@ async def test_heads_wait_until_the_key_of_their_certificate_is_fetched(overlay,
         )
 
 
-async def test_heads_of_an_unknown_chain_trigger_a_certificate_request(overlay):
+async def test_event_range_announced_for_an_unknown_publisher_triggers_a_certificate_request(overlay):
     node, later = overlay.nodes["n00"], time.time() + 600
     key, mine = add_trusted_key(overlay, "n00"), Ed25519PrivateKey.generate()
     public = mine.public_key().public_bytes_raw()
@@ -235,7 +237,7 @@ async def test_heads_of_an_unknown_chain_trigger_a_certificate_request(overlay):
         assert len(node._control_message_router) == 0
 
 
-async def test_batch_of_an_unknown_chain_triggers_a_certificate_request(overlay):
+async def test_batch_from_an_unknown_publisher_triggers_a_certificate_request(overlay):
     node, later = overlay.nodes["n00"], time.time() + 600
     key, mine = add_trusted_key(overlay, "n00"), Ed25519PrivateKey.generate()
     public = mine.public_key().public_bytes_raw()
@@ -319,7 +321,7 @@ async def test_flood_of_tokens_with_unknown_keys_aborts_only_its_link(overlay, m
     assert len(neighbors_of(node)) == 2
 
 
-async def test_expired_certificate_is_refused_only_while_a_tracker_renews_them(overlay):
+async def test_batch_with_an_expired_certificate_is_refused_only_if_a_tracker_could_renew_it(overlay):
     node = overlay.nodes["n00"]
     mine = Ed25519PrivateKey.generate()
     key = add_trusted_key(overlay, "n00")
@@ -344,7 +346,7 @@ async def test_expired_certificate_is_refused_only_while_a_tracker_renews_them(o
         assert len(overlay.sinks["n00"].ids) == 2
 
 
-async def test_outdated_instructions_are_ignored(overlay):
+async def test_node_ignores_outdated_neighbor_instructions_from_its_tracker(overlay):
     node = overlay.nodes["n00"]
     member = node._memberships_by_stream[STREAM]
     epoch, counter = member._tracker_epoch, member._last_instruction_number
@@ -378,7 +380,7 @@ async def test_slow_sink_does_not_delay_forwarding_and_later_gets_everything():
         assert not slow.gaps
 
 
-async def test_events_evicted_before_a_slow_sink_took_them_become_a_gap():
+async def test_events_evicted_before_a_slow_sink_took_them_are_reported_as_lost():
     async with tracker() as url, LocalOverlay(url, sink_parcels=2, kept_bytes=3_000, gap_tries=2) as overlay:
         await overlay.grow(2)
         slow = overlay.sinks["n01"]
@@ -398,7 +400,7 @@ async def test_events_evicted_before_a_slow_sink_took_them_become_a_gap():
         assert overlay.nodes["n01"].counters.gaps == 1
 
 
-async def test_events_that_no_neighbor_has_are_fetched_from_the_origin():
+async def test_events_that_no_neighbor_has_are_fetched_from_the_publishing_node():
     async with tracker(improve_s=100.0) as url, LocalOverlay(url, gap_tries=5) as overlay:
         await overlay.grow(8)
         far = next(name for name in overlay.nodes if name not in neighbors_of(overlay.nodes["n00"]))
@@ -456,7 +458,7 @@ async def test_events_of_a_cancelled_publish_are_still_sent(overlay):
     await until(lambda: len(overlay.sinks["n01"].ids) == 3)
 
 
-async def test_publishing_fails_without_a_tracker_an_unknown_stream_or_after_close():
+async def test_publishing_fails_without_a_tracker_for_an_unknown_stream_or_after_close():
     node = RelayNode(RelayConfig(node="lonely", port=0, trackers=("http://127.0.0.1:9",), dial_s=0.3))
     node.add_stream(STREAM, RecordingSink())
     await node.start()
@@ -558,7 +560,7 @@ async def test_publisher_waits_for_renewal_of_an_expired_certificate(overlay):
     assert own.certificate_expires_at > time.time() + 100
 
 
-async def test_unreachable_node_becomes_unavailable():
+async def test_stream_becomes_unavailable_on_a_node_that_no_peer_can_reach():
     settings = {"heartbeat_s": 0.5, "unlinked_s": 0.2, "forgive_s": 100.0}
     async with tracker(**settings) as url, LocalOverlay(url, dial_s=0.5) as overlay:
         for name in ("n00", "n01"):
@@ -647,7 +649,7 @@ async def test_pending_events_are_sent_before_a_stream_is_removed(overlay):
     await until(lambda: len(overlay.sinks["n01"].ids) == 3)
 
 
-async def test_publishing_after_the_linger_time_rejoins_the_stream(overlay):
+async def test_node_that_left_an_idle_stream_rejoins_it_to_deliver_a_late_publish(overlay):
     """A slow store can delay `publish` until the node has left the stream."""
     late = await overlay.add("late", follows=False, linger_s=1.0)
     await late.wait_until_allowed_to_publish(STREAM)
@@ -656,7 +658,7 @@ async def test_publishing_after_the_linger_time_rejoins_the_stream(overlay):
     await until(lambda: len(overlay.sinks["n01"].ids) == 1)
 
 
-async def test_short_lived_publisher_hands_over_its_events_before_exiting(overlay):
+async def test_events_of_a_publisher_that_exits_right_after_publishing_reach_all_nodes(overlay):
     short = await overlay.add("short", follows=False)
     await short.wait_until_allowed_to_publish(STREAM)
     await short.publish_events(STREAM, items(2))
@@ -666,7 +668,7 @@ async def test_short_lived_publisher_hands_over_its_events_before_exiting(overla
     await until(lambda: all(len(overlay.sinks[name].ids) == 2 for name in overlay.nodes))
 
 
-async def test_events_sent_to_a_dead_neighbor_reach_the_next_before_shutdown():
+async def test_events_sent_to_a_dead_neighbor_are_resent_to_a_new_one_before_leaving_the_stream():
     async with tracker() as url, LocalOverlay(url) as overlay:
         await overlay.grow(2)
         node = overlay.nodes["n00"]

@@ -176,7 +176,7 @@ async def test_tracker_lookup_is_retried_until_it_succeeds(monkeypatch):
         assert asked.count("left") == 0
 
 
-async def test_stream_follows_changes_of_its_registry_trackers(monkeypatch):
+async def test_stream_switches_trackers_whenever_its_tracker_list_in_the_registry_changes(monkeypatch):
     monkeypatch.setattr(tracked, "_FAILBACK_INTERVAL_S", 0.3)
     monkeypatch.setattr(tracked, "_FAILBACK_OVERLAP_MARGIN_S", 0.3)
     registered = []
@@ -208,7 +208,7 @@ async def test_stream_follows_changes_of_its_registry_trackers(monkeypatch):
         await until(lambda: len(overlay.sinks["n02"].ids) == 1)
 
 
-async def test_failed_tracker_lookup_keeps_the_previous_list(monkeypatch):
+async def test_stream_stays_with_its_tracker_when_a_registry_lookup_fails(monkeypatch):
     monkeypatch.setattr(tracked, "_FAILBACK_INTERVAL_S", 0.1)
     asked = []
     async with tracker() as home, tracker() as other:
@@ -229,7 +229,7 @@ async def test_failed_tracker_lookup_keeps_the_previous_list(monkeypatch):
         await talk.close()
 
 
-async def test_tracker_without_a_registry_does_not_clear_the_list(monkeypatch):
+async def test_stream_stays_with_its_tracker_when_a_fallback_tracker_has_no_registry(monkeypatch):
     monkeypatch.setattr(tracked, "_FAILOVER_AFTER_S", 0.3)
     monkeypatch.setattr(tracked, "_FAILBACK_INTERVAL_S", 0.3)
     asked = []
@@ -250,7 +250,7 @@ async def test_tracker_without_a_registry_does_not_clear_the_list(monkeypatch):
         await talk.close()
 
 
-async def test_failback_skips_lookups_while_the_default_tracker_is_down(monkeypatch):
+async def test_return_to_preferred_trackers_makes_no_lookups_while_the_default_tracker_is_down(monkeypatch):
     asked = []
 
     async def trackers_of(_, stream):
@@ -297,7 +297,9 @@ async def test_tracker_with_two_urls_gets_only_one_session(monkeypatch):
         assert "triplewire_tracker_joins_total 1.0" in figures
 
 
-async def test_tracker_that_moves_to_another_url_with_its_key_is_followed(monkeypatch, tmp_path):
+async def test_node_registers_at_the_new_url_of_a_tracker_that_moved_with_its_signing_key(
+    monkeypatch, tmp_path
+):
     monkeypatch.setattr(tracked, "_FAILBACK_INTERVAL_S", 0.3)
     registered = []
 
@@ -337,7 +339,7 @@ async def test_failure_in_one_stream_does_not_block_instructions_for_others(capl
     await talk.close()
 
 
-async def test_unexpected_error_does_not_end_the_status_loop(caplog):
+async def test_node_keeps_reporting_to_its_tracker_after_an_unexpected_error(caplog):
     async with tracker() as url:
         talk, _, told = make_sessions(url)
         fine, told.build_status_report = told.build_status_report, lambda _: {}["a bug"]
@@ -411,7 +413,7 @@ async def test_leaving_a_stream_is_reported_at_once():
         await talk.close()
 
 
-async def test_instructions_of_another_tracker_or_a_past_epoch_are_ignored():
+async def test_instructions_from_another_tracker_or_an_earlier_tracker_run_are_ignored():
     talk, counted, told = make_sessions("http://a", "http://b")
     talk._tracker_url_by_stream[STREAM] = "http://a"
     one = {STREAM: StreamInstructions(1)}

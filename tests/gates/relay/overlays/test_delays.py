@@ -28,7 +28,7 @@ def report_from_both_ends(delays, a, b, rtt_ms):
     delays.report_rtt(b, a, rtt_ms)
 
 
-def test_unmeasured_delay_depends_on_region_labels(delays):
+def test_unmeasured_delay_is_low_within_a_region_and_high_between_regions(delays):
     assert delays.estimate_delay_ms("eu0", "eu1") == 0.1
     assert delays.estimate_delay_ms("eu0", "us1") == 70.0
     assert delays.estimate_delay_ms("eu0", "somewhere") == 70.0
@@ -36,7 +36,7 @@ def test_unmeasured_delay_depends_on_region_labels(delays):
     assert delays.get_measured_delay_ms("eu0", "eu1") is None
 
 
-def test_two_nodes_without_a_region_are_far_apart(delays):
+def test_two_nodes_without_a_region_get_the_cross_region_default_delay(delays):
     delays.set_region("elsewhere", "")
     assert delays.estimate_delay_ms("elsewhere", "somewhere") == 70.0
 
@@ -49,7 +49,7 @@ def test_link_delay_is_half_of_the_larger_reported_round_trip(delays):
     assert delays.estimate_delay_ms("eu0", "us0") == delays.estimate_delay_ms("us0", "eu0") == 45.0
 
 
-def test_one_end_cannot_make_a_link_look_shorter(delays):
+def test_low_round_trip_reported_by_one_end_does_not_lower_the_link_delay_estimate(delays):
     delays.report_rtt("us0", "eu0", 0.0)
     assert delays.get_measured_delay_ms("eu0", "us0") == 0.1
     assert delays.estimate_delay_ms("eu0", "us0") == 70.0
@@ -58,14 +58,14 @@ def test_one_end_cannot_make_a_link_look_shorter(delays):
     assert delays.estimate_delay_ms("eu0", "us0") == 40.0
 
 
-def test_one_end_can_make_a_link_look_longer(delays):
+def test_high_round_trip_reported_by_one_end_raises_the_link_delay_estimate(delays):
     delays.report_rtt("eu1", "eu0", 300.0)
     assert delays.estimate_delay_ms("eu0", "eu1") == 150.0
     delays.report_rtt("eu0", "eu1", 0.2)
     assert delays.estimate_delay_ms("eu0", "eu1") == 150.0
 
 
-def test_delay_is_never_less_than_within_a_region(delays):
+def test_estimated_delay_is_never_below_the_same_region_default(delays):
     report_from_both_ends(delays, "eu0", "us0", 0.0)
     assert delays.estimate_delay_ms("eu0", "us0") == 0.1
 
@@ -106,7 +106,7 @@ def test_region_delay_follows_new_measurements(delays):
     assert delays.estimate_delay_ms("eu3", "us3") == 60.0
 
 
-def test_delay_within_a_region_is_measured_too(delays):
+def test_measurements_within_a_region_replace_its_default_delay(delays):
     for at in range(4, 8):
         delays.set_region(f"eu{at}", "eu")
     for at in (0, 2, 4):
@@ -114,7 +114,7 @@ def test_delay_within_a_region_is_measured_too(delays):
     assert delays.estimate_delay_ms("eu6", "eu7") == 10.0
 
 
-def test_removed_link_keeps_only_a_measurement_from_both_ends(delays):
+def test_removed_link_keeps_its_delay_estimate_only_if_both_ends_measured_it(delays):
     report_from_both_ends(delays, "eu0", "us0", 80.0)
     delays.report_rtt("eu1", "us1", 300.0)
     for number in range(2):
@@ -176,7 +176,7 @@ node_names = st.sampled_from("abcdef")
 rtt_reports = st.tuples(node_names, node_names, st.sampled_from([0.0, 0.2, 30.0, 140.0, 900.0]))
 
 
-def test_only_a_clearly_longer_report_counts_as_inflating(delays):
+def test_node_is_flagged_as_overstating_only_if_its_round_trip_clearly_exceeds_its_peers(delays):
     delays.report_rtt("eu0", "us0", 60_000.0)
     assert delays.is_overstating_rtt("eu0", "us0")
     assert not delays.is_overstating_rtt("us0", "eu0")

@@ -41,7 +41,7 @@ def count_rounds(scheduler, overlays, seconds, *, start=0.0, changes=lambda _: F
     return turns
 
 
-def test_recently_changed_overlay_gets_no_round():
+def test_recently_changed_overlay_is_not_picked_for_link_optimization():
     improving = LinkSwapScheduler(CONFIG)
     streams = {"S": make_overlay(last_non_swap_link_change_at=10.0)}
     assert improving.pick_overlay_to_optimize(streams, 11.9) is None
@@ -50,7 +50,7 @@ def test_recently_changed_overlay_gets_no_round():
     assert improving.has_pending_work
 
 
-def test_tiny_large_and_collecting_overlays_get_no_rounds():
+def test_link_optimization_skips_overlays_that_are_tiny_too_large_or_awaiting_node_reports():
     streams = {
         "collects": make_overlay(link_reporting_grace_period=True),
         "small": make_overlay(5),
@@ -65,13 +65,13 @@ def test_tiny_large_and_collecting_overlays_get_no_rounds():
     )
 
 
-def test_streams_get_rounds_in_turn():
+def test_scheduler_optimizes_the_overlays_of_all_streams_equally_often():
     streams = {name: make_overlay(50) for name in "abcd"}
     turns = count_rounds(LinkSwapScheduler(CONFIG), streams, 20, start=10.0)
     assert max(turns.values()) - min(turns.values()) <= 1
 
 
-def test_expensive_rounds_are_followed_by_longer_pauses():
+def test_expensive_link_optimization_rounds_are_followed_by_longer_pauses():
     small = count_rounds(LinkSwapScheduler(CONFIG), {"S": make_overlay(10)}, 2, start=10.0)["S"]
     assert 20 <= small <= 40  # at about every check
     streams = {"S": make_overlay(100)}
@@ -84,13 +84,13 @@ def test_expensive_rounds_are_followed_by_longer_pauses():
     assert 100 <= fewer <= 180
 
 
-def test_round_budget_shrinks_with_the_overlay_size():
+def test_path_search_budget_per_optimization_round_shrinks_as_the_overlay_grows():
     for count, tries, looks in ((6, 24, 2083), (16, 64, 781), (64, 64, 195), (256, 64, 64)):
         most = LinkSwapScheduler(CONFIG).compute_swap_budget(make_overlay(count))
         assert (most[0], round(most[1])) == (tries, looks)
 
 
-def test_overlay_that_is_measuring_new_links_gets_no_round():
+def test_overlay_awaiting_round_trip_measurements_is_not_picked_for_link_optimization():
     measuring = []
     streams = {
         "S": make_overlay(is_awaiting_rtt_measurements=lambda now: measuring.append(now) or now < 10.5)
@@ -100,7 +100,7 @@ def test_overlay_that_is_measuring_new_links_gets_no_round():
     assert count_rounds(LinkSwapScheduler(CONFIG), streams, 0.5, start=10.5)["S"] > 0
 
 
-def test_round_without_any_attempt_counts_toward_the_pause():
+def test_optimization_rounds_that_find_no_swap_to_try_eventually_pause_optimization():
     improving, streams = LinkSwapScheduler(CONFIG), {"S": make_overlay(10)}
     for number in range(40):
         found = improving.pick_overlay_to_optimize(streams, 10.0 + number)
@@ -108,7 +108,7 @@ def test_round_without_any_attempt_counts_toward_the_pause():
     assert streams["S"].link_swap_backoff.paused_until > 300.0
 
 
-def test_overlay_pauses_after_failed_attempts_until_a_change_or_timeout():
+def test_link_optimization_pauses_after_failed_swaps_until_the_overlay_changes_or_a_timeout():
     improving = LinkSwapScheduler(CONFIG)
     streams = {"S": make_overlay(10)}
     assert count_rounds(improving, streams, 60, start=10.0)["S"] == 40
@@ -122,7 +122,7 @@ def test_overlay_pauses_after_failed_attempts_until_a_change_or_timeout():
     assert count_rounds(improving, streams, 400, start=330.0)["S"] == 40
 
 
-def test_stream_that_has_ended_loses_its_queued_round():
+def test_overlay_of_an_ended_stream_is_no_longer_picked_for_link_optimization():
     improving = LinkSwapScheduler(CONFIG)
     streams = {"a": make_overlay(), "b": make_overlay()}
     first = improving.pick_overlay_to_optimize(streams, 10.0)

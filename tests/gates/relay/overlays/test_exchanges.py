@@ -39,14 +39,14 @@ def links(graph):
 
 
 @pytest.mark.parametrize("judges", [["a", "b", "A", "B"], ["a"]])
-def test_faster_exchange_is_kept(judges):
+def test_link_swap_that_shortens_path_delays_is_kept(judges):
     graph = make_ring()
     improved = try_link_swaps(graph, delay_by_case, judges, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
     assert links(graph) == {frozenset(pair) for pair in ("ab", "AB", "Ab", "Ba")}
     assert improved.nodes_with_new_neighbors == set("abAB")
 
 
-def test_exchange_without_gain_is_undone():
+def test_link_swap_that_does_not_shorten_path_delays_is_undone():
     graph = make_ring()
     improved = try_link_swaps(
         graph, lambda _a, _b: 1.0, graph.nodes, lambda: ("a", "A", "b", "B"), hop_ms=0.5
@@ -55,7 +55,7 @@ def test_exchange_without_gain_is_undone():
     assert improved.nodes_with_new_neighbors == frozenset()
 
 
-def test_exchange_that_disconnects_the_graph_is_undone():
+def test_link_swap_that_disconnects_the_graph_is_undone():
     graph = OverlayGraph(2)
     for node in "abcABC":
         graph.add_node(node)
@@ -66,7 +66,7 @@ def test_exchange_that_disconnects_the_graph_is_undone():
     assert links(graph) == before
 
 
-def test_search_gives_up_after_repeated_failed_proposals():
+def test_link_swap_search_stops_after_repeatedly_finding_no_candidate():
     asked = []
     assert (
         try_link_swaps(
@@ -103,7 +103,7 @@ def count_attempts_and_searches(graph, judges, proposed, *most):
     return improved.attempt_count, improved.shortest_path_search_count
 
 
-def test_attempts_after_the_first_search_from_only_four_nodes():
+def test_link_swap_attempts_after_the_first_run_only_four_shortest_path_searches_each():
     turned = ("0", "1", "4", "5")  # This gives the same ring again, so nothing gets faster.
     assert count_attempts_and_searches(
         make_cycle(), [str(number) for number in range(8)], 3 * [turned], 9
@@ -118,7 +118,7 @@ def test_attempts_after_the_first_search_from_only_four_nodes():
     )
 
 
-def test_search_budget_ends_the_round_after_at_least_one_attempt():
+def test_link_swapping_stops_at_its_search_budget_but_makes_at_least_one_attempt():
     turned = 9 * [("0", "1", "4", "5")]
     nodes = [str(number) for number in range(8)]
     assert count_attempts_and_searches(make_cycle(), nodes, turned, 9, 1) == (1, 16)
@@ -126,7 +126,7 @@ def test_search_budget_ends_the_round_after_at_least_one_attempt():
     assert count_attempts_and_searches(make_cycle(), nodes, turned, 1) == (1, 16)
 
 
-def test_round_ends_at_the_first_kept_exchange():
+def test_link_swapping_stops_after_the_first_successful_swap():
     asked = []
 
     def propose():
@@ -142,7 +142,7 @@ def test_round_ends_at_the_first_kept_exchange():
     assert asked == [1]
 
 
-def test_delay_sum_agrees_with_the_shortest_routes():
+def test_total_path_delay_from_a_node_equals_the_sum_over_its_shortest_routes():
     rng = random.Random(1)
     graph = make_cycle(20, degree=4)
     for number in range(0, 20, 3):

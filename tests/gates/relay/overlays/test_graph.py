@@ -23,7 +23,7 @@ def make_graph(*links, degree=4):
     return graph
 
 
-def test_node_is_open_while_it_has_a_free_slot():
+def test_node_is_listed_as_below_max_degree_only_while_it_has_room_for_a_neighbor():
     graph = make_graph("ab", "ac", degree=2)
     assert graph.count_missing_neighbors("a") == 0
     assert list(graph.nodes_below_max_degree) == ["b", "c"]
@@ -55,7 +55,7 @@ def test_removing_a_node_removes_its_links():
     assert graph.nodes == ["c", "b"]
 
 
-def test_changes_can_be_measured_against_reported_neighbors():
+def test_nodes_whose_links_differ_from_their_reported_neighbors_count_as_changed():
     graph = make_graph("ab", "cd")
     graph.set_previous_neighbors({"a": ["b"], "c": ["x"]})
     assert graph.pop_nodes_with_new_neighbors() == set("bcd")

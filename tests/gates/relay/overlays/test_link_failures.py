@@ -30,7 +30,7 @@ def test_unreachable_pair_is_blocked_after_two_reports():
     )  # The reports of both ends were cleared.
 
 
-def test_broken_link_is_blocked_only_after_the_timeout():
+def test_node_pair_whose_link_is_missing_is_blocked_only_after_the_timeout():
     found = make_detector()
     for now in (0.0, 3.0, 6.0, 9.0):
         assert found.block_peers_with_failed_links("a", ["b"], {}, now) == []
@@ -38,7 +38,7 @@ def test_broken_link_is_blocked_only_after_the_timeout():
     assert found.block_peers_with_failed_links("a", ["b"], {}, 10.0) == ["b"]
 
 
-def test_recovered_link_resets_the_timeout():
+def test_recovered_link_resets_the_timeout_for_blocking_its_node_pair():
     found = make_detector()
     found.block_peers_with_failed_links("a", ["b"], {}, 0.0)
     found.block_peers_with_failed_links("b", ["a"], {}, 0.0)
@@ -47,7 +47,7 @@ def test_recovered_link_resets_the_timeout():
     assert found.block_peers_with_failed_links("a", ["b"], {}, 12.0) == []
 
 
-def test_one_sided_report_takes_longer_to_block_a_pair():
+def test_link_failure_reported_by_only_one_end_takes_longer_to_block_the_node_pair():
     found = make_detector()
     for now in (0.0, 5.0, 10.0, 15.0):
         assert found.block_peers_with_failed_links("a", ["b"], {}, now) == []
@@ -57,7 +57,7 @@ def test_one_sided_report_takes_longer_to_block_a_pair():
     assert found.block_peers_with_failed_links("c", ["b"], {"b": None}, 10.0) == ["b"]
 
 
-def test_one_sided_reports_are_rate_limited():
+def test_peers_that_one_node_can_block_by_reporting_link_failures_are_rate_limited():
     found = make_detector()
     peers = ["b", "c", "d", "e"]
     said = dict.fromkeys(peers)
@@ -69,7 +69,7 @@ def test_one_sided_reports_are_rate_limited():
     ]
 
 
-def test_mutual_reports_count_against_the_limits_of_both_nodes():
+def test_link_failure_reported_by_both_ends_uses_up_the_blocking_quota_of_both_nodes():
     found = make_detector()
     assert all(report_mutually_unreachable(found, "a", peer, 0.0) for peer in "bcd")
     assert not report_mutually_unreachable(found, "a", "e", 1.0)
@@ -80,14 +80,14 @@ def test_mutual_reports_count_against_the_limits_of_both_nodes():
     assert not report_mutually_unreachable(found, "e", "c", 31.0)
 
 
-def test_rejoining_does_not_reset_the_block_limit():
+def test_rejoining_does_not_reset_a_nodes_quota_for_blocking_peers():
     found = make_detector()
     assert all(report_mutually_unreachable(found, "a", peer, 0.0) for peer in "bcd")
     found.remove_node("a")
     assert not report_mutually_unreachable(found, "a", "e", 1.0)
 
 
-def test_expired_block_is_returned_once():
+def test_node_pair_is_returned_as_unblocked_exactly_once_after_its_block_expires():
     found = make_detector()
     found.block_peers_with_failed_links("a", ["b"], {"b": None}, 0.0)
     found.block_peers_with_failed_links("b", ["a"], {"a": None}, 0.0)

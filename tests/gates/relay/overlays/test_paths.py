@@ -59,7 +59,7 @@ def test_routes_agree_with_bellman_ford_and_follow_real_links(links, hop_ms):
     assert [route.delay_ms for route in routes.values()] == sorted(expected.values())
 
 
-def test_delays_may_differ_by_direction():
+def test_shortest_route_uses_the_link_delay_for_its_direction_of_travel():
     delays = {("a", "b"): 1.0, ("b", "a"): 5.0}
     there = find_shortest_routes(lambda node: "ab".replace(node, ""), lambda a, b: delays[a, b], "a")
     back = find_shortest_routes(lambda node: "ab".replace(node, ""), lambda a, b: delays[a, b], "b")
@@ -77,7 +77,7 @@ def test_unreachable_node_has_no_route():
     assert count_hops(LINE.__getitem__, "a") == {"a": 0, "b": 1, "c": 2}
 
 
-def test_statistics_cover_ordered_pairs_of_connected_nodes():
+def test_delay_statistics_count_each_connected_node_pair_in_both_directions():
     """Four pairs are one link apart and two are two apart. A link takes 1 ms, and forwarding 0.5 ms."""
     found = compute_delay_statistics(list(LINE), LINE.__getitem__, unit_delay, 0.5)
 
@@ -87,7 +87,7 @@ def test_statistics_cover_ordered_pairs_of_connected_nodes():
 
 
 @pytest.mark.parametrize("nodes", [[], ["lone"]])
-def test_statistics_are_zero_without_any_pair(nodes):
+def test_delay_statistics_are_zero_for_fewer_than_two_nodes(nodes):
     assert compute_delay_statistics(nodes, LINE.__getitem__, unit_delay) == DelayStatistics(
         0.0, 0.0, 0.0, 0.0, 0, 0
     )

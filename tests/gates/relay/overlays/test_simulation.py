@@ -40,7 +40,7 @@ def test_spread_of_node_delays_is_close_to_that_of_unicast():
 
 
 @pytest.mark.parametrize(("count", "tries", "rdp"), [(16, 160, 1.2), (64, 192, 1.12)])
-def test_link_exchanges_bring_a_small_overlay_close_to_unicast(count, tries, rdp):
+def test_link_swaps_bring_the_delays_of_a_small_overlay_close_to_direct_connections(count, tries, rdp):
     for seed in range(3):
         world = AwsRegionModel(count, seed=seed)
         tracker = build_overlay(world, knows="reports", seed=seed)
@@ -51,7 +51,7 @@ def test_link_exchanges_bring_a_small_overlay_close_to_unicast(count, tries, rdp
 
 
 @pytest.mark.parametrize("choice", ["detour", "uniform"])
-def test_estimated_delays_match_simulated_flooding(choice):
+def test_estimated_mean_and_p99_delays_are_within_five_percent_of_simulated_flooding(choice):
     """The tracker only knows half round trips, while true delays differ by direction."""
     tracker = build_overlay(AwsRegionModel(128, seed=2), knows="reports", choice=choice)
     estimate, neighbours, true = tracker.estimate(), tracker.neighbours(), []
@@ -63,7 +63,7 @@ def test_estimated_delays_match_simulated_flooding(choice):
     assert estimate.p99_ms == pytest.approx(quantile(sorted(true), 0.99), rel=0.05)
 
 
-def test_overlay_stays_connected_after_losing_a_fifth_or_a_region():
+def test_overlay_stays_almost_fully_connected_after_losing_a_fifth_of_its_nodes_or_a_region():
     tracker, rng = large_overlay(), random.Random(1)
     nodes, neighbours = tracker.world.nodes, tracker.neighbours()
     alive = rng.sample(nodes, len(nodes) * 4 // 5)

@@ -82,7 +82,7 @@ def test_discarded_ticket_is_signed_again():
     issuer.discard_link_ticket("x", "y")
 
 
-def test_certificate_is_renewed_at_half_its_lifetime_or_when_its_claims_change():
+def test_certificate_is_renewed_at_half_its_lifetime_or_when_its_publisher_changes():
     issuer, clock, keys = make_issuer()
     first = issue_certificate(issuer)
     assert issue_certificate(issuer) == first
@@ -96,7 +96,7 @@ def test_certificate_is_renewed_at_half_its_lifetime_or_when_its_claims_change()
     assert issuer.find_publishing_node_id(chain_id_of()) == "n"
 
 
-def test_chain_id_differs_for_each_node_and_key():
+def test_publisher_id_in_a_certificate_differs_for_each_node_and_key():
     issuer, clock, keys = make_issuer()
     chains = {
         keys.verify_certificate(issue_certificate(issuer, key, node=node), clock.now).chain_id.hex()
@@ -107,7 +107,7 @@ def test_chain_id_differs_for_each_node_and_key():
     assert len(chains) == 4
 
 
-def test_wrong_key_proof_gets_no_new_certificate():
+def test_invalid_proof_of_key_possession_gets_no_new_certificate():
     issuer, clock, _ = make_issuer()
     true, wrong = (
         issue_certificate(issuer),
@@ -127,7 +127,7 @@ def test_wrong_key_proof_gets_no_new_certificate():
     assert issue_certificate(issuer) not in {"", true}
 
 
-def test_repeated_wrong_proof_is_verified_only_once(monkeypatch):
+def test_repeated_invalid_proof_of_key_possession_is_verified_only_once(monkeypatch):
     monkeypatch.setattr("triplewire.gates.relay.overlays.token_issuer._MAX_CACHED_REJECTED_KEY_PROOFS", 2)
     issuer, _, _ = make_issuer()
     wrong = encode_base64url(create_key_possession_proof("S", "n", PRIVATE[1]))
@@ -142,7 +142,7 @@ def test_repeated_wrong_proof_is_verified_only_once(monkeypatch):
     assert issuer._counters.proofs == 5
 
 
-def test_chains_per_node_are_limited():
+def test_node_with_64_publisher_certificates_gets_no_more_until_they_expire():
     issuer, clock, _ = make_issuer()
     for key in KEYS[:64]:
         assert issue_certificate(issuer, key)
@@ -163,7 +163,7 @@ def test_certificates_from_a_clock_that_was_ahead_do_not_block_new_ones():
     assert issue_certificate(issuer, KEYS[64])
 
 
-def test_chains_per_stream_are_limited_by_evicting_the_oldest(monkeypatch):
+def test_oldest_publisher_certificates_are_evicted_beyond_the_per_stream_limit(monkeypatch):
     monkeypatch.setattr("triplewire.gates.relay.overlays.token_issuer._MAX_CERTIFICATES_PER_STREAM", 100)
     issuer, _, _ = make_issuer()
     assert issue_certificate(issuer)

@@ -71,7 +71,7 @@ def test_small_overlay_is_a_complete_graph(count):
 
 @pytest.mark.parametrize("degree", [2, 3, 4, 5, 6, 7])
 @pytest.mark.parametrize("choice", ["detour", "uniform"])
-def test_all_slots_stay_filled_while_nodes_join_and_leave(degree, choice):
+def test_nodes_keep_their_full_number_of_neighbors_while_others_join_and_leave(degree, choice):
     rng = random.Random(degree)
     topology = OverlayTopology(delay_by_region, degree=degree, choice=choice, seed=7)
     names = [f"{rng.choice('abc')}{number}" for number in range(60)]
@@ -227,7 +227,7 @@ def test_restart_with_complete_reports_changes_no_node():
     assert links_of(new) == links_of(old)
 
 
-def test_adopted_links_are_created_only_by_repair():
+def test_links_reported_by_nodes_are_created_only_when_the_topology_is_repaired():
     topology = OverlayTopology(uniform_delay)
     topology.add_node_with_reported_links("a", ["b", "c"])
     topology.add_node_with_reported_links("b", [])
@@ -241,7 +241,7 @@ def test_adopted_links_are_created_only_by_repair():
 
 
 @pytest.mark.parametrize("is_first", [True, False])
-def test_false_report_displaces_no_real_link(is_first):
+def test_node_that_falsely_reports_links_to_all_nodes_is_placed_like_any_new_node(is_first):
     old = make_topology(40)
     new = make_restarted(old)
     reports = [(node, old.get_neighbors(node)) for node in old]
@@ -256,7 +256,7 @@ def test_false_report_displaces_no_real_link(is_first):
     assert len(links_of(old) - links_of(new)) == 2
 
 
-def test_false_reports_in_a_running_overlay_cannot_target_a_victim():
+def test_false_link_reports_do_not_help_attackers_become_neighbors_of_a_chosen_node():
     beside = 0
     for seed in range(40):
         rng = random.Random(seed)
@@ -290,7 +290,7 @@ def test_nodes_that_report_no_links_are_placed_like_new_nodes():
     assert len(crossing) < len(links_of(topology)) / 3
 
 
-def test_repair_connects_components_without_free_slots():
+def test_repair_connects_separate_components_even_if_all_nodes_are_at_max_degree():
     topology = OverlayTopology(uniform_delay, degree=2)
     for ring in ("abcd", "efgh"):
         for at, node in enumerate(ring):
@@ -317,7 +317,7 @@ def test_blocked_pair_gets_other_neighbors_and_stays_apart(degree):
         check_invariants(topology, degree)
 
 
-def test_only_two_nodes_are_linked_again_after_unblocking():
+def test_two_node_overlay_is_linked_again_after_its_pair_is_unblocked():
     topology = make_topology(2)
     assert topology.forbid_link("n0", "n1") == {"n0", "n1"}
     assert topology.repair_links() == frozenset()
@@ -335,7 +335,7 @@ def test_blocking_oneself_or_an_unknown_node_changes_nothing():
     assert topology.get_neighbors("n0") == {"n1"}
 
 
-def test_oldest_blocks_of_a_node_are_lifted_beyond_the_limit():
+def test_node_that_blocks_too_many_peers_can_link_again_to_those_it_blocked_first():
     topology = make_topology(MAX_BLOCKED_PEERS_PER_NODE + 20, degree=2)
     for number in range(1, MAX_BLOCKED_PEERS_PER_NODE + 20):
         topology.forbid_link("n0", f"n{number}")
@@ -347,7 +347,7 @@ def test_oldest_blocks_of_a_node_are_lifted_beyond_the_limit():
     assert topology.get_neighbors("n0")
 
 
-def test_exchanges_keep_the_degree_and_lower_the_mean_delay():
+def test_link_swaps_keep_node_degrees_and_lower_the_mean_delay():
     world = AwsRegionModel(32, seed=4)
     tracker = build_overlay(world, choice="uniform", knows="delays")
     before = tracker.figures().mean_ms
@@ -364,14 +364,14 @@ def test_exchanges_keep_the_degree_and_lower_the_mean_delay():
 
 
 @pytest.mark.parametrize("count", range(6))
-def test_complete_graph_has_no_exchanges(count):
+def test_link_swapping_changes_nothing_in_a_complete_graph(count):
     assert (
         make_topology(count).swap_links_to_reduce_delay(budget=LinkSwapBudget(5)).nodes_with_new_neighbors
         == frozenset()
     )
 
 
-def test_exchanges_evaluated_from_a_sample_improve_a_large_overlay():
+def test_link_swaps_judged_from_a_sample_of_nodes_lower_the_mean_delay_of_a_large_overlay():
     world = AwsRegionModel(100, seed=4)
     tracker = build_overlay(world, choice="uniform", knows="delays")
     before = tracker.figures().mean_ms
@@ -387,7 +387,7 @@ def test_invalid_topology_options_are_refused(wrong):
         OverlayTopology(uniform_delay, **wrong)
 
 
-def test_leave_before_repair_keeps_slots_free_for_later_reports():
+def test_node_leaving_while_links_are_being_reported_does_not_displace_the_other_links():
     nodes = [f"n{number:02}" for number in range(32)]
     first = OverlayTopology(lambda _, __: 1.0, seed=1)
     for node in nodes:

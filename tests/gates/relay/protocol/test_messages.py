@@ -76,7 +76,7 @@ def test_lone_batch_is_decoded_and_encoded_without_a_copy():
     assert next(coalesce_messages([frame])) is frame
 
 
-def test_heads_with_empty_ranges_round_trip():
+def test_cached_ranges_message_with_empty_ranges_round_trips():
     message = CachedEventRangesMessage(
         {CHAIN: (8, 7), make_chain_id(1): (1, 0), make_chain_id(2): (3, 7)}, {make_chain_id(2): 8}
     )
@@ -103,7 +103,7 @@ def test_messages_are_coalesced_into_as_few_frames_as_the_limits_allow(encoded, 
             assert size + len(rest[0]) > joined or count == most
 
 
-def test_many_heads_are_split_into_several_messages():
+def test_oversized_cached_ranges_message_is_split_into_several_without_losing_entries():
     heads = {make_chain_id(number): (2**60, MAX_VARINT - 1) for number in range(4_500)}
     recent = {make_chain_id(number): 2**62 for number in range(0, 4_500, 2)}
 
@@ -204,7 +204,7 @@ def test_malformed_frame_error_names_the_problem_and_position(frame, why):
         decode_frame(frame, limits)
 
 
-def test_too_many_heads_or_certificate_requests_are_refused():
+def test_decoding_too_many_event_ranges_or_certificate_requests_raises_protocol_error():
     heads = b"".join(make_chain_id(number) + b"\x01\x00\x01" for number in range(1_501))
 
     with pytest.raises(ProtocolError, match="more than 1500"):

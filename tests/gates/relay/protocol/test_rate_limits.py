@@ -15,7 +15,7 @@ def test_each_key_gets_a_burst_and_then_a_steady_rate():
     assert [paces.try_acquire("a", moment) for moment in (1.9, 2.0, 2.1, 4.0)] == [False, True, False, True]
 
 
-def test_charge_may_exceed_the_burst():
+def test_consuming_more_than_the_burst_blocks_the_key_until_the_excess_is_paid_off():
     paces = KeyedRateLimiter(1.0, 2)
     paces.consume_allowance("a", 10, 0.0)
     assert not paces.try_acquire("a", 8.9)

@@ -90,7 +90,7 @@ def test_any_flipped_bit_is_detected(data):
     assert not verify_batch(found, PUBLIC_KEY)
 
 
-def test_signature_without_the_batch_prefix_is_invalid():
+def test_batch_signature_made_without_the_domain_separation_prefix_is_invalid():
     parcel = signed_batch()
     content = parcel.wire_bytes[:-64]
 

@@ -104,7 +104,7 @@ def test_repr_of_instructions_hides_tickets_and_certificates():
     assert "crt" not in repr(said)
 
 
-def test_single_neighbor_round_trips_and_is_validated():
+def test_neighbor_contact_round_trips_through_json_and_rejects_a_non_websocket_url():
     neighbour = NeighborContact("n", "ws://h:1/links", "t")
     assert NeighborContact.parse(json.dumps(neighbour.to_json())) == neighbour
     with pytest.raises(ProtocolError, match=r"^links_at: expected a URL"):
@@ -235,7 +235,7 @@ def test_optional_fields_get_defaults_and_unknown_fields_are_ignored():
     assert NodeStatus.parse("n", body, LIMITS) == expected
 
 
-def test_error_for_a_key_with_a_lone_surrogate_can_be_encoded():
+def test_error_message_for_a_json_key_with_a_lone_surrogate_is_encodable_as_utf8():
     with pytest.raises(MalformedRequest) as raised:
         NodeStatus.parse("n", status_with_field(["streams", "\ud800"], {}), LIMITS)
     assert str(raised.value).encode().startswith(b"streams.")

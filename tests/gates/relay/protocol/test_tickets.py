@@ -227,7 +227,7 @@ def test_previous_tracker_key_stays_trusted_for_one_rotation():
     assert keys.has_key_for_token(make_ticket(third))
 
 
-def test_urls_that_share_a_key_are_aliases_and_key_ids_cannot_be_stolen():
+def test_tracker_urls_with_the_same_key_are_aliases_and_a_copied_key_id_is_refused():
     keys, other = TrustedTrackerKeys(), TrackerSigningKey.load_or_create(None)
     keys.add_tracker_keys(TRACKER.export_jwks(), TRACKER_URL)
     keys.add_tracker_keys(TRACKER.export_jwks(), "http://two")

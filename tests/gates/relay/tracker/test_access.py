@@ -92,7 +92,7 @@ async def test_missing_or_malformed_token_is_refused_with_a_challenge(access, he
     assert caught.value.www_authenticate_challenge.startswith("Bearer")
 
 
-async def test_node_has_the_stream_rights_of_its_client(world, access):
+async def test_node_may_join_and_publish_only_to_the_streams_that_its_client_has_rights_for(world, access):
     relay = await authenticate_client(world, access, "relay")
 
     access.check_node_owner("eu-1", relay, None)
@@ -119,7 +119,7 @@ async def test_client_without_the_subscribe_scope_cannot_run_a_node(world, acces
     assert access.get_join_refusal_reason("news", sensor)
 
 
-async def test_live_node_belongs_to_its_client(world, access):
+async def test_another_client_is_forbidden_from_using_the_id_of_a_live_node(world, access):
     relay, again = [await authenticate_client(world, access, "relay") for _ in "12"]
     other = await authenticate_client(world, access, "other-relay")
 
@@ -129,7 +129,7 @@ async def test_live_node_belongs_to_its_client(world, access):
     access.check_node_owner("n", other, None)
 
 
-def test_clients_with_the_same_name_from_different_issuers_differ():
+def test_same_client_name_from_another_token_issuer_is_not_accepted_as_the_node_owner():
     one, two = (Access("relay", ALL_SCOPES, issuer=issuer) for issuer in ("https://a", "https://b"))
     with pytest.raises(Forbidden):
         TrackerAccessControl.check_node_owner("n", one, two)
@@ -196,7 +196,7 @@ async def test_clients_see_only_their_streams_and_admins_see_all(world, access):
         access.check_is_admin(relay)
 
 
-def test_disabled_security_gives_an_open_authority():
+def test_disabled_security_creates_an_authority_that_allows_every_client():
     judged = create_tracker_security(SecurityConfig())
     assert isinstance(judged.token_authority, AllowAllAuthority)
     assert judged.reload_permissions()

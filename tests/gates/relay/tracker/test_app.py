@@ -126,7 +126,7 @@ def assert_error(response, status, code):
     return body["error_description"]
 
 
-async def test_status_is_answered_with_uncacheable_instructions():
+async def test_node_status_put_returns_its_neighbors_and_tickets_with_cache_control_no_store():
     async with running_harness() as tracker:
         await tracker.crowd(5)
         answer = await tracker.put(make_node_status("n0", number=2))
@@ -241,7 +241,7 @@ async def test_requests_from_another_address_do_not_use_up_a_nodes_rate_limit():
         assert_error(await tracker.get("/nodes/a/instructions?instance=x"), 409, "node_in_use")
 
 
-async def test_status_with_many_streams_or_proofs_counts_as_several():
+async def test_status_with_many_streams_or_key_proofs_uses_up_more_of_the_rate_limit():
     async with running_harness(statuses_per_s=10.0, status_bytes=262_144) as tracker:
         named = make_node_status("n", carries=tuple(f"s{number}" for number in range(1000)), streams={})
         assert (await tracker.put(named)).status_code == 200
@@ -257,7 +257,7 @@ async def test_status_with_many_streams_or_proofs_counts_as_several():
         assert tracker.tracking.counters.unproven == 540
 
 
-async def test_unread_registry_refuses_no_node_and_gives_no_instructions():
+async def test_tracker_neither_refuses_nor_admits_nodes_until_it_has_read_the_registry():
     settings = {"registry": "http://127.0.0.1:1", "unregistered": "refuse"}
     async with running_harness(**settings) as tracker:
         status = make_node_status("a", streams=publisher_statuses("a", "news", "other"))
@@ -295,7 +295,7 @@ async def test_second_process_with_the_same_node_id_gets_409():
         assert tracker.tracking.collect_metrics()["nodes"] == 0
 
 
-async def test_instruction_stream_needs_a_registered_instance():
+async def test_instructions_endpoint_refuses_unregistered_nodes_and_wrong_instance_ids():
     async with running_harness() as tracker:
         assert_error(await tracker.get("/nodes/a/instructions?instance=1"), 404, "not_found")
         await tracker.put(make_node_status("a", "1"))
@@ -382,7 +382,7 @@ async def test_internal_error_for_a_consumer_has_no_body(monkeypatch):
         assert (answer.status_code, answer.content) == (500, b"")
 
 
-async def test_topology_and_stream_routes_describe_the_overlays():
+async def test_topology_and_streams_endpoints_list_the_nodes_and_links_of_each_stream():
     async with running_harness() as tracker:
         assert (await tracker.get("/streams")).json() == {"streams": []}
         await tracker.crowd(3)
@@ -407,7 +407,7 @@ async def test_topology_and_stream_routes_describe_the_overlays():
         assert (await tracker.http.head("/topology/S")).status_code == 200
 
 
-async def test_topology_and_latency_report_the_grace_period():
+async def test_topology_and_latency_endpoints_flag_that_node_reports_are_still_being_collected():
     async with running_harness(collect_s=4.0) as tracker:
         await tracker.crowd(3)
         one = (await tracker.get("/topology/S")).json()
@@ -422,7 +422,7 @@ async def test_topology_and_latency_report_the_grace_period():
         assert (figures["collecting"], figures["pairs"]) == (False, 6)
 
 
-async def test_stream_that_ends_during_authentication_is_left_out():
+async def test_stream_that_ends_while_a_request_authenticates_is_omitted_from_the_listing():
     tokens = NameAuthority()
     async with running_harness(tokens) as tracker:
         access = tokens.verify_token
@@ -630,7 +630,7 @@ async def test_slow_status_upload_cannot_take_over_another_clients_node():
         assert tracker.tracking.nodes.get("a").client_access.client_id == "ann"
 
 
-async def test_origin_requests_do_not_use_up_the_status_rate_limit():
+async def test_publisher_lookups_do_not_use_up_a_nodes_status_rate_limit():
     async with running_harness(statuses_per_s=2.0) as tracker:
         assert (await tracker.put(make_node_status("a"))).status_code == 200
         for _ in range(10):
@@ -656,7 +656,7 @@ async def test_status_body_counts_against_the_memory_and_client_quotas():
         assert received == [("", "127.0.0.1", len(status))]
 
 
-async def test_stream_route_validates_the_name_and_is_rate_limited():
+async def test_stream_endpoint_gives_400_for_an_invalid_name_and_429_over_the_rate_limit():
     limits = replace(Config().limits, address_requests_s=1.0, address_burst=3)
     async with running_harness(limits=limits) as tracker:
         assert (await tracker.get("/streams/S")).json()["registered"] is False

@@ -78,7 +78,7 @@ async def instruction_events(http, node, instance="i"):
         yield events()
 
 
-async def test_neighbor_changes_are_pushed_over_the_instruction_stream(tracker):
+async def test_neighbor_changes_are_pushed_to_a_node_as_server_sent_events(tracker):
     async with client(tracker.http) as http:
         await put(http, make_node_status("a"))
         async with instruction_events(http, "a") as events:
@@ -89,7 +89,7 @@ async def test_neighbor_changes_are_pushed_over_the_instruction_stream(tracker):
             assert (neighbour.node, neighbour.links_at) == ("b", "ws://b.example:8002/links")
 
 
-async def test_node_whose_instruction_stream_closes_is_removed_soon(tracker):
+async def test_node_is_removed_soon_after_its_sse_connection_to_the_tracker_closes(tracker):
     async with client(tracker.http) as http:
         await put(http, make_node_status("a"))
         await put(http, make_node_status("b"))
@@ -124,7 +124,7 @@ async def test_malformed_and_oversized_requests_do_not_stop_the_tracker(tracker)
         assert (await http.get("/health")).json()["status"] == "ok"
 
 
-async def test_shutdown_ends_instruction_streams_cleanly():
+async def test_tracker_shutdown_ends_open_sse_connections_and_exits_with_zero():
     running = RunningTracker.start(*NO_GRACE_PERIOD)
     async with client(running.http) as http:
         await put(http, make_node_status("a"))
@@ -137,7 +137,7 @@ async def test_shutdown_ends_instruction_streams_cleanly():
             assert await stopping == 0
 
 
-async def test_signing_key_survives_a_restart_with_data(tmp_path):
+async def test_signing_key_survives_a_tracker_restart_with_a_data_directory(tmp_path):
     keys = []
     for _ in range(2):
         running = RunningTracker.start("--data", str(tmp_path))

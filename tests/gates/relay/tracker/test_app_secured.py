@@ -63,7 +63,7 @@ def test_protected_route_gives_401_without_a_valid_token(site, method, path):
 
 
 @pytest.mark.parametrize("path", ["/", "/health", "/keys"])
-def test_page_health_and_keys_are_public(site, path):
+def test_tracker_web_page_health_and_public_keys_are_served_without_a_token(site, path):
     answer = site.ask("GET", path)
 
     assert answer.status_code == 200

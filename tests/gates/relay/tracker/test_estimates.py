@@ -50,7 +50,7 @@ def make_world(count=20):
     return world, LatencyEstimates(world.tracking.overlay_manager, world.config, lambda: world.now)
 
 
-async def test_statistics_of_a_small_overlay_use_all_nodes():
+async def test_delay_statistics_of_a_small_overlay_are_computed_from_all_nodes():
     world, found = make_world()
     links = world.tracking.overlay_manager.get_overlay_or_raise("S").get_link_delays()
     assert await found.get_statistics("S") == compute_delay_statistics(
@@ -110,7 +110,7 @@ async def test_route_cache_evicts_the_oldest_source(counting):
     assert counting.fastest == 18
 
 
-async def test_link_snapshot_is_shared_between_sources(monkeypatch):
+async def test_route_queries_from_different_nodes_reuse_one_snapshot_of_the_link_delays(monkeypatch):
     world, found = make_world()
     overlay = world.tracking.overlay_manager.get_overlay_or_raise("S")
     copies = []
@@ -132,7 +132,7 @@ async def test_link_snapshot_is_shared_between_sources(monkeypatch):
     assert not found._route_cache
 
 
-async def test_number_of_link_snapshots_is_bounded():
+async def test_link_delay_snapshots_are_kept_only_for_the_four_most_recent_streams():
     world = TrackerSimulation()
     world.join("a", *(f"S{number}" for number in range(9)))
     found = LatencyEstimates(world.tracking.overlay_manager, world.config, lambda: world.now)
@@ -183,7 +183,7 @@ async def test_instructions_include_the_estimated_p99_delay():
     assert world.tracking.get_instructions_for_node("n0").streams["S"].p99_ms == round(p99_ms, 3) > 0
 
 
-async def test_statistics_of_a_large_overlay_use_a_sample_of_sources():
+async def test_delay_statistics_of_a_large_overlay_are_computed_from_a_sample_of_nodes():
     world, _ = make_world(80)
     found = LatencyEstimates(
         world.tracking.overlay_manager, replace(world.config, figures_sources=4), lambda: world.now

@@ -84,7 +84,7 @@ async def running_harness(**settings):
         await asyncio.gather(*(listening.task for listening in harness.opened), return_exceptions=True)
 
 
-async def test_stream_sends_the_current_instructions_and_then_changes():
+async def test_sse_connection_sends_a_node_its_current_neighbors_and_then_each_change():
     async with running_harness() as tracker:
         listening = tracker.open()
         await listening.until(2)
@@ -98,7 +98,7 @@ async def test_stream_sends_the_current_instructions_and_then_changes():
         assert all(body.endswith(b"\n\n") and body.count(b"\n") == 2 for body in listening.bodies())
 
 
-async def test_slow_reader_gets_only_the_newest_instructions():
+async def test_slow_sse_reader_skips_intermediate_neighbor_lists_and_gets_the_newest():
     async with running_harness() as tracker:
         listening = tracker.open()
         await listening.until(2)
@@ -132,7 +132,7 @@ async def test_node_that_disconnects_is_removed_after_a_timeout():
         assert tracker.world.tracking.nodes.get("a") is None
 
 
-async def test_new_stream_replaces_the_old_one_without_removing_the_node():
+async def test_second_sse_connection_of_a_node_ends_the_first_and_keeps_the_node_registered():
     async with running_harness() as tracker:
         first = tracker.open()
         await first.until(2)
@@ -150,7 +150,7 @@ async def test_new_stream_replaces_the_old_one_without_removing_the_node():
         assert len(tracker.listeners) == 1
 
 
-async def test_stream_ends_when_its_node_is_removed_or_replaced():
+async def test_sse_connection_ends_when_its_node_is_removed_or_replaced():
     async with running_harness() as tracker:
         listening = tracker.open()
         await listening.until(2)
@@ -202,7 +202,7 @@ async def test_close_ends_all_streams_and_refuses_new_ones():
             tracker.listeners.open_stream_for_node("a", "1")
 
 
-async def test_stream_needs_a_registered_instance():
+async def test_opening_an_sse_connection_fails_for_an_unknown_node_or_a_wrong_instance_id():
     async with running_harness() as tracker:
         with pytest.raises(NotFound):
             tracker.listeners.open_stream_for_node("b", "1")
@@ -211,7 +211,7 @@ async def test_stream_needs_a_registered_instance():
         assert len(tracker.listeners) == 0
 
 
-async def test_stream_ends_even_if_its_removed_node_has_registered_again():
+async def test_old_sse_connection_ends_even_if_its_removed_node_has_registered_again():
     async with running_harness() as tracker:
         listening = tracker.open()
         await listening.until(2)

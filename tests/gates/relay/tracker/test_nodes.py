@@ -23,7 +23,7 @@ def make_table(**settings):
     return NodeTable(replace(CONFIG, **settings), NodeDelayEstimator())
 
 
-def test_node_without_a_status_for_silent_s_is_dead():
+def test_node_that_sends_no_status_within_the_silence_timeout_is_reported_dead():
     found = make_table()
     found.store_status(make_node_status("a"), UNRESTRICTED_ACCESS, 0.0)
     found.store_status(make_node_status("b"), UNRESTRICTED_ACCESS, 5.0)
@@ -34,7 +34,7 @@ def test_node_without_a_status_for_silent_s_is_dead():
     assert found.find_dead_nodes(14.0) == ["b", "a"]
 
 
-def test_tracker_stall_does_not_count_as_silence():
+def test_time_during_which_the_tracker_was_stalled_does_not_count_toward_node_timeouts():
     found = make_table()
     assert found.find_dead_nodes(0.0) == []
     for name, now in (("a", 0.0), ("b", 1.0), ("c", 2.0)):
@@ -50,7 +50,7 @@ def test_tracker_stall_does_not_count_as_silence():
     assert found.find_dead_nodes(66.0) == ["b"]
 
 
-def test_node_without_an_instruction_stream_is_dead_after_gone_s():
+def test_node_is_reported_dead_if_its_last_sse_connection_stays_closed_past_the_timeout():
     found = make_table()
     for name in ("a", "b", "c"):
         found.store_status(make_node_status(name), UNRESTRICTED_ACCESS, 0.0)
@@ -80,7 +80,7 @@ def test_node_id_belongs_to_one_process_while_that_is_alive():
     assert not found.must_replace_node_record(make_node_status("b", "2"), UNRESTRICTED_ACCESS)
 
 
-def test_node_with_a_new_link_url_must_be_replaced():
+def test_status_with_a_new_link_url_requires_replacing_the_nodes_record():
     found = make_table()
     found.store_status(make_node_status("a"), UNRESTRICTED_ACCESS, 0.0)
     assert found.must_replace_node_record(
@@ -88,7 +88,7 @@ def test_node_with_a_new_link_url_must_be_replaced():
     )
 
 
-def test_new_nodes_beyond_tracker_nodes_are_refused():
+def test_new_nodes_beyond_the_total_node_limit_are_refused():
     found = make_table()
     for name in ("a", "b", "c"):
         assert not found.must_replace_node_record(make_node_status(name), UNRESTRICTED_ACCESS)
@@ -100,7 +100,7 @@ def test_new_nodes_beyond_tracker_nodes_are_refused():
     assert not found.must_replace_node_record(make_node_status("d"), UNRESTRICTED_ACCESS)
 
 
-def test_new_nodes_beyond_tracker_client_nodes_are_refused():
+def test_new_nodes_beyond_the_per_client_node_limit_are_refused():
     found = make_table(client_nodes=2, nodes=100)
     ann, bob = Access("ann"), Access("bob")
     for name in ("a", "b"):
@@ -126,7 +126,7 @@ def test_new_nodes_beyond_tracker_client_nodes_are_refused():
         free.store_status(make_node_status(f"n{number}"), ann, 0.0)
 
 
-def test_late_status_is_ignored():
+def test_node_status_with_an_outdated_sequence_number_is_ignored():
     found = make_table()
     found.store_status(make_node_status("a", number=7, region="eu"), UNRESTRICTED_ACCESS, 0.0)
     for number in (6, 7):
@@ -156,7 +156,7 @@ def test_status_rate_is_limited_per_node_even_after_removal():
         found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, step / 10)
 
 
-def test_client_status_rate_grows_only_with_its_live_nodes():
+def test_clients_status_rate_limit_grows_with_its_live_nodes_but_not_with_invented_ids():
     found = make_table(nodes=100, client_nodes=100)
     ann, bob = Access("ann"), Access("bob")
     taken = 0
@@ -189,7 +189,7 @@ def test_client_status_rate_grows_only_with_its_live_nodes():
         found.enforce_status_rate_limit("n1", bob, now)
 
 
-def test_rate_limits_are_separate_for_each_site():
+def test_node_rate_limits_are_separate_for_each_source_address():
     found = make_table()
     for _ in range(10):
         found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0, "192.0.2.1")
@@ -230,7 +230,7 @@ def test_require_instance_raises_for_an_unknown_node_or_another_process():
         found.require_node_instance("a", "j")
 
 
-def test_offered_streams_follow_the_newest_status():
+def test_nodes_are_listed_only_for_the_streams_offered_in_their_newest_status():
     found = make_table()
     found.store_status(make_node_status("a", carries=("S", "T")), UNRESTRICTED_ACCESS, 0.0)
     found.store_status(make_node_status("b", carries=("S",)), UNRESTRICTED_ACCESS, 0.0)
@@ -273,7 +273,7 @@ def test_stream_that_a_node_may_not_join_is_not_recorded_as_offered():
     assert (found.list_nodes_offering_stream("S"), found.list_nodes_offering_stream("U")) == ([], ["b"])
 
 
-def test_consumer_delay_depends_on_the_region():
+def test_estimated_delay_from_a_consumer_is_lower_to_a_node_in_its_own_region():
     found = make_table()
     found.store_status(make_node_status("a", region="eu"), UNRESTRICTED_ACCESS, 0.0)
     found.store_status(make_node_status("b", region="us"), UNRESTRICTED_ACCESS, 0.0)
@@ -284,7 +284,7 @@ def test_consumer_delay_depends_on_the_region():
     assert found.estimate_delay_ms("us", "a") == found.estimate_delay_ms("us", "b")
 
 
-def test_load_counts_all_streams_and_recent_redirects():
+def test_node_load_counts_consumers_of_all_streams_plus_recent_redirects():
     found = make_table()
     streams = {"S": NodeStreamStatus(consumers=30), "T": NodeStreamStatus(consumers=10)}
     node, _ = found.store_status(
@@ -327,7 +327,7 @@ def test_redirects_count_as_load_even_if_the_node_reports_none():
     assert node.consumer_load_fraction == 0.4
 
 
-def test_other_requests_do_not_use_up_the_status_rate_limit():
+def test_non_status_requests_do_not_use_up_a_nodes_status_rate_limit():
     found = make_table()
     for _ in range(10):
         found.enforce_request_rate_limit("a", 0.0)
@@ -336,7 +336,7 @@ def test_other_requests_do_not_use_up_the_status_rate_limit():
     found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0)
 
 
-def test_expensive_status_delays_the_next_one():
+def test_expensive_status_lengthens_the_rate_limit_wait_before_the_nodes_next_status():
     found = make_table()
     found.enforce_status_rate_limit("a", UNRESTRICTED_ACCESS, 0.0)
     found.charge_status_rate_limit("a", UNRESTRICTED_ACCESS, 0, 0.0)
@@ -363,7 +363,7 @@ def test_offered_streams_are_limited_per_node_and_in_total():
     assert not found._offering_nodes_by_stream
 
 
-def test_streams_that_one_client_invents_leave_room_for_other_clients():
+def test_one_client_offering_many_invented_streams_does_not_exhaust_other_clients_quota():
 
     class Judge(AllowAllPolicy):
         @staticmethod
@@ -401,7 +401,7 @@ def test_streams_that_one_client_invents_leave_room_for_other_clients():
     assert len(found._offering_nodes_by_stream) == 16
 
 
-def test_end_of_an_old_instruction_stream_does_not_affect_the_new_record():
+def test_closing_an_old_sse_connection_does_not_mark_a_reregistered_node_as_dead():
     found = make_table()
     found.store_status(make_node_status("a"), UNRESTRICTED_ACCESS, 0.0)
     before = found.open_instruction_stream("a", "i")

@@ -125,7 +125,9 @@ async def test_registry_changes_apply_at_once_and_notify_listeners(fresh_broker)
         assert told == [True, False]
 
 
-async def test_tracker_list_is_replaced_atomically(fresh_broker):
+async def test_replacing_a_streams_tracker_list_notifies_listeners_only_of_the_complete_new_list(
+    fresh_broker,
+):
     registry = make_registry(fresh_broker.http)
     seen = []
     async with registry.keep_subscribed():
@@ -147,7 +149,7 @@ async def test_tracker_list_is_replaced_atomically(fresh_broker):
 
 
 @pytest.mark.slow
-async def test_last_version_stays_in_force_while_the_broker_is_down(tmp_path):
+async def test_last_loaded_registry_stays_in_force_while_the_broker_is_down(tmp_path):
     port = free_port()
     arguments = ("--http-port", str(port), "--data", str(tmp_path / "data"))
     broker = RunningBroker.start(*arguments, memory=False)

@@ -40,7 +40,7 @@ def test_entry_has_title_publishers_ordered_trackers_and_degree():
     assert problems == []
 
 
-def test_stream_without_publishers_is_closed_and_a_star_opens_it():
+def test_stream_listing_no_publishers_allows_none_and_a_wildcard_allows_all():
     streams, _ = parse_turtle(
         '<urn:a> dct:identifier "closed" . <urn:b> dct:identifier "open" ; tw:mayPublish "*", "a" .'
     )
@@ -90,7 +90,7 @@ def test_invalid_publisher_name_is_reported_and_ignored(text):
     assert len(problems) == 1
 
 
-def test_stream_described_twice_has_no_publishers():
+def test_stream_described_twice_is_reported_and_allows_no_publishers():
     streams, problems = parse_turtle(
         '<urn:a> dct:identifier "s" ; tw:mayPublish "*" . <urn:b> dct:identifier "s" ; tw:mayPublish "b" .'
     )
@@ -141,7 +141,7 @@ def test_arbitrary_triples_parse_the_same_in_any_order(triples, rng):
         assert len(set(stream.tracker_urls)) == len(stream.tracker_urls) <= 16
 
 
-def test_two_tracker_lists_are_a_problem_even_if_one_is_empty():
+def test_stream_with_two_tracker_lists_is_reported_as_invalid_even_if_one_is_empty():
     stream = NamedNode("urn:s")
     lists = [(stream, TW_TRACKER_PREDICATE, head) for head in (RDF_NIL, BlankNode("a"))]
     _, (problem,) = parse_registry([(stream, REGISTRY_PREDICATES[0], Literal("s")), *lists])

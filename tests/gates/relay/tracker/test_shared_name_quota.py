@@ -9,7 +9,7 @@ def counts(holders):
     return [holders.count_names_charged_to(who) for who in "ab"]
 
 
-def test_name_is_charged_to_its_earliest_current_holder():
+def test_shared_stream_name_counts_against_the_quota_of_its_earliest_remaining_user():
     holders = StreamNameQuota()
     holders.acquire("n", "a")
     holders.acquire("n", "b")

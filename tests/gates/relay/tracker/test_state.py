@@ -81,7 +81,7 @@ def test_both_ends_of_a_link_get_the_same_valid_ticket():
             assert found.setdefault(ticket.node_id_pair, neighbour.ticket) == neighbour.ticket
 
 
-def test_tickets_are_renewed_without_a_new_counter():
+def test_link_tickets_are_renewed_without_changing_neighbors_or_the_instruction_number():
     world = make_overlay(8)
     before = stream_instructions(world, "n000")
     world.now += world.config.ticket_s / 2 + 1
@@ -113,7 +113,7 @@ def test_join_notifies_at_most_five_other_nodes():
     assert {len(node["neighbours"]) for node in topology.values()} == {DEGREE}
 
 
-def test_leave_notifies_few_nodes():
+def test_leaving_node_causes_notifications_to_at_most_six_nodes_including_its_neighbors():
     world = make_overlay(60)
     neighbours = world.nodes["n010"].links["S"]
     world.die("n010")
@@ -260,7 +260,7 @@ def test_tracker_restart_keeps_at_least_95_percent_of_the_links(count):
     }
 
 
-def test_new_nodes_wait_for_the_end_of_the_grace_period():
+def test_new_node_gets_no_neighbors_until_a_restarted_tracker_has_collected_existing_links():
     world = make_overlay(16, collect_s=4.0)
     world.run(5)
     world.started(seed=3)
@@ -273,7 +273,7 @@ def test_new_nodes_wait_for_the_end_of_the_grace_period():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_grace_period_ends_once_a_dead_node_is_no_longer_reported():
+def test_restarted_tracker_stops_waiting_for_a_dead_node_once_no_neighbor_reports_it():
     world = make_overlay(24, collect_s=4.0)
     world.run(5)
     world.started(seed=4)
@@ -346,7 +346,7 @@ def test_nodes_that_leave_during_a_failover_leave_no_links_behind():
     assert world.tracking.collect_metrics()["links"] == 2 * 8
 
 
-def test_false_reports_cannot_start_grace_periods_repeatedly():
+def test_false_link_reports_cannot_repeatedly_make_the_tracker_wait_for_returning_nodes():
     world = make_overlay(10, return_s=5.0)
 
     def lie(name):
@@ -412,7 +412,7 @@ def test_tracker_stall_removes_no_node_and_changes_no_link():
     assert (world.tracking.counters.gone, world.tracking.counters.changes) == (0, changes)
 
 
-def test_new_nodes_without_links_do_not_extend_the_grace_period():
+def test_new_nodes_without_links_do_not_extend_the_trackers_wait_for_returning_nodes():
     world = make_overlay(12)
     assert lie(world)
     began = world.now
@@ -425,7 +425,7 @@ def test_new_nodes_without_links_do_not_extend_the_grace_period():
     assert min(world.degrees().values()) >= DEGREE - 1  # The liar holds some slots too.
 
 
-def test_grace_period_ends_ten_seconds_after_the_last_arrival():
+def test_restarted_tracker_stops_waiting_for_nodes_ten_seconds_after_the_last_one_returned():
     world = make_overlay(12)
     gone = {f"n{number:03}" for number in range(4)}
     world.started(seed=6)
@@ -442,7 +442,7 @@ def test_grace_period_ends_ten_seconds_after_the_last_arrival():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_arrivals_extend_the_grace_period_up_to_return_s():
+def test_returning_nodes_extend_a_restarted_trackers_wait_only_up_to_the_configured_limit():
     world = make_overlay(12, return_s=20.0)
     nodes, world.nodes = world.nodes, {}
     world.started(seed=6)
@@ -461,7 +461,7 @@ def lie(world, name="liar"):
     return world.tracking.collect_metrics()["collecting"] == 1
 
 
-def test_existing_members_keep_their_instructions_during_a_grace_period():
+def test_existing_nodes_keep_their_neighbors_while_the_tracker_waits_for_returning_nodes():
     world = make_overlay(16)
     world.nodes["n003"].more = {
         "publishes": True,
@@ -493,7 +493,7 @@ def test_existing_members_keep_their_instructions_during_a_grace_period():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_degree_change_during_a_grace_period_keeps_the_links():
+def test_degree_change_alters_no_link_while_the_tracker_waits_for_returning_nodes():
     degrees = {"S": 4}
     world = TrackerSimulation(degree=lambda stream: degrees[stream])
     for number in range(16):
@@ -511,7 +511,7 @@ def test_degree_change_during_a_grace_period_keeps_the_links():
     assert set(world.degrees().values()) == {5}
 
 
-def test_grace_period_that_timed_out_is_not_repeated_soon():
+def test_trackers_wait_for_returning_nodes_is_not_restarted_soon_after_it_timed_out():
     world = TrackerSimulation()
     assert lie(world)
     world.join("a")
@@ -543,7 +543,7 @@ def test_pair_that_cannot_link_gets_other_neighbors():
     assert set(world.degrees().values()) == {DEGREE}
 
 
-def test_blocked_pair_in_a_small_overlay_is_retried_later():
+def test_blocked_node_pair_in_a_small_overlay_is_linked_again_after_the_block_expires():
     world = make_overlay(3, forgive_s=20.0)
     for node in world.nodes.values():
         node.reaches = lambda one, other: {one, other} != {"n000", "n001"}
@@ -621,7 +621,7 @@ def test_each_side_of_a_partition_becomes_connected(count, few):
 # False, excessive and repeated statuses.
 
 
-def test_node_that_understates_its_round_trips_gains_nothing():
+def test_node_that_understates_its_round_trips_gets_the_same_neighbors_as_an_honest_one():
 
     def links_of(claimed):
         world = TrackerSimulation(seed=11)
@@ -640,7 +640,7 @@ def test_node_that_understates_its_round_trips_gains_nothing():
     assert liar[0] == DEGREE
 
 
-def test_links_in_a_status_for_other_instructions_are_ignored():
+def test_link_failures_reported_with_a_wrong_instruction_number_or_epoch_are_ignored():
     world = make_overlay(10, unlinked_s=1.0)
     name = "n003"
     epoch, counter = world.nodes[name].taken["S"]
@@ -654,7 +654,7 @@ def test_links_in_a_status_for_other_instructions_are_ignored():
     assert world.tracking.counters.refused_pairs == 0
 
 
-def test_late_status_changes_nothing_and_gets_the_current_instructions():
+def test_out_of_order_node_status_is_ignored_and_answered_with_the_current_instructions():
     world = make_overlay(10)
     old = replace(world.nodes["n003"].build_status_report(), number=1, streams={})
     new = replace(world.nodes["n003"].build_status_report(), number=2)
@@ -752,7 +752,7 @@ def test_stolen_public_key_gets_no_certificate_without_a_valid_proof():
     assert world.tracking.handle_node_status(status, thief, world.now).streams["S"].certificate
 
 
-def test_refusals_and_admissions_are_numbered_in_one_sequence():
+def test_instruction_number_rises_each_time_a_node_is_refused_or_readmitted():
     judge = OnlyAnnPolicy()
     world = TrackerSimulation(judge=judge)
     status, who = publisher_status("a", streams=("T",))
@@ -774,7 +774,7 @@ class UnloadedPolicy(OnlyAnnPolicy):
     is_registry_loaded = False
 
 
-def test_nothing_changes_until_the_registry_is_read():
+def test_restarted_tracker_changes_no_links_and_admits_no_node_until_it_reads_the_registry():
     judge, degrees = UnloadedPolicy(), {}
     judge.is_registry_loaded = True
     world = TrackerSimulation(judge=judge, degree=lambda _: degrees.get("S", 0), collect_s=4.0)
@@ -817,7 +817,7 @@ def test_instructions_include_the_number_of_nodes_in_the_stream():
     assert (stream_instructions(world, "a").nodes, stream_instructions(world, "b", "T").nodes) == (2, 1)
 
 
-def test_same_key_gives_a_different_chain_for_each_node_and_stream():
+def test_same_key_gives_a_different_publisher_id_for_each_node_and_stream():
     world = TrackerSimulation()
     keys = trusted_keys(world)
     chains = {
@@ -830,7 +830,7 @@ def test_same_key_gives_a_different_chain_for_each_node_and_stream():
     assert len(chains) == 4
 
 
-def test_only_members_get_a_ticket_to_the_origin_of_a_chain():
+def test_only_nodes_in_a_stream_get_a_ticket_to_connect_to_its_publishing_node():
     world = make_overlay(12)
     world.tracking.handle_node_status(*publisher_status("p"), world.now)
     chain = derive_chain_id("S", "p", decode_base64url(KEY)).hex()
@@ -854,7 +854,7 @@ def test_only_members_get_a_ticket_to_the_origin_of_a_chain():
 # Redirects of consumers.
 
 
-def test_consumers_go_to_members_and_otherwise_to_offering_nodes():
+def test_consumers_are_redirected_to_nodes_in_the_stream_before_nodes_that_only_offer_it():
     world = TrackerSimulation()
     assert world.tracking.consumer_redirector.choose_node("S") is None
     carrier = make_node_status("carrier", streams={}, carries=("S",))
@@ -875,7 +875,7 @@ def test_consumers_go_to_members_and_otherwise_to_offering_nodes():
     assert (world.tracking.counters.sent, world.tracking.counters.not_sent) == (5, 2)
 
 
-def test_node_without_links_is_chosen_last():
+def test_node_without_links_is_the_last_choice_for_consumer_redirects():
     world = TrackerSimulation()
     for number in range(12):
         world.join(f"n{number:03}", reaches=lambda *pair: "bad" not in pair, more={"consumers": 500})
@@ -894,7 +894,7 @@ def test_node_without_links_is_chosen_last():
     assert best("S", avoid=["carrier"])[0] != "bad"
 
 
-def test_members_are_chosen_even_if_none_has_links_yet():
+def test_consumers_are_redirected_to_nodes_in_the_stream_even_if_none_has_links_yet():
     world = TrackerSimulation()
     for name in "ab":
         world.tracking.handle_node_status(make_node_status(name), UNRESTRICTED_ACCESS, world.now)
@@ -904,7 +904,7 @@ def test_members_are_chosen_even_if_none_has_links_yet():
     assert {world.tracking.consumer_redirector.choose_node("S")[0] for _ in range(40)} == {"a", "b"}
 
 
-def test_offering_node_is_preferred_to_a_full_member():
+def test_consumer_is_redirected_to_a_node_offering_the_stream_if_the_joined_nodes_are_full():
     world = TrackerSimulation()
     world.tracking.handle_node_status(make_node_status("member", capacity=2), UNRESTRICTED_ACCESS, world.now)
     world.tracking.handle_node_status(
@@ -946,7 +946,7 @@ def test_topology_lists_each_link_at_both_ends_with_the_same_delay():
     }
 
 
-def test_registry_sets_the_degree_of_a_stream():
+def test_registry_sets_the_number_of_neighbors_per_node_for_a_stream():
     world = TrackerSimulation(degree=lambda stream: 3 if stream == "T" else 0)
     for number in range(12):
         world.join(f"n{number}", "S", "T")
@@ -991,7 +991,7 @@ def test_link_delay_is_half_of_the_larger_reported_round_trip():
     assert world.tracking.describe_topology("S")["nodes"]["n001"]["neighbours"].get("n002", 5.0) == 5.0
 
 
-def test_round_trip_counts_once_both_ends_report_or_after_a_timeout():
+def test_measured_round_trip_replaces_the_default_once_both_ends_report_or_after_a_timeout():
     for first, other in (("a", "b"), ("b", "a")):
         world = TrackerSimulation()
         world.join("a", region="eu", rtt_ms=lambda _, __: 0.001)
@@ -1042,7 +1042,7 @@ class OverlayProxy:
         return getattr(self._overlay, name)
 
 
-def test_exchanges_within_half_a_second_involve_different_nodes():
+def test_link_swaps_within_half_a_second_involve_different_nodes():
     world = make_overlay(48, improve_s=0.5, choice="uniform")
     found = record_exchanges(world, 10)
     pairs = [(one, other) for one, other in itertools.combinations(found, 2) if other[0] - one[0] < 0.49]
@@ -1052,7 +1052,7 @@ def test_exchanges_within_half_a_second_involve_different_nodes():
         assert sum(len(nodes) for moment, nodes in found if now - 0.49 < moment <= now) <= 48 / 4 + 3
 
 
-def test_exchange_costs_a_node_more_if_only_it_reports_the_link_as_slow():
+def test_link_swap_uses_more_of_a_nodes_quota_if_only_that_node_reports_the_link_as_slow():
     world = make_overlay(24, improve_s=0.5, choice="uniform")
     for node in world.nodes.values():
         node.rtt_ms = lambda one, other: (
@@ -1079,7 +1079,7 @@ def test_instructions_carry_the_p99_delay_once_it_is_estimated():
     assert stream_instructions(world, "n000").p99_ms == 123.457
 
 
-def test_links_are_exchanged_only_in_overlays_up_to_improve_nodes():
+def test_links_are_swapped_only_in_overlays_up_to_the_configured_size():
     world = make_overlay(24, improve_s=1.0, choice="uniform")
     world.run(60)
     assert world.tracking.counters.improvements > 0
@@ -1098,7 +1098,7 @@ def test_same_seed_and_calls_build_the_same_overlay():
 # Limits on the harm that one node or client can do.
 
 
-def test_leave_during_the_grace_period_costs_no_other_links():
+def test_node_leaving_just_after_a_tracker_restart_keeps_95_percent_of_the_other_links():
     world = make_overlay(64, collect_s=4.0, seed=5)
     world.run(5)
     before = world.links()
@@ -1286,7 +1286,7 @@ def test_redirect_checks_the_permission_of_only_the_chosen_node():
     assert len(asked) == 1
 
 
-def test_expired_blocks_trigger_a_repair_at_most_twice_a_second():
+def test_expiring_node_pair_blocks_trigger_link_repair_at_most_twice_a_second():
     world = make_overlay(30, forgive_s=5.0, refusals=100, unlinked_s=0.1)
     overlay = world.tracking.overlay_manager.get_overlay_or_raise("S")
     settled = []
@@ -1299,7 +1299,7 @@ def test_expired_blocks_trigger_a_repair_at_most_twice_a_second():
     assert 1 <= len(settled) <= 5
 
 
-def test_node_that_reports_slow_links_gets_a_limited_number_of_exchanges():
+def test_node_that_reports_all_its_links_as_slow_gets_a_limited_number_of_new_neighbors():
     world = make_overlay(48, improve_s=0.5)
     for node in world.nodes.values():
         node.rtt_ms = lambda one, _: 59_999.0 if one == "n007" else 20.0

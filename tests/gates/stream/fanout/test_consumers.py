@@ -56,7 +56,7 @@ class SocketTransport(FakeTransport):
         self.aborted = True
 
 
-def test_direct_writes_bypass_transport_and_handle_full_or_broken_sockets():
+def test_broadcast_writes_straight_to_sockets_buffers_for_full_ones_and_aborts_broken_ones():
     audience = ConsumerBroadcastSet()
     pairs = [socket.socketpair() for _ in range(3)]
     consumers = []
@@ -104,7 +104,7 @@ def test_consumer_that_becomes_slow_gets_each_batch_once():
     assert len(other.transport.written) == 4
 
 
-def test_slow_consumer_becomes_fast_when_buffer_drains():
+def test_consumer_is_no_longer_marked_as_slow_once_its_write_buffer_drains():
     audience = ConsumerBroadcastSet()
     slow = consumer(audience, room=50)
     audience.write(bytes(100), 120)
@@ -113,7 +113,7 @@ def test_slow_consumer_becomes_fast_when_buffer_drains():
     assert (list(audience.tls_consumers), list(audience.slow_consumers)) == ([slow], [])
 
 
-def test_merged_audience_keeps_fast_and_slow_consumers():
+def test_merging_two_consumer_sets_keeps_each_consumer_marked_as_fast_or_slow():
     audience, others = ConsumerBroadcastSet(), ConsumerBroadcastSet()
     slow, ready = consumer(others, room=50), consumer(others)
     others.write(bytes(100), 120)

@@ -110,7 +110,7 @@ def test_each_consumer_decodes_everything_sent_since_it_joined(walk, level, star
     assert sum(map(len, world.groups.list_consumer_sets())) == len(world.followers)
 
 
-def test_group_merges_into_main_group_after_one_window():
+def test_late_consumer_shares_the_main_compressor_after_one_deflate_window_of_data():
     world = CompressedStream()
     first = world.join()
     for index in range(30):
@@ -148,7 +148,7 @@ def test_number_of_compressors_is_bounded():
     assert all(consumer.text == consumer.expected for consumer in world.followers)
 
 
-def test_next_oldest_group_replaces_empty_main_group():
+def test_next_oldest_compressor_becomes_the_shared_one_when_the_oldest_loses_its_consumers():
     world = CompressedStream()
     world.join()
     world.send(CORPUS[:5000])
@@ -164,7 +164,7 @@ def test_next_oldest_group_replaces_empty_main_group():
     assert second.text == second.expected
 
 
-def test_shared_window_halves_size_of_small_batches():
+def test_compressing_small_batches_as_one_stream_halves_their_size_versus_separately():
     world = CompressedStream()
     consumer = world.join()
     item = (

@@ -117,7 +117,7 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
     asyncio.run(run())
 
 
-async def test_closed_stream_ends_consumers_and_stopped_fanout_unregisters():
+async def test_closing_a_stream_closes_its_consumers_and_stopping_delivery_removes_its_listener():
     loop = asyncio.get_running_loop()
     stream = open_stream("events", StreamConfig(), loop)
     fanout = StreamFanout(stream, StreamGateConfig(), lambda *_: None)
@@ -131,7 +131,7 @@ async def test_closed_stream_ends_consumers_and_stopped_fanout_unregisters():
     assert not len(stream._batch_listeners)
 
 
-def test_slow_consumer_is_closed_when_missed_events_expire():
+def test_slow_consumer_is_disconnected_when_its_unsent_events_expire_from_the_history():
     loop = SteppedLoop()
     stream = stream_of(loop, history_s=10.0, window_s=0.0, window_most_s=0.0)
     fanout = StreamFanout(stream, StreamGateConfig(unread_bytes=10), lambda *_: None)

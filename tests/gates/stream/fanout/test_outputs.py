@@ -59,7 +59,7 @@ def max_unread_bytes(port):
     ],
 )
 @on_uvloop
-async def test_slow_consumer_is_skipped_and_catches_up_without_loss(path, header):
+async def test_writes_to_a_slow_consumer_pause_and_it_later_receives_every_event(path, header):
     body = {"level": 1, "history_bytes": 1 << 30}
     async with serving(body, gate={"unread_bytes": 300_000}) as port:
         consumer, other = await slow_consumer(port, path, header), await port.follow(path, header)
@@ -95,7 +95,7 @@ async def _ids(consumer, count, *, lines=False):
 
 
 @on_uvloop
-async def test_slow_consumer_is_closed_before_evicted_events():
+async def test_slow_consumer_is_disconnected_if_its_unsent_events_were_evicted_from_the_history():
     async with serving({"history_items": 5}, gate={"unread_bytes": 100_000}) as port:
         consumer = await slow_consumer(port, "/events/stream")
         await fill(port, range(200))
@@ -142,7 +142,7 @@ async def test_replay_ends_cleanly_when_history_evicts_unsent_events(path, heade
         assert await again.ids(60) == [str(number) for number in range(70, 130)]
 
 
-async def test_event_larger_than_history_is_still_sent_with_its_batch():
+async def test_event_too_large_for_the_history_is_still_delivered_to_connected_consumers():
     settings = {"history_bytes": 1_000, "window_s": 60, "window_most_s": 60}
     async with serving(settings) as port:
         await port.publish("e1")
@@ -166,7 +166,7 @@ async def _ids_to_the_end(consumer):
 
 
 @on_uvloop
-async def test_slow_consumer_is_disconnected_if_unread_is_close():
+async def test_slow_consumer_is_disconnected_if_the_policy_for_unread_data_is_close():
     async with serving(gate={"unread_bytes": 100_000, "unread": "close"}) as port:
         await slow_consumer(port, "/events/stream")
         good = await port.follow()
@@ -189,7 +189,7 @@ async def test_long_history_is_replayed_with_bounded_buffer():
 
 
 @on_uvloop
-async def test_consumers_at_same_position_share_replay_chunks():
+async def test_consumers_resuming_from_the_same_event_share_the_compressed_replay_data():
     async with serving() as port:
         await port.publish(*range(50))
         await until(lambda: port.stream.last_sent_event_number == 50)
@@ -209,7 +209,7 @@ async def publish_small(port, numbers):
 
 @on_uvloop
 @pytest.mark.slow
-async def test_full_replays_reuse_compressed_chunks(monkeypatch):
+async def test_repeated_replays_of_the_whole_history_reuse_already_compressed_chunks(monkeypatch):
     compressed = []
     monkeypatch.setattr(
         outputs,
@@ -228,7 +228,7 @@ async def test_full_replays_reuse_compressed_chunks(monkeypatch):
 
 
 @on_uvloop
-async def test_compressed_chunk_cache_is_bounded_by_history(monkeypatch):
+async def test_compressed_replay_cache_drops_evicted_events_and_obeys_the_history_size_limit(monkeypatch):
     async with serving({"history_items": 600}) as port:
         await port.follow("/events/compressed")
         await publish_small(port, range(600))

@@ -77,7 +77,7 @@ async def raw_websocket(port, path="/events/stream"):
     return client
 
 
-async def test_websocket_delivers_json_text_or_native_binary_messages():
+async def test_websocket_delivers_json_text_by_default_and_binary_with_the_ztreamy_subprotocol():
     async with serving() as port:
         await port.publish("before")
         async with (
@@ -319,7 +319,9 @@ async def test_handshake_over_consumer_limit_gets_503():
 
 @on_uvloop
 @pytest.mark.parametrize("reads_again", [True, False])
-async def test_slow_consumer_is_closed_with_1013_if_unread_is_close(monkeypatch, reads_again):
+async def test_slow_websocket_is_closed_with_1013_if_the_policy_for_unread_data_is_close(
+    monkeypatch, reads_again
+):
     monkeypatch.setattr(consumers, "_WEBSOCKET_CLOSE_TIMEOUT_S", 3600 if reads_again else 0.05)
     async with serving(gate={"unread": "close", "unread_bytes": 1000}) as port:
         client = await raw_websocket(port)
@@ -368,7 +370,7 @@ async def test_heartbeat_is_an_unsolicited_pong():
         assert port.server.consumer_count == 1
 
 
-async def test_websocket_works_over_tls(tmp_path):
+async def test_websocket_consumer_gets_events_pongs_and_the_close_code_over_tls(tmp_path):
     authority = LocalAuthority(tmp_path)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.certificate, authority.key)
@@ -395,7 +397,7 @@ async def test_frames_before_handshake_response_get_400():
         assert "handshake" in (await client.error())["error_description"]
 
 
-async def test_handshake_may_follow_pipelined_post():
+async def test_websocket_handshake_pipelined_after_a_post_succeeds():
     async with serving() as port:
         client = await port.connect()
         body = encode_event(item(1))

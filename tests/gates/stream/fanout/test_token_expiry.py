@@ -46,7 +46,7 @@ class FakeConsumer:
         self.ended += 1
 
 
-async def test_consumer_is_ended_when_its_token_expires():
+async def test_consumer_is_disconnected_when_its_token_expires():
     now = 100.0
     expiry = ConsumerTokenExpiryMonitor(FakeAuthority(), lambda: now)
     soon, later, free = FakeConsumer(), FakeConsumer(), FakeConsumer()
@@ -61,7 +61,7 @@ async def test_consumer_is_ended_when_its_token_expires():
     assert not len(expiry)
 
 
-async def test_revalidation_checks_each_token_once_and_ends_invalid_consumers():
+async def test_revalidation_checks_each_token_once_and_disconnects_consumers_that_lost_access():
     judge = FakeAuthority(
         good=Access("ann"),
         scope=Access("bob", scopes=frozenset({Scope.QUERY})),
@@ -78,7 +78,7 @@ async def test_revalidation_checks_each_token_once_and_ends_invalid_consumers():
     assert judge.asked == 5
 
 
-async def test_consumer_that_leaves_during_revalidation_is_not_ended():
+async def test_token_revalidation_skips_a_consumer_that_leaves_while_it_runs():
     expiry, judge = ConsumerTokenExpiryMonitor(FakeAuthority()), FakeAuthority()
     gone, there = FakeConsumer(), FakeConsumer()
 
@@ -94,7 +94,7 @@ async def test_consumer_that_leaves_during_revalidation_is_not_ended():
     assert [each.ended for each in (gone, there)] == [0, 1]
 
 
-async def test_response_ends_cleanly_on_expiry_and_revocation():
+async def test_streaming_response_ends_cleanly_when_its_token_expires_or_is_revoked():
     judge = FakeAuthority(short=Access("ann", expires_at=time.time() + 0.5), long=Access("bob"))
     async with serving(authority=judge) as port:
         short = await port.follow("/events/stream", "Authorization: Bearer short")

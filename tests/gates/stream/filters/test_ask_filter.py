@@ -39,7 +39,7 @@ READING = b"""
         ("ASK { }", True),
     ],
 )
-def test_ask_filter_evaluates_against_event_graph(text, passes):
+def test_event_passes_the_filter_only_if_the_ask_query_is_true_for_its_rdf_body(text, passes):
     assert parse_ask_filter(text, LIMITS).accepts_event(ParsedEvent(item("e", READING))) is passes
 
 
@@ -100,12 +100,12 @@ def test_invalid_or_unbounded_query_is_rejected(text):
         ("ASK { 1 ?p ?o . true ?q ?r }", 2),
     ],
 )
-def test_pattern_count_is_a_close_upper_bound(text, least):
+def test_estimated_number_of_triple_patterns_in_a_query_is_exact_or_one_too_high(text, least):
     counted = parse_ask_filter(text, LIMITS).triple_pattern_count
     assert least <= counted <= least + 1
 
 
-def test_event_too_large_for_query_does_not_pass():
+def test_event_is_filtered_out_if_evaluating_the_ask_query_on_it_would_cost_too_much():
     product = (
         "ASK { " + " . ".join(f"?a{n} ?b{n} ?c{n}" for n in range(6)) + " FILTER(?c0 = ?c5 && ?c1 = 7) }"
     )
@@ -117,7 +117,7 @@ def test_event_too_large_for_query_does_not_pass():
     assert parse_ask_filter("ASK { ?s ?p 7 }", LIMITS).accepts_event(ParsedEvent(item("e", body)))
 
 
-def test_oversized_regular_expression_does_not_pass():
+def test_ask_filter_with_an_oversized_regular_expression_rejects_the_event():
     ask_filter = parse_ask_filter(
         "ASK { ?s ?p ?o FILTER(REGEX(STR(?o), '(((a{100}){100}){100}){100}')) }", LIMITS
     )

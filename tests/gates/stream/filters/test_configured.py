@@ -38,10 +38,10 @@ def test_plugin_exception_rejects_event_and_is_logged(caplog):
         ({"python": "builtins:dict"}, "callable"),
     ],
 )
-def test_invalid_filter_setting_raises_config_error_with_its_path(settings, told):
+def test_invalid_filter_setting_raises_a_config_error_that_names_the_setting(settings, told):
     with pytest.raises(ConfigError, match=told):
         configured_filter(**settings)
 
 
-def test_repeated_condition_is_accepted():
+def test_filter_with_the_same_condition_twice_still_passes_matching_events():
     assert configured_filter(only=("source=a", "source=a")).accepts_event(item("e", source_id="a"))

@@ -36,7 +36,7 @@ def test_request_without_filter_gets_the_stream_itself(loop):
     assert filtered_feed_cache(loop).get_feed(stream, [("last-seen", "e1")]) is stream
 
 
-def test_matching_events_are_sent_with_their_batch_and_numbers(loop):
+def test_filtered_stream_keeps_the_batches_and_sequence_numbers_of_matching_events(loop):
     stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     reader, whole = BatchRecorder(filtered, loop), BatchRecorder(stream, loop)
@@ -55,7 +55,7 @@ def test_matching_events_are_sent_with_their_batch_and_numbers(loop):
     assert (filtered.name, filtered.source_id, filtered.last_sent_event_number) == ("events", "stream-1", 6)
 
 
-def test_equal_filters_share_one_feed(loop):
+def test_requests_with_equal_filters_share_one_filtered_stream(loop):
     stream, cache = stream_of(loop), filtered_feed_cache(loop)
     one = cache.get_feed(stream, [("source", "a"), ("source", "b")])
     assert cache.get_feed(stream, [("source", "b"), ("source", "a")]) is one
@@ -75,7 +75,7 @@ def test_rdf_is_parsed_once_for_all_filters(loop, monkeypatch):
     assert parsed == ["e1", "e2"]
 
 
-def test_new_filtered_feed_is_backfilled_from_history(loop):
+def test_new_filtered_stream_starts_with_the_matching_events_of_the_history(loop):
     stream = stream_of(loop)
     stream.accept_events([alarm("e1"), item("e2"), alarm("e3"), alarm("e4")], "us")
     loop.settle()
@@ -87,7 +87,7 @@ def test_new_filtered_feed_is_backfilled_from_history(loop):
     assert ids(join(filtered, "e2", None)[0]) == ["e3", "e4"], "a heartbeat may name a rejected event"
 
 
-def test_new_filtered_feed_includes_pending_events(loop):
+def test_new_filtered_stream_includes_matching_events_still_waiting_to_be_batched(loop):
     stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
     stream.accept_events([item("e0")], "us")
     loop.settle()
@@ -181,7 +181,7 @@ def test_no_heartbeat_is_created_without_listeners(loop):
     assert [entry.event.command for batch in reader.batches for entry in batch.entries] == ["Test-Connection"]
 
 
-def test_gap_marker_passes_every_filter(loop):
+def test_notice_of_lost_events_passes_every_filter(loop):
     stream = stream_of(loop)
     markers = [create_gap_marker(MissingEvents("ab", "", first, first), "s") for first in (1, 2)]
     stream.accept_events([item("e1"), markers[0]], "us")
@@ -194,7 +194,7 @@ def test_gap_marker_passes_every_filter(loop):
     assert reader.heard == [marker.event_id for marker in markers]
 
 
-def test_unused_filtered_feed_is_evicted_after_linger_time(loop):
+def test_filtered_stream_without_consumers_is_evicted_after_its_retention_time(loop):
     stream, cache = stream_of(loop), filtered_feed_cache(loop)
     one = cache.get_feed(stream, ALARM)
     end = one.add_batch_listener(lambda _: None)
@@ -214,7 +214,7 @@ def test_unused_filtered_feed_is_evicted_after_linger_time(loop):
     assert cache.get_feed(stream, ALARM) is not one
 
 
-def test_filter_beyond_limit_gets_503_unless_one_is_idle(loop):
+def test_new_filter_over_the_filter_limit_gets_503_unless_an_unused_one_can_be_evicted(loop):
     stream, cache = stream_of(loop), filtered_feed_cache(loop, selections=2)
     ends = [cache.get_feed(stream, [("source", name)]).add_batch_listener(lambda _: None) for name in "ab"]
     with pytest.raises(Overloaded, match=r"stream\.selections") as refused:
@@ -226,7 +226,7 @@ def test_filter_beyond_limit_gets_503_unless_one_is_idle(loop):
     assert len(cache) == 2
 
 
-def test_slow_filter_is_closed_and_refused_for_a_while(loop, monkeypatch):
+def test_filter_that_evaluates_too_slowly_is_closed_and_temporarily_refused(loop, monkeypatch):
 
     class Slow:
         def accepts_event(self, _):
@@ -254,7 +254,7 @@ def test_slow_filter_is_closed_and_refused_for_a_while(loop, monkeypatch):
     assert cache.get_feed(stream, [("ask", "x")]).closed is False
 
 
-def test_backfill_stops_at_time_limit_with_newest_events(loop, monkeypatch):
+def test_filtering_the_history_stops_at_its_time_limit_and_keeps_the_newest_events(loop, monkeypatch):
     stream = stream_of(loop)
     stream.accept_events([alarm(f"e{number}") for number in range(100)], "us")
     loop.settle()
@@ -270,7 +270,7 @@ def test_backfill_stops_at_time_limit_with_newest_events(loop, monkeypatch):
     assert kept == [f"e{number}" for number in range(94, 100)]
 
 
-def test_creating_filtered_feeds_is_rate_limited(loop, monkeypatch):
+def test_creating_many_differently_filtered_streams_is_rate_limited(loop, monkeypatch):
     stream = stream_of(loop)
     stream.accept_events([alarm(f"e{number}") for number in range(10)], "us")
     loop.settle()
@@ -293,7 +293,7 @@ def test_creating_filtered_feeds_is_rate_limited(loop, monkeypatch):
     assert cache.get_feed(stream, [("source", "one more")]).closed is False
 
 
-def test_filtered_feed_closes_with_its_stream(loop):
+def test_filtered_stream_closes_when_the_underlying_stream_closes(loop):
     stream, cache = stream_of(loop), filtered_feed_cache(loop)
     filtered = cache.get_feed(stream, ALARM)
     reader = BatchRecorder(filtered, loop)
@@ -305,7 +305,7 @@ def test_filtered_feed_closes_with_its_stream(loop):
     assert len(cache) == 1
 
 
-def test_filtered_feed_forwards_publish_and_send_time(loop):
+def test_filtered_stream_passes_published_events_and_send_durations_to_the_underlying_one(loop):
     stream = stream_of(loop)
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     asyncio.run(filtered.publish([item("e1")], "us"))
@@ -319,7 +319,7 @@ def test_invalid_filter_raises_malformed_request(loop):
         filtered_feed_cache(loop).get_feed(stream_of(loop), [("triple", "x")])
 
 
-def test_heartbeat_naming_rejected_event_is_a_valid_position(loop):
+def test_consumer_can_resume_from_a_heartbeat_that_refers_to_a_filtered_out_event(loop):
     stream, other = stream_of(loop, silence_s=10.0), stream_of(loop)
     reader = BatchRecorder(filtered_feed_cache(loop).get_feed(stream, ALARM), loop)
     for each in (stream, other):
@@ -351,7 +351,7 @@ def slow_down(monkeypatch, loop, seconds):
     monkeypatch.setattr(filters.UrlParameterFilter, "accepts_event", passes)
 
 
-def test_event_before_incomplete_backfill_is_unknown_position(loop, monkeypatch):
+def test_last_seen_id_older_than_the_filtered_part_of_the_history_is_unknown(loop, monkeypatch):
     slow_down(monkeypatch, loop, 0.3)
     stream = stream_of(loop)
     stream.accept_events([alarm("e1"), alarm("e2"), item("e3"), alarm("e4")], "us")
@@ -362,7 +362,9 @@ def test_event_before_incomplete_backfill_is_unknown_position(loop, monkeypatch)
     assert filtered.history.find_last_seen_event_number("e1") is None
 
 
-async def test_backfill_yields_to_event_loop_and_includes_new_events(monkeypatch):
+async def test_filtering_the_history_yields_to_the_event_loop_and_includes_events_added_meanwhile(
+    monkeypatch,
+):
     monkeypatch.setattr(filtered_feeds, "_HISTORY_BACKFILL_STEP_S", 0.0)  # one event per step
     loop = SteppedLoop()
     slow_down(monkeypatch, loop, 0.001)

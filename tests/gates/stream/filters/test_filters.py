@@ -44,7 +44,7 @@ def passes(*pairs, of=ITEM):
         ([("last-seen", "x"), ("source", "")], True),
     ],
 )
-def test_event_must_match_one_value_of_every_filter_kind(pairs, expected):
+def test_event_passes_only_if_it_matches_one_value_of_each_given_filter_parameter(pairs, expected):
     assert passes(*pairs) is expected
 
 
@@ -75,7 +75,7 @@ def test_filter_key_ignores_order_and_repetition(pairs, random):
     )
 
 
-def test_different_filters_have_different_keys():
+def test_different_filters_have_different_canonical_query_strings():
     keys = {
         parse_filter(pairs, LIMITS).canonical_query_string
         for pairs in (

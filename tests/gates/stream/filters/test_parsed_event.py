@@ -28,14 +28,14 @@ from triplewire.gates.stream.filters.parsed_event import MAX_PARSED_BODY_BYTES, 
         ("application/n-quads", b"<urn:a> <urn:b> <urn:c> <urn:g> ."),
     ],
 )
-def test_every_rdf_syntax_gives_same_quads_iris_and_store(syntax, body):
+def test_event_body_in_any_rdf_syntax_is_parsed_into_the_same_triple(syntax, body):
     event = ParsedEvent(item("e", body, syntax=syntax))
     assert [quad.predicate for quad in event.quads] == [NamedNode("urn:b")]
     assert event.iris == {"urn:a", "urn:b", "urn:c"}
     assert bool(event.body_as_rdf_store.query("ASK { <urn:a> <urn:b> <urn:c> }"))
 
 
-def test_iris_include_datatypes():
+def test_iris_collected_from_an_event_body_include_the_datatypes_of_literals():
     assert "urn:celsius" in ParsedEvent(item("e", b'<urn:a> <urn:b> "21"^^<urn:celsius> .')).iris
 
 
@@ -66,6 +66,6 @@ def test_body_is_parsed_lazily_and_once(monkeypatch):
     assert len(parsed) == 1
 
 
-def test_rdf_format_ignores_media_type_parameters():
+def test_rdf_format_lookup_ignores_media_type_parameters_and_gives_none_for_non_rdf():
     assert rdf_format("image/png") is None
     assert rdf_format("text/n3;x=y") is not None

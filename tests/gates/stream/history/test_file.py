@@ -51,7 +51,7 @@ def test_new_file_persists_its_source_id(tmp_path):
     assert read(path) == contents
 
 
-def test_torn_last_record_is_truncated_at_any_offset(tmp_path, caplog):
+def test_partly_written_last_record_is_cut_off_on_open_whatever_its_length(tmp_path, caplog):
     path = tmp_path / "events.items"
     two = len(write_entries(path, 1, 2))
     whole = write_entries(path, 3)
@@ -66,7 +66,7 @@ def test_torn_last_record_is_truncated_at_any_offset(tmp_path, caplog):
     assert "a torn record of 1 bytes was cut off" in caplog.text
 
 
-def test_trailing_zeros_are_truncated(tmp_path):
+def test_trailing_zero_bytes_are_cut_off_when_the_history_file_is_opened(tmp_path):
     """File systems can leave them after a power loss."""
     path = tmp_path / "events.items"
     whole = write_entries(path, 1)
@@ -87,7 +87,7 @@ def test_corrupt_file_is_backed_up_and_logged(tmp_path, caplog):
     assert f"is damaged at byte {one}" in caplog.text
 
 
-def test_foreign_file_is_backed_up_and_replaced(tmp_path):
+def test_file_in_an_unknown_format_is_backed_up_and_replaced_by_an_empty_history(tmp_path):
     path = tmp_path / "events.items"
     path.write_bytes(b"something else that stands here " * 10)
     assert read(path) == HistoryContents("other", [], 0)
@@ -105,7 +105,7 @@ def test_arbitrary_corruption_leaves_a_prefix_of_the_entries(tmp_path_factory, n
     assert read(path) == contents
 
 
-def test_failed_append_on_full_disk_leaves_no_entries(tmp_path, monkeypatch):
+def test_append_that_fails_on_a_full_disk_leaves_none_of_its_entries_in_the_file(tmp_path, monkeypatch):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(1)])
@@ -163,7 +163,7 @@ def test_rewrite_keeps_retained_and_newly_appended_entries(tmp_path):
     assert read(path) == HistoryContents("source-1", [entry(99), entry(100), entry(101), entry(102)], 102)
 
 
-def test_last_number_survives_rewrite_to_empty_file(tmp_path):
+def test_last_event_number_is_kept_when_the_file_is_rewritten_without_events(tmp_path):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(1000)])
@@ -172,7 +172,7 @@ def test_last_number_survives_rewrite_to_empty_file(tmp_path):
     assert read(path) == HistoryContents("source-1", [], 1000)
 
 
-def test_last_number_includes_unwritten_heartbeats(tmp_path):
+def test_rewritten_file_keeps_a_last_event_number_higher_than_its_last_stored_event(tmp_path):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(4)])
@@ -195,7 +195,7 @@ def test_append_is_a_single_write_call(tmp_path, monkeypatch):
     assert calls == [first - before, file.size_bytes - first]
 
 
-def test_failed_rewrite_leaves_file_unchanged_and_no_draft(tmp_path, monkeypatch):
+def test_failed_rewrite_leaves_the_history_file_unchanged_and_no_temporary_file(tmp_path, monkeypatch):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(1), entry(2)])

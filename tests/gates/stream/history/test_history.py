@@ -52,14 +52,14 @@ def test_replay_returns_events_after_id_up_to_limit(event_id, limit, expected):
     assert ids(history_of(5).select_events_to_replay(event_id, limit).entries) == expected
 
 
-def test_replay_stops_at_given_number():
+def test_replay_ends_at_the_given_last_event_number():
     history = history_of(5)
     assert ids(history.select_events_to_replay("e1", up_to=3).entries) == ["e2", "e3"]
     assert ids(history.select_events_to_replay(None, 1, up_to=3).entries) == ["e3"]
     assert ids(history.select_events_to_replay("e4", up_to=3).entries) == []
 
 
-def test_overlap_starts_replay_before_the_event():
+def test_replay_with_overlap_starts_that_many_seconds_before_the_last_seen_event():
     clock = Clock()
     history = history_of(5, clock, each_s=10.0)
     assert ids(history.select_events_to_replay("e4", overlap_s=0.0)) == ["e5"]
@@ -71,7 +71,7 @@ def test_overlap_starts_replay_before_the_event():
     assert len(history.select_events_to_replay("none", overlap_s=1.0)) == 5
 
 
-def test_available_overlap_is_limited_by_oldest_event():
+def test_seconds_of_history_available_before_an_event_end_at_the_oldest_retained_event():
     clock = Clock()
     history = history_of(5, clock, each_s=10.0, history_items=3)
     assert history.seconds_retained_before_event("e4", 5.0) == 5.0
@@ -80,7 +80,7 @@ def test_available_overlap_is_limited_by_oldest_event():
     assert history.seconds_retained_before_event("e1", 60.0) is None
 
 
-def test_overlap_can_be_relative_to_a_heartbeat():
+def test_replay_can_start_some_seconds_before_a_last_seen_heartbeat():
     clock = Clock()
     history = history_of(2, clock)
     clock.now += 5.0
@@ -95,7 +95,7 @@ def test_overlap_can_be_relative_to_a_heartbeat():
     assert history.seconds_retained_before_event("t", 4.0) == 4.0
 
 
-def test_entries_after_number_omit_evicted_events():
+def test_listing_events_after_a_sequence_number_omits_evicted_ones():
     history = history_of(5, history_items=3)
     assert ids(history.entries_after_event_number(4)) == ["e5"]
     assert ids(history.entries_after_event_number(0)) == ["e3", "e4", "e5"]
@@ -156,7 +156,7 @@ def test_heartbeats_are_numbered_but_not_retained():
     assert history.last_event_number == 4
 
 
-def test_recent_heartbeat_id_works_as_last_seen():
+def test_replay_after_a_recent_heartbeat_id_returns_only_later_events():
     history = history_of(2)
     history.add(
         [StreamEntry(3, create_command_event(HEARTBEAT_COMMAND, "t3"), 0.0), StreamEntry(4, item("e4"), 0.0)]
@@ -203,7 +203,7 @@ def test_replay_cache_is_cleared_when_history_changes():
     assert history._replay_batch_cache == {}
 
 
-def test_reused_id_refers_to_newer_event():
+def test_event_id_used_twice_resolves_to_the_newer_event():
     history = history_of(2, history_items=2)
     history.add([StreamEntry(3, item("e1"), 0.0)])
     history.add([StreamEntry(4, item("e4"), 0.0)])
@@ -211,7 +211,7 @@ def test_reused_id_refers_to_newer_event():
     assert ids(history.select_events_to_replay("e1").entries) == ["e4"]
 
 
-def test_restored_history_continues_numbering_within_limits():
+def test_restored_history_keeps_its_last_event_number_and_obeys_its_size_limit():
     copy = StreamHistory("events", StreamConfig(history_items=3))
     copy.restore_entries([*history_of(5)], 7)
     assert ids(copy.select_events_to_replay("none").entries) == ids(copy) == ["e3", "e4", "e5"]
@@ -221,14 +221,14 @@ def test_restored_history_continues_numbering_within_limits():
     assert (empty.first_event_number, empty.last_event_number) == (10, 9)
 
 
-def test_default_history_size_is_larger_for_overlay_streams():
+def test_default_history_size_is_larger_for_streams_replicated_between_relays():
     assert StreamConfig().max_history_events == 2048
     assert StreamConfig(overlay=True).max_history_events == 32_768
     assert StreamConfig(overlay=True, history_items=7).max_history_events == 7
     assert len(history_of(3000)) == 2048
 
 
-def test_protected_entries_are_retained_beyond_limits():
+def test_events_not_yet_marked_evictable_are_kept_beyond_count_size_and_age_limits():
     clock = Clock()
     size = len(encode_event(item("e1")))
     for bound in ({"history_items": 2}, {"history_bytes": 2 * size}, {"history_s": 1.0}):
@@ -249,7 +249,7 @@ def test_protected_entries_are_retained_beyond_limits():
             assert not history.exceeds_size_limits
 
 
-def test_last_evicted_number_ignores_gaps_in_numbering():
+def test_last_evicted_event_number_is_that_of_a_real_event_even_if_numbers_were_skipped():
     history = history_of(0, history_items=2)
     history.add([StreamEntry(3, item("e3"), 0.0), StreamEntry(7, item("e7"), 0.0)])
     assert history.last_evicted_event_number == 0
@@ -265,7 +265,7 @@ def test_lookup_by_id_returns_newest_entry():
     assert history.find_entry_by_event_id("e1") is None
 
 
-def test_newest_entries_and_recent_count_cover_retained_events():
+def test_listing_newest_events_and_counting_recent_ones_use_only_retained_events():
     clock = Clock()
     history = history_of(6, clock, each_s=10.0, history_items=4)
     assert ids(history.newest_entries(2)) == ["e5", "e6"]
@@ -279,7 +279,7 @@ def test_newest_entries_and_recent_count_cover_retained_events():
     ]
 
 
-def test_heartbeat_id_of_another_relay_resolves_to_named_event():
+def test_heartbeat_id_from_another_server_resolves_to_the_event_that_preceded_it():
     there, here = history_of(3), history_of(3)
     there.add([StreamEntry(4, create_gap_marker(MissingEvents("ab", "", 1, 2), "s"), 0.0)])
     sign = there.new_heartbeat_id()
@@ -298,7 +298,7 @@ def test_heartbeat_id_of_another_relay_resolves_to_named_event():
     )
 
 
-def test_away_omits_older_events_if_id_is_unknown():
+def test_replay_for_an_unknown_id_covers_only_the_seconds_that_the_consumer_was_away():
     clock = Clock()
     history = history_of(5, clock, each_s=10.0)
     assert ids(history.select_events_to_replay("x", away_s=20.0)) == ["e4", "e5"]
@@ -318,7 +318,7 @@ def test_evicted_entries_are_freed():
     assert len(history._number_by_event_id) == 10
 
 
-def test_paged_replay_returns_oldest_first_and_does_not_count_overlap():
+def test_paged_replay_returns_oldest_events_first_and_resent_ones_do_not_fill_the_page():
     clock = Clock()
     history = history_of(7, clock, each_s=1.0)
     assert ids(history.select_events_to_replay("x", max_events=3)) == ["e1", "e2", "e3"]

@@ -67,14 +67,14 @@ def test_restart_restores_events_source_id_and_numbering(path):
     reopened.close()
 
 
-def test_configured_source_id_overrides_file(path):
+def test_configured_source_id_overrides_the_one_stored_in_the_history_file(path):
     open_history(path).close()
     history = open_history(path, source_id="mine")
     assert history.source_id == "mine"
     history.close()
 
 
-def test_current_limits_apply_after_restart(path):
+def test_history_reopened_with_lower_count_or_age_limits_evicts_the_excess_events(path):
     history = open_history(path, clock=lambda: 1000.0)
     add(history, 1, 2, 3)
     history.close()
@@ -96,7 +96,7 @@ def test_numbering_continues_after_all_events_expired(path):
     history.close()
 
 
-def test_file_is_rewritten_at_twice_the_retained_size(path):
+def test_history_file_is_compacted_when_it_reaches_twice_the_size_of_its_retained_events(path):
     history = open_history(path, history_items=100)
 
     def is_small():

@@ -24,7 +24,7 @@ def path(tmp_path):
 
 
 @pytest.mark.parametrize("number", [0, 1, 2**40])
-def test_checkpoint_survives_close_and_crash(path, number):
+def test_saved_number_of_the_last_stored_event_is_read_back_after_close_or_crash(path, number):
     save_checkpoint(path, number)
     checkpoint = StoredEventsCheckpoint(path, "s urn:g", 2**41)
     assert checkpoint.last_stored_event_number == number
@@ -37,7 +37,7 @@ def test_checkpoint_survives_close_and_crash(path, number):
 
 
 @pytest.mark.parametrize(("whose", "last"), [("other urn:g", 100), ("s urn:h", 100), ("s urn:g", 4)])
-def test_checkpoint_of_other_stream_graph_or_history_is_reset(path, whose, last):
+def test_checkpoint_resets_to_zero_if_it_is_for_another_stream_or_graph_or_too_far_ahead(path, whose, last):
     save_checkpoint(path, 5)
     checkpoint = StoredEventsCheckpoint(path, whose, last)
     assert checkpoint.last_stored_event_number == 0

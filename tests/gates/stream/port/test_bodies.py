@@ -49,7 +49,7 @@ async def test_reading_pauses_while_buffer_is_full():
     assert transport.reading
 
 
-async def test_disconnect_before_end_raises_client_gone_after_buffered_chunks():
+async def test_body_cut_off_by_a_disconnect_yields_its_chunks_then_raises_client_disconnected():
     body = StreamingBody(Transport())
     body.add_chunk(b"a")
     body.end(disconnected=True)

@@ -45,7 +45,7 @@ class FakeBody:
     received_bytes = 0
 
 
-async def test_each_byte_is_charged_once():
+async def test_each_request_body_byte_counts_once_against_the_publishers_quota():
     accounts, body = FakeAccounts(), FakeBody()
     meter = RequestBodyQuotaMeter(accounts, "c", FakeConnection(), body)
     body.received_bytes = 100
@@ -71,13 +71,13 @@ async def test_publisher_over_quota_waits_unless_disconnected(monkeypatch):
     assert slept == [1, 1]
 
 
-async def test_client_without_limits_is_not_charged():
+async def test_bytes_of_a_client_without_quota_limits_are_not_counted():
     accounts = FakeAccounts(refusals=1000)
     async with asyncio.timeout(30):
         await RequestBodyQuotaMeter(accounts, "", FakeConnection(None), FakeBody()).charge_and_throttle(10)
     assert accounts.bytes == 0
 
 
-def test_fake_accounts_raise_too_many_requests():
+def test_fake_quota_accounts_raise_too_many_requests_when_set_to_refuse():
     with pytest.raises(TooManyRequests):
         FakeAccounts(refusals=1).charge_request("c", None)

@@ -59,7 +59,7 @@ def test_connection_beyond_total_limit_is_rejected():
     assert len(registry) == 2
 
 
-def test_socket_limit_applies_per_address():
+def test_connection_over_the_socket_limit_of_its_ip_address_is_rejected_but_others_are_not():
     registry = connections_of(address_sockets=1)
     first = FakeConnection()
     registry.add(first)

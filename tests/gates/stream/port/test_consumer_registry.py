@@ -13,7 +13,7 @@ from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
 from triplewire.gates.stream.port.consumer_registry import ConsumerRegistry, ConsumerTokenExpiryMonitor
 
 
-async def test_groups_exist_only_while_they_have_clients():
+async def test_group_of_stream_consumers_is_removed_when_its_last_client_disconnects():
     async with serving() as port:
         registry = port.server._consumers
         one, other = await port.follow(), await port.follow("/events/compressed")
@@ -33,7 +33,7 @@ async def test_groups_exist_only_while_they_have_clients():
         assert registry.consumer_count == 0
 
 
-async def test_feed_is_notified_of_its_consumer_count():
+async def test_stream_is_told_whenever_a_consumer_or_long_poll_connects_or_leaves():
     async with serving(select=FilteredFeedCache(StreamGateConfig(), LimitsConfig()).get_feed) as port:
         changes = []
         port.stream.adjust_consumer_count = changes.append

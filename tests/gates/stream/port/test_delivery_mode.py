@@ -66,7 +66,7 @@ def http_request(access, version="1.1", **headers):
         ),
     ],
 )
-def test_request_selects_expected_output_and_matching_head(make, key):
+def test_endpoint_and_request_headers_select_response_format_compression_and_chunking(make, key):
     mode = choose_delivery_mode(make())
     assert mode.response_encoding == key
     assert (b"Content-Encoding: deflate" in mode.response_head) is key.uses_deflate

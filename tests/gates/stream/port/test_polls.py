@@ -78,7 +78,7 @@ async def test_disconnected_poll_is_removed_and_expired_poll_gets_empty_response
     polls.stop_listening_to_feed()
 
 
-def test_empty_json_poll_returns_array_and_head_omits_body():
+def test_json_long_poll_without_events_returns_an_empty_array_and_head_request_has_no_body():
     assert build_poll_response(StreamEntryBatch("e", ()), json=True, gzip=False).endswith(b"\r\n\r\n[]")
     batch = StreamEntryBatch("e", (StreamEntry(1, item(1), 0.0),))
     assert build_poll_response(batch, json=False, gzip=False, head_only=True).endswith(b"\r\n\r\n")

@@ -88,7 +88,7 @@ async def test_connection_closes_after_connection_close_or_http_1_0():
             assert await asyncio.wait_for(client.reader.read(), 30) == b""
 
 
-async def test_input_from_consumer_is_discarded():
+async def test_bytes_sent_by_a_streaming_consumer_are_ignored_and_it_still_gets_events():
     async with serving() as port:
         consumer = await port.follow()
         consumer.writer.write(b"GET / HTTP/1.1\r\n\r\n" * 1000)

@@ -87,7 +87,7 @@ async def test_oversized_body_gets_413_before_it_is_complete():
         assert await client.head() == 413
 
 
-async def test_expect_100_continue_is_honored():
+async def test_publish_with_expect_100_continue_gets_100_and_then_200():
     async with serving() as port:
         client = await port.connect()
         body = encode_event(item(1))
@@ -133,7 +133,7 @@ async def test_continuous_publish_accepts_events_as_they_arrive(media_type, wire
         assert [entry.event.event_id for entry in port.stream.history] == ["0", "1", "2"]
 
 
-async def test_invalid_event_ends_continuous_publish_after_earlier_events():
+async def test_invalid_event_ends_a_streaming_publish_with_400_but_earlier_events_are_kept():
     async with serving() as port:
         client = await port.connect()
         headers = ("Content-Type: application/ztreamy-stream", "Transfer-Encoding: chunked")
@@ -167,7 +167,7 @@ async def test_publishing_to_closed_stream_gets_404():
         assert await port.post([item(1)]) == 404
 
 
-def test_body_budget_admits_one_oversized_body_and_rejects_more():
+def test_memory_budget_admits_one_oversized_request_body_but_no_other_alongside_it():
     budget = PublishBodyMemoryBudget(100)
     budget.reserve(150)
     with pytest.raises(Overloaded):
@@ -178,7 +178,7 @@ def test_body_budget_admits_one_oversized_body_and_rejects_more():
     assert budget.reserved_bytes == 100
 
 
-async def test_refused_request_does_not_release_the_budget_of_others():
+async def test_refused_publish_does_not_free_body_memory_reserved_by_other_requests():
     async with serving(limits={"bodies_bytes": 1000}) as port:
         pending = await port.connect()
         await pending.ask("POST", "/events/publish", f"Content-Type: {JSON}", "Content-Length: 2000")

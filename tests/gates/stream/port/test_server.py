@@ -105,7 +105,7 @@ async def test_reconnecting_consumer_gets_missed_events_then_live_events(access)
             assert consumer.nothing_more()
 
 
-async def test_pending_event_seen_on_priority_is_not_sent_again():
+async def test_consumer_resuming_from_an_event_in_the_unsent_batch_gets_only_later_events():
     async with serving({"window_s": 60, "window_most_s": 60}) as port:
         await port.publish(1)
         await until(lambda: port.stream.last_sent_event_number)
@@ -130,7 +130,7 @@ async def test_priority_endpoint_has_no_batching_delay():
         assert port.stream.last_sent_event_number == 1
 
 
-async def test_ldjson_is_served_plain_and_compressed():
+async def test_line_delimited_json_has_the_same_events_plain_and_compressed():
     async with serving() as port:
         plain = await port.follow("/events/stream", "Accept: application/x-ldjson")
         compressed = await port.follow("/events/compressed", "Accept: application/x-ldjson")
@@ -201,7 +201,7 @@ async def test_long_poll_pages_through_large_history(monkeypatch):
         assert [each.event_id for each in EventReader().feed(await client.body())] == ["3", "4", "5"]
 
 
-async def test_filter_is_prepared_before_feed_is_selected():
+async def test_filtered_stream_is_prepared_before_it_is_looked_up_for_a_request():
     asked = []
 
     def select(feed, conditions):
@@ -222,7 +222,7 @@ async def test_filter_is_prepared_before_feed_is_selected():
             asked.clear()
 
 
-async def test_non_blocking_poll_returns_empty_response():
+async def test_non_blocking_long_poll_without_events_returns_an_empty_response():
     async with serving() as port:
         client = await port.connect()
         path = "/events/long-polling?past-events-limit=5&non-blocking=1"
@@ -317,7 +317,7 @@ async def test_connection_over_socket_limit_gets_503():
         assert await client.head() == 503
 
 
-async def test_idle_connections_are_aborted_but_consumers_stay():
+async def test_idle_connections_time_out_but_streaming_consumers_stay_connected():
     async with serving(gate={"header_timeout_s": 40, "keep_alive_s": 40}) as port:
         silent = await port.connect()
         idle = await port.request("GET", "/")
@@ -383,7 +383,7 @@ class FixedTokenAuthority:
 @pytest.mark.parametrize(
     ("token", "status"), [("all", 200), ("other", 403), ("query", 403), ("wrong", 401), ("", 401)]
 )
-async def test_token_scopes_and_stream_rights_are_enforced(token, status):
+async def test_stream_request_gets_401_without_a_valid_token_and_403_without_scope_or_rights(token, status):
     async with serving(authority=FixedTokenAuthority()) as port:
         header = f"Authorization: Bearer {token}" if token else "X-No: token"
         for path in ("stream", "priority", "long-polling?non-blocking=1"):

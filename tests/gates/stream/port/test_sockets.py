@@ -20,7 +20,7 @@ def test_all_addresses_of_a_host_get_the_same_port():
     close_all(sockets)
 
 
-def test_shared_port_can_be_bound_only_with_shared_flag():
+def test_port_bound_as_shared_can_be_bound_again_only_by_another_shared_socket():
     (held,) = bind_sockets("127.0.0.1", 0, shared=True)
     worker = bind_socket(held.family, held.getsockname(), shared=True)
     worker.listen()

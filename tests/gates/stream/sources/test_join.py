@@ -28,7 +28,7 @@ def configured_filter(**settings):
     return build_configured_filter("f", StreamConfig(kind="filter", of=("events",), **settings), LIMITS)
 
 
-async def test_join_forwards_new_events_of_all_inputs_in_order():
+async def test_merged_stream_forwards_new_events_of_all_input_streams_in_order():
     one, other = (open_memory_stream(name, window_s=30.0, window_most_s=30.0) for name in "ab")
     joined = open_memory_stream("both")
     one.accept_events([item("old")], "us")
@@ -54,7 +54,7 @@ async def test_event_in_two_inputs_is_forwarded_once():
     assert sorted(history_ids(joined)) == ["end", "same"]
 
 
-async def test_cyclic_joins_do_not_loop_events():
+async def test_two_streams_that_merge_each_other_accept_each_event_only_once():
     one, other = open_memory_stream("a", history_items=1), open_memory_stream("b", history_items=1)
     there, back = (
         MergedStreamsSource(other, [one], configured_filter()),
@@ -68,7 +68,7 @@ async def test_cyclic_joins_do_not_loop_events():
     assert (one.event_counters.taken, other.event_counters.taken) == (3, 3)
 
 
-async def test_filter_stream_applies_conditions_and_stateful_plugin():
+async def test_filtered_stream_passes_only_events_accepted_by_its_conditions_and_python_plugin():
     module = types.ModuleType("filters_for_a_test")
 
     class EachSourceOnce:
@@ -103,7 +103,7 @@ async def test_filter_stream_applies_conditions_and_stateful_plugin():
     assert history_ids(alarms) == ["e2", "e4"]
 
 
-async def test_evicted_events_are_counted_and_replaced_by_gap_marker():
+async def test_events_evicted_before_merging_are_counted_and_replaced_by_a_lost_events_notice():
     one, joined = open_memory_stream("a", history_items=2), open_memory_stream("b")
     source = MergedStreamsSource(joined, [one], configured_filter(only=("event-type=none", "source=src-1")))
     before = time.time()
@@ -120,7 +120,7 @@ async def test_evicted_events_are_counted_and_replaced_by_gap_marker():
     assert marker.source_id == joined.source_id
 
 
-async def test_gap_marker_passes_filter_stream():
+async def test_notice_of_lost_events_is_forwarded_even_if_it_does_not_match_the_filter():
     news, some = open_memory_stream("a"), open_memory_stream("b")
     marker = create_gap_marker(MissingEvents("ab", "them", 1, 2), news.source_id)
     async with run_background_task(
@@ -131,7 +131,7 @@ async def test_gap_marker_passes_filter_stream():
     assert history_ids(some) == [marker.event_id, "e2"]
 
 
-async def test_join_ends_after_forwarding_last_events_of_inputs():
+async def test_merging_ends_after_forwarding_the_last_events_of_its_closed_input_streams():
     one, joined = open_memory_stream("a"), open_memory_stream("b")
     source = asyncio.create_task(MergedStreamsSource(joined, [one], configured_filter()).run())
     await asyncio.sleep(0)

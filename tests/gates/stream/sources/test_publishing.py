@@ -18,7 +18,7 @@ from triplewire.gates.stream.sources.publishing import publish_with_retry
 from triplewire.gates.stream.stream import open_stream
 
 
-async def test_overloaded_stream_is_retried_and_rejected_event_is_skipped():
+async def test_publishing_retries_while_the_stream_is_overloaded_and_skips_an_invalid_event():
     target, busy = open_memory_stream(), [3]
 
     class Behind:
@@ -35,7 +35,9 @@ async def test_overloaded_stream_is_retried_and_rejected_event_is_skipped():
     assert history_ids(target) == ["e1", "e3"]
 
 
-async def test_full_disk_is_retried_and_logged_once(tmp_path, monkeypatch, caplog):
+async def test_publishing_is_retried_while_the_disk_is_full_and_the_error_is_logged_once(
+    tmp_path, monkeypatch, caplog
+):
     monkeypatch.setattr(joined_source, "_STORE_ERROR_RETRY_S", 0.001)
     write, left = os.write, [20]
 
@@ -54,7 +56,7 @@ async def test_full_disk_is_retried_and_logged_once(tmp_path, monkeypatch, caplo
     target.close()
 
 
-async def test_retrying_stops_when_stream_closes(tmp_path, monkeypatch):
+async def test_retrying_a_failed_publish_stops_when_the_stream_closes(tmp_path, monkeypatch):
     monkeypatch.setattr(joined_source, "_STORE_ERROR_RETRY_S", 0.001)
     config = StreamConfig(keep=True)
     target = open_stream("events", config, asyncio.get_running_loop(), folder=tmp_path, heartbeat_after_s=0.0)

@@ -34,7 +34,7 @@ async def test_reader_yields_all_events_in_order_until_stream_ends():
     assert reader.missed_event_count == 0
 
 
-async def test_batches_are_limited_and_count_as_backlog_until_next_request():
+async def test_reader_limits_batch_size_and_counts_a_batch_as_unread_until_the_next_is_requested():
     stream = open_memory_stream()
     stream.accept_events([item(f"e{number}") for number in range(5)], "us")
     reader = HistoryReader(stream, 0)
@@ -56,7 +56,7 @@ async def test_evicted_events_are_counted_as_missed():
     await batches.aclose()
 
 
-async def test_reader_skips_heartbeats_without_backlog():
+async def test_reader_skips_heartbeats_and_does_not_count_them_as_unread():
     stream = open_memory_stream(silence_s=0.02)
     reader, received = HistoryReader(stream, 0), []
     task = asyncio.create_task(collected(reader, received))
@@ -69,7 +69,7 @@ async def test_reader_skips_heartbeats_without_backlog():
     assert reader.unread_event_count == 0
 
 
-async def test_heartbeat_numbers_are_not_counted_as_missed():
+async def test_sequence_numbers_used_by_heartbeats_are_not_counted_as_missed_events():
     stream = open_memory_stream()
     reader = HistoryReader(stream, 0)
     for name in ("e1", "e2"):

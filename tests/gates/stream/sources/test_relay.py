@@ -95,7 +95,7 @@ async def test_relay_resumes_after_last_event_in_its_history():
     assert history_ids(local) == ["e1", "e2", "e3"]
 
 
-async def test_upstream_gap_marker_is_forwarded_and_logged(caplog):
+async def test_upstream_notice_of_lost_events_is_forwarded_and_logged(caplog):
     upstream = open_memory_stream("events")
     async with served(upstream) as (url, server):
         local, relay = relay_of(f"{url}/events")
@@ -110,7 +110,7 @@ async def test_upstream_gap_marker_is_forwarded_and_logged(caplog):
     assert "(chain='00ff', publisher='us', first=3, last=4)" in caplog.text
 
 
-async def test_relay_behind_tracker_requests_overlap():
+async def test_relay_using_a_discovery_server_also_requests_events_before_its_last_seen_one():
     upstream = open_memory_stream("events")
     upstream.accept_events([item("e0"), item("other"), item("e1")], "us")
     async with served(upstream) as (url, _):
@@ -128,7 +128,7 @@ async def test_relay_behind_tracker_requests_overlap():
     )
 
 
-async def test_overlap_is_limited_to_span_of_local_history():
+async def test_relay_requests_no_more_seconds_of_past_events_than_its_own_history_covers():
     now = time.time()
     entries = [StreamEntry(n + 1, item(f"e{n}"), now - 10.0 + n / 100) for n in range(1000)]
     upstream = open_memory_stream("events")
@@ -144,7 +144,7 @@ async def test_overlap_is_limited_to_span_of_local_history():
     assert local.event_counters.taken == 2
 
 
-async def test_cyclic_relays_do_not_loop_events():
+async def test_two_relays_that_mirror_each_other_accept_each_event_only_once():
     async with contextlib.AsyncExitStack() as stack:
         # Each stream needs the other's port, which is known only after its server starts.
         one = open_memory_stream("one", kind="relay", history_items=1)
@@ -189,7 +189,7 @@ async def test_unavailable_upstream_is_retried_and_reported(url):
             assert not task.done()
 
 
-async def test_gap_marker_is_inserted_if_upstream_evicted_events():
+async def test_relay_inserts_a_lost_events_notice_if_upstream_evicted_events_it_had_not_received():
     started_at = time.time()
     upstream = open_memory_stream("events", history_items=2)
     async with served(upstream) as (url, server):
@@ -212,7 +212,7 @@ async def test_gap_marker_is_inserted_if_upstream_evicted_events():
 
 
 @pytest.mark.parametrize("waited_s", [0, 600])
-async def test_gap_marker_after_restart_starts_at_last_publication_time(waited_s):
+async def test_lost_events_notice_after_restart_starts_at_the_time_of_the_last_received_event(waited_s):
     started_at = time.time()
     upstream = open_memory_stream("events", history_items=2)
     upstream.accept_events([item(f"x{number}") for number in range(9)], "us")

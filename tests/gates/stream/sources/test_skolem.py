@@ -24,7 +24,7 @@ def triples(text):
     return pyoxigraph.Dataset(pyoxigraph.parse(text, format=RdfFormat.N_TRIPLES))
 
 
-def test_same_event_gets_same_iris_and_other_event_different_ones():
+def test_blank_nodes_get_the_same_iris_for_the_same_event_and_different_ones_for_another():
     assert read() != read()
     named = skolemize(read(), "1 e1")
     assert named == skolemize(read(), "1 e1")

@@ -39,7 +39,7 @@ def items(stream):
     return [entry.event for entry in stream.history]
 
 
-async def test_each_notification_becomes_one_event(broker):
+async def test_each_subscription_notification_becomes_one_stream_event(broker):
     stream = open_memory_stream("answers")
     source = SparqlSubscriptionSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
     await broker.scheduler.submit(put(1))
@@ -81,7 +81,7 @@ async def test_construct_changes_become_removed_and_added_turtle_events(broker):
     assert len(set(history_ids(stream))) == 5
 
 
-async def test_select_with_triple_variable_names_is_not_treated_as_graph(broker):
+async def test_select_of_subject_predicate_object_is_published_as_json_results_not_as_rdf(broker):
     stream = open_memory_stream("rows")
     query = Query("SELECT ?subject ?predicate ?object { ?subject ?predicate ?object }")
     async with run_background_task(
@@ -105,7 +105,7 @@ async def test_failing_subscription_is_retried_and_reported(broker):
     assert source.successful_subscribe_count == 0
 
 
-async def test_ended_subscription_is_recreated_with_initial_results(broker):
+async def test_subscription_ended_by_an_error_is_recreated_and_publishes_its_full_results_again(broker):
     stream = open_memory_stream("answers")
     source = SparqlSubscriptionSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
     async with run_background_task(source.run()):
@@ -118,7 +118,7 @@ async def test_ended_subscription_is_recreated_with_initial_results(broker):
     assert [each.event_type for each in items(stream)] == ["first", "first"]
 
 
-async def test_canceling_source_unsubscribes(broker):
+async def test_cancelling_the_task_that_publishes_query_results_ends_its_subscription(broker):
     stream = open_memory_stream("answers")
     async with run_background_task(
         SparqlSubscriptionSource(stream, Query(VALUES), broker.scheduler, LimitsConfig()).run()
@@ -128,7 +128,7 @@ async def test_canceling_source_unsubscribes(broker):
     assert broker.scheduler.subscriber_count == 0
 
 
-def test_query_is_loaded_from_jsap_with_setting_overrides(tmp_path):
+def test_query_is_loaded_from_a_jsap_file_and_settings_override_its_bindings_and_graphs(tmp_path):
     profile = tmp_path / "p.jsap"
     profile.write_text(
         json.dumps(

@@ -87,7 +87,7 @@ async def test_events_are_stored_in_batched_updates():
     assert {(write.graph, write.operation.name) for write in writes.texts} == {(GRAPH, "MERGE")}
 
 
-async def test_publisher_gets_503_while_backlog_is_full():
+async def test_publisher_gets_503_while_too_many_events_wait_to_be_stored():
     writes = FakeWriter()
     writes.gate.clear()
     feed = store_sink(writes, history_items=3000)
@@ -103,7 +103,7 @@ async def test_publisher_gets_503_while_backlog_is_full():
         await until(lambda: feed.stored_event_count == MAX_UNSTORED_EVENTS + 1)
 
 
-async def test_backlog_limit_is_half_of_small_history():
+async def test_publishing_is_refused_once_unstored_events_fill_half_of_a_small_history():
     writes = FakeWriter()
     writes.gate.clear()
     feed = store_sink(writes, history_items=10)
@@ -161,7 +161,7 @@ async def test_events_evicted_before_storing_are_counted_as_missed():
     assert (feed.missed_event_count, feed.stored_event_count) == (3, 2)
 
 
-async def test_overloaded_store_is_retried_and_rejected_event_is_skipped():
+async def test_write_to_an_overloaded_store_is_retried_and_an_event_it_rejects_is_skipped():
     writes = FakeWriter()
     feed = store_sink(writes)
     writes.failures = [Overloaded("later"), EngineError("no"), EngineError("not the first")]
@@ -182,7 +182,7 @@ async def test_large_event_is_stored_completely():
     assert writes.texts[0].triples.count("\n") == 2000
 
 
-async def test_sink_ends_after_storing_last_event():
+async def test_storing_task_ends_after_writing_the_last_event_of_a_closed_stream():
     writes = FakeWriter()
     feed = store_sink(writes)
     task = asyncio.create_task(feed.run())
@@ -220,7 +220,7 @@ def body(number):
     return b"<urn:%d> <urn:p> [ <urn:v> %d ] ." % (number, number)
 
 
-async def test_backlog_is_stored_once_after_restart(tmp_path):
+async def test_events_left_unstored_by_a_crash_are_stored_exactly_once_after_restart(tmp_path):
     writes = FakeWriter()
     before = PersistentSink(tmp_path, writes)
     await before.feed.publish([item("e1", body(1))], "us")
@@ -239,7 +239,7 @@ async def test_backlog_is_stored_once_after_restart(tmp_path):
     assert [write.triples.count("<urn:p>") for write in writes.texts] == [1, 2]
 
 
-async def test_backlog_beyond_history_limit_is_stored_after_restart(tmp_path):
+async def test_unstored_events_beyond_the_history_limit_are_all_stored_after_restart(tmp_path):
     writes = FakeWriter()
     before = PersistentSink(tmp_path, writes, history_items=10)
     await before.feed.publish([item("e0", body(0))], "us")
@@ -269,7 +269,7 @@ async def test_storing_events_again_does_not_duplicate_blank_nodes(tmp_path):
         await broker.scheduler.close()
 
 
-async def test_checkpoint_does_not_advance_if_store_is_overloaded_at_shutdown(tmp_path):
+async def test_event_left_unstored_by_an_overloaded_store_at_shutdown_is_stored_after_restart(tmp_path):
     writes = FakeWriter()
     writes.failures = [Overloaded("later")] * 1000
     before = PersistentSink(tmp_path, writes)

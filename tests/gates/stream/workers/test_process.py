@@ -31,7 +31,7 @@ class FakeChannel:
     write_buffer_bytes = 0
 
 
-async def test_worker_is_healthy_during_startup_and_while_it_reports():
+async def test_worker_counts_as_healthy_during_startup_and_while_it_sends_messages():
     worker = WorkerProcess(FakeSupervisor(), 0, WorkerQuotaLedger(Quotas(LimitsConfig())))
     now = worker.started_at
     assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S + 1) is None
@@ -58,7 +58,7 @@ async def test_silent_stalled_or_backlogged_worker_is_unhealthy():
     assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S) is not None
 
 
-async def test_send_time_and_channel_loss_reach_supervisor():
+async def test_supervisor_is_told_of_a_workers_send_durations_and_of_its_lost_connection():
     owner = FakeSupervisor()
     worker = WorkerProcess(owner, 0, WorkerQuotaLedger(Quotas(LimitsConfig())))
     worker._on_message(BatchSendTimeReport("e", 0.1))

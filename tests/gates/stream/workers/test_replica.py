@@ -100,7 +100,7 @@ def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  #
     asyncio.run(run())
 
 
-async def test_copy_forwards_publish_and_send_time_to_main_process():
+async def test_workers_copy_of_a_stream_forwards_publishes_and_send_durations_to_the_main_process():
     stream = open_stream("events", StreamConfig(), asyncio.get_running_loop())
     main = FakeMainProcess()
     copy = WorkerFeed(build_stream_opened_message("events", stream), main, main)

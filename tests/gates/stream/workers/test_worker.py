@@ -25,7 +25,7 @@ class FakeMainProcess:
         return Access(what.token or "", expires_at=100.0)
 
 
-async def test_access_is_cached_until_expiry_or_invalidation():
+async def test_worker_caches_a_verified_token_until_it_expires_or_permissions_change():
     now, main, changed = 50.0, FakeMainProcess(), []
     authority = MainProcessAuthenticatorProxy(main, now=lambda: now)
     authority.add_permission_change_listener(lambda: changed.append(1))
@@ -41,7 +41,7 @@ async def test_access_is_cached_until_expiry_or_invalidation():
     assert main.asked == 2
 
 
-async def test_rejected_stale_and_excess_tokens_are_not_cached():
+async def test_token_cache_omits_rejected_or_concurrently_invalidated_tokens_and_evicts_the_oldest():
     main = FakeMainProcess()
     main.authority = authority = MainProcessAuthenticatorProxy(main, max_tokens=2, now=lambda: 0.0)
     with pytest.raises(Unauthorized):

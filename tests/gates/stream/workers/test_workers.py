@@ -63,7 +63,7 @@ async def test_all_workers_deliver_all_events():
             assert consumer.nothing_more()
 
 
-async def test_worker_directory_links_to_trackers():
+async def test_list_of_streams_served_by_a_worker_links_to_the_relay_discovery_servers():
     trackers = ["http://t.example:8003"]
     async with working(1, stream={"overlay": True}, trackers=trackers) as port:
         client = await port.request("GET", "/streams", "Accept: application/ld+json")
@@ -71,7 +71,7 @@ async def test_worker_directory_links_to_trackers():
         assert reported["tw:tracker"] == [{"@id": "http://t.example:8003/#events"}]
 
 
-async def test_feed_counts_consumers_of_all_workers():
+async def test_streams_consumer_count_includes_the_consumers_of_all_worker_processes():
     async with working() as port:
         changes = [1]  # the workers' copies
         port.stream.adjust_consumer_count = changes.append
@@ -176,7 +176,7 @@ async def _publish_with_retry(port):
             await asyncio.sleep(0.05)
 
 
-async def test_errors_of_main_process_reach_workers_client():
+async def test_publish_rejected_by_the_main_process_returns_its_error_status_through_the_worker():
     async with working(1) as port:
         assert await port.post(b"nonsense") == 400
         assert await port.post([item(1)], "/none/publish") == 404
@@ -242,7 +242,7 @@ async def test_workers_validate_tokens_once_and_again_after_revocation():
         assert (await port.request("GET", "/events/stream", "Authorization: Bearer t1")).status == 401
 
 
-async def test_worker_enforces_its_share_of_consumer_limit():
+async def test_worker_returns_503_beyond_its_share_of_the_consumer_limit():
     async with working(1, gate={"consumers": 2}) as port:
         for _ in range(2):
             await port.follow()
