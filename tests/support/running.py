@@ -39,11 +39,17 @@ class RunningBroker(RunningProgram):
     streams_tls: str = ""
 
     @classmethod
-    def start(cls, *arguments: str, env: dict[str, str] | None = None, memory: bool = True) -> RunningBroker:
+    def start(
+        cls,
+        *arguments: str,
+        env: dict[str, str] | None = None,
+        memory: bool = True,
+        executable: str | None = None,
+    ) -> RunningBroker:
         """Start the broker and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
         command = ["--http-port", "0", "--ws-port", "0", "--stream-port", "0", "--set", "tls.stream_port=0"]
         command += ["--memory", *arguments] if memory else [*arguments]
-        found = start_program("serve", *command, env=env)
+        found = start_program("serve", *command, env=env, executable=executable)
         http, ws, https, wss, streams, streams_tls = (
             next((m.group(1) for line in found.lines if (m := re.search(pattern, line))), "")
             for pattern in (

@@ -22,13 +22,19 @@ class StartedProgram(NamedTuple):
     lines: list[str]
 
 
-def start_program(name: str, *arguments: str, env: dict[str, str] | None = None) -> StartedProgram:
-    """Start `triplewire NAME ...` and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
+def start_program(
+    name: str, *arguments: str, env: dict[str, str] | None = None, executable: str | None = None
+) -> StartedProgram:
+    """Start `triplewire NAME ...` and wait until it is ready. If it exits instead, raise RuntimeError with its output.
+
+    `executable` is the path of a `triplewire` script to run, instead of a fork of the preloaded process.
+    """
+    command = [executable] if executable else [sys.executable, "-P", "-m", "triplewire.clients"]
     log = tempfile.NamedTemporaryFile(  # noqa: SIM115 - it outlives this function
         mode="w", suffix=".log", prefix="triplewire-", delete=False
     )
     process = preloaded.Popen(
-        [sys.executable, "-P", "-m", "triplewire.clients", name, *arguments],
+        [*command, name, *arguments],
         stdout=subprocess.PIPE,
         stderr=log,
         text=True,

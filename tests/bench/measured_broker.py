@@ -1,0 +1,124 @@
+"""Broker processes whose CPU time is measured, including that of their reader processes.
+
+`TRIPLEWIRE_BENCH_BASELINE` may name the `triplewire` script of another installation, which is then measured in the same run.
+"""
+
+from __future__ import annotations
+
+import os
+import sysconfig
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from http.client import HTTPConnection
+from pathlib import Path
+
+import psutil
+from bench.fanout.processes import cpu_s
+from prometheus_client.parser import text_string_to_metric_families
+from support.running import RunningBroker
+from support.subscriber import Subscriber
+
+TIMEOUT_S = 300
+
+
+class MeasuredBroker:
+    """In-memory broker process with one persistent HTTP connection."""
+
+    def __init__(self, name: str, executable: str) -> None:
+        self.name = name
+        self._running = RunningBroker.start("--set=websocket.ping_interval_s=0", executable=executable)
+        self._pid = self._running.process.pid
+        self._connection = HTTPConnection(self._running.http.removeprefix("http://"), timeout=TIMEOUT_S)
+        self._last_request_at = 0.0
+
+    def close(self) -> None:
+        self._connection.close()
+        self._running.stop()
+
+    def get(self, path: str) -> bytes:
+        return self._request("GET", path, None, {})
+
+    def update(self, text: str) -> None:
+        self._request("POST", "/update", text.encode(), {"Content-Type": "application/sparql-update"})
+
+    def query(self, text: str) -> bytes:
+        """Return a query's solutions as JSON, or its triples as N-Triples."""
+        headers = {
+            "Content-Type": "application/sparql-query",
+            "Accept": "application/sparql-results+json, application/n-triples",
+        }
+        return self._request("POST", "/query", text.encode(), headers)
+
+    def _request(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> bytes:
+        if time.monotonic() - self._last_request_at > 2:
+            self._connection.close()  # reconnect, because the broker closes idle connections
+        self._connection.request(method, path, body, headers)
+        response = self._connection.getresponse()
+        content = response.read()
+        self._last_request_at = time.monotonic()
+        assert response.status < 300, content
+        return content
+
+    def connect_subscriber(self) -> Subscriber:
+        """Open a WebSocket that buffers without limit, so that the broker never has to coalesce notifications."""
+        return Subscriber(self._running.ws, compression=None, max_queue=None, open_timeout=TIMEOUT_S)
+
+    def count_strategies(self) -> dict[str, int]:
+        """Return the number of SPUs for each evaluation strategy in use, by its label in /metrics."""
+        return {
+            sample.labels["followed"]: int(sample.value)
+            for family in text_string_to_metric_families(self.get("/metrics").decode())
+            for sample in family.samples
+            if family.type == "gauge" and "followed" in sample.labels and sample.value
+        }
+
+    def read_resident_mb(self) -> float:
+        """Return the resident memory of the broker's main process."""
+        return psutil.Process(self._pid).memory_info().rss / 2**20
+
+    def read_cpu_ms_when_idle(self) -> float:
+        """Wait until the broker has finished its work, also in the background, and return its CPU time so far.
+
+        The time of running processes is exact. Linux reports that of exited children in ticks of 10 ms.
+        """
+        deadline, previous_ms = time.monotonic() + TIMEOUT_S, None
+        while time.monotonic() < deadline:
+            current_ms = None
+            with suppress(OSError, psutil.NoSuchProcess):  # a thread or reader process has just exited
+                current_ms = _read_idle_cpu_ms(self._pid)
+            if current_ms is None:
+                time.sleep(0.001)
+            elif current_ms == previous_ms:
+                return current_ms
+            previous_ms = current_ms
+        raise TimeoutError(f"the {self.name} broker did not become idle")
+
+
+def _read_idle_cpu_ms(root_pid: int) -> float | None:
+    """Return the CPU time of a process and its descendants, or None if one of their threads is runnable."""
+    total_s, pids = 0.0, [root_pid]
+    while pids:
+        pid = pids.pop()
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            if (thread / "stat").read_bytes().rpartition(b") ")[2].startswith((b"R", b"D")):
+                return None
+            pids += map(int, (thread / "children").read_bytes().split())
+        times = psutil.Process(pid).cpu_times()
+        total_s += cpu_s([pid]) + times.children_user + times.children_system
+    return total_s * 1000
+
+
+@contextmanager
+def start_brokers() -> Iterator[list[MeasuredBroker]]:
+    """Start the broker of this installation and, second, that of the baseline if there is one."""
+    executables = {
+        "current": str(Path(sysconfig.get_path("scripts"), "triplewire")),
+        "baseline": os.environ.get("TRIPLEWIRE_BENCH_BASELINE"),
+    }
+    with ExitStack() as stack:
+        yield [
+            stack.enter_context(closing(MeasuredBroker(name, path)))
+            for name, path in executables.items()
+            if path
+        ]
