@@ -29,7 +29,7 @@ _LOGIN_HINT = "; give --identity NAME, which `triplewire login` registers, or --
 _SERVER_COMMANDS_PACKAGE = "triplewire.broker.server.commands"
 
 COMMANDS_BY_HELP_SECTION = {
-    "Servers": {
+    "Server commands": {
         "serve": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.serve", "Run a broker"),
         "relay": LazyCommand(
             f"{_SERVER_COMMANDS_PACKAGE}.relay", "Serve streams of other brokers and relays"
@@ -37,37 +37,40 @@ COMMANDS_BY_HELP_SECTION = {
         "tracker": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.serve", "Connect relays with each other"),
         "config": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.config", "Print the settings"),
     },
-    "Data": {
+    "Data commands": {
         "query": LazyCommand(".query", "Evaluate a SPARQL query"),
         "update": LazyCommand(".query", "Execute a SPARQL update"),
         "subscribe": LazyCommand(".subscribe", "Print changes in the results of a query"),
         "load": LazyCommand(".load", "Load RDF files"),
+        "import": LazyCommand(
+            ".history.load", "Map CSV, JSON or Parquet files to RDF, and load them", "load"
+        ),
         "explain": LazyCommand(".query", "Show what a subscription to a query costs"),
     },
-    "Streams": {
+    "Stream commands": {
         "publish": LazyCommand(".streams.publish", "Publish events to a stream"),
         "consume": LazyCommand(".streams.consume", "Print the events of a stream"),
         "mirror": LazyCommand(".streams.mirror", "Copy a stream to another server"),
     },
-    "History": {
+    "History commands": {
         "journal": LazyCommand(
             f"{_SERVER_COMMANDS_PACKAGE}.journal", "Verify, print, restore and back up a journal"
         ),
-        "history": LazyCommand(".history.history", "Import sensor files, archive and query changes"),
+        "history": LazyCommand(".history.history", "Archive and query changes, and prepare imports"),
     },
-    "Access": {
+    "Security commands": {
         "register": LazyCommand(".login", "Register a client"),
         "login": LazyCommand(".login", "Get a token"),
         "logout": LazyCommand(".login", "Revoke the token"),
         "keys": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.keys", "Create a TLS certificate for testing"),
     },
-    "Tools": {
+    "Other commands": {
         "top": LazyCommand(".top", "Show load, latency and queues"),
         "jsap": LazyCommand(".jsap", "Check an application profile"),
         "mcp": LazyCommand(".mcp", "Serve a broker to language models"),
     },
     "Older names": {
-        "token": LazyCommand(".login", "As register, and login --show"),
+        "token": LazyCommand(".login", "Use register and login --show instead"),
     },
 }
 

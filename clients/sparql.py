@@ -104,18 +104,24 @@ class SparqlClient(CloseOnExitMixin):
         return expect_triples(self.query(query, values=values))
 
     @contextmanager
-    def download(self, query: str | Query, accept: str) -> Iterator[Iterator[bytes]]:
+    def download(
+        self, query: str | Query, accept: str, method: Method = Method.POST, *, endpoint: str | None = None
+    ) -> Iterator[Iterator[bytes]]:
         """Run a query, and stream its serialized results. Raises like `query`.
 
         Args:
             query: The SPARQL query.
             accept: The media type of the results.
+            method: How to send the query over HTTP.
+            endpoint: The URL to send this query to, instead of the client's.
 
         Yields:
             An iterator over the chunks of the response body, valid within the `with` block.
         """
         reply = self._http_driver.run_flow(
-            self._request_flows.download(self._endpoint_urls.query, as_query(query), accept)
+            self._request_flows.download(
+                endpoint or self._endpoint_urls.query, as_query(query), accept, method
+            )
         )
         chunks = self._http_driver.iter_response_body(reply)
         try:
@@ -200,10 +206,14 @@ class AsyncSparqlClient(AsyncCloseOnExitMixin):
         return expect_triples(await self.query(query, values=values))
 
     @asynccontextmanager
-    async def download(self, query: str | Query, accept: str) -> AsyncIterator[AsyncIterator[bytes]]:
+    async def download(
+        self, query: str | Query, accept: str, method: Method = Method.POST, *, endpoint: str | None = None
+    ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Run a query, and stream its serialized results. See `SparqlClient.download`."""
         reply = await self._http_driver.run_flow(
-            self._request_flows.download(self._endpoint_urls.query, as_query(query), accept)
+            self._request_flows.download(
+                endpoint or self._endpoint_urls.query, as_query(query), accept, method
+            )
         )
         chunks = self._http_driver.iter_response_body(reply)
         try:

@@ -20,9 +20,12 @@ from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.settings import ClientSettings
 
+from .help import SectionOption
+
 C = TypeVar("C", bound="Callable[..., object]")
 
 DEFAULT_BROKER_URL = "http://localhost:8000"
+_access_option = functools.partial(click.option, cls=SectionOption, section="Authentication and TLS")
 
 
 def make_click_validation_callback(
@@ -118,14 +121,14 @@ def credential_and_tls_options(command: C) -> C:
 
     options = (
         _identity_option(required=False),
-        click.option(
+        _access_option(
             "--token",
             envvar="TRIPLEWIRE_TOKEN",
             show_envvar=True,
             metavar="TOKEN",
             help="A bearer token. Other users can see the command line: the variable and --token-file are safer.",
         ),
-        click.option(
+        _access_option(
             "--token-file",
             type=click.Path(exists=True, dir_okay=False, path_type=Path),
             help="Read the bearer token from the first line of a file.",
@@ -148,7 +151,8 @@ def login_options(command: C) -> C:
 
 
 def _identity_option(*, required: bool) -> Callable[..., Any]:
-    return click.option(
+    option: Callable[..., Callable[..., Any]] = click.option if required else _access_option
+    return option(
         "--identity",
         envvar="TRIPLEWIRE_IDENTITY",
         show_envvar=True,
@@ -167,14 +171,14 @@ def apply_click_options(options: tuple[Callable[..., Any], ...], command: Any) -
 
 def _tls_options() -> tuple[Callable[..., Any], ...]:
     return (
-        click.option(
+        _access_option(
             "--ca",
             envvar="TRIPLEWIRE_CA",
             show_envvar=True,
             type=click.Path(exists=True, dir_okay=False),
             help="Trust the certificate authorities in this PEM file.  [the system's]",
         ),
-        click.option(
+        _access_option(
             "--insecure",
             is_flag=True,
             help="Accept any certificate. Anyone on the network path can then read the traffic.",

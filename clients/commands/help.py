@@ -1,19 +1,29 @@
-"""A click group that imports its commands on demand, and the examples in help texts."""
+"""A click group that imports its commands on demand, and the layout of help texts."""
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterator, Mapping
 from importlib import import_module
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import click
 
+OWN_OPTIONS_SECTION = "Options"
+
 
 class LazyCommand(NamedTuple):
-    """A command that is not yet imported: its module (absolute, or relative to this package) and its summary."""
+    """A command that is not yet imported.
+
+    Attributes:
+        module: The command's module, absolute or relative to this package.
+        help: The summary in the list of commands.
+        function: The command's name in its module, if that differs from its name on the command line.
+    """
 
     module: str
     help: str
+    function: str | None = None
 
 
 class LazyGroup(click.Group):
@@ -35,7 +45,7 @@ class LazyGroup(click.Group):
         lazy = self._commands_by_name.get(cmd_name)
         if lazy is None:
             return None
-        command = getattr(import_module(lazy.module, __package__), cmd_name)
+        command = getattr(import_module(lazy.module, __package__), lazy.function or cmd_name)
         assert isinstance(command, click.Command)
         return command
 
@@ -52,11 +62,52 @@ class LazyGroup(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
         """Write the list of commands, grouped by section."""
-        formatter.write("\nCommands:\n")
         width = max(map(len, self._commands_by_name))
         for heading, commands in self._commands_by_help_section.items():
             with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), lazy.help) for name, lazy in commands.items()])
+
+
+class SectionOption(click.Option):
+    """An option that a `SectionedCommand` lists under a heading of its own.
+
+    Args:
+        section: The heading.
+        legacy_name: A former name of the option, which is accepted but not shown in the help.
+    """
+
+    def __init__(self, *args: Any, section: str, legacy_name: str | None = None, **attributes: Any) -> None:
+        super().__init__(*args, **attributes)
+        self.section = section
+        self._current_names = list(self.opts)
+        if legacy_name is not None:
+            self.opts.append(legacy_name)
+
+    def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
+        """Return the option's current names and its description."""
+        visible_option = copy.copy(self)
+        visible_option.opts = self._current_names
+        return click.Option.get_help_record(visible_option, ctx)
+
+
+class SectionedCommand(click.Command):
+    """A command whose help lists its own options first, and then those that it shares with other commands."""
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the options, grouped by section."""
+        for heading, records in group_option_help(ctx).items():
+            with formatter.section(heading):
+                formatter.write_dl(records)
+
+
+def group_option_help(context: click.Context) -> dict[str, list[tuple[str, str]]]:
+    """Return the names and the description of each option of the context's command, by the heading of its section."""
+    sections: dict[str, list[tuple[str, str]]] = {OWN_OPTIONS_SECTION: []}
+    for parameter in context.command.get_params(context):
+        if isinstance(parameter, click.Option) and (record := parameter.get_help_record(context)):
+            heading = parameter.section if isinstance(parameter, SectionOption) else OWN_OPTIONS_SECTION
+            sections.setdefault(heading, []).append(record)
+    return sections
 
 
 def import_group_commands(group: click.Group) -> Iterator[tuple[str, click.Command]]:

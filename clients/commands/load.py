@@ -23,7 +23,7 @@ from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
 from .common import CredentialAndTlsOptions, credential_and_tls_options, url_option
-from .help import format_examples
+from .help import SectionedCommand, format_examples
 from .rdf_files import RDF_FORMATS, SUPPORTED_EXTENSIONS, detect_format, open_rdf_file
 
 _BULK_LOAD_HTTP_URGENCY = 6  # Lets other clients' updates go first.
@@ -33,7 +33,9 @@ GraphIri: TypeAlias = str | None  # None is the default graph
 DEFAULT_BATCH_BYTES = 1_000_000
 
 
-@click.command(epilog=format_examples("triplewire load rooms.ttl --graph http://example.org/rooms"))
+@click.command(
+    cls=SectionedCommand, epilog=format_examples("triplewire load rooms.ttl --graph http://example.org/rooms")
+)
 @url_option
 @credential_and_tls_options
 @click.option(

@@ -13,11 +13,12 @@ from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import BearerToken
 
 from .common import CredentialAndTlsOptions, login_options, url_option
-from .help import format_examples
+from .help import SectionedCommand, format_examples
 
 
 @click.command(
-    epilog=format_examples("triplewire register --url https://localhost:8443 --ca tls/ca.pem --identity ann")
+    cls=SectionedCommand,
+    epilog=format_examples("triplewire register --url https://localhost:8443 --ca tls/ca.pem --identity ann"),
 )
 @url_option
 @login_options
@@ -31,7 +32,7 @@ def register(url: str, access: CredentialAndTlsOptions) -> None:
     print(f"{access.client_id} is registered at {url}, as client {client_id}", file=sys.stderr)
 
 
-@click.command(epilog=format_examples("triplewire login --identity ann"))
+@click.command(cls=SectionedCommand, epilog=format_examples("triplewire login --identity ann"))
 @url_option
 @login_options
 @click.option("--show", is_flag=True, help="Print the token. Anyone who has it gets your rights.")
@@ -54,7 +55,7 @@ def token() -> None:
 token.add_command(register)
 
 
-@token.command(epilog=format_examples("triplewire token get --identity ann"))
+@token.command(cls=SectionedCommand, epilog=format_examples("triplewire token get --identity ann"))
 @url_option
 @login_options
 def get(url: str, access: CredentialAndTlsOptions) -> None:
@@ -62,7 +63,7 @@ def get(url: str, access: CredentialAndTlsOptions) -> None:
     print(access.create_oauth_credentials(EndpointUrls.from_url(url)).token().text)
 
 
-@click.command(epilog=format_examples("triplewire logout --identity ann"))
+@click.command(cls=SectionedCommand, epilog=format_examples("triplewire logout --identity ann"))
 @url_option
 @login_options
 @click.option(

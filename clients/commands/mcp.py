@@ -17,7 +17,7 @@ from .common import (
     make_click_validation_callback,
     url_option,
 )
-from .help import format_examples
+from .help import SectionedCommand, format_examples
 
 if TYPE_CHECKING:
     from triplewire.clients.mcp.server import BrokerMcpServer
@@ -28,7 +28,9 @@ _OPTIONAL_MCP_DEPENDENCIES = frozenset(
 )  # The packages of the extra `agents`.
 
 
-@click.command(epilog=format_examples("triplewire mcp --url http://localhost:8000 --read-only"))
+@click.command(
+    cls=SectionedCommand, epilog=format_examples("triplewire mcp --url http://localhost:8000 --read-only")
+)
 @url_option
 @credential_and_tls_options
 @click.option(

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import shutil
 import sys
+from dataclasses import replace
 from functools import partial
 from typing import IO
 
 import click
 
-from triplewire.broker.model import Bindings, Query, Update
+from triplewire.broker.model import Bindings, Query
 from triplewire.broker.wire import media
 from triplewire.clients.prefixes import TermFormatter
-from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.flows import QueryResults
 from triplewire.clients.sparql import SparqlClient
 
@@ -25,7 +25,8 @@ from .common import (
     sparql_arguments,
     url_option,
 )
-from .help import format_examples
+from .help import SectionedCommand, format_examples
+from .operations import ProfileEntry, SparqlText, operation_options, override_query_dataset
 
 RESULT_FORMATS = {
     "json": media.JSON_RESULTS_FORMAT,
@@ -45,20 +46,23 @@ _FULL_EVALUATION_EXPLAIN_PREFIX = "full: "  # Starts the explanation of a query 
 
 
 @click.command(
-    epilog=format_examples("triplewire query 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'")
+    cls=SectionedCommand,
+    epilog=format_examples(
+        "triplewire query 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'",
+        "triplewire query --jsap rooms.jsap --id TEMPERATURES",
+    ),
 )
 @url_option
 @credential_and_tls_options
+@operation_options("query")
 @click.option("--format", "format_", type=click.Choice(list(RESULT_FORMATS)), help="Format of the results.")
 @query_dataset_options
-@sparql_arguments
 def query(  # noqa: PLR0913, PLR0917 - one for each option
     url: str,
     format_: str | None,
     default_graphs: tuple[str, ...],
     named_graphs: tuple[str, ...],
-    sparql: str | None,
-    file: IO[bytes] | None,
+    source: SparqlText | ProfileEntry,
     access: CredentialAndTlsOptions,
 ) -> None:
     """Evaluate a SPARQL query.
@@ -66,16 +70,16 @@ def query(  # noqa: PLR0913, PLR0917 - one for each option
     A terminal shows a table. A pipe or file gets TSV (true or false for ASK), or N-Triples for CONSTRUCT and DESCRIBE;
     --format chooses another format.
     """
-    text = read_sparql(sparql, file)
-    request = Query(text, default_graphs, named_graphs)
-    authorization = access.create_token_source(EndpointUrls.from_url(url))
-    with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
+    request = source.build_query(url)
+    operation = override_query_dataset(request.operation, default_graphs, named_graphs)
+    with SparqlClient(request.url, **source.resolve_client_options(url, access)) as client:
         if format_ is None and is_terminal():
-            _print_table(client.query(request), TermFormatter.from_query(text))
+            results = client.query(operation, request.http_method, endpoint=request.url)
+            _print_table(results, TermFormatter.from_query(operation.sparql))
             return
         accept = RESULT_FORMATS[format_].media_type if format_ is not None else PIPED_OUTPUT_ACCEPT_HEADER
         last_chunk = b""
-        with client.download(request, accept) as chunks:
+        with client.download(operation, accept, request.http_method, endpoint=request.url) as chunks:
             for chunk in chunks:
                 sys.stdout.buffer.write(chunk)
                 last_chunk = chunk or last_chunk
@@ -105,12 +109,15 @@ def _print_table(results: QueryResults, prefixes: TermFormatter) -> None:
 
 
 @click.command(
+    cls=SectionedCommand,
     epilog=format_examples(
-        "triplewire update 'INSERT DATA { <http://example.org/kitchen> <http://example.org/temperature> 21.5 }'"
-    )
+        "triplewire update 'INSERT DATA { <http://example.org/kitchen> <http://example.org/temperature> 21.5 }'",
+        "triplewire update --jsap rooms.jsap --id SET_TEMPERATURE --bind room=ex:kitchen --bind t=21.5",
+    ),
 )
 @url_option
 @credential_and_tls_options
+@operation_options("update")
 @click.option("--using-graph", "using", metavar="IRI", multiple=True, help="Like USING in each operation.")
 @click.option(
     "--using-named-graph",
@@ -119,23 +126,23 @@ def _print_table(results: QueryResults, prefixes: TermFormatter) -> None:
     multiple=True,
     help="Like USING NAMED in each operation.",
 )
-@sparql_arguments
-def update(  # noqa: PLR0913, PLR0917 - one for each option
+def update(
     url: str,
     using: tuple[str, ...],
     using_named: tuple[str, ...],
-    sparql: str | None,
-    file: IO[bytes] | None,
+    source: SparqlText | ProfileEntry,
     access: CredentialAndTlsOptions,
 ) -> None:
     """Execute a SPARQL update.
 
     Exit code 0 means that the update is applied and its notifications are on their way to the subscribers.
     """
-    request = Update(read_sparql(sparql, file), using, using_named)
-    authorization = access.create_token_source(EndpointUrls.from_url(url))
-    with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
-        client.update(request)
+    request = source.build_update(url)
+    operation = request.operation
+    if using or using_named:
+        operation = replace(operation, using_graphs=using, using_named_graphs=using_named)
+    with SparqlClient(request.url, **source.resolve_client_options(url, access)) as client:
+        client.update(operation, request.http_method, endpoint=request.url)
 
 
 @click.command(

@@ -10,11 +10,9 @@ from typing import IO
 from urllib.parse import urlsplit
 
 import click
-from click.core import ParameterSource
 
 from triplewire.broker.model import Notification, Query, Row
 from triplewire.broker.wire.subscribe import encode_broker_message
-from triplewire.clients.application import JsapRequestBuilder
 from triplewire.clients.async_subscriber import AsyncSubscriber
 from triplewire.clients.callbacks import (
     Callbacks,
@@ -26,7 +24,7 @@ from triplewire.clients.callbacks import (
     SubscriptionFailed,
 )
 from triplewire.clients.prefixes import TermFormatter
-from triplewire.clients.protocol.addresses import EndpointUrls, to_websocket_url
+from triplewire.clients.protocol.addresses import to_websocket_url
 
 from .common import (
     CredentialAndTlsOptions,
@@ -34,12 +32,11 @@ from .common import (
     credential_and_tls_options,
     is_terminal,
     query_dataset_options,
-    read_sparql,
     report_disconnect,
     run_until_signal,
-    sparql_arguments,
 )
-from .help import format_examples
+from .help import SectionedCommand, format_examples
+from .operations import ProfileEntry, SparqlText, operation_options, override_query_dataset
 
 _GREEN, _RED, _RESET_COLOR = "\x1b[32m", "\x1b[31m", "\x1b[0m"
 
@@ -132,38 +129,15 @@ def _to_http_url(url: str) -> str:
     return f"{'https' if parts.scheme == 'wss' else 'http'}://{parts.netloc}"
 
 
-def _parse_bindings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> dict[str, str]:
-    bindings = {}
-    for text in given:
-        name, equals, value = text.partition("=")
-        if not equals:
-            raise click.BadParameter(f"{text!r} is not var=value")
-        bindings[name.lstrip("?$")] = value
-    return bindings
-
-
 @click.command(
+    cls=SectionedCommand,
     epilog=format_examples(
         "triplewire subscribe 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'"
-    )
+    ),
 )
 @broker_url_option("The broker, or the WebSocket URL to subscribe at.", check=to_websocket_url)
 @credential_and_tls_options
-@click.option(
-    "--jsap",
-    "profile",
-    type=click.Path(exists=True, dir_okay=False),
-    help="Use a query of this application profile, at the profile's URLs.",
-)
-@click.option("--id", "query_id", metavar="NAME", help="With --jsap: the name of the query.")
-@click.option(
-    "--bind",
-    "values",
-    metavar="VAR=VALUE",
-    multiple=True,
-    callback=_parse_bindings,
-    help="With --jsap: a forced binding.",
-)
+@operation_options("query")
 @click.option("--alias", metavar="NAME", help="Name the subscription in the broker's log.")
 @click.option("--json", "as_json", is_flag=True, help="Print each notification as one line of JSON.")
 @click.option(
@@ -173,24 +147,16 @@ def _parse_bindings(_: click.Context, __: click.Parameter, given: tuple[str, ...
     help="End after N notifications; the initial results do not count.",
 )
 @query_dataset_options
-@sparql_arguments
-@click.pass_context
 def subscribe(  # noqa: PLR0913 - one for each option
-    context: click.Context,
-    /,
     *,
     url: str,
     access: CredentialAndTlsOptions,
-    profile: str | None,
-    query_id: str | None,
-    values: dict[str, str],
+    source: SparqlText | ProfileEntry,
     alias: str | None,
     as_json: bool,
     count: int | None,
     default_graphs: tuple[str, ...],
     named_graphs: tuple[str, ...],
-    sparql: str | None,
-    file: IO[bytes] | None,
 ) -> None:
     """Subscribe to a query: print its results, then each row that is added (+) or removed (-).
 
@@ -199,29 +165,11 @@ def subscribe(  # noqa: PLR0913 - one for each option
 
     Ctrl-C or SIGTERM unsubscribes and exits with 0.
     """
-    if profile is None:
-        if query_id is not None or values:
-            raise click.UsageError("--id and --bind need --jsap")
-        query = Query(read_sparql(sparql, file), default_graphs, named_graphs)
-        settings, authorization = (
-            access.apply_tls_options(),
-            access.create_token_source(EndpointUrls.from_url(_to_http_url(url))),
-        )
-    else:
-        if query_id is None or sparql is not None or file is not None:
-            raise click.UsageError("with --jsap, --id names the query, and no SPARQL is given")
-        application = JsapRequestBuilder(profile)
-        request = application.build_subscription(query_id, values)
-        query, settings = request.operation, access.apply_tls_options(application.resolve_settings(None))
-        authorization = application.resolve_authorization(
-            access.create_static_token_source(), access.client_id, settings
-        )
-        if context.get_parameter_source("url") is ParameterSource.DEFAULT:
-            url = request.url
+    request = source.build_subscription(url)
+    query = override_query_dataset(request.operation, default_graphs, named_graphs)
     subscriber = AsyncSubscriber(
-        url,
-        settings=settings,
-        authorization=authorization,
+        request.url,
+        **source.resolve_client_options(_to_http_url(url), access),
         on_disconnect=report_disconnect,
         on_reconnect=_report_reconnect,
     )

@@ -15,7 +15,7 @@ from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 
 from .common import CredentialAndTlsOptions, credential_and_tls_options, is_terminal, url_option
-from .help import format_examples
+from .help import SectionedCommand, format_examples
 from .top_metrics import MetricsClient, MetricsInterval, MetricsSnapshot
 
 _DISPLAYED_LATENCY_QUANTILES = (0.5, 0.9, 0.99)
@@ -178,7 +178,7 @@ _ENTER_FULL_SCREEN, _LEAVE_FULL_SCREEN = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[
 _CURSOR_HOME, _CLEAR_REST_OF_LINE, _CLEAR_REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
 
 
-@click.command(epilog=format_examples("triplewire top --once"))
+@click.command(cls=SectionedCommand, epilog=format_examples("triplewire top --once"))
 @url_option
 @credential_and_tls_options
 @click.option(

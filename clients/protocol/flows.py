@@ -176,9 +176,11 @@ class SparqlRequestFlows(HttpRequestFlows):
         )
         return parse_query_response(reply)
 
-    def download(self, url: str, query: Query, accept: str) -> HttpFlow[HttpReply]:
+    def download(
+        self, url: str, query: Query, accept: str, method: Method = Method.POST
+    ) -> HttpFlow[HttpReply]:
         """Run a query, and return the response with its body unread, for streaming."""
-        call = build_query_request(url, query, Method.POST, streamed=True)
+        call = build_query_request(url, query, method, streamed=True)
         return (yield from self.request_or_raise(call, accept))
 
     def update(self, url: str, update: Update, method: Method = Method.POST) -> HttpFlow[None]:

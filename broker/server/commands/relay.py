@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import click
 
 from triplewire.clients.commands.common import apply_click_options
-from triplewire.clients.commands.help import format_examples
+from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.commands.streams.common import (
     StreamAccessOptions,
     stream_access_options,
@@ -112,7 +112,10 @@ _OVERLAY_OPTIONS = (
 )
 
 
-@click.command(epilog=format_examples("triplewire relay --tracker http://localhost:8003 --stream news"))
+@click.command(
+    cls=SectionedCommand,
+    epilog=format_examples("triplewire relay --tracker http://localhost:8003 --stream news"),
+)
 @stream_access_options
 @click.option(
     "--state",

@@ -53,6 +53,7 @@ config_override_option = click.option(
 )
 @click.option("--https-port", type=int, metavar="PORT", help="HTTPS port, with a certificate.  [8443]")
 @click.option("--wss-port", type=int, metavar="PORT", help="Port for WebSocket over TLS.  [9443]")
+@click.option("--tls-stream-port", type=int, metavar="PORT", help="Port for streams over TLS.  [8444]")
 @click.option("--engine-jpar", type=click.Path(path_type=Path), help="Read the settings of a SEPA engine.")
 @click.option(
     "--endpoint-jpar", type=click.Path(path_type=Path), help="Read the SPARQL endpoint of a SEPA engine."
@@ -75,6 +76,7 @@ def serve(  # noqa: PLR0913 - one for each option
     stream_workers: int | None,
     https_port: int | None,
     wss_port: int | None,
+    tls_stream_port: int | None,
     engine_jpar: Path | None,
     endpoint_jpar: Path | None,
     repair: bool,
@@ -90,6 +92,7 @@ def serve(  # noqa: PLR0913 - one for each option
         "tls.host": host,
         "tls.https_port": https_port,
         "tls.wss_port": wss_port,
+        "tls.stream_port": tls_stream_port,
         "security.enabled": "true" if secure else None,
         "http.port": http_port,
         "websocket.port": ws_port,
@@ -115,7 +118,7 @@ def serve(  # noqa: PLR0913 - one for each option
     if loaded.tls.certificate:
         ports["--https-port"] = (loaded.tls.host, loaded.tls.https_port)
         ports["--wss-port"] = (loaded.tls.host, loaded.tls.wss_port)
-        ports["--set tls.stream_port"] = (loaded.tls.host, loaded.tls.stream_port)
+        ports["--tls-stream-port"] = (loaded.tls.host, loaded.tls.stream_port)
     with explain_ports_in_use(ports):
         app.run(loaded, repair=repair)
 

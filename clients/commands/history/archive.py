@@ -16,7 +16,7 @@ import click
 
 from triplewire.broker.config.connectors import SASL_MECHANISMS
 from triplewire.clients.commands.common import CredentialAndTlsOptions, credential_and_tls_options, url_option
-from triplewire.clients.commands.help import format_examples
+from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.part_files import is_local_path
 
 from .archive_rows import OUTPUT_FORMATS, write_rows
@@ -40,6 +40,7 @@ _archive_option = click.option(
 
 
 @click.command(
+    cls=SectionedCommand,
     short_help="Archive a broker's changes as Parquet files",
     epilog=format_examples("triplewire history archive --data data --out archive --once"),
 )
@@ -145,6 +146,7 @@ def _resolve_if_local(path: str) -> str:
 
 
 @click.command(
+    cls=SectionedCommand,
     short_help="Print values of a time span from an archive",
     epilog=format_examples(
         "triplewire history query --archive archive --sensor http://example.org/kitchen --from 2026-05-01"
@@ -205,6 +207,7 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
 
 
 @click.command(
+    cls=SectionedCommand,
     short_help="Load hourly or daily values into a broker",
     epilog=format_examples("triplewire history rollup --archive archive --from 2026-05-01 --every day"),
 )

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from triplewire.clients.commands.help import format_examples
+from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.generator import generate_sensor_csv_rows
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping_from_csv as drafted
@@ -31,7 +31,7 @@ _ROWS_PER_PROGRESS_UPDATE = 1000
 
 @click.group()
 def history() -> None:
-    """Import sensor files, archive the changes of a broker, and query the archive.
+    """Archive the changes of a broker, query the archive, and prepare imports.
 
     These commands need the extra `spark`, except `draft` without --out, `generate`, and `parts` with a local folder.
     """
@@ -44,7 +44,8 @@ history.add_command(rollup)
 
 
 @history.command(
-    short_help="Load the partitions of `history load --out`",
+    cls=SectionedCommand,
+    short_help="Load the partitions of `triplewire import --out`",
     epilog=format_examples("triplewire history parts parts --data data"),
 )
 @load_destination_options
@@ -52,7 +53,7 @@ history.add_command(rollup)
 @spark_options
 @click.argument("directory")
 def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions, spark: SparkOptions) -> None:
-    """Load the partitions in DIRECTORY, which `history load --out` wrote, here or on a cluster.
+    """Load the partitions in DIRECTORY, which `triplewire import --out` wrote, here or on a cluster.
 
     After an interruption, the same command resumes where it stopped.
     """
@@ -60,6 +61,7 @@ def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions,
 
 
 @history.command(
+    cls=SectionedCommand,
     short_help="Write a first mapping for a CSV file",
     epilog=format_examples("triplewire history draft readings.csv --out readings.toml"),
 )

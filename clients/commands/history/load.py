@@ -1,4 +1,4 @@
-"""The command `history load`, which maps sensor files into a running broker, a data directory, or a folder of parts."""
+"""The command `import`, also named `history load`, which maps files into a running broker, a data directory, or a folder of parts."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
-from triplewire.clients.commands.help import format_examples
+from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.errors import HistoryError, MappingError
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import (
@@ -64,12 +64,10 @@ class _MappingJob:
 
 
 @click.command(
-    short_help="Map sensor files to RDF, and load them",
-    epilog=format_examples("triplewire history load readings.csv --mapping weather.toml"),
+    cls=SectionedCommand,
+    short_help="Another name for `triplewire import`",
+    epilog=format_examples("triplewire import readings.csv --mapping weather.toml"),
 )
-@load_destination_options
-@load_pacing_options
-@spark_options
 @click.option(
     "--mapping",
     "mapping_file",
@@ -107,6 +105,9 @@ class _MappingJob:
     help="Load nothing if more rows are rejected: a share or a number.",
 )
 @click.option("--dry-run", is_flag=True, help="Show the quads of the first rows, and write nothing.")
+@load_destination_options
+@load_pacing_options
+@spark_options
 @click.argument("sources", nargs=-1, metavar="[SOURCE | NAME=SOURCE]...")
 def load(  # noqa: PLR0913, PLR0917 - one for each option
     destination: LoadDestination,
@@ -122,8 +123,11 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
     *,
     dry_run: bool,
 ) -> None:
-    """Map sensor files to RDF, and load them. SOURCE is a file, a folder or a glob, and replaces the path in the mapping.
+    """Map CSV, JSON or Parquet files to RDF, and load them.
 
+    This command needs the extra `spark`. `triplewire history draft` writes a first mapping for a CSV file.
+
+    SOURCE is a file, a folder or a glob, and replaces the path in the mapping.
     For a mapping with several sources, name them: stations=stations.csv. Rows that can't be mapped are
     rejected and listed. A load into a running broker (--url) gives other updates priority. --data loads the
     directory of a broker that is not running. --out writes partitions, which `history parts` loads.

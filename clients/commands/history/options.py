@@ -17,6 +17,7 @@ import click
 from pyoxigraph import NamedNode
 
 from triplewire.clients.commands.common import CredentialAndTlsOptions, credential_and_tls_options, url_option
+from triplewire.clients.commands.help import SectionOption
 from triplewire.clients.historic.loading.loading import (
     load_into_broker,
     load_into_data_directory,
@@ -242,14 +243,12 @@ def _option_group(
 
 
 def _build_pacing_options(
-    chunk_ms: float, chunk_least: int, chunk_most: int, give_up: float, anew: bool
+    chunk_ms: float, chunk_min: int, chunk_max: int, give_up: float, restart: bool
 ) -> LoadPacingOptions:
-    if chunk_least > chunk_most:
+    if chunk_min > chunk_max:
         raise click.UsageError("--chunk-min is larger than --chunk-max")
-    chunks = UploadChunkSettings(
-        target_duration_s=chunk_ms / 1000, min_lines=chunk_least, max_lines=chunk_most
-    )
-    return LoadPacingOptions(chunks, give_up, anew)
+    chunks = UploadChunkSettings(target_duration_s=chunk_ms / 1000, min_lines=chunk_min, max_lines=chunk_max)
+    return LoadPacingOptions(chunks, give_up, restart)
 
 
 def _build_spark_options(master: str | None, spark_conf: tuple[str, ...]) -> SparkOptions:
@@ -296,10 +295,11 @@ load_destination_options = _option_group(
         help="Put triples that name no graph into this one, not the default graph.",
     ),
 )
+_pacing_option = functools.partial(click.option, cls=SectionOption, section="Pacing and resuming")
 load_pacing_options = _option_group(
     "pace",
     _build_pacing_options,
-    click.option(
+    _pacing_option(
         "--chunk-ms",
         metavar="MS",
         type=click.FloatRange(min=1),
@@ -307,27 +307,25 @@ load_pacing_options = _option_group(
         show_default=True,
         help="Longest time that one chunk may take the broker, while other updates wait.",
     ),
-    click.option(
+    _pacing_option(
         "--chunk-min",
-        "--chunk-least",
-        "chunk_least",
+        legacy_name="--chunk-least",
         metavar="N",
         type=click.IntRange(min=1),
         default=_DEFAULT_CHUNK_SETTINGS.min_lines,
         show_default=True,
         help="Smallest chunk, in quads.",
     ),
-    click.option(
+    _pacing_option(
         "--chunk-max",
-        "--chunk-most",
-        "chunk_most",
+        legacy_name="--chunk-most",
         metavar="N",
         type=click.IntRange(min=1),
         default=_DEFAULT_CHUNK_SETTINGS.max_lines,
         show_default=True,
         help="Largest chunk, in quads.",
     ),
-    click.option(
+    _pacing_option(
         "--give-up",
         type=click.FloatRange(min=0),
         default=OnlineLoadSettings().retry_timeout_s,
@@ -335,17 +333,17 @@ load_pacing_options = _option_group(
         metavar="SECONDS",
         help="How long to wait for a broker that is unreachable.",
     ),
-    click.option(
+    _pacing_option(
         "--restart/--resume",
-        "--anew/--resume",
-        "anew",
+        legacy_name="--anew",
         default=False,
         help="Start from the beginning, or continue an interrupted load.  [--resume]",
     ),
 )
+_spark_option = functools.partial(click.option, cls=SectionOption, section="Spark")
 spark_options = _option_group(
     "spark",
     _build_spark_options,
-    click.option("--master", metavar="URL", help="Spark master.  [local[*]; with spark-submit: its own]"),
-    click.option("--spark-conf", metavar="KEY=VALUE", multiple=True, help="Set one Spark setting."),
+    _spark_option("--master", metavar="URL", help="Spark master.  [local[*]; with spark-submit: its own]"),
+    _spark_option("--spark-conf", metavar="KEY=VALUE", multiple=True, help="Set one Spark setting."),
 )

@@ -11,7 +11,7 @@ import click
 from triplewire.broker.wire.event_json import encode_events_as_json_lines
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.commands.common import is_terminal, report_disconnect, run_until_signal
-from triplewire.clients.commands.help import format_examples
+from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.filters import build_filters
@@ -36,7 +36,8 @@ def _parse_filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]
 
 
 @click.command(
-    epilog=format_examples("triplewire consume http://localhost:8001/events --filter event-type=alarm")
+    cls=SectionedCommand,
+    epilog=format_examples("triplewire consume http://localhost:8001/events --filter event-type=alarm"),
 )
 @stream_access_options
 @click.option("--last-seen", metavar="ID", help="Start after the event with this ID.")

@@ -9,7 +9,7 @@ import click
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.commands.common import report_disconnect, run_until_signal
-from triplewire.clients.commands.help import format_examples
+from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.protocol.flows import SERVER_BUSY_HTTP_STATUSES
 from triplewire.clients.settings import create_reconnect_backoff
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
@@ -27,7 +27,8 @@ from .common import (
 
 
 @click.command(
-    epilog=format_examples("triplewire mirror http://plant.example:8001/events http://localhost:8001/events")
+    cls=SectionedCommand,
+    epilog=format_examples("triplewire mirror http://plant.example:8001/events http://localhost:8001/events"),
 )
 @stream_access_options
 @checkpoint_file_option

@@ -11,7 +11,7 @@ import click
 
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import PUBLISHED_EVENT_SIZE_LIMITS, Item, ItemError
-from triplewire.clients.commands.help import format_examples
+from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.streams.new_items import new_item
 from triplewire.clients.streams.publisher import StreamPublisher
 
@@ -21,7 +21,8 @@ _READ_CHUNK_BYTES = 256 * 1024
 
 
 @click.command(
-    epilog=format_examples("echo 21.5 | triplewire publish http://localhost:8001/events --syntax text/plain")
+    cls=SectionedCommand,
+    epilog=format_examples("echo 21.5 | triplewire publish http://localhost:8001/events --syntax text/plain"),
 )
 @stream_access_options
 @click.option("--json", "as_json", is_flag=True, help="Send JSON instead of the plain event format.")

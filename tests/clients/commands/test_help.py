@@ -10,7 +10,7 @@ import pytest
 from support.book_blocks import check_shell_block
 
 from triplewire.clients import cli
-from triplewire.clients.commands.help import import_group_commands
+from triplewire.clients.commands.help import SectionedCommand, SectionOption, import_group_commands
 
 
 def commands(group, words=()):
@@ -27,6 +27,7 @@ def test_main_help_has_sections_and_no_truncated_lines(capsys):
     assert cli.run(["--help"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert {f"{section}:" for section in cli.COMMANDS_BY_HELP_SECTION} <= set(lines)
+    assert all(lines[index + 1] for index, line in enumerate(lines) if line.endswith(":"))
     assert max(map(len, lines)) <= 80
     assert not [line for line in lines if line.endswith("...") and "Usage" not in line]
 
@@ -44,7 +45,8 @@ def test_each_command_has_a_valid_example(words, capsys):
     _, heading, examples = capsys.readouterr().out.rpartition("  Example")
     lines = examples.splitlines()[1:]
     assert heading
-    assert all(f"triplewire {' '.join(words)}" in line for line in lines)
+    names = [" ".join(path) for path, command in ALL.items() if command is ALL[words]]
+    assert all(any(f"triplewire {name}" in line for name in names) for line in lines)
     for line in lines:
         check_shell_block(line)
 
@@ -71,3 +73,27 @@ def test_help_and_version_options_import_no_heavy_dependencies():
     )
     done = subprocess.run([sys.executable, "-P", "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.splitlines()[-1] == "[]"
+
+
+def test_import_and_history_load_are_the_same_command(capsys):
+    assert ALL["import",] is ALL["history", "load"]
+    assert cli.run(["import", "--help"]) == 0
+    assert capsys.readouterr().out.startswith("Usage: triplewire import ")
+
+
+def test_own_options_are_listed_before_shared_options(capsys):
+    assert cli.run(["query", "--help"]) == 0
+    text = capsys.readouterr().out
+    assert text.index("--named-graph") < text.index("Authentication and TLS:") < text.index("--identity")
+    for words, command in ALL.items():
+        if any(isinstance(parameter, SectionOption) for parameter in command.params):
+            assert isinstance(command, SectionedCommand), words
+
+
+def test_former_option_names_are_accepted_but_not_shown():
+    command = ALL["history", "parts"]
+    context = command.make_context("parts", ["--anew", "--chunk-least", "3", "--chunk-most", "4", "folder"])
+    assert [context.params[name] for name in ("restart", "chunk_min", "chunk_max")] == [True, 3, 4]
+    text = command.get_help(context)
+    assert "--restart / --resume " in text
+    assert not [name for name in ("--anew", "--chunk-least", "--chunk-most") if name in text]

@@ -38,14 +38,14 @@ def test_host_port_and_data_options_of_serve_set_the_corresponding_settings(ran,
 
 def test_secure_broker_opens_only_tls_ports_to_the_network(ran, tmp_path):
     certificate = ["--set", "tls.certificate=c.pem", "--set", "tls.key=k.pem"]
-    ports = ["--https-port", "1", "--wss-port", "2"]
+    ports = ["--https-port", "1", "--wss-port", "2", "--tls-stream-port", "3"]
     cli.run(["serve", "--secure", "--host", "0.0.0.0", "--data", str(tmp_path), *ports, *certificate])
 
     (config,) = ran
     assert config.security.enabled
     assert (config.tls.host, config.http.host, config.websocket.host) == ("0.0.0.0", "127.0.0.1", "127.0.0.1")
     assert config.stream.host == "127.0.0.1"
-    assert (config.tls.https_port, config.tls.wss_port) == (1, 2)
+    assert (config.tls.https_port, config.tls.wss_port, config.tls.stream_port) == (1, 2, 3)
 
 
 def test_set_option_overrides_other_options(ran):

@@ -1,0 +1,157 @@
+"""The options with which `query`, `update` and `subscribe` take their SPARQL: as text, from a file, or from a JSAP profile."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import IO, Any, TypeVar
+
+import click
+from click.core import ParameterSource
+
+from triplewire.broker.model import Query, Update
+from triplewire.clients.application import CommonClientOptions, JsapRequestBuilder, OperationWithEndpoint
+from triplewire.clients.protocol.addresses import EndpointUrls
+
+from .common import CredentialAndTlsOptions, apply_click_options, read_sparql, sparql_arguments
+
+C = TypeVar("C", bound="Callable[..., object]")
+
+
+@dataclass(frozen=True, slots=True)
+class SparqlText:
+    """SPARQL from the command line or from a file, to be sent to the broker at `--url`."""
+
+    text: str
+
+    def build_query(self, url: str) -> OperationWithEndpoint[Query]:
+        """Return the query and its endpoint."""
+        return OperationWithEndpoint(Query(self.text), EndpointUrls.from_url(url).query)
+
+    def build_update(self, url: str) -> OperationWithEndpoint[Update]:
+        """Return the update and its endpoint."""
+        return OperationWithEndpoint(Update(self.text), EndpointUrls.from_url(url).update)
+
+    def build_subscription(self, url: str) -> OperationWithEndpoint[Query]:
+        """Return the query and the URL to subscribe at."""
+        return OperationWithEndpoint(Query(self.text), url)
+
+    def resolve_client_options(self, url: str, access: CredentialAndTlsOptions) -> CommonClientOptions:
+        """Return the client's settings and token source. Tokens come from the broker at the HTTP `url`."""
+        return {
+            "settings": access.apply_tls_options(),
+            "authorization": access.create_token_source(EndpointUrls.from_url(url)),
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class ProfileEntry:
+    """A named query or update of a JSAP profile, with values for its forced bindings.
+
+    The methods are those of `SparqlText`. Their `url` replaces the profile's address only if the user gave it.
+    They raise `ProfileError` if the name is unknown, or a value is missing or invalid.
+    """
+
+    builder: JsapRequestBuilder
+    name: str
+    values: dict[str, str]
+    is_url_given: bool
+
+    def build_query(self, url: str) -> OperationWithEndpoint[Query]:
+        """Return the query and its endpoint."""
+        request = self.builder.build_query(self.name, self.values)
+        return replace(request, url=EndpointUrls.from_url(url).query) if self.is_url_given else request
+
+    def build_update(self, url: str) -> OperationWithEndpoint[Update]:
+        """Return the update and its endpoint."""
+        request = self.builder.build_update(self.name, self.values)
+        return replace(request, url=EndpointUrls.from_url(url).update) if self.is_url_given else request
+
+    def build_subscription(self, url: str) -> OperationWithEndpoint[Query]:
+        """Return the query and the URL to subscribe at."""
+        request = self.builder.build_subscription(self.name, self.values)
+        return replace(request, url=url) if self.is_url_given else request
+
+    def resolve_client_options(self, url: str, access: CredentialAndTlsOptions) -> CommonClientOptions:
+        """Return the client's settings and token source. The command line takes precedence over the profile."""
+        settings = access.apply_tls_options(self.builder.resolve_settings(None))
+        if self.is_url_given and not self.builder.profile.oauth.enable:
+            authorization = access.create_token_source(EndpointUrls.from_url(url))
+        else:
+            authorization = self.builder.resolve_authorization(
+                access.create_static_token_source(), access.client_id, settings
+            )
+        return {"settings": settings, "authorization": authorization}
+
+
+def operation_options(kind: str) -> Callable[[C], C]:
+    """Return a decorator that adds the SPARQL argument, `-f`, `--jsap`, `--id` and `--bind`.
+
+    The command receives them as `source`, a `SparqlText` or a `ProfileEntry`. `kind` is "query" or "update".
+    """
+    options = (
+        sparql_arguments,
+        click.option(
+            "--jsap",
+            "profile",
+            type=click.Path(exists=True, dir_okay=False),
+            help=f"Take the {kind} from this application profile. --url overrides the profile's address.",
+        ),
+        click.option("--id", "name", metavar="NAME", help=f"With --jsap: the name of the {kind}."),
+        click.option(
+            "--bind",
+            "values",
+            metavar="VAR=VALUE",
+            multiple=True,
+            callback=_parse_bindings,
+            help="With --jsap: the value of a forced binding. Repeat it for several.",
+        ),
+    )
+
+    def decorate(command: C) -> C:
+        @functools.wraps(command)
+        def with_source(
+            *,
+            sparql: str | None,
+            file: IO[bytes] | None,
+            profile: str | None,
+            name: str | None,
+            values: dict[str, str],
+            **other_options: Any,
+        ) -> object:
+            if profile is None:
+                if name is not None or values:
+                    raise click.UsageError("--id and --bind need --jsap")
+                return command(source=SparqlText(read_sparql(sparql, file)), **other_options)
+            if name is None or sparql is not None or file is not None:
+                raise click.UsageError(f"with --jsap, name the {kind} with --id, and give no SPARQL")
+            is_url_given = (
+                click.get_current_context().get_parameter_source("url") is not ParameterSource.DEFAULT
+            )
+            entry = ProfileEntry(JsapRequestBuilder(profile), name, values, is_url_given)
+            return command(source=entry, **other_options)
+
+        decorated: C = apply_click_options(options, with_source)
+        return decorated
+
+    return decorate
+
+
+def override_query_dataset(
+    query: Query, default_graphs: tuple[str, ...], named_graphs: tuple[str, ...]
+) -> Query:
+    """Replace the query's dataset with that of `--default-graph` and `--named-graph`, if either was given."""
+    if not default_graphs and not named_graphs:
+        return query
+    return replace(query, default_graphs=default_graphs, named_graphs=named_graphs)
+
+
+def _parse_bindings(_: click.Context, __: click.Parameter, arguments: tuple[str, ...]) -> dict[str, str]:
+    bindings = {}
+    for text in arguments:
+        name, equals, value = text.partition("=")
+        if not equals:
+            raise click.BadParameter(f"{text!r} is not VAR=VALUE")
+        bindings[name.lstrip("?$")] = value
+    return bindings
