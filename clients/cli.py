@@ -127,15 +127,22 @@ def run(arguments: list[str]) -> int:
     except ConnectionLost as error:
         return _report_error(error, EXIT_UNREACHABLE)
     except BrokerRefused as error:
-        return _report_error(error, EXIT_REFUSED, _LOGIN_HINT if error.status == HTTP_UNAUTHORIZED else "")
+        return _report_error(_describe_refusal(error), EXIT_REFUSED)
     except (BrokerError, ClientError, JournalDamaged, ProfileError, click.ClickException, OSError) as error:
         return _report_error(error, EXIT_REFUSED)
     return result if isinstance(result, int) else 0
 
 
-def _report_error(error: Exception, code: int, hint: str = "") -> int:
+def _describe_refusal(error: BrokerRefused) -> str:
+    if error.status == HTTP_UNAUTHORIZED:
+        return f"{error}{_LOGIN_HINT}"
+    starts_with_code = error.description.lower().startswith(f"{error.code}:")
+    return error.description if starts_with_code else str(error)
+
+
+def _report_error(error: Exception | str, code: int) -> int:
     from .prefixes import escape_control_characters  # noqa: PLC0415 - --help does not need it
 
     message = error.message if isinstance(error, click.ClickException) else str(error)
-    print(f"triplewire: {escape_control_characters(' '.join(message.split()))}{hint}", file=sys.stderr)
+    print(f"triplewire: {escape_control_characters(' '.join(message.split()))}", file=sys.stderr)
     return code

@@ -17,6 +17,7 @@ from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Query
 from triplewire.broker.rights import Scope
+from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates import journal_feed
 from triplewire.gates.connectors.connectors import Connectors
@@ -264,9 +265,7 @@ def _create_kafka_replica(config: Config, store: EmbeddedStore, scheduler: Sched
     try:
         from triplewire.broker.replication.replica import KafkaReplica  # noqa: PLC0415 - needs the optional Kafka client
     except ModuleNotFoundError as error:
-        raise ConfigError(
-            f"journal.kafka needs a client of Kafka ({error.name} is missing): pip install 'triplewire[kafka]'"
-        ) from error
+        raise ConfigError(describe_missing_extra("journal.kafka", "kafka")) from error
     return KafkaReplica(config, store, scheduler)
 
 
@@ -276,7 +275,5 @@ def _create_tracer(config: TracingConfig) -> Tracer | None:
     try:
         from triplewire.broker.telemetry.trace_export import Tracer  # noqa: PLC0415 - needs the optional OpenTelemetry packages
     except ModuleNotFoundError as error:
-        raise ConfigError(
-            f"tracing.endpoint needs OpenTelemetry ({error.name} is missing): pip install 'triplewire[tracing]'"
-        ) from error
+        raise ConfigError(describe_missing_extra("tracing.endpoint", "tracing")) from error
     return Tracer(config)

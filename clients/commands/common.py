@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import os
+import re
+import shlex
 import signal
 import sys
 from collections.abc import Callable, Coroutine
@@ -25,6 +28,7 @@ from .help import SectionOption
 C = TypeVar("C", bound="Callable[..., object]")
 
 DEFAULT_BROKER_URL = "http://localhost:8000"
+_SPARQL_FILE_NAME_PATTERN = re.compile(r"[\w./~-]+\.(?:rq|ru|sparql)")
 _access_option = functools.partial(click.option, cls=SectionOption, section="Authentication and TLS")
 
 
@@ -218,12 +222,15 @@ def read_sparql(sparql: str | None, file: IO[bytes] | None) -> str:
     """Return the SPARQL text from the argument or from the file.
 
     Raises:
-        click.UsageError: Neither or both were given.
+        click.UsageError: Neither or both were given, or the argument is a file name.
     """
     if (sparql is None) == (file is None):
         raise click.UsageError("give the SPARQL either as an argument or in a file with -f")
     if file is None:
         assert sparql is not None
+        # Unlike Path.is_file, os.path.isfile accepts a text that is too long for a file name.
+        if os.path.isfile(sparql) or _SPARQL_FILE_NAME_PATTERN.fullmatch(sparql):  # noqa: PTH113
+            raise click.UsageError(f"{sparql} is a file name, not SPARQL: use -f {shlex.quote(sparql)}")
         return sparql
     try:
         return decode_text(file.read())

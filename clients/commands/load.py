@@ -27,6 +27,7 @@ from .help import SectionedCommand, format_examples
 from .rdf_files import RDF_FORMATS, SUPPORTED_EXTENSIONS, detect_format, open_rdf_file
 
 _BULK_LOAD_HTTP_URGENCY = 6  # Lets other clients' updates go first.
+_TABLE_EXTENSIONS = (".csv", ".tsv", ".parquet")
 GraphIri: TypeAlias = str | None  # None is the default graph
 
 # About 10,000 triples, which is below a broker's default limit on a SPARQL text. Other updates run between batches.
@@ -83,7 +84,8 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
     each, and after an error the earlier batches stay. Triples that share a blank node are sent together, at the end
     of the file.
 
-    --data is much faster, and loads each file completely or not at all.
+    --data is much faster, and loads each file completely or not at all. For CSV and other data that
+    is not RDF, use `triplewire import`.
     """
     formats = {file: _choose_rdf_format(file, format_) for file in files}
     with _progress_bar(files) as advance:
@@ -151,6 +153,10 @@ def _load_into_directory(
 
 
 def _choose_rdf_format(file: Path, format_name: str | None) -> RdfFormat:
+    if format_name is None and file.name.lower().removesuffix(".gz").endswith(_TABLE_EXTENSIONS):
+        raise click.UsageError(
+            f"{file} is a table, not RDF: map it with `triplewire import`, or import a CSV file in the web interface"
+        )
     format_ = RDF_FORMATS[format_name] if format_name is not None else detect_format(file)
     if format_ is None:
         raise click.UsageError(

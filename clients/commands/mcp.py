@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
+from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.clients.application import JsapRequestBuilder
 from triplewire.clients.protocol.addresses import EndpointUrls
 
@@ -102,9 +103,7 @@ def mcp(  # noqa: PLR0913 - one for each option
         missing = (error.name or "").partition(".")[0]
         if missing not in _OPTIONAL_MCP_DEPENDENCIES:
             raise
-        raise click.ClickException(
-            f"this needs the Model Context Protocol, and {missing} is not installed: pip install 'triplewire[agents]'"
-        ) from error
+        raise click.ClickException(describe_missing_extra("this command", "agents")) from error
     listener = McpListenAddress(host, port, hosts, origins)
     has_explicit_url = profile is None or context.get_parameter_source("url") is not ParameterSource.DEFAULT
     broker = _create_server(

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import sys
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from typing import IO
@@ -13,7 +15,8 @@ import click
 from triplewire.broker.model import Bindings, Query
 from triplewire.broker.wire import media
 from triplewire.clients.prefixes import TermFormatter
-from triplewire.clients.protocol.flows import QueryResults
+from triplewire.clients.protocol.flows import HttpRequestFlows, QueryResults, build_update_request
+from triplewire.clients.protocol.http_drivers import HttpDriver
 from triplewire.clients.sparql import SparqlClient
 
 from .common import (
@@ -136,13 +139,33 @@ def update(
     """Execute a SPARQL update.
 
     Exit code 0 means that the update is applied and its notifications are on their way to the subscribers.
+    A terminal also shows how many quads the broker added and removed.
     """
     request = source.build_update(url)
     operation = request.operation
     if using or using_named:
         operation = replace(operation, using_graphs=using, using_named_graphs=using_named)
-    with SparqlClient(request.url, **source.resolve_client_options(url, access)) as client:
-        client.update(operation, request.http_method, endpoint=request.url)
+    http_request = build_update_request(request.url, operation, request.http_method)
+    # If --url is itself the endpoint, it may belong to another SPARQL server, which does not know `quads`.
+    shows_counts = is_terminal() and request.url != url
+    if shows_counts:
+        http_request = replace(http_request, query_params=(*http_request.query_params, ("quads", "count")))
+    options = source.resolve_client_options(url, access)
+    with closing(HttpDriver(options["settings"])) as driver:
+        reply = driver.run_flow(
+            HttpRequestFlows(**options).request_or_raise(http_request, "application/json")
+        )
+    if shows_counts:
+        print(_describe_update_response(reply.body))
+
+
+def _describe_update_response(body: bytes) -> str:
+    """Summarize the response to a successful update. Not every broker knows how many quads have changed."""
+    try:
+        counts = json.loads(body)["quads"]
+        return f"{counts['added']:,} added, {counts['removed']:,} removed"
+    except (ValueError, LookupError, TypeError):
+        return "update applied"
 
 
 @click.command(

@@ -12,6 +12,7 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
+from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.runtime.tasks import finish_before_cancel
 
 from .settings import MqttSettings
@@ -24,7 +25,7 @@ try:
     from paho.mqtt.properties import Properties
     from paho.mqtt.reasoncodes import ReasonCode
 except ImportError as missing:
-    raise ImportError("MQTT needs aiomqtt: pip install 'triplewire[mqtt]'") from missing
+    raise ImportError(describe_missing_extra("MQTT", "mqtt")) from missing
 
 logger = logging.getLogger("triplewire.clients.mqtt")
 

@@ -4,12 +4,14 @@
 converts the results of the other clients to a DataFrame. Requires the `notebook` extra.
 """
 
+from triplewire.broker.runtime.extras import describe_missing_extra
+
 try:
     import matplotlib as _matplotlib  # noqa: F401, ICN001 - report a missing extra here
     import pandas as _pandas  # noqa: F401, ICN001
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError(
-        f"this needs {error.name}, which is not installed: pip install 'triplewire[notebook]'",
+        describe_missing_extra(__name__, "notebook"),
         name=error.name,
     ) from error
 

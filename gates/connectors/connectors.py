@@ -14,6 +14,7 @@ from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, ProfileError
+from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
@@ -197,7 +198,7 @@ def _explain_missing_dependency(path: str, address: TopicAddress) -> Iterator[No
         yield
     except ImportError as error:
         extra = "mqtt" if address.is_mqtt else "kafka"
-        raise ConfigError(f"{path}.url needs a library: pip install 'triplewire[{extra}]'") from error
+        raise ConfigError(describe_missing_extra(f"{path}.url", extra)) from error
 
 
 async def _run_with_restarts(connector: OutputConnector | InputConnector) -> None:

@@ -88,7 +88,10 @@ class StreamRequest:
         """
         name, _, endpoint = unquote(self.path).removeprefix("/").partition("/")
         if not name or endpoint not in ALLOWED_METHODS_BY_ENDPOINT:
-            raise NotFound(f"there is nothing at {self.path:.200}; a stream is at /NAME/stream")
+            raise NotFound(
+                f"there is nothing at {self.path:.200}: this is the stream port, where a stream is at /NAME/stream;"
+                " SPARQL is on the broker's HTTP port, 8000 by default"
+            )
         return RequestTarget(name, endpoint)
 
     def query_parameters(self) -> tuple[tuple[str, str], ...]:

@@ -20,6 +20,7 @@ from triplewire.broker.config import PathsConfig
 from triplewire.broker.model import SubscriberId
 from triplewire.broker.rights import Access, Scope
 from triplewire.gates.http.router import CLIENT_ACCESS_ASGI_KEY
+from triplewire.gates.stream.requests import ALLOWED_METHODS_BY_ENDPOINT
 
 from .assets import JS_CLIENT_URL_PATH, load_javascript_client_asset, load_page_assets
 from .metrics import BrokerMetrics
@@ -101,8 +102,7 @@ def create_application(  # noqa: PLR0913 - one argument for each source of data
         """Convert a FastAPI error to SEPA's error object, which all other endpoints use too."""
         description = f"{request.method} {request.url.path}: {error.detail}"
         if error.status_code == 404:
-            description += f"; the available paths are {paths.query}, {paths.update}, {paths.sparql}, {paths.graph_store}"
-            description += f", {paths.subscribe}, /explain, /health, /subscriptions, /metrics and /"
+            description += f"; {_explain_unknown_path(request, paths, streams)}"
         body = {
             "error": _ERROR_CODES_BY_HTTP_STATUS.get(error.status_code, "bad_request"),
             "status_code": error.status_code,
@@ -111,6 +111,24 @@ def create_application(  # noqa: PLR0913 - one argument for each source of data
         return JSONResponse(body, error.status_code, headers=error.headers)
 
     return app
+
+
+def _explain_unknown_path(
+    request: Request, paths: PathsConfig, streams: Callable[[str | None, str], str]
+) -> str:
+    """Return advice for a client that got status 404."""
+    path = request.url.path
+    if path in {paths.register, paths.token, paths.revoke}:
+        return "this broker has no authentication: connect without an identity (leave out --identity)"
+    stream_name, _, endpoint = path.removeprefix("/").partition("/")
+    if stream_name and endpoint in ALLOWED_METHODS_BY_ENDPOINT:
+        return (
+            f"this is the HTTP port, and streams are at {streams(request.url.hostname, request.url.scheme)}"
+        )
+    return (
+        f"the available paths are {paths.query}, {paths.update}, {paths.sparql}, {paths.graph_store},"
+        f" {paths.subscribe}, /explain, /health, /subscriptions, /metrics and /"
+    )
 
 
 def create_monitoring_routes(

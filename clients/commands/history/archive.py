@@ -100,6 +100,7 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
     """Archive a broker's journal as Parquet files, each change exactly once, until interrupted.
 
     After a restart, the command resumes where it stopped. The first run also archives the existing dataset.
+    The command prints how many quads it has archived when it has caught up with the journal, and when it stops.
     """
     if data is not None and kafka is not None:
         raise click.UsageError("give either --data or --kafka")
@@ -124,8 +125,18 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
             insecure=access.insecure,
         )
     settings = archiving.ArchiveSettings(None if once else every.total_seconds(), compact, batch_bytes)
+    destination = Archive(session, _resolve_if_local(out))
+    initial_count = destination.count_changes()
+
+    def report() -> None:
+        count = destination.count_changes()
+        print(
+            f"{out}: archived {count - initial_count:,} added or removed quads, {count:,} in total",
+            file=sys.stderr,
+        )
+
     with _stop_event_on_signal() as stopped:
-        archiving.JournalArchiver(Archive(session, _resolve_if_local(out)), options, settings).run(stopped)
+        archiving.JournalArchiver(destination, options, settings, report).run(stopped)
 
 
 @contextmanager

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import click
 from pyoxigraph import NamedNode
 
+from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.clients.commands.common import CredentialAndTlsOptions, credential_and_tls_options, url_option
 from triplewire.clients.commands.help import SectionOption
 from triplewire.clients.historic.loading.loading import (
@@ -124,9 +125,7 @@ class SparkOptions:
         except ModuleNotFoundError as error:
             if (error.name or "").split(".")[0] not in {"pyspark", "py4j", "pandas", "pyarrow", "numpy"}:
                 raise
-            raise click.ClickException(
-                f"this needs Spark, and {error.name} is not installed: pip install 'triplewire[spark]'"
-            ) from error
+            raise click.ClickException(describe_missing_extra("this command", "spark")) from error
         owns_session = not is_spark_running()
         session = spark_session(self.master, "triplewire history", dict(self.settings), is_short=is_short)
         if owns_session:

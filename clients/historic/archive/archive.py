@@ -215,6 +215,11 @@ class Archive:
         manifest = self.require_manifest()
         return self.read_compacted_rows(manifest).unionByName(self.read_uncompacted_rows(manifest))
 
+    def count_changes(self) -> int:
+        """Return the number of archived additions and removals of quads, or 0 if the archive does not exist yet."""
+        with translate_spark_errors():
+            return 0 if self.read_manifest() is None else self.read_changes().count()
+
     def read_compacted_rows(self, manifest: ArchiveManifest) -> DataFrame:
         """Return the archived changes that compaction has already merged into large files."""
         if not self.files.exists(

@@ -8,6 +8,7 @@ import logging
 import math
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
@@ -71,12 +72,23 @@ class ArchiveSettings:
 
 
 class JournalArchiver:
-    """A job that copies the changes in a broker's journal into an archive of Parquet files."""
+    """A job that copies the changes in a broker's journal into an archive of Parquet files.
 
-    def __init__(self, archive: Archive, options: JournalSourceOptions, settings: ArchiveSettings) -> None:
+    `on_caught_up` is called when the job has archived the whole journal: at its start, after a retry or a daily
+    compaction, and at its end.
+    """
+
+    def __init__(
+        self,
+        archive: Archive,
+        options: JournalSourceOptions,
+        settings: ArchiveSettings,
+        on_caught_up: Callable[[], None] = lambda: None,
+    ) -> None:
         self._archive = archive
         self._journal_options = options
         self._settings = settings
+        self._on_caught_up = on_caught_up
         register_spark_data_sources(archive.spark)
 
     def run(self, stopped: threading.Event) -> None:
@@ -118,6 +130,7 @@ class JournalArchiver:
             manifest = self._archive.require_manifest()
             if _has_uncompacted_past_day(self._archive, manifest, datetime.now(UTC).date()):
                 compact_current_generation(self._archive, manifest)
+        self._on_caught_up()
 
     def _stream_until_compaction(self, stopped: threading.Event, every_s: float) -> None:
         """Archive continuously until `stopped` is set or, if compaction is enabled, until the day (UTC) ends."""

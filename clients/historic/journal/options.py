@@ -17,6 +17,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from triplewire.broker.config import JournalConfig
+from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.clients.client_credentials import ClientCredentials
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization, as_token_source
@@ -75,7 +76,7 @@ class JournalSourceOptions:
         try:
             from .kafka import KafkaJournalSource  # noqa: PLC0415 - needs the extra `kafka`
         except ModuleNotFoundError as error:
-            raise JournalReadError(f"{error.name} is missing: pip install 'triplewire[kafka]'") from error
+            raise JournalReadError(describe_missing_extra("a journal in Kafka", "kafka")) from error
         url, defaults = urlsplit(self.url), JournalConfig()
         topic, sasl = url.path.strip("/") or defaults.topic, self.sasl or defaults.sasl
         servers = f"{url.scheme}://{url.netloc}"

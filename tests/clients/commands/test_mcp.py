@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.clients.cli import run
 
 
@@ -51,9 +52,7 @@ def test_missing_mcp_package_exits_with_1_and_prints_the_install_command():
         [sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False
     )
     assert ended.returncode == 1
-    assert ended.stderr == (
-        "triplewire: this needs the Model Context Protocol, and mcp is not installed: pip install 'triplewire[agents]'\n"
-    )
+    assert ended.stderr == (f"triplewire: {describe_missing_extra('this command', 'agents')}\n")
 
 
 def test_port_in_use_exits_with_1(capsys):

@@ -1,4 +1,7 @@
+import pytest
+
 from triplewire.clients import cli
+from triplewire.clients.commands import query
 
 
 def test_update_is_applied_and_prints_nothing(fake, capsys):
@@ -39,3 +42,20 @@ def test_using_options_are_sent_as_dataset_parameters(fake):
 def test_refused_update_exits_with_1(fake, capsys):
     assert cli.run(["update", "--url", fake.http, "INSERT"]) == 1
     assert capsys.readouterr().err.startswith("triplewire: ")
+
+
+def test_terminal_shows_the_numbers_of_changed_quads(broker, monkeypatch, capsys):
+    monkeypatch.setattr(query, "is_terminal", lambda: True)
+    for sparql in ("INSERT DATA { <a:s> <a:p> 1, 2 }", *["DELETE DATA { <a:s> <a:p> 1 }"] * 2):
+        assert cli.run(["update", "--url", broker.http, sparql]) == 0
+
+    assert capsys.readouterr().out == "2 added, 0 removed\n0 added, 1 removed\n0 added, 0 removed\n"
+
+
+@pytest.mark.parametrize("body", [b"", b"{}", b"[]", b'{"quads": {"added": "x"}}'])
+def test_response_without_counts_is_a_success(fake, monkeypatch, capsys, body):
+    monkeypatch.setattr(query, "is_terminal", lambda: True)
+    fake.replies.append((200, {}, body))
+
+    assert cli.run(["update", "--url", fake.http, "INSERT DATA {}"]) == 0
+    assert "added" not in capsys.readouterr().out

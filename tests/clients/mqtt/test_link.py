@@ -201,4 +201,4 @@ def test_without_aiomqtt_only_the_mqtt_adapter_fails_to_import_with_an_install_h
     )
     subprocess.run([*program, others], check=True)
     done = subprocess.run([*program, f"{blocked}.adapter"], check=False, capture_output=True, text=True)
-    assert "MQTT needs aiomqtt: pip install 'triplewire[mqtt]'" in done.stderr
+    assert "'triplewire[mqtt]'" in done.stderr

@@ -19,7 +19,7 @@ def test_import_without_pandas_fails_with_hint_to_install_the_notebook_extra():
     done = subprocess.run([sys.executable, "-P", "-c", script], capture_output=True, text=True, check=False)
 
     assert done.returncode == 1
-    assert "this needs pandas, which is not installed: pip install 'triplewire[notebook]'" in done.stderr
+    assert "'triplewire[notebook]'" in done.stderr
 
 
 def test_importing_the_clients_package_loads_no_pandas_matplotlib_or_ipython():

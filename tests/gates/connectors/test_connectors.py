@@ -78,9 +78,7 @@ async def test_missing_kafka_or_mqtt_library_error_names_the_pip_extra_to_instal
         connectors(broker, "outputs", url=url, **OUTPUT),
         connectors(broker, "inputs", url=url, jsap=profile, id="X"),
     ):
-        with pytest.raises(
-            ConfigError, match=rf"a\.url needs a library: pip install 'triplewire\[{extra}\]'"
-        ):
+        with pytest.raises(ConfigError, match=rf"a\.url .*'triplewire\[{extra}\]'"):
             async with configured.running():
                 pass
 

@@ -67,6 +67,16 @@ def archived_broker(tmp_path_factory):
         yield broker, archive, folder / "copy"
 
 
+def test_archive_reports_the_new_and_the_total_number_of_quads(tmp_path, capsys):
+    with start_persistent_broker(tmp_path / "data") as broker:
+        for value, counts in ((1, ["1", "1"]), (2, ["2", "3"])):
+            replace_room_temperature(broker, value)
+            assert (
+                run_history("archive", "--data", tmp_path / "data", "--out", tmp_path / "out", "--once") == 0
+            )
+            assert [word for word in capsys.readouterr().err.split() if word.isdigit()] == counts
+
+
 def test_query_prints_observations_hourly_statistics_and_replaced_values(archived_broker, capsys):
     _, _, archive = archived_broker
     query = ["query", "--archive", archive, "--sensor", SENSOR, "--from", "2020-05-04T10:00:00Z"]

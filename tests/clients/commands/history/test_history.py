@@ -121,7 +121,7 @@ def test_loading_from_hdfs_without_pyspark_suggests_installing_the_spark_extra(c
     monkeypatch.setitem(sys.modules, "pyspark", None)
     monkeypatch.delitem(sys.modules, "triplewire.clients.historic.spark.internals", raising=False)
     assert run_history("parts", "hdfs://somewhere/parts") == 1
-    assert "pip install 'triplewire[spark]'" in capsys.readouterr().err
+    assert "'triplewire[spark]'" in capsys.readouterr().err
 
 
 def test_history_commands_import_without_pyspark():

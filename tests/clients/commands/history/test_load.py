@@ -157,4 +157,4 @@ def test_load_without_spark_suggests_installing_the_extra(form, tmp_path, capsys
     monkeypatch.delitem(sys.modules, "triplewire.clients.historic.spark.internals", raising=False)
     (tmp_path / "a.csv").write_text("station,time,value\n")
     assert run_load(tmp_path / "a.csv", "--mapping", form) == 1
-    assert "pip install 'triplewire[spark]'" in read_stderr(capsys)
+    assert "'triplewire[spark]'" in read_stderr(capsys)
