@@ -6,7 +6,7 @@ WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test test-all interop soak check lint types typing-links bench docs lock clean
+.PHONY: run test test-all interop soak check lint types typing-links bench reference docs lock clean
 
 run: $(VENV)/run.ok           ## start the broker on its defaults
 	$(BIN)/triplewire serve
@@ -44,7 +44,10 @@ typing-links:
 bench: $(VENV)/dev.ok         ## ratios, measured in one run
 	$(BIN)/pytest tests/bench -s -q "--override-ini=norecursedirs=.* build"
 
-docs: $(VENV)/dev.ok typing-links  ## the book in build/docs, and the examples in the documents, run
+reference: $(VENV)/docs.ok    ## regenerate the settings, command-line and Python pages in docs/reference
+	$(BIN)/python docs/hooks/reference.py
+
+docs: $(VENV)/dev.ok reference  ## build the site in build/docs, and run the examples in the pages
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 	$(BIN)/pytest -q tests/project/test_readme.py tests/docs
 
@@ -55,9 +58,13 @@ $(VENV)/run.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
 	$(BIN)/pip install --quiet --disable-pip-version-check --constraint requirements.lock --editable .
 	@touch $@
 
+$(VENV)/docs.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
+	$(BIN)/pip install --quiet --disable-pip-version-check --constraint requirements.lock --editable '.[docs]'
+	@touch $@
+
 $(VENV)/dev.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
 	$(BIN)/pip install --quiet --disable-pip-version-check --constraint requirements.lock --editable '.[agents,dev,docs,kafka,mqtt,notebook,spark,tracing]'
-	@touch $@ $(VENV)/run.ok
+	@touch $@ $(VENV)/run.ok $(VENV)/docs.ok
 
 lock:                         ## the newest versions that fit pyproject.toml
 	rm -rf build/lock && $(PYTHON) -m venv build/lock

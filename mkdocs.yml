@@ -32,7 +32,7 @@ theme:
       accent: indigo
       toggle:
         icon: material/brightness-4
-        name: As the system has it
+        name: System setting
 
 extra_css:
   - assets/docs.css
@@ -47,30 +47,11 @@ exclude_docs: |
   examples/
 
 hooks:
-  - docs/hooks/generated.py         # pages made of the settings, the command line, SECURITY.md and CHANGELOG.md
+  - docs/hooks/documents.py         # shows SECURITY.md and CHANGELOG.md as pages, and adapts links that leave docs/
 
 plugins:
   - search
   - offline                         # the search works from a folder, too
-  - mkdocstrings:
-      enable_inventory: false
-      handlers:
-        python:
-          paths: [build/typing]     # the folders as the package that they are installed as
-          options:
-            docstring_style: google
-            heading_level: 3
-            inherited_members: true
-            members_order: source
-            merge_init_into_class: true
-            separate_signature: true
-            show_signature_annotations: true
-            show_bases: false
-            show_root_heading: true
-            show_root_full_path: false
-            show_source: false
-            show_symbol_type_heading: true
-            filters: ["!^_", "!^told$", "!^settle$"]  # what the classes tell each other
 
 markdown_extensions:
   - admonition
@@ -148,5 +129,5 @@ nav:
       - reference/troubleshooting.md
       - reference/relays.md
       - reference/relay-threats.md
-      - reference/security.md
+      - Security policy: reference/security.md
       - changelog.md

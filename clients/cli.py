@@ -74,8 +74,8 @@ COMMANDS_BY_HELP_SECTION = {
     },
 }
 
-# Commands and options that have been renamed. The old names keep working.
-LEGACY_COMMANDS_AND_OPTIONS = ("token", "--chunk-least", "--chunk-most", "--anew")
+# Commands that have been renamed. They keep working, but the reference does not list them.
+LEGACY_COMMANDS = ("token",)
 
 
 def installed_version() -> str:

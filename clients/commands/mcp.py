@@ -47,7 +47,13 @@ _OPTIONAL_MCP_DEPENDENCIES = frozenset(
     help="The broker's stream port.  [its host, 8001]",
 )
 @click.option("--read-only", is_flag=True, help="Offer no tool that changes anything.")
-@click.option("--transport", type=click.Choice(["stdio", "http"]), default="stdio", show_default=True)
+@click.option(
+    "--transport",
+    type=click.Choice(["stdio", "http"]),
+    default="stdio",
+    show_default=True,
+    help="How the MCP client connects.",
+)
 @click.option(
     "--host",
     default="127.0.0.1",

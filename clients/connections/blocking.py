@@ -192,6 +192,7 @@ class connect:  # noqa: N801 - used like a function; its result depends on the k
 
         with connect("building.jsap") as app:
             for change in app.follow("ROOMS", key="room"):
+                print(change.added)
 
     The broker does not have to be running yet: the connection waits for it.
 
@@ -203,8 +204,8 @@ class connect:  # noqa: N801 - used like a function; its result depends on the k
     Keyword Args:
         outbox (str | PathLike): A file for the updates that wait for the broker. By default they wait in
             memory. Either way, `ClientSettings.outbox_bytes` limits their size.
-        settings (ClientSettings): Timeouts, limits and TLS options. authorization (Authorization): `ClientCredentials`,
-        or a function that returns a bearer token without
+        settings (ClientSettings): Timeouts, limits and TLS options.
+        authorization (Authorization): `ClientCredentials`, or a function that returns a bearer token without
             blocking.
         identity (str): The identity to get tokens for, instead of `authorization`.
         on_disconnect (Callable): Called with the error when the connection for subscriptions is lost.

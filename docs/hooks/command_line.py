@@ -1,23 +1,23 @@
-# ruff: noqa: INP001 - MkDocs loads it by its path
+# ruff: noqa: INP001 - not part of a package
 """Generation of the command-line reference page from the click commands."""
 
 from __future__ import annotations
 
 import inspect
-import re
 from typing import TYPE_CHECKING
 
 import click
+from markup import escape_markdown, render_table
 
-from triplewire.clients.cli import LEGACY_COMMANDS_AND_OPTIONS, cli
-from triplewire.clients.commands.help import import_group_commands
+from triplewire.clients.cli import COMMANDS_BY_HELP_SECTION, LEGACY_COMMANDS, cli
+from triplewire.clients.commands.help import OWN_OPTIONS_SECTION, group_option_help, import_group_commands
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 _INTRODUCTION = """# Command line
 
-`triplewire COMMAND --help` prints the same.
+`triplewire COMMAND --help` prints the description, options and examples of a command. Defaults are in brackets.
 
 | exit code | meaning |
 |---|---|
@@ -27,73 +27,72 @@ _INTRODUCTION = """# Command line
 | 3 | no connection |
 | 130 | interrupted |
 
-Errors are one line on standard error.
-"""
+Errors are printed on standard error."""
 
 
 def command_line_page() -> str:
     """Render the command-line reference as Markdown."""
-    return "\n".join(
-        [
-            _INTRODUCTION,
-            *(_render_command(command, path) for command, path in _walk_commands(cli, "triplewire")),
-        ]
-    )
+    index = [
+        (_render_link(f"triplewire {name}"), command.help)
+        for commands in COMMANDS_BY_HELP_SECTION.values()
+        for name, command in commands.items()
+        if name not in LEGACY_COMMANDS
+    ]
+    blocks = [_INTRODUCTION, render_table(("command", "purpose"), index)]
+    first_paths: dict[click.Command, str] = {}
+    shared_options: dict[str, dict[str, str]] = {}
+    for command, path in _walk_commands(cli, "triplewire"):
+        blocks.append(f"## {path}")
+        if first_paths.setdefault(command, path) != path:
+            blocks.append(f"Another name for {_render_link(first_paths[command])}.")
+            continue
+        context = click.Context(command, info_name=path, help_option_names=[])
+        blocks += _render_description(context)
+        for heading, options in group_option_help(context).items():
+            if heading != OWN_OPTIONS_SECTION:
+                shared_options.setdefault(heading, {}).update(options)
+                blocks.append(
+                    f"{_render_link(heading)}: {', '.join(_render_option_name(name) for name, _ in options)}."
+                )
+            elif options:
+                blocks.append(_render_options(dict(options)))
+    blocks.append("## Shared options")
+    for heading, descriptions in shared_options.items():
+        blocks += [f"### {heading}", _render_options(descriptions)]
+    return "\n\n".join(blocks) + "\n"
 
 
 def _walk_commands(group: click.Group, path: str) -> Iterator[tuple[click.Command, str]]:
     """Yield each command with its full name, in help order, skipping deprecated aliases."""
     for name, command in import_group_commands(group):
-        if name in LEGACY_COMMANDS_AND_OPTIONS:
+        if name in LEGACY_COMMANDS:
             continue
         yield command, f"{path} {name}"
         if isinstance(command, click.Group):
             yield from _walk_commands(command, f"{path} {name}")
 
 
-def _render_command(command: click.Command, path: str) -> str:
-    context = click.Context(command, info_name=path)
-    usage = " ".join(command.collect_usage_pieces(context))
-    parts = [
-        f"## {path} {{ #{path.replace(' ', '-')} }}",
-        f"```text\n{path} {usage}\n```",
-        _render_help(command),
-    ]
+def _render_description(context: click.Context) -> Iterator[str]:
+    """Yield the usage line, the help text and the examples of the context's command."""
+    command = context.command
+    yield f"```text\n{context.info_name} {' '.join(command.collect_usage_pieces(context))}\n```"
+    for paragraph in inspect.cleandoc(command.help or "").split("\n\n"):
+        # In click, a backspace marks a paragraph whose lines must not be wrapped.
+        yield f"```text{paragraph[1:]}\n```" if paragraph.startswith("\b") else escape_markdown(paragraph)
     if command.epilog:
-        lines = inspect.cleandoc(command.epilog).splitlines()
-        parts.append("```sh\n" + "\n".join(line.strip() for line in lines if line.startswith("  ")) + "\n```")
-    options = [
-        record
-        for parameter in command.get_params(context)
-        if (record := parameter.get_help_record(context)) is not None and parameter.name != "help"
-    ]
-    if options:
-        rows = "\n".join(
-            f"| `{_escape_table_cell(_strip_deprecated_names(name))}` | {_escape_markdown(_escape_table_cell(help_))} |"
-            for name, help_ in options
-        )
-        parts.append(f"| option | meaning |\n|---|---|\n{rows}")
-    return "\n\n".join(parts) + "\n"
+        examples = [line.strip() for line in command.epilog.splitlines() if line.startswith("  ")]
+        yield "\n".join(["```sh", *examples, "```"])
 
 
-def _strip_deprecated_names(names: str) -> str:
-    """Remove deprecated aliases from an option's comma-separated names."""
-    return re.sub(rf", (?:{'|'.join(map(re.escape, LEGACY_COMMANDS_AND_OPTIONS))})\b", "", names)
+def _render_options(descriptions: dict[str, str]) -> str:
+    rows = [(_render_option_name(name), escape_markdown(text)) for name, text in descriptions.items()]
+    return render_table(("option", "meaning"), rows)
 
 
-def _render_help(command: click.Command) -> str:
-    return _escape_markdown(inspect.cleandoc(command.help or ""))
+def _render_option_name(name: str) -> str:
+    # Markdown dialects disagree on how to escape a pipe in a code span in a table, so choices get commas.
+    return f"`{name.replace('|', ', ')}`"
 
 
-def _escape_table_cell(text: str) -> str:
-    """Collapse whitespace and escape pipes, so that the text fits in one Markdown table cell."""
-    return re.sub(r"\s+", " ", text).replace("|", "\\|")
-
-
-def _escape_markdown(text: str) -> str:
-    """Escape Markdown's special characters outside code spans."""
-    parts = text.split("`")
-    escaped_parts = [
-        re.sub(r"([*_<>\[\]])", r"\\\1", part) if index % 2 == 0 else part for index, part in enumerate(parts)
-    ]
-    return "`".join(escaped_parts)
+def _render_link(heading: str) -> str:
+    return f"[{heading}](#{heading.lower().replace(' ', '-')})"

@@ -1,4 +1,4 @@
-# ruff: noqa: INP001 - MkDocs loads it by its path
+# ruff: noqa: INP001 - not part of a package
 """Generation of the settings reference page from the comments in conf/broker.toml and the types in broker/config."""
 
 from __future__ import annotations
@@ -7,6 +7,8 @@ import re
 import typing
 from dataclasses import dataclass, fields, is_dataclass
 from typing import TYPE_CHECKING, Any
+
+from markup import escape_markdown, render_table
 
 from triplewire.broker.config import Config
 
@@ -29,8 +31,7 @@ _INTRODUCTION = """# Settings
 5. the command line: `--set scheduler.queue_size=10`
 
 `triplewire config --config FILE --effective` prints the values in effect. An unknown setting or an invalid value prevents startup.
-Names end with their unit: `_s` for seconds, `_bytes` for bytes.
-"""
+Names end with their unit: `_s` for seconds, `_bytes` for bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,15 +50,13 @@ def settings_page(root: Path) -> str:
     Raises:
         ValueError: A line of conf/broker.toml cannot be parsed, or names a setting that broker/config lacks.
     """
-    parts = [_INTRODUCTION]
-    for title, comment, settings in _parse_sections(
-        (root / "conf" / "broker.toml").read_text(encoding="utf-8")
-    ):
-        parts.append(
-            f"\n## `[{title}]`\n\n{_capitalize(comment)}\n\n| setting | default | kind | meaning |\n|---|---|---|---|"
-        )
-        parts += [_render_row(setting) for setting in settings]
-    return "\n".join(parts) + "\n"
+    sections = _parse_sections((root / "conf" / "broker.toml").read_text(encoding="utf-8"))
+    links = [f"[`{title}`](#{title.replace('.', '')})" for title, _, _ in sections]
+    blocks = [_INTRODUCTION, f"Sections: {', '.join(links)}."]
+    for title, comment, settings in sections:
+        table = render_table(("setting", "default", "type", "meaning"), map(_render_cells, settings))
+        blocks += [f"## `[{title}]`", f"{escape_markdown(_capitalize(comment))}.", table]
+    return "\n\n".join(blocks) + "\n"
 
 
 def _parse_sections(text: str) -> list[tuple[str, str, list[DocumentedSetting]]]:
@@ -77,9 +76,9 @@ def _parse_sections(text: str) -> list[tuple[str, str, list[DocumentedSetting]]]
     return sections
 
 
-def _render_row(setting: DocumentedSetting) -> str:
-    kind, comment = _describe_setting_type(setting), setting.comment.replace("|", "\\|")
-    return f"| `{setting.key}` | `{setting.default}` | {kind} | {_capitalize(comment)} |"
+def _render_cells(setting: DocumentedSetting) -> tuple[str, ...]:
+    meaning = escape_markdown(_capitalize(setting.comment))
+    return f"`{setting.key}`", f"`{setting.default}`", _describe_setting_type(setting), meaning
 
 
 def _describe_setting_type(setting: DocumentedSetting) -> str:

@@ -1,4 +1,4 @@
-"""Make the documentation's hooks importable, as MkDocs does."""
+"""Make the documentation's hook and page generators importable."""
 
 from __future__ import annotations
 

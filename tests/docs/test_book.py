@@ -6,7 +6,6 @@ import os
 import re
 import subprocess
 import sys
-from html import unescape
 from pathlib import Path
 
 import pytest
@@ -50,7 +49,10 @@ def test_site_has_all_written_and_generated_pages(book):
     assert "scheduler.queue_size" in built_pages["reference/settings.html"]
     assert "triplewire journal restore" in built_pages["reference/command-line.html"]
     assert "on_first_results" in built_pages["reference/python.html"]
-    assert "Report a vulnerability" in built_pages["reference/security.html"]
+    for document, page in (("SECURITY.md", "reference/security.html"), ("CHANGELOG.md", "changelog.html")):
+        assert (
+            built_pages[page].count("<h2") == (ROOT / document).read_text(encoding="utf-8").count("\n## ") > 0
+        )
 
 
 def test_pages_load_no_external_resources(book):
@@ -61,12 +63,6 @@ def test_pages_load_no_external_resources(book):
         assert not external_urls, (name, external_urls)
     for path in book.rglob("*.css"):
         assert not re.search(r"(url\(|@import )[\"']?(https?:)?//", path.read_text(encoding="utf-8")), path
-
-
-def test_no_mkdocstrings_directive_is_left_unexpanded(book):
-    for name, text in pages(book).items():
-        prose = unescape(re.sub(r"<code.*?</code>", "", text, flags=re.DOTALL))
-        assert "::: triplewire" not in prose, name
 
 
 def test_docs_opened_from_disk_offer_search_and_dark_mode_without_network_requests(book):

@@ -6,11 +6,14 @@ import re
 from pathlib import Path
 
 import pytest
+from reference import GENERATED_PAGES
 from support.book_blocks import parse_fenced_blocks
 from support.book_pages import PageRun
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "examples" not in path.parts)
+# The generated pages have signatures and usage lines, which cannot be run.
+WRITTEN_PAGES = [path for path in PAGES if path.relative_to(DOCS.parent).as_posix() not in GENERATED_PAGES]
 WITH_SPARK = {"use/import.md"}
 
 pytestmark = pytest.mark.slow
@@ -22,7 +25,7 @@ def _parameter(path):
     return pytest.param(path, id=name, marks=marks)
 
 
-@pytest.mark.parametrize("path", [_parameter(path) for path in PAGES])
+@pytest.mark.parametrize("path", [_parameter(path) for path in WRITTEN_PAGES])
 def test_page_examples_run_as_documented(path, tmp_path, monkeypatch):
     blocks = parse_fenced_blocks(path.read_text(encoding="utf-8"))
     monkeypatch.chdir(tmp_path)

@@ -11,7 +11,7 @@ from triplewire.clients.commands.help import format_examples
 
 
 @click.command(
-    epilog=format_examples("triplewire config > broker.toml", "triplewire config --config broker.toml")
+    epilog=format_examples("triplewire config > defaults.toml", "triplewire config --config broker.toml")
 )
 @click.option(
     "--config",

@@ -71,7 +71,14 @@ def _format_segment_report(report: SegmentVerificationReport) -> str:
 @_directory_argument
 @click.option("--after", default=0, show_default=True, metavar="N", help="Start after this record.")
 @click.option("--to", "up_to", type=int, metavar="N", help="End with this record.")
-@click.option("--format", "format_", type=click.Choice(["text", "json"]), default="text", show_default=True)
+@click.option(
+    "--format",
+    "format_",
+    type=click.Choice(["text", "json"]),
+    default="text",
+    show_default=True,
+    help="Format of the output.",
+)
 def dump(directory: Path, after: int, up_to: int | None, format_: str) -> None:
     """Print the changes in order: deleted quads with - and inserted quads with +, or one JSON object per record."""
     from triplewire.broker.journal import inspection  # noqa: PLC0415

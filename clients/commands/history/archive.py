@@ -188,7 +188,14 @@ def _resolve_if_local(path: str) -> str:
     type=click.Choice(["minute", "hour", "day"]),
     help="Print min, max, mean, count and last value of each period.",
 )
-@click.option("--format", "format_", type=click.Choice(OUTPUT_FORMATS), default="table", show_default=True)
+@click.option(
+    "--format",
+    "format_",
+    type=click.Choice(OUTPUT_FORMATS),
+    default="table",
+    show_default=True,
+    help="Format of the output.",
+)
 @spark_options
 def query(path: str, every: str | None, format_: str, spark: SparkOptions, **selection: Any) -> None:
     """Print the values between two times from an archive.
@@ -237,7 +244,13 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
     show_default=True,
     help="End; hours and days that end later are left out.",
 )
-@click.option("--every", type=click.Choice(["hour", "day"]), default="hour", show_default=True)
+@click.option(
+    "--every",
+    type=click.Choice(["hour", "day"]),
+    default="hour",
+    show_default=True,
+    help="The period that each value summarizes.",
+)
 @click.option(
     "--statistic",
     "statistics",
@@ -256,7 +269,7 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
     "--base", metavar="IRI", default="http://localhost/", show_default=True, help="Prefix of the new IRIs."
 )
 @click.option("--graph", metavar="IRI", help="Load into this graph, not the default graph.")
-@click.option("--out", metavar="DIR", help="Write partitions for `history parts`, and load nothing.")
+@click.option("--out", metavar="DIR", help="Write parts for `history parts`, and load nothing.")
 @spark_options
 def rollup(  # noqa: PLR0913, PLR0917 - one for each option
     url: str,

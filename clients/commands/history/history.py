@@ -45,7 +45,7 @@ history.add_command(rollup)
 
 @history.command(
     cls=SectionedCommand,
-    short_help="Load the partitions of `triplewire import --out`",
+    short_help="Load the parts of `triplewire import --out`",
     epilog=format_examples("triplewire history parts parts --data data"),
 )
 @load_destination_options
@@ -53,7 +53,7 @@ history.add_command(rollup)
 @spark_options
 @click.argument("directory")
 def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions, spark: SparkOptions) -> None:
-    """Load the partitions in DIRECTORY, which `triplewire import --out` wrote, here or on a cluster.
+    """Load the parts in DIRECTORY, which `triplewire import --out` wrote, here or on a cluster.
 
     After an interruption, the same command resumes where it stopped.
     """

@@ -85,7 +85,7 @@ class _MappingJob:
 @click.option(
     "--out",
     metavar="DIR",
-    help="Write N-Quads partitions to this folder, or any path that Spark supports, and load nothing unless --url or --data is given.",
+    help="Write N-Quads parts to this folder, or any path that Spark supports, and load nothing unless --url or --data is given.",
 )
 @click.option(
     "--report",
@@ -130,7 +130,7 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
     SOURCE is a file, a folder or a glob, and replaces the path in the mapping.
     For a mapping with several sources, name them: stations=stations.csv. Rows that can't be mapped are
     rejected and listed. A load into a running broker (--url) gives other updates priority. --data loads the
-    directory of a broker that is not running. --out writes partitions, which `history parts` loads.
+    directory of a broker that is not running. --out writes parts, which `history parts` loads.
 
     After an interruption, the same command resumes where it stopped.
     """

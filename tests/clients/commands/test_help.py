@@ -37,7 +37,7 @@ def test_main_help_has_sections_and_no_truncated_lines(capsys):
     [
         words
         for words, command in ALL.items()
-        if words[0] not in cli.LEGACY_COMMANDS_AND_OPTIONS and not isinstance(command, click.Group)
+        if words[0] not in cli.LEGACY_COMMANDS and not isinstance(command, click.Group)
     ],
 )
 def test_each_command_has_a_valid_example(words, capsys):
@@ -97,3 +97,8 @@ def test_former_option_names_are_accepted_but_not_shown():
     text = command.get_help(context)
     assert "--restart / --resume " in text
     assert not [name for name in ("--anew", "--chunk-least", "--chunk-most") if name in text]
+
+
+def test_every_option_has_a_description():
+    for words, command in ALL.items():
+        assert all(option.help for option in command.params if isinstance(option, click.Option)), words

@@ -1,6 +1,5 @@
 """Common mistakes on the command line, made against a real broker, get a message that says what to do."""
 
-import io
 from pathlib import Path
 
 import pytest
@@ -59,10 +58,11 @@ def test_identity_at_an_open_broker_is_explained(error_of, arguments):
     assert "no authentication" in error_of(*arguments, "--identity", "ann")
 
 
-@pytest.mark.parametrize("command", ["publish", "consume"])
-def test_stream_command_at_the_http_port_names_the_stream_port(error_of, broker, command, monkeypatch):
-    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"<urn:a> <urn:b> 1 .")))
-    assert broker.streams in error_of(command, f"{broker.http}/events")
+def test_stream_command_at_the_http_port_names_the_stream_port(error_of, broker):
+    Path("reading.txt").write_text("21.5")
+    url = f"{broker.http}/events"
+    assert broker.streams in error_of("publish", url, "reading.txt", "--syntax", "text/plain")
+    assert broker.streams in error_of("consume", url)
 
 
 @pytest.mark.parametrize(("command", "sparql"), [("query", "ASK {}"), ("update", "INSERT DATA {}")])

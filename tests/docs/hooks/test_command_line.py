@@ -6,13 +6,13 @@ import click
 import pytest
 from command_line import command_line_page
 
-from triplewire.clients.cli import LEGACY_COMMANDS_AND_OPTIONS, cli
+from triplewire.clients.cli import LEGACY_COMMANDS, cli
 from triplewire.clients.commands.help import import_group_commands
 
 
 def commands(group, path):
     for name, command in import_group_commands(group):
-        if name in LEGACY_COMMANDS_AND_OPTIONS:
+        if name in LEGACY_COMMANDS:
             continue
         yield f"{path} {name}", command
         if isinstance(command, click.Group):
@@ -23,12 +23,14 @@ def commands(group, path):
 def sections():
     """Text of each command's section, by command."""
     parts = command_line_page().split("\n## ")[1:]
-    return {part.partition(" {")[0]: part for part in parts}
+    return {part.partition("\n")[0]: part for part in parts}
 
 
 def test_each_command_has_a_section_with_its_options(sections):
     commands_by_path = dict(commands(cli, "triplewire"))
-    assert set(sections) == set(commands_by_path)
+    assert set(sections) == {*commands_by_path, "Shared options"}
+    del commands_by_path["triplewire history load"]
+    assert "(#triplewire-import)" in sections["triplewire history load"]
     for path, command in commands_by_path.items():
         for parameter in command.params:
             if isinstance(parameter, click.Option) and not parameter.hidden:
@@ -47,5 +49,5 @@ def test_example_is_rendered_as_a_code_block(sections):
 
 def test_markup_characters_in_help_are_escaped(sections):
     outside = "".join(sections["triplewire consume"].split("`")[::2])
-    assert "<" not in outside.replace("\\<", "")
+    assert "<" not in outside
     assert "\\*" in outside or "*" not in outside

@@ -1,16 +1,26 @@
-"""Documents in the repository's root become documentation pages."""
+"""Links that are written for a clone also work in the built site."""
 
-from __future__ import annotations
+import pytest
+from documents import rewrite_links
 
-import re
-
-from docs.conftest import ROOT
-from documents import changelog_page, security_page
+PAGE = "docs/reference/security.md"
 
 
-def test_security_and_changelog_pages_get_titles_and_security_links_lead_to_existing_files():
-    page = security_page(ROOT)
-    assert page.startswith("# Security promises\n")
-    for link in re.findall(r"\]\((?!http)([^)#]+)", page):
-        assert (ROOT / "docs" / "reference" / link).exists()
-    assert changelog_page(ROOT).startswith("# Changelog\n")
+@pytest.mark.parametrize(
+    ("source", "markdown", "expected"),
+    [
+        ("SECURITY.md", "[`[a]`](docs/run/stores.md#b)", "[`[a]`](../run/stores.md#b)"),
+        ("SECURITY.md", "[a](CHANGELOG.md)", "[a](../changelog.md)"),
+        (PAGE, "[a](../../CHANGELOG.md#b)", "[a](../changelog.md#b)"),
+        (PAGE, "[a](../../conf/broker.toml)", "a (`conf/broker.toml` in the repository)"),
+        (PAGE, "[`conf/broker.toml`](../../conf/broker.toml)", "`conf/broker.toml`"),
+        (PAGE, "[a](../../missing.md)", "[a](../../missing.md)"),
+    ],
+)
+def test_relative_link_is_adapted_to_the_site(source, markdown, expected):
+    assert rewrite_links(markdown, source, PAGE) == expected
+
+
+def test_code_anchors_and_absolute_links_are_unchanged():
+    markdown = "`a[0](b)` [a](#b) [a](https://example.org/)\n```python\na[0](b)\n```\n"
+    assert rewrite_links(markdown, "SECURITY.md", PAGE) == markdown

@@ -1,0 +1,244 @@
+# ruff: noqa: INP001 - not part of a package
+"""Generation of the Python reference page from the signatures and docstrings of the public names.
+
+Importing a name finds its module and its base classes. Griffe then reads only those modules' source, so the page
+shows annotations as they are written, and is the same for every version of Python.
+"""
+
+from __future__ import annotations
+
+import inspect
+import pkgutil
+import re
+import textwrap
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+from typing import Any, get_origin
+
+import griffe
+from markup import escape_markdown, render_table
+
+_INTRODUCTION = """# Python reference
+
+Most clients exist twice: with blocking calls, and for asyncio, with `Async` before the name and the same methods as
+coroutines. [Python](../use/python.md) has examples."""
+
+# Each name is given by the path, below `triplewire`, from which users import it.
+NAMES_BY_SECTION = {
+    "Connections": (
+        "clients.connect",
+        "clients.Connection",
+        "clients.connections.asynchronous.Batch",
+        "clients.Change",
+        "clients.Row",
+        "clients.Iri",
+        "jsap.values.Text",
+    ),
+    "Query and subscribe": (
+        "clients.SparqlClient",
+        "clients.Method",
+        "clients.Subscriber",
+        "clients.Callbacks",
+        "clients.LiveQuery",
+        "clients.solutions.Solution",
+        "clients.solutions_of",
+    ),
+    "Application profiles": (
+        "clients.Producer",
+        "clients.Consumer",
+        "clients.Aggregator",
+        "clients.GenericClient",
+    ),
+    "Authentication and settings": ("clients.ClientCredentials", "clients.ClientSettings"),
+    "Streams": (
+        "clients.streams.StreamConsumer",
+        "clients.streams.StreamPublisher",
+        "clients.streams.ContinuousPublisher",
+        "clients.streams.new_item",
+        "clients.streams.StreamSettings",
+        "clients.streams.Item",
+        "clients.streams.Gap",
+    ),
+    "rdflib": (
+        "clients.rdflib.term",
+        "clients.rdflib.rows",
+        "clients.rdflib.graph",
+        "clients.rdflib.LiveGraph",
+    ),
+    "Testing": ("clients.testing.EmbeddedBroker", "clients.testing.embedded_broker"),
+    "Errors": (
+        "clients.ClientError",
+        "clients.ConnectionLost",
+        "clients.BrokerRefused",
+        "clients.BrokerMisbehaved",
+        "clients.OutboxFull",
+        "broker.errors.ProfileError",
+    ),
+}
+_INTERNAL_METHODS = ("told", "settle", "whole")  # Only the library calls them.
+_MAX_SIGNATURE_LINE_CHARS = 100
+_INDENTED_EXAMPLE = re.compile(r"(?<=\n\n)((?: {4}.*\n*)+)")
+
+
+def python_page() -> str:
+    """Render the Python reference as Markdown."""
+    index = [
+        (section, ", ".join(_render_link(path.rpartition(".")[2]) for path in paths))
+        for section, paths in NAMES_BY_SECTION.items()
+    ]
+    blocks = [_INTRODUCTION, render_table(("topic", "names"), index)]
+    for section, paths in NAMES_BY_SECTION.items():
+        blocks.append(f"## {section}")
+        for path in paths:
+            blocks += _render_name(f"triplewire.{path}")
+    return "\n\n".join(blocks) + "\n"
+
+
+def _render_link(name: str) -> str:
+    return f"[`{name}`](#{name.lower()})"
+
+
+@cache
+def _read_module(name: str) -> griffe.Module:
+    path = Path(inspect.getfile(pkgutil.resolve_name(name)))
+    return griffe.visit(name, path, path.read_text(encoding="utf-8"))
+
+
+def _read_definition(value: Any) -> Any:
+    return _read_module(value.__module__)[value.__name__]
+
+
+def _render_name(path: str) -> Iterator[str]:
+    module, _, name = path.rpartition(".")
+    value = getattr(pkgutil.resolve_name(module), name)
+    # A type alias does not know where it is defined, so its path must name that module.
+    definition = _read_module(module)[name] if get_origin(value) else _read_definition(value)
+    members = _collect_members(value) if definition.is_class else {}
+    if definition.is_function:
+        signature = _format_function(definition)
+    elif definition.is_attribute:
+        signature = f"{name} = {definition.value}"
+    elif constructor := members.get("__init__") or members.get("__new__"):
+        signature = _format_signature(f"class {name}", _format_parameters(constructor))
+    elif "dataclass" in definition.labels or hasattr(value, "_fields"):
+        fields = [members[field] for field in inspect.signature(value).parameters]
+        signature = _format_signature(
+            f"class {name}",
+            [_format_variable(field.name, field.annotation, _get_field_default(field)) for field in fields],
+        )
+    else:
+        signature = _format_signature(f"class {name}", list(map(str, definition.bases)))
+    yield f"### `{name}`"
+    yield f"```python\nfrom {module} import {name}\n\n{signature}\n```"
+    yield from _render_docstring(definition)
+    if hasattr(value, "__members__"):
+        yield "Members: " + ", ".join(f"`{member}`" for member in value.__members__) + "."
+    for member in members.values():
+        if member.name.startswith("_") or member.name in _INTERNAL_METHODS or not member.docstring:
+            continue
+        signature = (
+            _format_function(member)
+            if member.is_function
+            else _format_variable(member.name, member.annotation)
+        )
+        yield f"#### `{name}.{member.name}`"
+        yield f"```python\n{signature}\n```"
+        yield from _render_docstring(member)
+
+
+def _collect_members(class_: type) -> dict[str, Any]:
+    """Return a class's own members, followed by those that it inherits from Triplewire's classes."""
+    members: dict[str, Any] = {}
+    for base in class_.__mro__:
+        if base.__module__.startswith("triplewire."):
+            for name, member in _read_definition(base).members.items():
+                members.setdefault(name, member)
+    return members
+
+
+def _get_field_default(field: griffe.Attribute) -> object:
+    """Return the default of a dataclass's field, without the `field(...)` around it."""
+    for argument in getattr(field.value, "arguments", ()):
+        if isinstance(argument, griffe.ExprKeyword) and argument.name == "default":
+            return argument.value
+    return field.value
+
+
+def _format_function(function: griffe.Function) -> str:
+    decorators = "".join(f"@{decorator.value}\n" for decorator in function.decorators)
+    keyword = "async def" if "async" in function.labels else "def"
+    return decorators + _format_signature(
+        f"{keyword} {function.name}", _format_parameters(function), f" -> {function.returns}"
+    )
+
+
+def _format_parameters(function: griffe.Function) -> list[str]:
+    parameters = [parameter for parameter in function.parameters if parameter.name not in {"self", "cls"}]
+
+    def of_kind(kind: str, stars: str = "") -> list[str]:
+        return [
+            _format_variable(
+                stars + parameter.name, parameter.annotation, None if stars else parameter.default
+            )
+            for parameter in parameters
+            if parameter.kind is griffe.ParameterKind[kind]
+        ]
+
+    positional_only, keyword_only = of_kind("positional_only"), of_kind("keyword_only")
+    return [
+        *positional_only,
+        *(["/"] if positional_only else []),
+        *of_kind("positional_or_keyword"),
+        *(of_kind("var_positional", "*") or (["*"] if keyword_only else [])),
+        *keyword_only,
+        *of_kind("var_keyword", "**"),
+    ]
+
+
+def _format_variable(name: str, annotation: object, default: object = None) -> str:
+    return name + (f": {annotation}" if annotation else "") + ("" if default is None else f" = {default}")
+
+
+def _format_signature(start: str, parameters: list[str], end: str = "") -> str:
+    line = f"{start}({', '.join(parameters)}){end}"
+    if len(line) <= _MAX_SIGNATURE_LINE_CHARS:
+        return line
+    return f"{start}(\n" + "".join(f"    {parameter},\n" for parameter in parameters) + f"){end}"
+
+
+def _render_docstring(definition: Any) -> Iterator[str]:
+    """Yield the blocks of a Google-style docstring.
+
+    Raises:
+        ValueError: The docstring has a kind of section that this function does not render.
+    """
+    if definition.docstring is None:
+        return
+    for section in griffe.parse_google(
+        definition.docstring, warnings=False, returns_multiple_items=False, returns_named_value=False
+    ):
+        match kind := section.kind.value:
+            case "text":
+                yield from _render_text(section.value)
+            case "parameters" | "other parameters" | "attributes":
+                rows = [(f"`{entry.name}`", escape_markdown(entry.description)) for entry in section.value]
+                yield render_table((kind.removesuffix("s"), "meaning"), rows)
+            case "raises":
+                rows = [
+                    (f"`{entry.annotation}`", escape_markdown(entry.description)) for entry in section.value
+                ]
+                yield render_table(("raises", "when"), rows)
+            case "returns" | "yields":
+                yield f"**{kind.capitalize()}:** {escape_markdown(section.value[0].description)}"
+            case _:
+                raise ValueError(f"{definition.path}: cannot render a docstring section of kind {kind}")
+
+
+def _render_text(text: str) -> Iterator[str]:
+    """Yield a docstring's prose, which is already Markdown, and its indented examples as code blocks."""
+    for index, part in enumerate(_INDENTED_EXAMPLE.split(text)):
+        if index % 2:
+            yield f"```python\n{textwrap.dedent(part).strip()}\n```"
+        elif part:
+            yield re.sub(r"::$", ":", part.strip())
