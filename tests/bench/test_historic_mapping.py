@@ -11,13 +11,12 @@ import os
 import subprocess
 import sys
 import time
-from pathlib import Path
 
 import psutil
 import pytest
+from foreign.installs import python_packages
 
-ROOT = Path(__file__).parents[2]
-VENV = ROOT / "build" / "morph-kgc"
+MORPH_KGC = "morph-kgc==2.10.0"
 ROWS = [int(rows) for rows in os.environ.get("TRIPLEWIRE_BENCH_ROWS", "100000,1000000").split(",")]
 MAX_MORPH_ROWS = int(os.environ.get("TRIPLEWIRE_BENCH_MORPH_ROWS", "1000000"))
 TIMEOUT_S = 3600
@@ -47,7 +46,7 @@ from triplewire.clients.historic.spark.session import spark_session
 def main():
     mapping, out, warm = sys.argv[1:]
     spark = spark_session("local[2]", "bench")
-    settings = MappingRunSettings(parts=PartFileSettings(compression="none"))
+    settings = MappingRunSettings(part_file_settings=PartFileSettings(compression="none"))
     run_mapping(spark, read_rml(Path(warm)), {}, out + "-warm", settings)
     started = time.perf_counter()
     report = run_mapping(spark, read_rml(Path(mapping)), {}, out, settings)
@@ -94,20 +93,7 @@ def write_rows(folder, count):
 @pytest.fixture(scope="module")
 def morph():
     """The interpreter that has morph-kgc."""
-    python = VENV / "bin" / "python"
-    if not python.exists():
-        subprocess.run([sys.executable, "-m", "venv", str(VENV)], check=True)
-    probe = subprocess.run([str(python), "-c", "import morph_kgc"], capture_output=True, check=False)
-    if probe.returncode:
-        installed = subprocess.run(
-            [str(python), "-m", "pip", "install", "-q", "morph-kgc"],
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        if installed.returncode:
-            pytest.skip(f"morph-kgc can't be had: {installed.stderr.strip()[-200:]}")
-    return python
+    return python_packages("morph-kgc", MORPH_KGC)
 
 
 def by_spark(folder, mapping, warm):

@@ -79,7 +79,7 @@ def average_figures(count, *, overlays=None, tries=0, shares=None, hop_ms=0.5, *
 def duplicates(count, choice):
     tracker = build_overlay(AwsRegionModel(count), choice=choice)
     copies = [
-        simulate_flood(tracker.get_neighbors(), tracker.world.one_way_ms, node)[1]
+        simulate_flood(tracker.neighbours(), tracker.world.one_way_ms, node)[1]
         for node in tracker.world.nodes[:8]
     ]
     return (statistics.fmean(copies) - (count - 1)) / count
@@ -308,7 +308,7 @@ def test_reports_connectivity_and_delays_when_nodes_fail_or_are_replaced():
         alive = rng.sample(trackers[0].world.nodes, round(2048 * (1 - lost)))
         table.add(
             f"{lost:.0%}",
-            *(f"{largest_component_size(alive, t.get_neighbors()) / len(alive):.4f}" for t in trackers),
+            *(f"{largest_component_size(alive, t.neighbours()) / len(alive):.4f}" for t in trackers),
         )
     table.print()
 

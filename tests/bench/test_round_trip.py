@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from websockets.client import ClientProtocol
 from websockets.uri import parse_uri
 
 NOTIFICATIONS = 1000
+RUNS = int(os.environ.get("TRIPLEWIRE_RUNS", "3"))  # of each server; the best one is reported
 POST = b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Type: application/sparql-update\r\nContent-Length: %d\r\n\r\n%b"
 REPLACE = (
     b"DELETE { <urn:s> <urn:p> ?o } INSERT { <urn:s> <urn:p> %d } WHERE { OPTIONAL { <urn:s> <urn:p> ?o } }"
@@ -64,12 +66,14 @@ def test_reports_rates_of_small_queries_and_updates_compared_with_oxigraph(mode,
     try:
         for url in (ours.http, theirs.url):
             with Sparql(url) as sparql:
-                assert sparql.try_update_on_event_loop(f"INSERT DATA {{ {SENSORS} }}").is_success
+                sparql.http.post(
+                    "/update", data={"update": f"INSERT DATA {{ {SENSORS} }}"}
+                ).raise_for_status()
         print()
         for name, (form, text) in REQUESTS.items():
             for connections in (1, 16):
                 best = {}
-                for seed in range(6):  # in turn
+                for seed in range(2 * RUNS):  # the servers alternate
                     url = (ours.http, theirs.url)[seed % 2]
                     result = load(url, form, text, connections, 10 * connections + seed)
                     best[url] = max(best.get(url, result), result)

@@ -1,9 +1,11 @@
-"""Requests per second of one, two and three brokers that share a journal in Kafka."""
+"""Requests per second of one, two and three brokers that share a journal in Kafka, and the time of a takeover."""
 
 from __future__ import annotations
 
 import itertools
+import time
 from concurrent.futures import ThreadPoolExecutor
+from statistics import median
 
 import pytest
 from support.following import rows, update
@@ -12,6 +14,7 @@ from support.sharing import SharedDatasetCluster
 from support.wrk import load
 
 CONNECTIONS = 48
+TAKEOVERS = 5
 REPLACE = (
     'local s = "<urn:s" .. math.random(0, 999) .. "> <urn:v> "; '
     'return "DELETE { " .. s .. "?o } INSERT { " .. s .. math.random(1000000) .. " } WHERE { " .. s .. "?o }"'
@@ -51,6 +54,28 @@ def test_reports_request_rates_of_one_two_and_three_brokers_that_share_a_kafka_j
             )
         for broker in sharing.brokers:
             assert rows(broker, "SELECT (COUNT(*) AS ?n) { ?s <urn:v> ?v }") == ["1000"]
+    finally:
+        sharing.stop()
+        kafka.kill()
+
+
+@pytest.mark.timeout(600)
+def test_reports_time_from_killing_the_writer_until_another_broker_applies_an_update(tmp_path):
+    kafka = RunningKafka.start(tmp_path)
+    sharing = SharedDatasetCluster(kafka, "log.level=WARNING")
+    durations = []
+    try:
+        sharing.start(2)
+        for number in range(TAKEOVERS):
+            sharing.start()
+            writer = sharing.writer()
+            update(writer, f"INSERT DATA {{ <urn:before> <urn:v> {number} }}")
+            started_at = time.perf_counter()
+            sharing.kill(writer)
+            update(sharing.writer(but=writer), f"INSERT DATA {{ <urn:after> <urn:v> {number} }}")
+            durations.append(time.perf_counter() - started_at)
+        assert rows(sharing.writer(), "SELECT (COUNT(*) AS ?n) { ?s <urn:v> ?v }") == [str(2 * TAKEOVERS)]
+        print(f"\n{TAKEOVERS} takeovers: median {median(durations):.1f} s, longest {max(durations):.1f} s")
     finally:
         sharing.stop()
         kafka.kill()

@@ -27,7 +27,7 @@ MAX_STANDING_QUERIES = int(os.environ.get("TRIPLEWIRE_STANDING", "1000000"))
 UPDATES = 200
 PREFIXES = "PREFIX s: <https://schema.org/> PREFIX : <http://example.org/> "
 WARM_UP = 20
-TIME_LIMIT_S = 20.0  # per measurement; slow cases run fewer updates
+TIME_LIMIT_S = 4.0  # per measurement; slow cases run fewer updates
 ROOMS, SENSORS, OBSERVATIONS = 1000, 10, 5
 pytestmark = pytest.mark.timeout(3600)
 

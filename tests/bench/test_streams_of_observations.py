@@ -34,7 +34,7 @@ from triplewire.broker.model import Query, Update
 PRELOADED = int(os.environ.get("TRIPLEWIRE_OBSERVATIONS", "25000"))
 STREAMED, SINGLE, REEVALUATIONS, BULK = PRELOADED * 4 // 5, 2000, 20, 100
 TIME_LIMIT_S = 30.0  # per stream; slow cases get fewer observations
-RUNS = 3
+RUNS = int(os.environ.get("TRIPLEWIRE_RUNS", "3"))
 SENSORS, ROOMS = 1000, 100
 PREFIXES = "PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
 QUERIES = {
