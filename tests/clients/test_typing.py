@@ -11,6 +11,16 @@ import pytest
 from support.book_blocks import parse_fenced_blocks
 
 ROOT = Path(__file__).parents[2]
+ASYNC_PROGRAM = """
+from triplewire.clients import connect
+
+async def main() -> None:
+    async with connect("building.jsap") as app:
+        async for change in app.follow("ROOMS", key="room"):
+            for old, new in change.modified:
+                if new.co2 > old.co2:
+                    await app.update("RAISE_ALARM", room=new.room, at=change.time)
+"""
 ILL_TYPED_PROGRAM = """
 from triplewire.clients import connect
 
@@ -44,8 +54,9 @@ def test_mypy_accepts_tutorial_and_rejects_misspellings(tmp_path):
     for block in parse_fenced_blocks((ROOT / "docs" / "building.md").read_text(encoding="utf-8")):
         if block.title in {"rules.py", "alarms.py", "sensor.py"}:
             (tmp_path / block.title).write_text(block.text, encoding="utf-8")
+    (tmp_path / "asynchronous.py").write_text(ASYNC_PROGRAM)
     (tmp_path / "wrong.py").write_text(ILL_TYPED_PROGRAM)
     output = run_mypy(tmp_path)
-    assert "in 1 file (checked 4 source files)" in output, output
+    assert "in 1 file (checked 5 source files)" in output, output
     assert "wrong.py:" in output
     assert all(name in output for name in ("outbx", '"key"', "modifed")), output
