@@ -14,11 +14,11 @@ hours = defaultdict(dict)  # hour -> {observation: value}
 with connect(sys.argv[1]) as app:
     for change in app.follow(READINGS):
         for row in change.removed:
-            del hours[row.time.replace(minute=0, second=0)][row.o]
+            del hours[row.time.replace(minute=0, second=0, microsecond=0)][row.o]
         for row in change.added:
-            hours[row.time.replace(minute=0, second=0)][row.o] = row.value
-        newest = max(hour for hour in hours if hours[hour])
-        if before := hours.get(newest - timedelta(days=365)):
+            hours[row.time.replace(minute=0, second=0, microsecond=0)][row.o] = row.value
+        newest = max((hour for hour in hours if hours[hour]), default=None)
+        if newest and (before := hours.get(newest - timedelta(days=365))):
             print(
                 newest,
                 round(mean(hours[newest].values()), 2),

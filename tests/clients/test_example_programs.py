@@ -50,5 +50,5 @@ def test_last_year_example_prints_hourly_average_next_to_that_of_a_year_ago(fres
         batch.add(OBSERVE, o=Iri("urn:new:0"), time=now, value=20)
     with connect(fresh_broker.http) as app, run_example("last_year.py", fresh_broker.http) as output:
         assert output.readline() == "2026-05-01 12:00:00+00:00 20 a year ago 17.5\n"
-        app.update(OBSERVE, o=Iri("urn:new:1"), time=now + timedelta(minutes=30), value=21)
+        app.update(OBSERVE, o=Iri("urn:new:1"), time=now + timedelta(minutes=30, microseconds=1), value=21)
         assert output.readline() == "2026-05-01 12:00:00+00:00 20.5 a year ago 17.5\n"

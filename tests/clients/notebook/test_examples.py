@@ -59,7 +59,8 @@ def test_notebook_uses_running_broker_and_updates_chart_from_another_cell(
     code_cells = [cell for cell in notebook.cells if cell.cell_type == "code" and cell.id != "close"]
     # The number of images drawn so far depends on the machine's speed.
     redraw_code = (
-        "while picture.drawn < 4: measured('kitchen', 30, 20); time.sleep(0.2)\npicture.stop(); picture.drawn"
+        "while picture.drawn < 4: add_reading('kitchen', 30, 20); time.sleep(0.2)\n"
+        "picture.stop(); picture.drawn"
     )
     notebook.cells = [*code_cells, nbformat.v4.new_code_cell(redraw_code)]
     client = NotebookClient(notebook, timeout=60, resources={"metadata": {"path": str(tmp_path)}})
