@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 import sysconfig
 from pathlib import Path
 
 import httpx
-import pytest
 from support.book_blocks import check_shell_block, parse_fenced_blocks
 from support.faults import until
+
+from triplewire.clients import connect
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 BLOCKS = parse_fenced_blocks(README)
-RUNS = 2
 
 
 def find_block(fragment: str) -> str:
@@ -30,17 +31,6 @@ def output_after(fragment: str) -> str:
     """Return the output block after the code block that contains `fragment`."""
     indexes = [index for index, candidate in enumerate(BLOCKS) if fragment in candidate.text]
     return next(candidate.text for candidate in BLOCKS[indexes[0] :] if candidate.language == "text")
-
-
-@pytest.fixture
-def use_test_ports(fresh_broker):
-    """Function that replaces the default URLs in a text with the test broker's URLs."""
-
-    def replace_urls(text: str) -> str:
-        text = text.replace("ws://localhost:9000/subscribe", fresh_broker.ws)
-        return text.replace("http://localhost:8000", fresh_broker.http)
-
-    return replace_urls
 
 
 def test_shell_example_prints_the_documented_output(fresh_broker, tmp_path):
@@ -62,16 +52,20 @@ def test_shell_example_prints_the_documented_output(fresh_broker, tmp_path):
             process.terminate()
 
 
-def test_python_example_prints_the_documented_output_on_every_run(use_test_ports):
-    code, expected = (
-        use_test_ports(find_block("from triplewire.clients")),
-        output_after("from triplewire.clients"),
-    )
-    for _ in range(RUNS):
-        run = subprocess.run(
-            [sys.executable, "-P", "-c", code], capture_output=True, text=True, timeout=30, check=True
-        )
-        assert run.stdout == expected
+def test_python_example_prints_the_initial_results_and_then_changes(fresh_broker):
+    code = find_block("from triplewire.clients").replace("http://localhost:8000", fresh_broker.http)
+    expected = output_after("from triplewire.clients")
+    insert = shlex.split(find_block("triplewire update"))[-1]
+    command = [sys.executable, "-P", "-u", "-c", code]
+    with connect(fresh_broker.http) as app:
+        app.update(insert)
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+            try:
+                assert process.stdout.readline() == expected
+                app.update(insert.replace("INSERT", "DELETE"))
+                assert process.stdout.readline() == expected.replace("+", "-")
+            finally:
+                process.terminate()
 
 
 def test_documented_options_and_make_targets_exist():
@@ -82,6 +76,8 @@ def test_documented_options_and_make_targets_exist():
         assert re.search(rf"^{target}:", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE)
 
 
-def test_links_lead_to_existing_files():
-    for link in re.findall(r"\]\(([^)#:]+)(?:#[^)]*)?\)", README):
+def test_links_and_images_lead_to_existing_files():
+    links = re.findall(r"\]\(([^)#:]+)(?:#[^)]*)?\)", README)
+    images = re.findall(r'<img src="([^"]+)"', README)
+    for link in links + images:
         assert (ROOT / link).exists(), link
