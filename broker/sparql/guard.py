@@ -17,6 +17,7 @@ from triplewire.broker.errors import QueryTooComplex, RequestTooLarge, Unsupport
 
 from .lexer import tokens
 from .long_texts import contains_any, count_occurrences
+from .prologue import Prologue
 from .shapes import SparqlTextShape, split_into_shape_and_constants
 
 _MAX_BRACES_TO_SKIP_CHECK = 8
@@ -60,7 +61,8 @@ def check_query_limits(sparql: str, limits: LimitsConfig) -> None:
         raise RequestTooLarge(
             f"the query has {len(sparql)} characters; at most {limits.query_chars} are read (limits.query_chars)"
         )
-    _check_complexity(sparql, limits)
+    # With a prologue, queries that differ only in prefixed names have the same shape, and are measured once.
+    _check_complexity(sparql, limits, Prologue.get_cached())
 
 
 def check_update_limits(sparql: str, limits: LimitsConfig) -> None:
@@ -74,7 +76,7 @@ def check_update_limits(sparql: str, limits: LimitsConfig) -> None:
     _check_complexity(sparql, limits)
 
 
-def _check_complexity(sparql: str, limits: LimitsConfig) -> None:
+def _check_complexity(sparql: str, limits: LimitsConfig, prologue: Prologue | None = None) -> None:
     # Counting characters is cheap, and proves that many short texts cannot exceed any limit.
     if (
         len(sparql) <= min(_MAX_CHARS_TO_SKIP_CHECK, limits.operators)
@@ -83,7 +85,7 @@ def _check_complexity(sparql: str, limits: LimitsConfig) -> None:
         and not ("(" in sparql or "|" in sparql or "~" in sparql or "<<" in sparql)
     ):
         return
-    shaped = split_into_shape_and_constants(sparql)
+    shaped = split_into_shape_and_constants(sparql, prologue)
     if shaped is None:
         ComplexityMeter(limits).measure_and_check_limits(sparql)
     else:
