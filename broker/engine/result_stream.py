@@ -2,7 +2,8 @@
 
 The reader thread writes to a `QueryResultSink`, and blocks if the connection is slow. The event loop reads chunks from the
 `QueryResultStream`. Closing the stream cancels the query. Results that fit into one chunk are marked as complete,
-so that the gate can send them with a Content-Length.
+so that the gate can send them with a Content-Length. They need neither the queue of chunks nor backpressure, so both are
+created with the first chunk of larger results.
 """
 
 from __future__ import annotations
@@ -65,10 +66,10 @@ class QueryResultStream:
             compress: Compress the results with gzip if they need more than one chunk.
         """
         self._loop = asyncio.get_running_loop()
-        self._chunks: asyncio.Queue[bytes | None] = asyncio.Queue()
+        self._chunks: asyncio.Queue[bytes | None] | None = None
         self._first_bytes_future: asyncio.Future[None] = self._loop.create_future()
         self._error: BrokerError | None = None
-        self._is_complete = False
+        self._complete_body: bytes | None = None
         self._done_callback: Callable[[], None] = lambda: None
         self.query_form: QueryForm | None = None
         self.response_format: ResponseFormat | None = None
@@ -97,27 +98,24 @@ class QueryResultStream:
         Raises:
             BrokerError: The query failed.
         """
-        await self.wait_for_first_bytes()
-        while await self._chunks.get() is not None:
-            self.sink.acknowledge_chunk_read()
-        if self._error is not None:
-            raise self._error
+        async for _ in self.chunks():
+            pass
 
     @property
     def body_if_complete(self) -> bytes | None:
         """The entire results if they are small and complete, or None if they must be read with `chunks`."""
-        if not self._is_complete or self._error is not None:
-            return None
-        parts = [chunk for chunk in (self._chunks.get_nowait() for _ in range(self._chunks.qsize())) if chunk]
-        return b"".join(parts)
+        return self._complete_body
 
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the serialized results chunk by chunk.
 
         Raises:
-            BrokerError: The query failed after its first bytes.
+            BrokerError: The query failed.
         """
-        while (chunk := await self._chunks.get()) is not None:
+        await self.wait_for_first_bytes()
+        if self._complete_body:
+            yield self._complete_body
+        while self._chunks is not None and (chunk := await self._chunks.get()) is not None:
             self.sink.acknowledge_chunk_read()
             yield chunk
         if self._error is not None:
@@ -152,15 +150,18 @@ class QueryResultStream:
         call_on_loop(self._loop, self._on_chunk, chunk)
 
     def _on_chunk(self, chunk: bytes) -> None:
+        if self._chunks is None:
+            self._chunks = asyncio.Queue()
         self._chunks.put_nowait(chunk)
         if not self._first_bytes_future.done():
             self._first_bytes_future.set_result(None)
 
     def _on_finished(self, error: BrokerError | None, last_chunk: bytes) -> None:
         self._error = error
-        if last_chunk and error is None:
-            self._chunks.put_nowait(last_chunk)
-        self._chunks.put_nowait(None)
+        if self._chunks is not None:
+            if last_chunk and error is None:
+                self._chunks.put_nowait(last_chunk)
+            self._chunks.put_nowait(None)
         self._done_callback()
         if self._first_bytes_future.done():
             return
@@ -168,7 +169,7 @@ class QueryResultStream:
             self._first_bytes_future.set_exception(error)
             self._first_bytes_future.exception()  # prevents asyncio's warning if the client has disconnected
         else:
-            self._is_complete = True
+            self._complete_body = last_chunk
             self._first_bytes_future.set_result(None)
 
 
@@ -193,7 +194,7 @@ class QueryResultSink:
         self._max_bytes = max_bytes
         self._total_bytes = 0
         self._run_deadline = math.inf
-        self._backpressure_semaphore = threading.Semaphore(MAX_BUFFERED_CHUNKS)
+        self._backpressure_semaphore: threading.Semaphore | None = None
         self._is_canceled = False
         self._buffer: list[bytes] = []
         self._buffered_bytes = 0
@@ -237,6 +238,8 @@ class QueryResultSink:
         return self.compressor.compress(chunk) + (self.compressor.flush() if is_last else b"")
 
     def _send_chunk(self) -> None:
+        if self._backpressure_semaphore is None:
+            self._backpressure_semaphore = threading.Semaphore(MAX_BUFFERED_CHUNKS)
         while not self._backpressure_semaphore.acquire(timeout=0.5):
             self.raise_if_canceled()
         self.raise_if_canceled()
@@ -253,12 +256,14 @@ class QueryResultSink:
 
     def acknowledge_chunk_read(self) -> None:
         """Let the reader thread write another chunk. The event loop calls this for each chunk that it reads."""
-        self._backpressure_semaphore.release()
+        if self._backpressure_semaphore is not None:
+            self._backpressure_semaphore.release()
 
     def cancel(self) -> None:
         """Cancel the query from the event loop, and wake the reader thread if it is blocked."""
         self._is_canceled = True
-        self._backpressure_semaphore.release()
+        if self._backpressure_semaphore is not None:
+            self._backpressure_semaphore.release()
 
 
 def call_on_loop(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *arguments: object) -> None:

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import os
 import pickle
-import re
 import signal
 import time
 from collections.abc import Callable
+from functools import cache
 from typing import Any, NoReturn, TypeAlias
 
 import pyoxigraph
 from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, QuerySolutions, QueryTriples, RdfFormat
 
 from triplewire.broker.model import QueryForm
+from triplewire.broker.sparql.long_texts import contains_any
 
 from . import wire
 from .backlog import apply_encoded_deltas
@@ -34,7 +35,7 @@ _RESULT_FRAME_BYTES = 64 * 1024
 # RocksDB reports these when the broker's process has deleted a file, or is still writing one.
 _STALE_FILE_ERROR_MESSAGES = ("No such file", "Corruption")
 # Queries that use Oxigraph's random generator, which reseeds itself after `_RANDOM_BYTES_BEFORE_RESEED` bytes.
-_QUERY_USES_RANDOMNESS_REGEX = re.compile("UUID|BNODE|RAND|CONSTRUCT", re.IGNORECASE)
+_RANDOMNESS_KEYWORDS = ("UUID", "BNODE", "RAND", "CONSTRUCT")
 _RANDOM_BYTES_BEFORE_RESEED, _RANDOM_BYTES_PER_BLANK_NODE = 64 * 1024, 16
 _STORE_REOPEN_DELAY_S = 0.02
 
@@ -115,7 +116,7 @@ class ReaderProcessLoop:
     def _run_query(
         self, text: str, options: dict[str, Any], expected_form: str, expected_format: bytes
     ) -> None:
-        if not self._is_random_generator_reseeded and _QUERY_USES_RANDOMNESS_REGEX.search(text) is not None:
+        if not self._is_random_generator_reseeded and contains_any(text, *_RANDOMNESS_KEYWORDS):
             self._reseed_random_generator()
         writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
         for attempts_left in reversed(range(self._max_query_attempts)):
@@ -252,6 +253,7 @@ def encode_result_format(writer: QueryResultsFormat | RdfFormat) -> bytes:
     return f"{kind} {writer.media_type}".encode()
 
 
+@cache
 def _decode_result_format(format_id: bytes) -> QueryResultsFormat | RdfFormat:
     kind, _, media_type = format_id.decode().partition(" ")
     format_ = (QueryResultsFormat if kind == "results" else RdfFormat).from_media_type(media_type)

@@ -56,7 +56,8 @@ Frame: TypeAlias = tuple[int, bytes]
 # How often a waiting thread checks whether its query was canceled.
 CANCEL_CHECK_INTERVAL_S = 0.05
 _FRAME_HEADER = struct.Struct("<BI")
-_SOCKET_RECEIVE_BYTES = 256 * 1024
+# `recv` allocates this much for each call. From 128 KiB on, that would map and unmap memory (see `tune_allocator`).
+_SOCKET_RECEIVE_BYTES = 96 * 1024
 
 
 class ChannelClosed(Exception):

@@ -32,6 +32,8 @@ def is_update(sparql: str) -> bool:
 
 def query_form(sparql: str) -> QueryForm | None:
     """Return the form of a query by its first keyword, or None if it begins with none of the four."""
+    if sparql.startswith("SELECT "):  # most translated queries, which then need no lexer
+        return QueryForm.SELECT
     try:
         return QueryForm(first_keyword(sparql))
     except ValueError:

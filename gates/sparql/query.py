@@ -159,7 +159,7 @@ class QueryGate:
             return (
                 TSV_RESULTS_FORMAT
                 if convert_tsv is not None
-                else negotiate_response_format(request.header("accept"), formats_for_query(form))
+                else _negotiate_result_format(request.header("accept"), form)
             )
 
         compress = convert_tsv is None and accepts_gzip(request)
@@ -215,28 +215,42 @@ async def _await_unless_disconnected(
     Raises:
         ClientDisconnected: The client disconnected.
     """
-    query_task = asyncio.create_task(query)
+    # The query runs in the caller's task, because a task of its own costs three more turns of the event loop.
+    # A timeout without a deadline can interrupt it, and tells that apart from a cancellation of the whole task.
+    interruption = asyncio.timeout(None)
+    watcher: asyncio.TimerHandle | asyncio.Task[None]
+
+    async def interrupt_on_disconnect() -> None:
+        await request.wait_for_disconnect()
+        interruption.reschedule(0)
+
+    def start_watching() -> None:
+        nonlocal watcher
+        watcher = asyncio.create_task(interrupt_on_disconnect())
+
+    # Most queries finish before it is worth starting a task that watches the connection.
+    watcher = asyncio.get_running_loop().call_later(_DISCONNECT_CHECK_DELAY_S, start_watching)
     try:
-        # Most queries finish before it is worth starting a task that watches the connection.
-        await asyncio.wait({query_task}, timeout=_DISCONNECT_CHECK_DELAY_S)
-        if not query_task.done():
-            disconnect_task = asyncio.create_task(request.wait_for_disconnect())
-            try:
-                await asyncio.wait({query_task, disconnect_task}, return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                disconnect_task.cancel()
-        if not query_task.done():
-            raise ClientDisconnected
-        return query_task.result()
+        async with interruption:
+            return await query
+    except TimeoutError:
+        if interruption.expired():
+            raise ClientDisconnected from None
+        raise
     finally:
-        query_task.cancel()
+        watcher.cancel()
 
 
 @lru_cache(maxsize=256)
+def _negotiate_result_format(accept: str | None, form: QueryForm) -> ResponseFormat:
+    """Return the format that an Accept header selects for a form of query, or raise NotAcceptable."""
+    return negotiate_response_format(accept, formats_for_query(form))
+
+
 def _prefers_json(accept: str | None) -> bool:
     """Return whether content negotiation selects JSON for SELECT results, given the Accept header."""
     try:
-        return negotiate_response_format(accept, formats_for_query(QueryForm.SELECT)) is JSON_RESULTS_FORMAT
+        return _negotiate_result_format(accept, QueryForm.SELECT) is JSON_RESULTS_FORMAT
     except NotAcceptable:
         return False
 
