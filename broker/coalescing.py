@@ -18,9 +18,8 @@ class CoalescedDelta:
 
     def __init__(self, vars: tuple[str, ...]) -> None:  # noqa: A002 - head.vars is the format's own name
         self.vars = vars
-        self._net_counts_by_row: dict[
-            Row, int
-        ] = {}  # Positive for added rows, negative for removed rows; never 0.
+        # Positive for added rows, negative for removed rows; never 0.
+        self._net_counts_by_row: dict[Row, int] = {}
 
     def __len__(self) -> int:
         """Return the number of distinct rows that were added or removed."""

@@ -100,9 +100,8 @@ class AsyncSubscriber(AsyncCloseOnExitMixin):
             await self._send_outgoing_messages()
             is_confirmed = await self._wait_for_response(live, waiter)
         except ClientError:
-            self._protocol_session.discard_unsent_subscription(
-                live
-            )  # the request was not sent, or the error has ended the subscription
+            # The request was not sent, or the error has ended the subscription.
+            self._protocol_session.discard_unsent_subscription(live)
             raise
         finally:
             if not is_confirmed and live.state is not SubscriptionState.ENDED:

@@ -129,9 +129,8 @@ class LiveQuery:
         self.state = SubscriptionState.WAITING
         self.spuid: str | None = None
         self.sequence = 0
-        self.resume_point: SubscriptionResumePoint | None = (
-            None  # the last notification before the connection was lost
-        )
+        # The last notification before the connection was lost.
+        self.resume_point: SubscriptionResumePoint | None = None
         self.has_initial_results = False
         self.wire_alias = ""  # unique within the session, unlike `alias`
         self.results = CurrentResults()

@@ -22,9 +22,8 @@ from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.loop_thread import EventLoopThread
 from triplewire.jsap.profile import Profile
 
-_BROKER_EVENT_LOOP_THREAD = (
-    EventLoopThread()
-)  # shared by all embedded brokers, and separate from the clients' loop
+# Shared by all embedded brokers, and separate from the clients' loop.
+_BROKER_EVENT_LOOP_THREAD = EventLoopThread()
 
 
 class EmbeddedBroker:

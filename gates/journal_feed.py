@@ -40,9 +40,8 @@ METHODS = ("GET", "OPTIONS")
 JOURNAL_EPOCH_ID_HEADER = "Triplewire-Epoch"
 OXIGRAPH_VERSION_HEADER = "Triplewire-Writer"
 _RESPONSE_CHUNK_BYTES = 128 * 1024
-_MAX_TOKEN_CHECK_INTERVAL_S = (
-    3600.0  # the system clock may be adjusted, so token expiry is checked at least this often
-)
+# The system clock may be adjusted, so token expiry is checked at least this often.
+_MAX_TOKEN_CHECK_INTERVAL_S = 3600.0
 
 
 class JournalReplicationGate:
@@ -59,9 +58,8 @@ class JournalReplicationGate:
         self._follower_wakeup_events: set[asyncio.Event] = set()
         self._is_closing = False
         self.follower_count = 0
-        self._last_sent_sequence_by_follower: dict[
-            asyncio.Event, int
-        ] = {}  # the last record sent to each follower, by its wakeup event
+        # The last record sent to each follower, by its wakeup event.
+        self._last_sent_sequence_by_follower: dict[asyncio.Event, int] = {}
         dataset.add_change_listener(lambda _: self._wake_followers_threadsafe())
 
     def close(self) -> None:
@@ -199,9 +197,8 @@ class JournalReplicationGate:
                 except TimeoutError:
                     continue
             await response.end_streaming()
-        except (
-            StoreError
-        ) as error:  # the records of a slow follower were deleted; it restarts from a snapshot
+        except StoreError as error:
+            # The records of a slow follower were deleted; it restarts from a snapshot.
             log.warning("disconnecting a follower: %s", error.description)
             await response.end_streaming()
         finally:

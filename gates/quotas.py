@@ -248,9 +248,8 @@ class _QuotaAccountTable:
         self._limits = limits
         self._max_idle_accounts = max_idle_accounts
         self._seconds_per_allowed_request = 1 / limits.requests_per_s if limits.requests_per_s else 0.0
-        self._request_burst_window_s = (
-            max(limits.burst - 1, 0) * self._seconds_per_allowed_request + 1e-9
-        )  # tolerate rounding errors
+        # Tolerate rounding errors.
+        self._request_burst_window_s = max(limits.burst - 1, 0) * self._seconds_per_allowed_request + 1e-9
         self._idle_accounts: OrderedDict[str, _QuotaAccount] = OrderedDict()
         self._accounts_with_open_resources: dict[str, _QuotaAccount] = {}
 

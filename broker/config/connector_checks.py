@@ -88,9 +88,8 @@ def _check_webhook(path: str, output: OutputConfig) -> None:
     for name, value in output.headers.items():
         if not _HTTP_HEADER_NAME_PATTERN.fullmatch(name) or _RESERVED_HTTP_HEADER_PATTERN.fullmatch(name):
             raise ConfigError(f"{path}.headers: {name!r} is not a header that can be set")
-        if not _HTTP_HEADER_VALUE_PATTERN.fullmatch(
-            value
-        ):  # the value is often a secret, so the error omits it
+        if not _HTTP_HEADER_VALUE_PATTERN.fullmatch(value):
+            # The value is often a secret, so the error omits it.
             raise ConfigError(f"{path}.headers.{name} must be printable ASCII, without spaces around it")
 
 

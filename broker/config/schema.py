@@ -90,9 +90,8 @@ def build_section(cls: type[T], table: Any, path: str = "") -> T:
         for key, value in table.items()
     }
     for key, value in values.items():
-        if isinstance(
-            value, dict
-        ):  # A table extends its default: declaring the prefix ex: must not remove rdf:.
+        if isinstance(value, dict):
+            # A table extends its default: declaring the prefix ex: must not remove rdf:.
             values[key] = getattr(cls(), key) | value
     return cls(**values)
 

@@ -167,9 +167,8 @@ class DurableWriter:
             if self._store_holder.store is not None:
                 self.flush_store()
         finally:
-            self._store_holder.store = (
-                None  # Oxigraph has no `close`: the files close with the last reference
-            )
+            # Oxigraph has no `close`: the files close with the last reference.
+            self._store_holder.store = None
             self._journal.close()
             if self.disk_store_manager is not None:
                 self.disk_store_manager.record_clean_shutdown()

@@ -276,9 +276,8 @@ class SegmentFiles:
             self.sync()  # so that only the last segment can have a torn tail
         writer = SegmentWriter.create(self._directory, sequence, time_ms)
         with self._segments_lock:
-            if (
-                self._stored_segments and self._stored_segments[-1].first_sequence_number == sequence
-            ):  # an empty segment from another Oxigraph version
+            if self._stored_segments and self._stored_segments[-1].first_sequence_number == sequence:
+                # The last segment is empty, and was written by another Oxigraph version.
                 self._stored_segments.pop()
             elif previous is not None:
                 self._stored_segments[-1] = self._stored_segments[-1]._replace(size=previous.size)

@@ -34,9 +34,8 @@ from triplewire.broker.store.protocol import BeforeWriteCallback
 from triplewire.spu.units.naive import NaiveSpu
 
 _FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S = 0.25, 30.0
-_MAX_ERROR_RESPONSES_PER_QUERY = (
-    8  # an endpoint that keeps responding with errors may be failing on this very query
-)
+# An endpoint that keeps responding with errors may be failing on this very query.
+_MAX_ERROR_RESPONSES_PER_QUERY = 8
 _CANCEL_CHECK_INTERVAL_S = 0.1
 
 

@@ -27,9 +27,8 @@ log = logging.getLogger("triplewire.broker.endpoint")
 _AVAILABILITY_PROBE_INTERVAL_S = 1.0  # between probes of an unavailable endpoint
 # If the endpoint asks for a retry, the request is retried within this time.
 _MAX_RETRY_WINDOW_S = 5.0
-_HTTP_METHOD_PROBE_TIMEOUT_S = (
-    5.0  # Virtuoso never answers a query that is posted as application/sparql-query
-)
+# Virtuoso never answers a query that is posted as application/sparql-query.
+_HTTP_METHOD_PROBE_TIMEOUT_S = 5.0
 _TEMPORARY_ERROR_STATUS_CODES = frozenset({429, 500, 502, 503, 504})
 # Errors of Amazon Neptune and Virtuoso after which nothing was applied, and an immediate retry can succeed.
 _TRANSACTION_CONFLICT_REGEX = re.compile(r"ConcurrentModificationException|Virtuoso 40001")
@@ -53,9 +52,7 @@ class EndpointConnection:
         )
         self._http = httpx.Client(timeout=config.endpoint_timeout_s, limits=pool)
         self.query_method = config.query_method
-        self._is_http_method_known_to_work = (
-            config.query_method != "POST"
-        )  # whether that method is known to work
+        self._is_http_method_known_to_work = config.query_method != "POST"
         self.last_error = ""  # why the last request got no response
         self.next_availability_probe_at = 0.0  # when to check whether the endpoint is available
         self.server_name = ""  # from the Server header

@@ -224,9 +224,8 @@ class KafkaReplica:
             await self._become_writer(election, scheduler)
         else:
             await self._apply_messages(await self._topic_client.read(_TOPIC_READ_TIMEOUT_S), scheduler)
-            self._next_offset = (
-                await self._topic_client.position()
-            )  # transaction markers also take up offsets
+            # Transaction markers also take up offsets.
+            self._next_offset = await self._topic_client.position()
 
     async def _apply_messages(self, messages: list[Any], scheduler: Scheduler) -> None:
         """Apply the records that another broker wrote to the topic."""

@@ -183,9 +183,8 @@ class ElectedWriterRouter:
                         f"no broker writes at this moment: {error.description}"
                     ) from error
             else:
-                if (
-                    not is_first_attempt and not self._journal_queue.is_writer
-                ):  # an earlier attempt may have been applied
+                if not is_first_attempt and not self._journal_queue.is_writer:
+                    # An earlier attempt may have been applied.
                     await self._wait_until_caught_up(self._timeout_s)
                 return result
             is_first_attempt = False

@@ -210,9 +210,8 @@ class SigningKeyStore:
             with self._lock_folder():
                 self._reload_keys()
                 self._delete_expired_keys()
-                if (
-                    self._keys[-1].kid == expired_key.kid and len(self._keys) < _MAX_ACTIVE_KEYS
-                ):  # unless another broker did
+                # Another broker may have rotated the key already.
+                if self._keys[-1].kid == expired_key.kid and len(self._keys) < _MAX_ACTIVE_KEYS:
                     self._create_key()
         except (OSError, ConfigError):
             self._retry_rotation_at = self._wall_clock() + _ROTATION_RETRY_DELAY_S

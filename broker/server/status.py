@@ -27,9 +27,8 @@ if TYPE_CHECKING:
 
 _MAX_STREAMS_IN_BANNER = 8
 _URL_CREDENTIALS_PATTERN = re.compile(r"//[^/?#]*@")
-_MAX_HEALTHY_REPLICATION_LAG_S = (
-    5.0  # a follower that lags further behind its leader is reported as a problem
-)
+# A follower that lags further behind its leader is reported as a problem.
+_MAX_HEALTHY_REPLICATION_LAG_S = 5.0
 
 
 class BrokerParts(Protocol):

@@ -194,9 +194,8 @@ class Broker:
             router.add_route(
                 f"{paths.journal}/snapshot", self.journal_replication_gate, journal_feed.METHODS, Scope.ADMIN
             )
-        if (
-            self.kafka_replica is not None
-        ):  # for writes that other replicas forward, which must not be forwarded again
+        if self.kafka_replica is not None:
+            # These routes take the writes that other replicas forward, which must not be forwarded again.
             local_update_gate = update.UpdateGate(self.scheduler)
             router.add_route(f"{paths.journal}/update", local_update_gate, update.METHODS, Scope.ADMIN)
             local_graphs_path = f"{paths.journal}/graphs"

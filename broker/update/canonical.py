@@ -48,9 +48,8 @@ _NONCANONICAL_LITERAL_REGEX = re.compile(
     ).encode()
 )
 
-_MAX_CHARS_WITHOUT_LENGTH_CHECK = (
-    TermTooLong.MAX_BYTES // 6
-)  # a character takes at most six bytes when it is escaped
+# A character takes at most six bytes when it is escaped.
+_MAX_CHARS_WITHOUT_LENGTH_CHECK = TermTooLong.MAX_BYTES // 6
 _ENCLOSING_QUOTES_BYTE_COUNT = 2
 _N_QUADS = RdfFormat.N_QUADS
 

@@ -92,9 +92,8 @@ class TermIndexAllocator:
         """Return the index of a term, constant or variable, and assign a new index on its first use."""
         if not isinstance(term, NamedNode | Literal | ConstantPlaceholder | TemplateVariable | DefaultGraph):
             raise UnsupportedPatternError
-        if (
-            isinstance(term, TemplateVariable) and term.name[0] == "\0"
-        ):  # a blank node, which is new in each solution
+        if isinstance(term, TemplateVariable) and term.name[0] == "\0":
+            # A blank node, which is new in each solution.
             raise UnsupportedPatternError
         return self._index_by_term.setdefault(term, len(self._index_by_term))
 

@@ -167,9 +167,8 @@ class EventReader(IncrementalEventReader):
 
     def _parse_chunk(self, data: bytes, events: list[Item]) -> None:
         position = 0
-        searched_bytes = (
-            0  # Not searched again, or a head that arrives in tiny chunks would take quadratic time.
-        )
+        # These bytes are not searched again, or a head that arrives in tiny chunks would take quadratic time.
+        searched_bytes = 0
         if self._current_event_headers is not None:
             position = self._append_to_partial_body(data, self._current_event_headers, events)
         elif self._partial_header_bytes:

@@ -64,9 +64,8 @@ class UpdateOutboxSender:
         self._on_update_refused = on_refused
         self._broker_failover = failover
         self._find_query_url = find_query_url
-        self._waiting_callers_by_update_number: dict[
-            int, tuple[str, asyncio.Future[None]]
-        ] = {}  # by number, with the update's URL
+        # Each entry also has the update's URL.
+        self._waiting_callers_by_update_number: dict[int, tuple[str, asyncio.Future[None]]] = {}
         self._in_flight_sequence_number: int | None = None
         self._updates_queued_event = asyncio.Event()
         self._outbox_empty_event = asyncio.Event()

@@ -262,9 +262,8 @@ class RowRejectionReason(StrEnum):
     """
 
     BAD_NUMBER = "bad number"  # A value is not a valid number.
-    IMPOSSIBLE_TIME = (
-        "impossible time"  # A value is not a valid time, or the time does not exist in the zone.
-    )
+    # A value is not a valid time, or the time does not exist in the zone.
+    IMPOSSIBLE_TIME = "impossible time"
     MISSING_VALUE = "missing value"  # A required term is null.
     BAD_IRI = "bad IRI"  # Invalid by RFC 3987 after the base was prepended (R2RML 7.3).
     BAD_LANGUAGE_TAG = "bad language tag"  # Invalid by BCP 47.

@@ -110,9 +110,8 @@ class KafkaJournalTopics:
             consumer, self.snapshot_chunks_partition, manifest.first, manifest.end
         ):
             for message in messages:
-                if (
-                    message.key == manifest.name.encode()
-                ):  # another broker may have been writing a snapshot too
+                # Another broker may have been writing a snapshot too.
+                if message.key == manifest.name.encode():
                     yield message.value
 
 

@@ -104,9 +104,8 @@ class McpBrokerClient:
         self._limits = limits
         self._request_flows = SparqlRequestFlows(settings, authorization)
         self._http_driver = AsyncHttpDriver(settings)
-        self._subscribers_by_url: dict[
-            str, AsyncSubscriber
-        ] = {}  # by URL, because a profile may name several
+        # A profile may name several URLs.
+        self._subscribers_by_url: dict[str, AsyncSubscriber] = {}
 
     async def query(self, request: OperationWithEndpoint[Query], max_rows: int) -> dict[str, Any]:
         """Run a query, and return its results as a JSON object, cut to `max_rows` rows and the response size limit.

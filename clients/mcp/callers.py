@@ -47,9 +47,8 @@ class McpCaller:
         self._last_used_at_by_subscription: dict[str, float] = {}
         self._listener_count_by_subscription: dict[str, int] = {}
         self._never_expiring_subscription_ids: set[str] = set()  # subscriptions that never count as idle
-        self._subscription_ids_to_notify: set[str] = (
-            set()
-        )  # subscriptions whose listeners will be notified soon
+        # Subscriptions whose listeners will be notified soon.
+        self._subscription_ids_to_notify: set[str] = set()
         self._resource_notification_tasks: set[asyncio.Task[None]] = set()
 
     @property
@@ -76,9 +75,8 @@ class McpCaller:
             self._limits,
             lambda: self._schedule_resource_notification(subscription_id),
         )
-        self._subscriptions_by_id[subscription_id] = (
-            subscription  # counts against the limit while the request is pending
-        )
+        # The entry counts against the limit while the request is pending.
+        self._subscriptions_by_id[subscription_id] = subscription
         self._last_used_at_by_subscription[subscription_id] = time.monotonic()
         # Use a separate task, so that a caller that disconnects meanwhile does not leave a half-made subscription.
         subscribe_task = asyncio.create_task(self._subscribe_at_broker(request, subscription))

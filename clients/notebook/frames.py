@@ -296,9 +296,8 @@ def _build_timestamp_column(cells: Sequence[DatatypeAndText]) -> Any:
         return None  # nanosecond timestamps only cover the years 1677 to 2262
     index = pd.DatetimeIndex(np.array(counts, dtype=np.int64).view(f"datetime64[{unit}]"))
     zoned_count = sum(timestamp.has_time_zone for timestamp in present)
-    if (
-        0 < zoned_count < len(present)
-    ):  # one sensor without a time zone must not turn the whole column into text
+    if 0 < zoned_count < len(present):
+        # One sensor without a time zone must not turn the whole column into text.
         warnings.warn(
             f"{len(present) - zoned_count} of {len(present)} times have no zone: they are taken for UTC",
             stacklevel=2,

@@ -93,9 +93,8 @@ class Live(CloseOnExitMixin):
 
         After the subscription ends, these are the last results.
         """
-        version = (
-            self._subscription_state.state_version
-        )  # read first, so that a concurrent change invalidates the cache
+        # Read the version first, so that a concurrent change invalidates the cache.
+        version = self._subscription_state.state_version
         with self._lock:
             if self._cached_version_and_dataframe is None or self._cached_version_and_dataframe[0] != version:
                 self._cached_version_and_dataframe = version, frame(self._subscription)

@@ -37,9 +37,8 @@ UNAVAILABLE_HTTP_STATUSES = frozenset({429, 502, 503})
 # Errors of the broker that any other update of this client would get as well
 _ACCESS_DENIED_HTTP_STATUSES = frozenset({401, 404, 405})
 _ACCESS_DENIED_ERROR_CODES = frozenset({"insufficient_scope"})
-_UPDATE_REFUSED_ERROR_CODES = frozenset(
-    {"graph_not_found"}
-)  # has one of those statuses, but concerns the update
+# These errors have one of those statuses, but concern only the update.
+_UPDATE_REFUSED_ERROR_CODES = frozenset({"graph_not_found"})
 
 
 class UpdateDeliveryOutcome(Enum):

@@ -76,25 +76,21 @@ class SubscriberSession:
     ) -> None:
         self.should_reconnect = reconnect
         self.is_connected = False
-        self._can_resume_subscriptions = (
-            True  # false after an invalid message, which may have been a notification
-        )
+        # False after an invalid message, which may have been a notification.
+        self._can_resume_subscriptions = True
         self._token_state = SessionTokenState(as_token_source(authorization))
         self._max_subscribes_in_flight = max_in_flight
         self._subscriptions_by_alias: dict[str, LiveQuery] = {}  # by wire alias, in the order of creation
         self._subscriptions_by_id: dict[str, LiveQuery] = {}
-        self._queued_subscribes: dict[
-            str, LiveQuery
-        ] = {}  # waiting for a token, or for other requests to be answered
+        # Waiting for a token, or for other requests to be answered.
+        self._queued_subscribes: dict[str, LiveQuery] = {}
         self._subscribes_in_flight: dict[str, str | None] = {}  # the token sent, by wire alias
         self._queued_unsubscribes: dict[str, LiveQuery] = {}  # waiting for a token
         self._old_ids_to_unsubscribe: list[str] = []  # to be unsubscribed when there is a token
-        self._subscriptions_awaiting_token: dict[
-            str, LiveQuery
-        ] = {}  # the broker sends nothing for these until it gets a token
-        self._aliases_retried_with_new_token: set[str] = (
-            set()
-        )  # wire aliases of requests whose token was refused
+        # The broker sends nothing for these until it gets a token.
+        self._subscriptions_awaiting_token: dict[str, LiveQuery] = {}
+        # Wire aliases of requests whose token was refused.
+        self._aliases_retried_with_new_token: set[str] = set()
         self._last_token_refusal: Failure | None = None
         self._subscribes_to_retry: dict[str, LiveQuery] = {}
         self._outgoing_messages: list[str] = []
@@ -408,9 +404,8 @@ class SubscriberSession:
         return True
 
     def _suspend_until_new_token(self, subscription: LiveQuery) -> bool:
-        if (
-            subscription.wire_alias in self._subscriptions_awaiting_token
-        ):  # a second 401 means that the broker has dropped the subscription
+        if subscription.wire_alias in self._subscriptions_awaiting_token:
+            # A second 401 means that the broker has dropped the subscription.
             self._resubscribe_with_new_ids([subscription])
         else:
             self._subscriptions_awaiting_token[subscription.wire_alias] = subscription

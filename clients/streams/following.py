@@ -150,9 +150,8 @@ class ConsumerSession:
             authorization=authorization,
             compressed=compressed,
         )
-        self._has_relay_sent_invalid_data = (
-            False  # A relay sent invalid data, and no new event has arrived since.
-        )
+        # A relay sent invalid data, and no new event has arrived since.
+        self._has_relay_sent_invalid_data = False
         self._unprocessed_events: deque[Item] = deque()  # including those that the filters rejected
         self._event_being_processed: Item | None = None  # the event that the application is processing
 

@@ -166,9 +166,8 @@ class ConsumerProgress:
         Commands and gap markers are remembered, but do not change the position.
         """
         if parse_gap_marker(event) is not None:
-            self._seen_events.add_gap_marker_id(
-                event.event_id
-            )  # Not a position: another relay may have no gap.
+            # A gap marker is not a position, because another relay may have no gap.
+            self._seen_events.add_gap_marker_id(event.event_id)
             return
         self._seen_events.add(event.event_id, _get_origin_stream_id(event), self._delivery_delay_s(event))
         if event.command is None and self.last_seen_event_id != event.event_id:

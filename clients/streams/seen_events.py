@@ -89,9 +89,8 @@ class SeenEvents:
         )
         self._total_id_chars = sum(map(len, self._arrival_and_publish_times_by_id))
         self._gap_marker_ids: OrderedDict[str, None] = OrderedDict()
-        self._all_events_remembered_since: float | None = (
-            None  # All events that arrived since then are remembered.
-        )
+        # All events that arrived since then are remembered.
+        self._all_events_remembered_since: float | None = None
         self._last_event_received_at: float | None = None
         self._last_event_published_at = -math.inf
         self._chunk_received_at = self._resume_event_published_at = math.inf

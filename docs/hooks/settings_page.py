@@ -86,9 +86,8 @@ def _describe_setting_type(setting: DocumentedSetting) -> str:
     name = f"{setting.section}.{setting.key}"
     annotation: Any = Config
     for step in name.split("."):
-        if typing.get_origin(annotation) is not None and not is_dataclass(
-            annotation
-        ):  # a table with arbitrary keys
+        if typing.get_origin(annotation) is not None and not is_dataclass(annotation):
+            # A table with arbitrary keys.
             annotation = typing.get_args(annotation)[-1]
             continue
         annotation = typing.get_type_hints(annotation).get(step) if is_dataclass(annotation) else None

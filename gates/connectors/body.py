@@ -47,9 +47,8 @@ class WebhookBodyTemplate:
         media_type = content_type.partition(";")[0].strip().lower()
         is_json = media_type.endswith(("/json", "+json"))
         encode = _encode_json_value if is_json else _choose_encoder_for_media_type(path, media_type)
-        self._text_and_placeholder_parts: list[
-            tuple[str, str, TermEncoder]
-        ] = []  # literal text, then a variable and its encoder
+        # Literal text, then a variable and its encoder.
+        self._text_and_placeholder_parts: list[tuple[str, str, TermEncoder]] = []
         literal, position, is_in_string = "", 0, False
         for match in _PlaceholderSyntax.pattern.finditer(template):
             literal += template[position : match.start()]

@@ -133,9 +133,8 @@ class MqttSink:
         topic = self._address.topic.replace(
             "{key}", _percent_encode(event.partition_key or "", _UNSAFE_TOPIC_LEVEL_CHARACTERS)
         )
-        if topic.startswith("$") and not self._address.topic.startswith(
-            "$"
-        ):  # reserved for the server (4.7.2)
+        # Topics that start with $ are reserved for the server (MQTT 5, 4.7.2).
+        if topic.startswith("$") and not self._address.topic.startswith("$"):
             topic = f"%24{topic[1:]}"
         attributes = {
             name: _percent_encode(value, _UNSAFE_STRING_CHARACTERS)

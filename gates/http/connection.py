@@ -46,9 +46,8 @@ log = logging.getLogger("triplewire.gates.http")
 
 MAX_REQUEST_HEAD_BYTES = 256 * 1024
 _MAX_URL_BYTES = 0xFFFF  # the limit of httptools' URL parser
-_SO_LINGER_RESET_ON_CLOSE = struct.pack(
-    "ii", 1, 0
-)  # linger for 0 s: closing drops unsent data and resets the connection
+# Linger for 0 s: closing drops unsent data and resets the connection.
+_SO_LINGER_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
 # Opens a listening socket whose connections are served by the given protocol factory.
 ListenerOpener: TypeAlias = Callable[[Callable[[], asyncio.Protocol]], Awaitable[asyncio.Server]]

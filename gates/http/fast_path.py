@@ -288,9 +288,8 @@ class FastPathConnection(HttpConnection):
 
     def _close_if_idle(self) -> None:
         self._write_deferred_response()
-        if (
-            self._input_buffered_until_response is None
-        ):  # otherwise, writing the pending response starts the next timer
+        # If a response is pending, writing it starts the next timer.
+        if self._input_buffered_until_response is None:
             super()._close_if_idle()
 
     def _close_after_response(self) -> None:

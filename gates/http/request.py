@@ -145,9 +145,8 @@ class BodyReader:
                 for chunk in decompressor.decompress(data):
                     self._append_chunk(chunks, chunk)
                     if decompressor.is_max_size_chunk(chunk):
-                        await asyncio.sleep(
-                            PAUSE_BETWEEN_DECODED_CHUNKS_S
-                        )  # a little compressed data can be a lot of work
+                        # A little compressed data can be a lot of work.
+                        await asyncio.sleep(PAUSE_BETWEEN_DECODED_CHUNKS_S)
         if decompressor is not None:
             decompressor.check_not_truncated()
         if self._decompressed_byte_count <= _MAX_EVENT_LOOP_COPY_BYTES:
@@ -181,9 +180,8 @@ class HttpRequest:
     client_access: Access = UNRESTRICTED_ACCESS
     quotas: Quotas | None = None
     has_query_size_limit: bool = False  # if so, the smaller size limit for queries applies to the body
-    is_counted_against_rate_limit: bool = (
-        False  # whether the fast path already counted the request against the rate limits
-    )
+    # Whether the fast path already counted the request against the rate limits.
+    is_counted_against_rate_limit: bool = False
     parsed_head: RequestHead = field(init=False)
     _body_reader: BodyReader | None = field(default=None, init=False)
 

@@ -29,9 +29,8 @@ from .response import NOSNIFF_HEADER, HttpResponse, build_cors_headers, respond_
 if TYPE_CHECKING:
     from triplewire.broker.telemetry.trace_export import Tracer
 
-CLIENT_ACCESS_ASGI_KEY = (
-    "triplewire.access"  # the key of the client's `Access` in the ASGI scope, for FastAPI routes
-)
+# The key of the client's `Access` in the ASGI scope, for FastAPI routes.
+CLIENT_ACCESS_ASGI_KEY = "triplewire.access"
 _SECURE_URL_PATH_PREFIX = "/secure"
 _FALLBACK_APP_HTTP_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
 
@@ -123,9 +122,8 @@ class _Route(NamedTuple):
     handler: HttpPathHandler
     methods: tuple[str, ...]
     required_token_scope: Scope | None
-    create_fast_path_operation: (
-        Callable[[HttpRequest], FastPathOperation | None] | None
-    )  # None without a fast path
+    # None without a fast path.
+    create_fast_path_operation: Callable[[HttpRequest], FastPathOperation | None] | None
 
 
 class Router:

@@ -175,9 +175,8 @@ class AuthorizationServer:
             if components.registration_policy.is_test_client(identity):
                 return identity, identity
             async with self.database_thread_pool.reserve_thread() as slot:
-                components.failed_attempt_limiter.check_address_not_blocked(
-                    address
-                )  # again: requests ahead in the queue may have failed
+                # Check again, because requests ahead in the queue may have failed.
+                components.failed_attempt_limiter.check_address_not_blocked(address)
                 await slot.run(
                     components.client_database.check_can_register,
                     identity,
@@ -223,9 +222,8 @@ class AuthorizationServer:
         ):
             return AuthenticatedClient(client_id, client.secret_hash)
         async with self._secret_hashing_pool.reserve_thread() as slot:
-            components.failed_attempt_limiter.check_address_not_blocked(
-                address
-            )  # only now: requests ahead in the queue may have failed
+            # Check only now, because requests ahead in the queue may have failed.
+            components.failed_attempt_limiter.check_address_not_blocked(address)
             secret_hash = None if client is None else client.secret_hash
             is_correct = await slot.run(components.secret_hasher.matches, secret_hash, secret)
             if secret_hash is None or not is_correct:

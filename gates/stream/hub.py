@@ -243,9 +243,8 @@ class StreamHub:
                 stream, managed.client_facing_feed, self._relay_replicator, self._config.relay, folder
             )
             if managed.store_sink is not None:
-                managed.relay_replicated_feed.adjust_consumer_count(
-                    1
-                )  # The store counts as a permanent consumer.
+                # The store counts as a permanent consumer.
+                managed.relay_replicated_feed.adjust_consumer_count(1)
         managed.event_source = create_source(target)
         if managed.event_source is not None:
             managed.event_source_task = asyncio.create_task(_run_with_restart(managed.event_source.run, name))

@@ -77,9 +77,8 @@ class Stream(FeedListenersMixin):
         self.history = history
         self.source_id = source_id or config.source_id or str(uuid4())
         self.batching_window = BatchingWindow(config.window_s, config.window_most_s)
-        self.perf_counter_clock = (
-            time.perf_counter
-        )  # The event loop's clock does not advance within an iteration.
+        # The event loop's clock does not advance within an iteration.
+        self.perf_counter_clock = time.perf_counter
         self.event_counters = StreamCounts()
         self.last_sent_event_number = history.last_event_number
         self.closed = False
@@ -265,9 +264,8 @@ class Stream(FeedListenersMixin):
             self.event_counters.batches += 1
             started_at = self.perf_counter_clock()
             self._batch_listeners.notify(batch)
-            self.batching_window.record_batch_send_duration(
-                self.perf_counter_clock() - started_at
-            )  # includes the work for filtered feeds
+            # The duration includes the work for filtered feeds.
+            self.batching_window.record_batch_send_duration(self.perf_counter_clock() - started_at)
 
     def _notify_event_listeners(self) -> None:
         if self._entries_for_event_listeners:

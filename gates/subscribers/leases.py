@@ -32,9 +32,8 @@ from .send_queue import BoundedSendQueue
 from .withholding import WithholdingSendQueue
 
 _TOKEN_EXPIRY_NOTICE_DELAY_S = 1.0
-_MAX_EXPIRY_CHECK_INTERVAL_S = (
-    3600.0  # the system clock may be adjusted, so expiry is checked at least this often
-)
+# The system clock may be adjusted, so expiry is checked at least this often.
+_MAX_EXPIRY_CHECK_INTERVAL_S = 3600.0
 
 _ClientAndReadRightsKey: TypeAlias = "tuple[str, str, GraphSet]"
 _AliasAndQuery: TypeAlias = "tuple[str | None, Query]"
@@ -113,9 +112,7 @@ class SubscriptionTokenGuard:
         self._loop = asyncio.get_running_loop()
         self._client_token_states: dict[_ClientAndReadRightsKey, _ClientTokenState] = {}
         self._token_state_by_subscription_id: dict[str, _ClientTokenState] = {}
-        self._subscriptions_notified_of_expiry: dict[
-            _AliasAndQuery, list[str]
-        ] = {}  # subscriptions whose client was told that the token expired
+        self._subscriptions_notified_of_expiry: dict[_AliasAndQuery, list[str]] = {}
         self._pending_subscribe_request: tuple[Access, _AliasAndQuery] | None = None
         self._expiry_timer: asyncio.TimerHandle | None = None
         self._unregister_revocation_listener: Callable[[], None] | None = None

@@ -91,9 +91,8 @@ class BoundedSendQueue:
             ]
         ] = deque()
         self._queued_bytes = 0  # includes the batch that is being sent
-        self._delivery_states_by_subscription: dict[
-            str, SubscriptionDeliveryState
-        ] = {}  # by spuid; only for coalesced or resumable subscriptions
+        # By spuid; only for coalesced or resumable subscriptions.
+        self._delivery_states_by_subscription: dict[str, SubscriptionDeliveryState] = {}
         # The owner of each delta kept for resuming, oldest first.
         self._retained_delta_eviction_order: deque[SubscriptionDeliveryState] = deque()
         self._row_count_retained_for_resume = 0
@@ -103,9 +102,8 @@ class BoundedSendQueue:
         self.token_expires_at = math.inf
         self.on_token_expiry: Callable[[], None] = lambda: None
         self._sender_wakeup_event = asyncio.Event()
-        self._writer_for_immediate_flush: BatchWriter | None = (
-            None  # set while `run` waits for messages, until the next flush
-        )
+        # Set while `run` waits for messages, until the next flush.
+        self._writer_for_immediate_flush: BatchWriter | None = None
         self._send_timeout: asyncio.Timeout | None = None
         self._send_started_at = 0.0  # in monotonic time
         self._is_coalescing_notifications = False

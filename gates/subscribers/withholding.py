@@ -61,9 +61,8 @@ class WithholdingSendQueue(BoundedSendQueue):
     def __init__(self, limits: LimitsConfig) -> None:
         super().__init__(limits)
         self._withheld_by_subscription_id: dict[str, WithheldNotifications] = {}
-        self._unsent_token_expiry_notices: dict[
-            str, Failure
-        ] = {}  # by spuid; the client does not yet know that these are withheld
+        # By spuid; the client does not yet know that these are withheld.
+        self._unsent_token_expiry_notices: dict[str, Failure] = {}
         self.on_token_expiry_notice_sent: Callable[[str], None] = lambda _: None  # called with the spuid
         self._dropped_subscription_ids: set[str] = set()  # ended here, but not yet in the core
 

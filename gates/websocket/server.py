@@ -41,9 +41,8 @@ log = logging.getLogger("triplewire.gates.websocket")
 CLOSE_CODE_SLOW_SUBSCRIBER = 4008
 CLOSE_CODE_BY_ADMINISTRATOR = 4009
 CLOSE_CODE_UNAUTHENTICATED = 1008  # policy violation (RFC 6455, 7.4.1)
-_MAX_PREVIOUS_MESSAGE_WAIT_S = (
-    1.0  # how long a message waits for the previous message of its connection to be handled
-)
+# How long a message waits for the previous message of its connection to be handled.
+_MAX_PREVIOUS_MESSAGE_WAIT_S = 1.0
 # The codes of a client that closes on purpose: normal closure, going away, or no code (RFC 6455, 7.4.1).
 _NORMAL_CLOSE_CODES = frozenset({1000, 1001, 1005})
 # Scripts in browsers can neither send nor see ping frames, so they check the connection with a message. The message

@@ -174,9 +174,8 @@ class WebSocketSession:
             self._token_expiry_guard.renew_client_token(access)
             self._token_expiry_guard.check_subscription_owner(request.spuid, access)
         await self._scheduler.submit(UnsubscribeRequest(request.spuid, self.subscriber_id))
-        if (
-            self._token_expiry_guard is None
-        ):  # otherwise the leases release the quota when the subscription ends
+        # With a guard, the leases release the quota when the subscription ends.
+        if self._token_expiry_guard is None:
             self._quota_usage.release_subscription(access.client_id)
 
     def _send_error(self, code: str, status: int, description: str, alias: str | None) -> None:

@@ -83,9 +83,8 @@ async def test_messages_sent_during_broker_outage_are_applied_in_order_afterward
             await asyncio.to_thread(broker.stop)
             for value in range(2, 202):
                 await publish("plain/0", str(value))
-            await until(
-                lambda: adapter.mqtt_connection.received_message_queue.qsize() >= 19
-            )  # what Mosquitto sends before the first is done
+            # Mosquitto sends this many messages before the first is acknowledged.
+            await until(lambda: adapter.mqtt_connection.received_message_queue.qsize() >= 19)
             assert adapter.message_counts.updates == 1
             broker = await asyncio.to_thread(RunningBroker.start, *data, *ports, memory=False)
             await until(lambda: adapter.message_counts.updates == 201, timeout_s=60)

@@ -37,9 +37,8 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 PAGE = Path(__file__).parents[2] / "docs" / "run" / "proxies.md"
-SILENCE_S = float(
-    os.environ.get("TRIPLEWIRE_TEST_SILENCE_S", "65")
-)  # nginx gives up after 60 s, HAProxy after 50 s
+# nginx gives up after 60 s, HAProxy after 50 s.
+SILENCE_S = float(os.environ.get("TRIPLEWIRE_TEST_SILENCE_S", "65"))
 _NGINX = """daemon off; pid pid; error_log stderr; worker_processes 1;
 events {{ worker_connections 200; }}
 http {{ access_log off; client_body_temp_path t1; proxy_temp_path t2; fastcgi_temp_path t3; uwsgi_temp_path t4;

@@ -99,9 +99,8 @@ def assert_round_trip(events):
     for item in events:
         with suppress(ItemError):
             validate_event_body(item)
-        assert (
-            len(encode_event_headers(item)) <= LIMITS.max_header_bytes + 30
-        )  # our own header order, spaces and lengths
+        # Our own header order, spaces and lengths.
+        assert len(encode_event_headers(item)) <= LIMITS.max_header_bytes + 30
     reader = EventReader(EventSizeLimits())
     assert reader.feed(b"".join(map(encode_event, events))) == events
     assert reader.finish() == []

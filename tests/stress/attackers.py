@@ -28,9 +28,8 @@ def bomb(size: int = GIGABYTE) -> bytes:
     """Build a gzip body that inflates to `size` zero bytes, about a thousand times its length."""
     megabyte, count = bytes(1 << 20), size >> 20
     stream = zlib.compressobj(9, zlib.DEFLATED, -zlib.MAX_WBITS)
-    block = stream.compress(megabyte) + stream.flush(
-        zlib.Z_FULL_FLUSH
-    )  # self-contained, so it can be repeated
+    # The block is self-contained, so it can be repeated.
+    block = stream.compress(megabyte) + stream.flush(zlib.Z_FULL_FLUSH)
     checksum = 0
     for _ in range(count):
         checksum = zlib.crc32(megabyte, checksum)

@@ -495,9 +495,8 @@ def test_connection_over_the_socket_limit_is_refused_until_others_close(
         data = b""
         while chunk := late.recv(4096):
             data += chunk
-        assert (
-            b"\x03\xf5" in data or b" 503 " in data
-        )  # closed with 1013, try again later, or refused in HTTP
+        # Closed with 1013, try again later, or refused in HTTP.
+        assert b"\x03\xf5" in data or b" 503 " in data
     for sock in opened:
         sock.close()
     deadline = time.monotonic() + 30

@@ -173,9 +173,8 @@ async def test_consumers_get_every_event_once_in_order_despite_hostile_clients_a
     processes = StreamProcesses(broker)
     url = f"{broker.streams}/events"
     publisher = Publisher(url)
-    while (
-        len(publisher.ids) < HISTORY + 10
-    ):  # fill the history, so that its size is the same before and after
+    # Fill the history, so that its size is the same before and after.
+    while len(publisher.ids) < HISTORY + 10:
         await publisher.publish_batch(50)
     await wait_for_stream_health(broker, workers=2)
     memory, files = processes.measure_usage()
@@ -196,9 +195,8 @@ async def test_consumers_get_every_event_once_in_order_despite_hostile_clients_a
             await publisher.publish_steadily(ITEMS_PER_KILL)
             await wait_for_stream_health(broker, replaced=number + 1, workers=2)
         storm_counts = await asyncio.to_thread(read_summary, storm)
-        await wait_for_stream_health(
-            broker, consumers=FOLLOWERS, workers=2
-        )  # the storm's events have been accepted by now
+        # The storm's events have been accepted by now.
+        await wait_for_stream_health(broker, consumers=FOLLOWERS, workers=2)
         await publisher.publish_one()
         summary = await asyncio.to_thread(read_summary, following, f"{publisher.ids[-1]}\n")
     await publisher.close()
@@ -215,6 +213,5 @@ async def test_consumers_get_every_event_once_in_order_despite_hostile_clients_a
     await until(lambda: processes.measure_usage()[1] <= files)
     await until(lambda: sum(processes.measure_usage()[0]) < sum(memory) + len(memory) * MEMORY_SLACK_MB)
     half = len(memory_samples) // 2
-    assert (
-        max(memory_samples[half:]) < max(memory_samples[:half]) + len(memory) * MEMORY_SLACK_MB
-    )  # memory does not keep growing
+    # Memory does not keep growing.
+    assert max(memory_samples[half:]) < max(memory_samples[:half]) + len(memory) * MEMORY_SLACK_MB

@@ -87,10 +87,8 @@ class _RowMapper:
         """Return the quads that a rule generates from this row."""
         if any(not self.values(given) for given in rule.skip_if_null_fields):
             return []
-        before, self.reasons = (
-            self.reasons,
-            set(),
-        )  # what is missing is told unless this rule itself is broken
+        # Missing events are reported, unless this rule itself is broken.
+        before, self.reasons = (self.reasons, set())
         parts = [self.terms(rule.subject), self.terms(rule.predicate), self.objects(rule)]
         if rule.graph is not None:
             parts.append(self.terms(rule.graph))

@@ -222,9 +222,8 @@ class Archive:
 
     def read_compacted_rows(self, manifest: ArchiveManifest) -> DataFrame:
         """Return the archived changes that compaction has already merged into large files."""
-        if not self.files.exists(
-            COMPACTED_DAYS_FOLDER
-        ):  # The dataset was empty before the journal's first record.
+        if not self.files.exists(COMPACTED_DAYS_FOLDER):
+            # The dataset was empty before the journal's first record.
             return self._create_empty_dataframe()
         rows = self.spark.read.schema(COMPACTED_ROW_SCHEMA).parquet(self.files.path_of(COMPACTED_DAYS_FOLDER))
         return rows.filter(F.col("generation").isin(list(manifest.folded))).drop("generation")

@@ -154,9 +154,8 @@ class DirectoryJournalSource(ReadableJournalSource):
             for frame in tail.iter_record_frames():
                 frame_bytes = RECORD_HEADER.size + len(frame.payload)
                 if 0 <= now_ms - frame.time_ms < self._min_record_age_s * 1000:
-                    tail.offset -= (
-                        frame_bytes  # The broker may still undo this record, so read it again next time.
-                    )
+                    # The broker may still undo this record, so read it again next time.
+                    tail.offset -= frame_bytes
                     tail.next_sequence_number -= 1
                     break
                 if frame.sequence_number > last_sequence:

@@ -100,9 +100,8 @@ class OnlineLoadSettings:
 
     chunk_settings: UploadChunkSettings = field(default_factory=UploadChunkSettings)
     retry_timeout_s: float = 300.0  # How long to retry an unavailable broker.
-    progress_save_interval_s: float = (
-        0.5  # Interval between writes of the progress file. Later lines are resent after a crash.
-    )
+    # Interval between writes of the progress file. Later lines are resent after a crash.
+    progress_save_interval_s: float = 0.5
     target_graph: str | None = None  # Target graph of triples without a graph.
 
 
@@ -152,9 +151,8 @@ class OnlineLoader:
         self._on_progress = on_progress
         self._sleep = sleep
         self._last_acknowledged_lines: deque[bytes] = deque(maxlen=_DATA_LOSS_CHECK_LINE_COUNT)
-        self._broker_may_have_restarted = (
-            False  # True if the broker may have restarted since its last response.
-        )
+        # True if the broker may have restarted since its last response.
+        self._broker_may_have_restarted = False
         self._progress_saved_at = self._last_response_at = 0.0
         self._acknowledged_position = START_POSITION
         self._loaded_line_count = 0

@@ -244,9 +244,8 @@ class UnreplicatedEventTracker:
         self._max_batch_age_s = max_age_s
         self._link_loss_detection_delay_s = detection_delay_s
         self._first_unreplicated_position: tuple[bytes, int] | None = None
-        self._last_resend_start_position: tuple[bytes, int] | None = (
-            None  # chain and first number, like `_start`
-        )
+        # The chain ID and the first event number, like `_first_unreplicated_position`.
+        self._last_resend_start_position: tuple[bytes, int] | None = None
         self._last_resent_at = 0.0
 
     def __bool__(self) -> bool:

@@ -58,9 +58,8 @@ class EventDeliveryQueue:
         self._wakeup_event = asyncio.Event()
         self._delivery_task: asyncio.Task[None] | None = None
         self._is_closed = False
-        self._drained_future: asyncio.Future[None] | None = (
-            None  # resolved when the queue empties during `close`
-        )
+        # Resolved when the queue empties during `close`.
+        self._drained_future: asyncio.Future[None] | None = None
 
     def __len__(self) -> int:
         return len(self._queue)

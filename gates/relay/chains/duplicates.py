@@ -84,12 +84,9 @@ class DuplicateEventFilter:
         self._max_tracked_chains = max_chains
         self._max_unseen_ranges = max_gaps
         self._chain_idle_timeout_s = idle_s
-        self._seen_numbers_by_chain_id: OrderedDict[bytes, _SeenEventNumbers] = (
-            OrderedDict()
-        )  # least recently used first
-        self._highest_number_by_evicted_chain: OrderedDict[bytes, int] = (
-            OrderedDict()
-        )  # highest number, by chain
+        # Least recently used first.
+        self._seen_numbers_by_chain_id: OrderedDict[bytes, _SeenEventNumbers] = OrderedDict()
+        self._highest_number_by_evicted_chain: OrderedDict[bytes, int] = OrderedDict()
         self._unseen_range_count = 0
 
     def start_after_event_number(self, chain: bytes, after: int, now: float) -> None:

@@ -48,12 +48,10 @@ log = logging.getLogger("triplewire.gates.relay")
 _ATTEMPTS_BEFORE_ASKING_PUBLISHER: Final = 3  # All of the neighbors may be unresponsive.
 _MAX_RESEND_REQUESTS_PER_NEIGHBOR: Final = 100  # resend requests remembered for each neighbor
 _IDLE_CHAIN_EVICTION_INTERVAL_S: Final = 5.0
-_FIRST_BATCH_EXPECTED_WITHIN_S: Final = (
-    1.0  # A chain's first batch is expected this soon after its certificate.
-)
-_OWN_CHAIN_IDLE_TIMEOUT_FRACTION: Final = (
-    0.75  # A publisher starts a new chain before other nodes forget its old one.
-)
+# A chain's first batch is expected this soon after its certificate.
+_FIRST_BATCH_EXPECTED_WITHIN_S: Final = 1.0
+# A publisher starts a new chain before other nodes forget its old one.
+_OWN_CHAIN_IDLE_TIMEOUT_FRACTION: Final = 0.75
 
 
 @dataclass(slots=True)
@@ -99,9 +97,8 @@ class StreamForwarder:
         self._on_publisher_chain_removed = on_chain_removed
         self._is_tracker_renewing_certificates = are_certificates_renewed
         self._loop = asyncio.get_running_loop()
-        self._publisher_chains_by_id: dict[
-            bytes, VerifiedPublisherChain
-        ] = {}  # roughly the longest idle first
+        # Roughly the longest idle first.
+        self._publisher_chains_by_id: dict[bytes, VerifiedPublisherChain] = {}
         self._neighbors: dict[str, _NeighborState] = {}
         self._duplicate_filter = DuplicateEventFilter(config.chains, config.gaps, config.chain_idle_s)
         self._batch_cache = BatchCache(config.kept_bytes, config.kept_s)
@@ -131,9 +128,8 @@ class StreamForwarder:
         )
         # Chains whose start is not known yet, each with the peers that already have its certificate.
         self._informed_peers_by_new_chain_id: dict[bytes, set[str]] = {}
-        self._first_deferred_number_by_chain: dict[
-            bytes, int
-        ] = {}  # by chain, the first number that the sink had no room for
+        # By chain, the first number that the sink had no room for.
+        self._first_deferred_number_by_chain: dict[bytes, int] = {}
         self._cached_range_announcer = CachedRangeAnnouncer(
             self._batch_cache, self._event_sequencer, self._first_deferred_number_by_chain, config.backfill_s
         )
@@ -621,9 +617,8 @@ class StreamForwarder:
             return
         candidates = [peer for peer in self._neighbors if peer not in request.peers_without_events]
         peers = [peer for peer in candidates if peer in request.peers_with_events]
-        if (
-            request.are_events_known_to_exist
-        ):  # Also try the others, because a neighbor that claims everything may never answer.
+        if request.are_events_known_to_exist:
+            # Also try the others, because a neighbor that claims everything may never answer.
             peers += [peer for peer in candidates if peer not in request.peers_with_events]
         if peers:
             neighbor = self._neighbors[peers[request.failed_attempt_count % len(peers)]]

@@ -25,9 +25,8 @@ _MIN_P99_DELAY_MS: Final = 50.0
 _MAX_P99_DELAY_MS: Final = 3_000.0
 _RETRY_GROWTH_FACTOR: Final = 1.5
 _MAX_RETRY_DELAY_S: Final = 10.0
-_MIN_WAIT_AFTER_LAST_RETRY_S: Final = (
-    5.0  # The reply to the last attempt may be queued behind much other traffic.
-)
+# The reply to the last attempt may be queued behind much other traffic.
+_MIN_WAIT_AFTER_LAST_RETRY_S: Final = 5.0
 _MAX_RETRY_EXPONENT: Final = 32
 _RETRY_JITTER_FRACTION: Final = 0.1  # so that neighbors with the same gap do not all ask at the same time
 _MIN_HEAP_SIZE_TO_COMPACT: Final = 1_024
@@ -287,9 +286,8 @@ class EventGap:
     are_events_known_to_exist: bool
     resend_request_count: int = 0
     last_requested_event_number: int = 0  # last sequence number of the latest request
-    peers_without_events: set[str] = field(
-        default_factory=set
-    )  # Peers that lacked the events in this attempt.
+    # Peers that lacked the events in this attempt.
+    peers_without_events: set[str] = field(default_factory=set)
     is_given_up: bool = False  # given up; the marker is delivered when its turn comes
 
     @property

@@ -107,9 +107,7 @@ class CachedRangeAnnouncer:
         self._event_sequencer = sequencer
         self._chain_ids_with_deferred_batches = deferred_chains
         self._backfill_window_s = backfill_s
-        self._chains_with_unannounced_events: dict[
-            bytes, VerifiedPublisherChain
-        ] = {}  # have batches that were not announced yet
+        self._chains_with_unannounced_events: dict[bytes, VerifiedPublisherChain] = {}
 
     def mark_unannounced_events(self, chain_id: bytes, chain: VerifiedPublisherChain) -> None:
         """Record that a publisher's chain has a new batch, so that its cached range is announced after a pause."""
@@ -184,9 +182,8 @@ class ResendRateLimiter:
 
     def __init__(self, bytes_per_s: float) -> None:
         self._bytes_per_s = bytes_per_s
-        self._byte_balances_by_node: dict[
-            str, tuple[float, float]
-        ] = {}  # remaining bytes, and time of the last update
+        # Remaining bytes, and time of the last update.
+        self._byte_balances_by_node: dict[str, tuple[float, float]] = {}
 
     def try_acquire(self, node: str, size: int, now: float) -> bool:
         """Charge `size` bytes to a node if it has any allowance left, and return whether it had. It may overdraw."""

@@ -65,9 +65,8 @@ class LocalPublisherChain:
         self._next_event_number = 1
         self._pending_events: list[Item] = []
         self._pending_bytes = 0
-        self._pending_events_sent_future: asyncio.Future[None] | None = (
-            None  # resolved when the pending events are sent
-        )
+        # Resolved when the pending events are sent.
+        self._pending_events_sent_future: asyncio.Future[None] | None = None
         self._last_sent_at = 0.0
         self._flush_timer: asyncio.TimerHandle | None = None
 

@@ -78,14 +78,11 @@ class EventSequencer:
         self.counters = counters if counters is not None else RelayNodeCounters()
         self._limits = limits
         self._resend_schedule = ResendRequestSchedule(rng, limits.max_resend_attempts, p99_ms)
-        self._publisher_chains_by_id: OrderedDict[bytes, PublisherChainState] = (
-            OrderedDict()
-        )  # least recently used first
+        # Least recently used first.
+        self._publisher_chains_by_id: OrderedDict[bytes, PublisherChainState] = OrderedDict()
         self._next_number_by_evicted_chain: OrderedDict[bytes, int] = OrderedDict()  # next number, by chain
         self._next_numbers_when_stream_left: dict[bytes, int] = {}  # next number, by chain
-        self._chains_with_buffered_batches: dict[
-            bytes, PublisherChainState
-        ] = {}  # chains with buffered batches
+        self._chains_with_buffered_batches: dict[bytes, PublisherChainState] = {}
         self.buffered_batch_count = 0
         self.buffered_bytes = 0
         self._gaps_to_request: dict[EventGap, None] = {}  # an ordered set

@@ -34,12 +34,10 @@ from .membership import StreamMembership
 _CERTIFICATE_REPLY_TIMEOUT_S: Final = 1.0
 _MAX_CERTIFICATE_REQUEST_ATTEMPTS: Final = 3  # The announced chain may not exist.
 _MAX_LINKS_PER_MISSING_CERTIFICATE: Final = 8
-_MAX_LINKS_WITH_FULL_REQUEST_QUOTA: Final = (
-    8  # With more links than this, each link's quota of unknown chains shrinks.
-)
-_UNKNOWN_BATCH_REQUEST_INTERVAL_S: Final = (
-    1.0  # A batch of an unknown chain triggers at most one request per link in this time.
-)
+# With more links than this, each link's quota of unknown chains shrinks.
+_MAX_LINKS_WITH_FULL_REQUEST_QUOTA: Final = 8
+# A batch of an unknown chain triggers at most one request per link in this time.
+_UNKNOWN_BATCH_REQUEST_INTERVAL_S: Final = 1.0
 
 
 class ControlMessageRouter:

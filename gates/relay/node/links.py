@@ -45,9 +45,8 @@ _WILDCARD_HOSTS: Final = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - only c
 _CLOSE_TIMEOUT_S: Final = 1.0
 _FIRST_REDIAL_DELAY_S: Final = 0.1
 _MIN_UPTIME_FOR_BACKOFF_RESET_S: Final = 1.0
-_MAX_UNAUTHENTICATED_CONNECTIONS: Final = (
-    100  # connections that have not shown a ticket yet, or that request a page
-)
+# Connections that have not shown a ticket yet, or that request a page.
+_MAX_UNAUTHENTICATED_CONNECTIONS: Final = 100
 _WEBSOCKETS_LOGGER = logging.getLogger("triplewire.gates.relay.protocol")
 # A broken handshake from an unknown client is not worth an error.
 _WEBSOCKETS_LOGGER.setLevel(logging.CRITICAL)

@@ -34,13 +34,11 @@ from triplewire.gates.relay.protocol.messages import JoinStreamMessage, LeaveStr
 from triplewire.gates.relay.protocol.statuses import NeighborContact, NodeStreamStatus, StreamInstructions
 
 _UNASSIGNED_PEER_JOIN_TIMEOUT_S: Final = 2.0  # how long a peer's JOIN waits for this node's own instructions
-_MIN_JOIN_MESSAGE_INTERVAL_S: Final = (
-    1.0  # to one peer, because each JOIN is followed by certificates and heads
-)
+# Applies to each peer, because each JOIN is followed by certificates and heads.
+_MIN_JOIN_MESSAGE_INTERVAL_S: Final = 1.0
 _REPLICATION_POLL_INTERVAL_S: Final = 0.01
-_NEIGHBOR_REPLACEMENT_TIMEOUT_S: Final = (
-    1.0  # how long old neighbors are kept while their replacements connect
-)
+# How long old neighbors are kept while their replacements connect.
+_NEIGHBOR_REPLACEMENT_TIMEOUT_S: Final = 1.0
 
 
 class StreamMembership:
@@ -72,9 +70,8 @@ class StreamMembership:
         self._on_status_changed = on_status_changed
         self._loop = asyncio.get_running_loop()
         self._joins_sent_by_peer: dict[str, PeerLink] = {}  # by peer
-        self._joins_received_by_peer: dict[
-            str, tuple[PeerLink, float]
-        ] = {}  # by peer, with the time of arrival
+        # Each message is stored with its time of arrival.
+        self._joins_received_by_peer: dict[str, tuple[PeerLink, float]] = {}
         self._tracker_epoch = ""
         self._last_instruction_number = 0
         self._instructions_changed_at = 0.0

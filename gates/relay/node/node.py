@@ -250,9 +250,8 @@ class RelayNode:
         if membership.join_refusal_reason:
             raise Forbidden(membership.join_refusal_reason)
         membership.last_used_at = asyncio.get_running_loop().time()
-        if (
-            not membership.is_joined and membership.local_publisher_chain is not None
-        ):  # The node left while the events were being stored.
+        if not membership.is_joined and membership.local_publisher_chain is not None:
+            # The node left while the events were being stored.
             self._join_stream(membership)
         self._drop_expired_certificate(membership)
         if membership.local_publisher_chain is None or not membership.local_publisher_chain.certificate_token:

@@ -45,14 +45,12 @@ log = logging.getLogger("triplewire.gates.relay")
 
 _FAILOVER_AFTER_S: Final = 2.5  # without an answer from the tracker
 _FAILBACK_INTERVAL_S: Final = 30.0  # how often preferred trackers are tried again
-_FAILBACK_OVERLAP_MARGIN_S: Final = (
-    5.0  # After a failback, both trackers get the stream for one interval plus this.
-)
+# After a failback, both trackers get the stream for one interval plus this.
+_FAILBACK_OVERLAP_MARGIN_S: Final = 5.0
 _FIRST_LOOKUP_RETRY_DELAY_S: Final = 0.5  # after a failed lookup of a stream's trackers
 _MIN_KEY_REFRESH_INTERVAL_S: Final = 1.0  # when a peer shows a token with an unknown key
-_CERTIFICATE_RENEWAL_GRACE_S: Final = (
-    30.0  # A restarted tracker first collects reports, and other nodes find it later.
-)
+# A restarted tracker first collects reports, and other nodes find it later.
+_CERTIFICATE_RENEWAL_GRACE_S: Final = 30.0
 _MAX_TRACKERS: Final = 64
 _MAX_PAST_EPOCHS: Final = 8  # remembered for each tracker
 
@@ -117,9 +115,8 @@ class TrackerSessions:
             self._add_tracker(url)
         # The trackers that the registry names for each stream; empty if it names none.
         self._registry_trackers_by_stream: dict[str, list[str]] = {}
-        self._registry_source_url_by_stream: dict[
-            str, str
-        ] = {}  # by stream, the tracker that supplied that list
+        # By stream, the tracker that supplied that list.
+        self._registry_source_url_by_stream: dict[str, str] = {}
         self._tracker_url_by_stream: dict[str, str] = {}  # by stream
         self._tracker_lookup_tasks_by_stream: dict[str, asyncio.Task[None]] = {}  # by stream
         self._report_to_old_tracker_until: dict[tuple[str, str], float] = {}  # by stream and previous tracker

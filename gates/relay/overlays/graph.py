@@ -20,9 +20,8 @@ class OverlayGraph:
         self.neighbors_by_node: dict[str, list[str]] = {}
         self.nodes_below_max_degree: dict[str, None] = {}
         self._list_index_by_node: dict[str, int] = {}  # position of each node in `nodes`
-        self._previous_neighbors_by_node: dict[
-            str, list[str]
-        ] = {}  # of the nodes changed since `pop_nodes_with_new_neighbors`
+        # Only for the nodes that changed since `pop_nodes_with_new_neighbors`.
+        self._previous_neighbors_by_node: dict[str, list[str]] = {}
 
     def count_missing_neighbors(self, node: str) -> int:
         """Return how many more neighbors the node can have."""

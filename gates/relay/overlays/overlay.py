@@ -34,17 +34,14 @@ from .topology import OverlayTopology
 # How often the end of the grace period and the expiry of blocked pairs are checked.
 _TIMEOUT_CHECK_INTERVAL_S = 0.5
 _MIN_FAILOVER_GRACE_PERIOD_S = 1.0
-_NODE_ARRIVAL_TIMEOUT_S = (
-    10.0  # If no linked node arrives for this long, the missing ones are dead or never existed.
-)
+# If no linked node arrives for this long, the missing ones are dead or never existed.
+_NODE_ARRIVAL_TIMEOUT_S = 10.0
 _GRACE_PERIOD_SPACING_FACTOR = 10  # times tracker.return_s, so that a node cannot stall a stream repeatedly
-_MAX_LINK_SWAPS_PER_NEIGHBOR = (
-    4  # A node takes part in this many exchanges for each of its slots, per window.
-)
+# A node takes part in this many exchanges for each of its slots, per window.
+_MAX_LINK_SWAPS_PER_NEIGHBOR = 4
 _LINK_SWAP_RATE_WINDOW_S = 300.0
-_SWAP_RATE_CHARGE_IF_RTTS_AGREE = (
-    0.5  # if both ends agree on the link's delay; a cost of 1 is too restrictive for 32 nodes
-)
+# Applies if both ends agree on the link's delay. A cost of 1 is too restrictive for 32 nodes.
+_SWAP_RATE_CHARGE_IF_RTTS_AGREE = 0.5
 _PEER_RTT_REPORT_TIMEOUT_S = 10.0  # After this, one end's measurement counts without the other's.
 # After an exchange, the new links must be opened and measured before their nodes take part in another.
 _RTT_WAIT_AFTER_LINK_SWAP_S = 0.5
@@ -319,9 +316,8 @@ class StreamOverlay:
     def _start_grace_period_if_needed(self, status: NodeStreamStatus, now: float) -> None:
         """Pause neighbor assignment if an arriving node has links to nodes that have not reported to this tracker yet."""
         if not self.members_by_node_id or has_previously_assigned_links(status):
-            self._last_node_arrival_at = (
-                now  # Nodes without links can arrive at any time, so they do not extend the period.
-            )
+            # Nodes without links can arrive at any time, so they do not extend the period.
+            self._last_node_arrival_at = now
         awaits_neighbors = has_previously_assigned_links(status) and any(
             peer not in self.members_by_node_id for peer in _get_open_links(status)
         )

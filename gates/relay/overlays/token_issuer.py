@@ -15,9 +15,8 @@ from triplewire.gates.relay.protocol.tickets import MAX_CLOCK_SKEW_S, TrackerSig
 from .counts import TrackerCounters
 
 _MAX_CERTIFICATES_PER_NODE = 64  # with unexpired certificates; a node that keeps restarting has many
-_MAX_CERTIFICATES_PER_STREAM = (
-    100_000  # A live node whose chain is evicted gets it back with its next status.
-)
+# A live node whose chain is evicted gets it back with its next status.
+_MAX_CERTIFICATES_PER_STREAM = 100_000
 
 _MAX_CACHED_REJECTED_KEY_PROOFS = 1_000  # at most one for each node
 
@@ -63,9 +62,8 @@ class StreamTokenIssuer:
         self._link_tickets_by_node_pair: dict[tuple[str, str], _IssuedLinkTicket] = {}
         self._certificates_by_chain_id: dict[str, _IssuedCertificate] = {}  # by chain ID, in order of expiry
         self._certificate_counts_by_node: Counter[str] = Counter()
-        self._rejected_key_proofs_by_node: dict[
-            str, tuple[str, str]
-        ] = {}  # each node's last rejected key and proof
+        # Each node's last rejected key and proof.
+        self._rejected_key_proofs_by_node: dict[str, tuple[str, str]] = {}
 
     def get_link_ticket(self, a: str, b: str) -> str:
         """Return a cached token that lets two neighbors link, and that is valid for at least half of its lifetime."""

@@ -112,9 +112,8 @@ class OverlayTopology:
         is_adopting = bool(self._reported_neighbors_by_node)
         self._reported_neighbors_by_node.pop(node, None)
         peers = self._graph.remove_node(node)
-        if (
-            not is_adopting
-        ):  # Otherwise the slots stay free until `repair`, for links that are still to be reported.
+        # While adopting, the slots stay free until `repair_links`, for links that are still to be reported.
+        if not is_adopting:
             self._reconnect_and_add_missing_links(peers)
         return self._graph.pop_nodes_with_new_neighbors()
 

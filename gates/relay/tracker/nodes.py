@@ -21,12 +21,10 @@ from .access import AccessPolicy, AllowAllPolicy
 OwnerIssuerAndClientId = tuple[str, str]
 
 _RATE_LIMIT_BURST_WINDOW_S = 1.0  # The requests allowed in this time may all arrive at once.
-_OFFERED_STREAM_LIMIT_MULTIPLIER = (
-    10  # This many times tracker.streams different offered streams are remembered.
-)
-_REDIRECT_COUNT_HALF_LIFE_S = (
-    30.0  # Half of the redirected consumers are assumed to have left after this time.
-)
+# This many times tracker.streams different offered streams are remembered.
+_OFFERED_STREAM_LIMIT_MULTIPLIER = 10
+# Half of the redirected consumers are assumed to have left after this time.
+_REDIRECT_COUNT_HALF_LIFE_S = 30.0
 
 
 @dataclass(slots=True)

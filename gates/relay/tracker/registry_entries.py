@@ -84,9 +84,8 @@ def parse_registry(triples: RegistryTriples) -> tuple[dict[str, RegisteredStream
         for name in parser.read_stream_names(resource):
             duplicate_names |= {name} & entries.keys()
             entries[name] = parser.read_stream_entry(resource, name)
-    for name in sorted(
-        duplicate_names
-    ):  # It is unknown which description is right, so neither lets any client publish.
+    for name in sorted(duplicate_names):
+        # It is unknown which description is right, so neither lets any client publish.
         parser.report_problem(f"the stream {name!r} is described twice: no client may publish in it")
         entries[name] = RegisteredStream(name)
     return entries, parser.validation_problems

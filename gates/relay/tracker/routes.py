@@ -37,9 +37,8 @@ from .request_guard import (
 )
 from .state import TrackerState
 
-NODE_ID_HEADER: Final = (
-    "Triplewire-Node"  # names the redirect's target, so that the consumer can avoid it later
-)
+# Names the redirect's target, so that the consumer can avoid it later.
+NODE_ID_HEADER: Final = "Triplewire-Node"
 STREAM_DELIVERY_MODES: Final = ("stream", "compressed", "priority", "long-polling")
 _MAX_NODES_TO_AVOID_PER_REDIRECT: Final = 32
 _TOPOLOGY_CACHE_TTL_S: Final = 1.0
@@ -210,9 +209,8 @@ class OverlayRoutes:
         # Every tracker serves this, so a node that knows one tracker can find the others.
         name, registry = str(request.path_params["stream"]), self._stream_registry
         await self._request_guard.authorize_stream_read(request, name)
-        if (
-            not registry.is_loaded
-        ):  # A node that guessed the wrong tracker would end up in a separate overlay.
+        if not registry.is_loaded:
+            # A node that guessed the wrong tracker would end up in a separate overlay.
             raise Overloaded("the registry has not been read yet")
         entry = registry.get_entry(name)
         return build_json_response(

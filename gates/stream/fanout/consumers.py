@@ -129,9 +129,8 @@ class ConsumerBroadcastSet:
 
     def __init__(self) -> None:
         self.fast_consumers_by_descriptor: dict[int, HttpConsumer] = {}
-        self.tls_consumers: dict[
-            HttpConsumer, asyncio.Transport
-        ] = {}  # must be written through the transport
+        # These consumers must be written to through the transport.
+        self.tls_consumers: dict[HttpConsumer, asyncio.Transport] = {}
         self.slow_consumers: dict[HttpConsumer, asyncio.Transport] = {}
 
     def __len__(self) -> int:

@@ -170,9 +170,8 @@ class WireFormatBroadcaster:
         self._catching_up_consumers: dict[HttpConsumer, None] = {}
         self._closing_consumers = ConsumerBroadcastSet()  # were sent the end of the response
         self._consumers_ahead_of_last_batch: list[HttpConsumer] = []
-        self._temporary_replay_chunks: dict[
-            int, EncodedReplayChunk
-        ] = {}  # by start position; cleared by each batch
+        # By start position; cleared by each batch.
+        self._temporary_replay_chunks: dict[int, EncodedReplayChunk] = {}
         # Complete compressed chunks, cached for as long as their events are in the history.
         self._cached_replay_chunks: dict[int, EncodedReplayChunk] = {}
         self._replay_cache_bytes = 0
@@ -234,9 +233,8 @@ class WireFormatBroadcaster:
 
         Once it has all of them, it receives new batches together with the other consumers.
         """
-        while (
-            consumer in self._catching_up_consumers and not consumer.is_writing_paused
-        ):  # False for a consumer that is closing.
+        # The loop also ends if the consumer is closing.
+        while consumer in self._catching_up_consumers and not consumer.is_writing_paused:
             if self._needs_evicted_events(consumer):
                 self.end_consumer_response(consumer, CloseCode.TRY_AGAIN_LATER)
                 return

@@ -155,6 +155,5 @@ class PersistentHistory(StreamHistory):
             if self._sync_error is None:
                 _log.exception("cannot persist the history of stream %s", self.name)
             self._sync_error = error
-            self._pending_rewrite_snapshot = (
-                None  # A rewrite that was requested earlier would lose the events added since.
-            )
+            # A rewrite that was requested earlier would lose the events added since.
+            self._pending_rewrite_snapshot = None

@@ -38,9 +38,8 @@ class ConsumerRegistry:
         self._config = config
         self._token_expiry_monitor = expiry
         self._groups_by_feed_and_endpoint: dict[tuple[Feed, str], FanoutOrLongPollGroup] = {}
-        self._quota_reservations_by_consumer: dict[
-            HttpConsumer, tuple[StreamQuotaReservation, ...]
-        ] = {}  # only for consumers with a quota
+        # Only for consumers with a quota.
+        self._quota_reservations_by_consumer: dict[HttpConsumer, tuple[StreamQuotaReservation, ...]] = {}
 
     def __len__(self) -> int:
         return len(self._groups_by_feed_and_endpoint)
@@ -214,9 +213,8 @@ class ConsumerTokenExpiryMonitor:
             key = (grant.token, grant.stream_name)
             if key not in valid_until:
                 valid_until[key] = await self._fetch_token_expiry_time(grant)
-            if (
-                consumer in self._token_grants_by_consumer and valid_until[key] <= self._wall_clock()
-            ):  # It may have disconnected meanwhile.
+            # The consumer may have disconnected meanwhile.
+            if consumer in self._token_grants_by_consumer and valid_until[key] <= self._wall_clock():
                 self._end_consumer_response(consumer)
 
     async def _fetch_token_expiry_time(self, grant: _ConsumerTokenGrant) -> float:

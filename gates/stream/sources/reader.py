@@ -54,9 +54,8 @@ class HistoryReader:
     def _read_next_entries(self, max_entries: int) -> tuple[StreamEntry, ...]:
         history = self._feed.history
         history.evict_entries_over_limits()  # Expire now, or the lookup below would evict events after the check.
-        if (
-            history.last_evicted_event_number > self.last_read_event_number
-        ):  # Other missing numbers were heartbeats.
+        # Other missing numbers were heartbeats.
+        if history.last_evicted_event_number > self.last_read_event_number:
             self.missed_event_count += history.last_evicted_event_number - self.last_read_event_number
             self.last_read_event_number = history.last_evicted_event_number
         entries = history.entries_after_event_number(self.last_read_event_number).entries

@@ -144,9 +144,8 @@ def test_disk_store_is_unreadable_until_its_journal_replay_has_completed(tmp_pat
             dataset.write_delta(replacement(6))
         with pytest.raises(StoreError, match="not open"):
             _ = dataset.store
-    dataset._durable_writer.disk_store_manager._next_reopen_at = (
-        0.0  # skips the delay before the next attempt
-    )
+    # Skips the delay before the next attempt.
+    dataset._durable_writer.disk_store_manager._next_reopen_at = 0.0
     dataset.ensure_writable()
     assert frozenset(dataset.store) == replacement(5).inserted
     dataset.close()

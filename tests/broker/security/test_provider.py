@@ -101,10 +101,8 @@ async def test_identity_provider_token_gets_its_groups_permissions_limited_to_it
     assert access.issuer == provider.issuer
     assert guarded.get_cached_token_access(token) is access
     own_access = await guarded.verify_token(world.tokens.issue("app", frozenset(Scope), 60).token)
-    assert (own_access.client_id, own_access.scopes) == (
-        "app",
-        frozenset(),
-    )  # the entry applies only to the provider's client
+    # The entry applies only to the provider's client.
+    assert (own_access.client_id, own_access.scopes) == ("app", frozenset())
     world.revoked.tokens.add(access.token_id)
     guarded.notify_permissions_changed()
     with pytest.raises(Unauthorized, match="revoked"):

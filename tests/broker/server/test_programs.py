@@ -19,10 +19,8 @@ from triplewire.broker.server import programs
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_server_reloads_on_sighup_and_shuts_down_gracefully_on_sigterm_or_sigint(number, capsys, monkeypatch):
-    for name in (
-        "tune_allocator",
-        "tune_garbage_collector",
-    ):  # these would change the memory management of the test process
+    # These would change the memory management of the test process.
+    for name in ("tune_allocator", "tune_garbage_collector"):
         monkeypatch.setattr(programs, name, lambda: None)
     steps = []
 

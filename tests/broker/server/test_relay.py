@@ -255,9 +255,8 @@ async def test_reconnecting_consumer_gets_each_missed_event_or_a_notice_that_it_
             if kept_s > 1:
                 await until(lambda: len(resumed) == 20, 60)
             count = 20
-            while (
-                not resumed or resumed[-1][0] != "b"
-            ):  # once the relay has rejoined, the next event reveals the gap
+            # Once the relay has rejoined, the next event reveals the gap.
+            while not resumed or resumed[-1][0] != "b":
                 await publisher.publish(make_event(f"b{count}"))
                 count += 1
                 await asyncio.sleep(0.1)

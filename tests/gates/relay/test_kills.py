@@ -162,9 +162,8 @@ async def test_nodes_fail_over_to_the_second_tracker_and_back_without_loss(monke
             await soon(
                 lambda: tracker_matches_overlay(second, overlay), "not all nodes are at the next tracker"
             )
-            assert (
-                count_lost_links(links, links_of(overlay)) <= 2
-            )  # The new node was inserted into two links.
+            # The new node was inserted into two links.
+            assert count_lost_links(links, links_of(overlay)) <= 2
             await join(overlay, "late")
             await overlay.linked()
             links = links_of(overlay)

@@ -67,9 +67,8 @@ async def test_publish_waits_for_replication_but_local_consumers_get_the_event_a
     publishing = asyncio.create_task(feed.publish([item("a")], "us"))
     await until(lambda: heard)
     assert not publishing.done()
-    again = asyncio.create_task(
-        feed.publish([item("a")], "us")
-    )  # like a publisher that retries after a broken connection
+    # Like a publisher that retries after a broken connection.
+    again = asyncio.create_task(feed.publish([item("a")], "us"))
     await asyncio.sleep(0.01)
     assert not again.done()
     carrier.hold.set()

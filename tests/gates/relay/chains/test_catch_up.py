@@ -355,9 +355,8 @@ def test_every_missed_event_is_delivered_or_reported(tmp_path_factory, data):
     newest = data.draw(st.integers(1, 12))
     had = data.draw(st.integers(0, newest))
     following = data.draw(st.integers(1, had + 1))
-    some = st.sets(st.integers(1, newest)).map(
-        lambda kept: kept and kept | {newest}
-    )  # The oldest are evicted first.
+    # The oldest are evicted first.
+    some = st.sets(st.integers(1, newest)).map(lambda kept: kept and kept | {newest})
     neighbours = [data.draw(some) for _ in range(data.draw(st.integers(1, 3)))]
     heads = [data.draw(st.sampled_from(sorted(kept) or [newest + 1])) for kept in neighbours]
     goes_on = data.draw(st.booleans())

@@ -129,9 +129,8 @@ async def test_malformed_frame_closes_only_its_own_link(three):
             codes[what] = await wire.ended()
         assert codes.pop("an oversized frame") == 1009
         assert set(codes.values()) == {1002}, codes
-        assert (
-            node.counters.misfit >= len(MALFORMED_FRAMES) - 2
-        )  # The WebSocket layer rejects text and oversized frames.
+        # The WebSocket layer rejects text and oversized frames.
+        assert node.counters.misfit >= len(MALFORMED_FRAMES) - 2
         assert all(wire.is_open for peer, wire in attacker.wires.items() if peer != "n00")
 
 

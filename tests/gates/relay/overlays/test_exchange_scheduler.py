@@ -114,10 +114,8 @@ def test_link_optimization_pauses_after_failed_swaps_until_the_overlay_changes_o
     assert count_rounds(improving, streams, 60, start=10.0)["S"] == 40
     assert not improving.has_pending_work
     assert count_rounds(improving, streams, 200, start=70.0)["S"] == 0
-    streams["S"].last_non_swap_link_change_at, streams["S"].link_swap_backoff = (
-        270.0,
-        LinkSwapBackoff(),
-    )  # as a join does
+    # Change the overlay as a join does.
+    streams["S"].last_non_swap_link_change_at, streams["S"].link_swap_backoff = (270.0, LinkSwapBackoff())
     assert count_rounds(improving, streams, 60, start=270.0)["S"] == 40
     assert count_rounds(improving, streams, 400, start=330.0)["S"] == 40
 

@@ -25,9 +25,8 @@ def test_unreachable_pair_is_blocked_after_two_reports():
     assert found.block_peers_with_failed_links("a", ["b"], {"b": None}, 0.0) == []
     assert found.block_peers_with_failed_links("b", ["a"], {}, 0.1) == []
     assert found.block_peers_with_failed_links("a", ["b"], {"b": None}, 0.2) == ["b"]
-    assert (
-        found.block_peers_with_failed_links("b", ["a"], {}, 0.3) == []
-    )  # The reports of both ends were cleared.
+    # The reports of both ends were cleared.
+    assert found.block_peers_with_failed_links("b", ["a"], {}, 0.3) == []
 
 
 def test_node_pair_whose_link_is_missing_is_blocked_only_after_the_timeout():

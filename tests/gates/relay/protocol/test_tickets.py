@@ -200,9 +200,8 @@ def test_only_a_wrong_signature_for_a_known_key_counts_as_forged():
             keys.verify_link_ticket(token, NOW)
     for token in (
         altered_ticket({"kid": "another"}, key=stranger),
-        altered_ticket(
-            claims={"exp": NOW - MAX_CLOCK_SKEW_S}, key=stranger
-        ),  # The expiry is checked before the signature.
+        # The expiry is checked before the signature.
+        altered_ticket(claims={"exp": NOW - MAX_CLOCK_SKEW_S}, key=stranger),
         altered_ticket(claims={"exp": NOW - MAX_CLOCK_SKEW_S}),
         altered_ticket(claims={"stream": ".."}),
         make_certificate(),

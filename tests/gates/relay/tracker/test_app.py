@@ -287,9 +287,8 @@ async def test_second_process_with_the_same_node_id_gets_409():
         assert_error(await tracker.http.delete("/nodes/a", params={"instance": "2"}), 409, "node_in_use")
         assert (await tracker.http.delete("/nodes/a", params={"instance": "1"})).status_code == 204
         assert (await tracker.put(make_node_status("a", "2"))).status_code == 200
-        assert_error(
-            await tracker.http.delete("/nodes/a"), 400, "bad_request"
-        )  # Only the node itself knows its instance.
+        # Only the node itself knows its instance.
+        assert_error(await tracker.http.delete("/nodes/a"), 400, "bad_request")
         for _ in range(2):
             assert (await tracker.http.delete("/nodes/a", params={"instance": "2"})).status_code == 204
         assert tracker.tracking.collect_metrics()["nodes"] == 0

@@ -20,9 +20,8 @@ REMOVE_PUBLISHER = f"{PREFIXES} DELETE DATA {{ GRAPH <{GRAPH}> {{ <urn:s:weather
 def site(tmp_path):
     with ExitStack() as stack:
         made = SecuredOverlay(stack, tmp_path / "site")
-        made.tracker = made.start_tracker(
-            "tracker.heartbeat_s=0.5"
-        )  # so that the relays learn of changes quickly
+        # Frequent heartbeats let the relays learn of changes quickly.
+        made.tracker = made.start_tracker("tracker.heartbeat_s=0.5")
         yield made
 
 

@@ -800,9 +800,8 @@ def test_restarted_tracker_changes_no_links_and_admits_no_node_until_it_reads_th
 
     judge.is_registry_loaded, degrees["S"] = True, 6
     world.tracking.reauthorize_nodes(world.now)
-    assert not world.tracking.handle_node_status(
-        replace(status, instance="2"), who, world.now
-    ).streams  # still in the grace period
+    # Still in the grace period.
+    assert not world.tracking.handle_node_status(replace(status, instance="2"), who, world.now).streams
     world.tracking.remove_node("p", world.now)
     world.run(6)
     world.settle()
