@@ -1,8 +1,8 @@
-# The broker in a container: podman build --format docker -t triplewire .   (else it has no health check)
+# The broker in a container: podman build --format docker -t triplewire .   (other formats omit the health check)
 #
 #   podman run --rm -p 127.0.0.1:8000:8000 -p 127.0.0.1:9000:9000 -v triplewire:/var/lib/triplewire triplewire
 #
-# Whoever reaches a published port reads and writes.  With clients, tokens and TLS instead (a certificate in ./tls):
+# Anyone who can reach a published port can read and write. To require tokens and TLS, with a certificate in ./tls:
 #
 #   podman run --rm -p 8443:8443 -p 9443:9443 -v triplewire:/var/lib/triplewire -v ./tls:/tls:ro triplewire \
 #     serve --secure --host 0.0.0.0 --set tls.certificate=/tls/server.pem --set tls.key=/tls/server.key

@@ -1,4 +1,8 @@
-"""JSON SPARQL Application Profiles, and forced bindings."""
+"""JSON SPARQL Application Profiles (JSAP): SEPA's file format for a broker's address and named queries and updates.
+
+`Profile` reads a profile, and `check` reports its errors and warnings. `bind` replaces variables of a query or update
+with an application's values; JSAP calls these variables forced bindings.
+"""
 
 from .check import check
 from .check_entries import Problem

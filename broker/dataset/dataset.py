@@ -6,8 +6,8 @@ A delta is written in one of three ways:
 - With a data directory, it goes into the journal and then into the store (persistence.py).
 - If several brokers share a journal, it goes into the store and into a queue for that journal (shared_journal_queue.py).
 
-The core calls `write` with `store_lock` held, on the core thread or inline on the event loop. One maintenance thread calls
-`maintain`, and any thread may call `sync`.
+The core calls `write_delta` with `store_lock` held, on the core thread or inline on the event loop. One maintenance
+thread calls `run_maintenance`, and any thread may call `sync`.
 """
 
 from __future__ import annotations

@@ -15,7 +15,8 @@ Records are numbered from 1. A sequence number also denotes the dataset after th
 - `Journal` appends records (journal.py), and `JournalReader` reads them (reader.py).
 - `take_snapshot` writes a snapshot and deletes obsolete files (snapshot_writer.py).
 - `rebuild_dataset` reconstructs a past state, and `recover` loads that state into an empty store (recovery.py).
-- `verify`, `dump` and `restore` serve the command line (inspection.py, backup.py). They take no lock and only read.
+- `verify_data_directory`, `iter_journal_records` and `restore` serve the command line (inspection.py, backup.py).
+  They take no lock and only read.
 
 Blank nodes keep their labels throughout. Oxigraph's bulk loader would relabel them, so lines with a blank node go
 through Oxigraph's parser instead.

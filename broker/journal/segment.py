@@ -130,7 +130,7 @@ class SegmentReader:
     def _parse_frames(self, data: bytes, limit: int) -> Generator[RecordFrame, None, bool]:
         """Yield the undecoded records in `data` up to sequence number `limit`, and return whether more may follow."""
         # Locals are faster, and recovery reads millions of records.
-        unpack, crc32, header_bytes = (RECORD_HEADER.unpack_from, zlib.crc32, RECORD_HEADER.size)
+        unpack, crc32, header_bytes = RECORD_HEADER.unpack_from, zlib.crc32, RECORD_HEADER.size
         position, last_header_start = 0, len(data) - header_bytes
         while position <= last_header_start and self.next_sequence_number <= limit:
             magic, flags, length, payload_crc, sequence, time_ms, header_crc = unpack(data, position)

@@ -4,7 +4,7 @@ The SPARQL parser writes each block as TriG, with placeholders for its variables
 Oxigraph alone decides what each term means.
 
 A template can also have placeholders for the constants of a shape. It is then parsed once for all texts of
-the shape, and `QuadTemplate.bind` fills in the constants of each text.
+the shape, and `QuadTemplate.bind_constants` fills in the constants of each text.
 """
 
 from __future__ import annotations

@@ -137,7 +137,7 @@ class EventReader(IncrementalEventReader):
         super().__init__(limits, on_invalid)
         self._partial_header_bytes = b""
         self._current_event_headers: ParsedEventHeaders | None = None
-        self._partial_body = bytearray()  # belongs to `_head`
+        self._partial_body = bytearray()  # belongs to `_current_event_headers`
         self._consumed_bytes = 0  # total size of the completed events
 
     def finish(self) -> list[Item]:

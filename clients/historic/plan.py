@@ -165,7 +165,7 @@ class TermMap:
     the term null.
 
     `value_format` applies if the expression is a `SourceFieldReference`. The parts of a template have their own
-    `Reference.value_format`.
+    `SourceFieldReference.value_format`.
 
     An IRI or datatype that does not start with a scheme (`[A-Za-z][A-Za-z0-9+.-]*:`) is appended to the base
     unchanged (R2RML 7.3).

@@ -8,7 +8,8 @@ After a lost connection, the server sends unacknowledged messages again, marked 
 identifiers. The link recognizes them, so no message is delivered twice by one process. A process that dies between
 processing and acknowledging a message leaves it to the next process, where the message `is_redelivered`.
 
-Messages of QoS 0 cannot be held back. Up to `queue` of them wait in the inbox; further ones are lost and counted.
+Messages of QoS 0 cannot be held back. Up to `max_queued_qos0_messages` of them wait in the inbox; further ones
+are lost and counted.
 """
 
 from __future__ import annotations

@@ -97,7 +97,7 @@ class NotebookSubscriptionState:
         self._max_result_rows = rows_limit
         self._result_row_count = 0
         self._received_change_count = 0
-        self._consumed_change_count = 0  # the changes that calls of `wait` have consumed
+        self._consumed_change_count = 0  # the changes that calls of `wait_for_changes` have consumed
         self.state_version = 0
         self.is_connected = True
         self.is_closed = False

@@ -1,6 +1,6 @@
 """The client's state machine for the SPARQL 1.1 Secure Event Protocol, without I/O.
 
-A session outlives its connections. The runner calls `handle_connected`, `handle_message` and
+A session outlives its connections. The runner calls `handle_connected`, `handle_broker_message` and
 `handle_disconnected`. The last two return events for the user's callbacks. `pop_outgoing_messages` returns the
 messages to send on the current connection.
 

@@ -139,7 +139,7 @@ async def _handle_input_line(client: ChatClient, line: str, console: ConsoleList
     if not colon:
         console.print_line(USAGE_HINT)
     elif name not in users:
-        console.print_line(f"! nobody is called {name!r}; there are {', '.join(sorted(users))}")
+        console.print_line(f"! unknown user {name!r}; the users are {', '.join(sorted(users))}")
     else:
         await client.send_message(users[name], message_text)
 

@@ -14,7 +14,7 @@ the current value of each observation; the second endpoint stores every past val
 `monitoring.jsap` follows listing 18 of the paper, with these corrections:
 
 - Every message causes a change. The listing's UPDATE_VALUE only replaces the number, so a repeated number would notify
-  nobody and be missing from the history. Here UPDATE_VALUE also sets `sosa:resultTime` to a unique arrival time chosen
+  no subscriber and be missing from the history. Here UPDATE_VALUE also sets `sosa:resultTime` to a unique arrival time chosen
   by the adapter, and OBSERVATIONS_VALUES returns it as ?time. Retrying an update after a lost response is still
   harmless.
 - STORE_OBSERVATION derives its IRIs from the observation and the time instead of STRUUID(), which makes it idempotent.
@@ -27,7 +27,7 @@ the current value of each observation; the second endpoint stores every past val
 - Numbers are typed as xsd:decimal, or as xsd:double if they are very large, very small or written with an
   exponent. As plain literals, "9" would be greater than "10".
 - ADD_OBSERVATION preserves an existing value: the quantity's IRI is derived from the observation's, and only the
-  description is replaced. A mapping can be added again at any time, and an unchanged mapping notifies nobody.
+  description is replaced. A mapping can be added again at any time, and an unchanged mapping causes no notification.
 - REMOVE_OBSERVATION is new, and three braces that are missing from the printed listing are added.
 
 Run `python -m triplewire.conf.monitoring all`, or one agent: `topics`, `adapter`, `values`, `silence` or `store`.

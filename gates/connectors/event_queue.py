@@ -46,8 +46,8 @@ class UndeliveredEventQueue(ConnectorStateFile):
     otherwise repeat IDs.
 
     Sequence numbers rise by one, even after an event was split. To avoid rewriting the queue, the parts are
-    stored at and before the position of the split event, and `shift` is added to every stored number when an event is
-    read.
+    stored at and before the position of the split event, and `_sequence_offset_from_splits` is added to every stored
+    number when an event is read.
     """
 
     def __init__(self, path: Path | None, config: OutputConfig, variables: Collection[str] = ()) -> None:

@@ -92,7 +92,7 @@ class MessageTimestampParser:
     def _parse_datetime_text(self, text: str) -> datetime | None:
         for pattern in self._strptime_formats:
             with contextlib.suppress(ValueError):
-                return datetime.strptime(text, pattern)  # noqa: DTZ007 - `read` adds the zone
+                return datetime.strptime(text, pattern)  # noqa: DTZ007 - `convert_timestamp` adds the zone
         # A complete xsd:dateTime stays as it is, which preserves nanoseconds.
         if _ISO_DATETIME.fullmatch(text) and not _XSD_DATETIME_WITH_ZONE_PATTERN.fullmatch(text):
             with contextlib.suppress(ValueError):

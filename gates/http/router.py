@@ -56,8 +56,9 @@ def require_token_scope(asgi_scope: Mapping[str, Any], required_scope: Scope) ->
 class HttpPathHandler(Protocol):
     """The handler of the requests to one path.
 
-    A gate that can serve requests on the fast path also has a method `prepare(request)`. That method returns the
-    operation for all requests with the same head, or None if they need `serve`. It raises BrokerError for an invalid head.
+    A gate that can serve requests on the fast path also has a method `create_fast_path_operation(request)`. That method
+    returns the operation for all requests with the same head, or None if they need `serve`. It raises BrokerError
+    for an invalid head.
     """
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:

@@ -91,7 +91,7 @@ class ServerSentEventsGate:
 
     async def _run_subscription(self, query: Query, request: HttpRequest, response: HttpResponse) -> None:
         access = request.client_access
-        # The client cannot send a new token on this connection, so the stream ends as soon as it is told to renew.
+        # The client cannot send a new token on this connection, so the stream ends as soon as a renewal is due.
         send_queue, leases = create_send_queue(self._token_authority, self._limits, math.inf)
         subscriber = self._scheduler.add_subscriber(leases or send_queue)
         try:

@@ -1,6 +1,6 @@
 """The registry of a broker's streams, and the tasks that feed them and store their events.
 
-`StreamHub.feeds` is a live mapping in which the servers look up streams; `add_change_listener` reports
+`StreamHub.feeds_by_stream_name` is a live mapping in which the servers look up streams; `add_change_listener` reports
 changes to it. A stream that an administrator creates at run time exists only in memory, and is gone after a restart.
 """
 

@@ -317,7 +317,7 @@ class SubscriptionTokenGuard:
         self._send_queue.send_token_expiry_notices(tuple(holder.subscriptions_by_id))
 
     def _record_expiry_notice(self, spuid: str) -> None:
-        """Remember that the client is being told that the token of this subscription has expired."""
+        """Remember that the client is being notified that the token of this subscription has expired."""
         self._subscriptions_notified_of_expiry.setdefault(
             self._token_state_by_subscription_id[spuid].subscriptions_by_id[spuid], []
         ).append(spuid)

@@ -96,13 +96,13 @@ class BoundedSendQueue:
         # The owner of each delta kept for resuming, oldest first.
         self._retained_delta_eviction_order: deque[SubscriptionDeliveryState] = deque()
         self._row_count_retained_for_resume = 0
-        # From `expires_at` on, by the clock `now`, nothing is sent until `on_expiry` has been called and has moved
-        # it forward.
+        # From `token_expires_at` on, by `wall_clock`, nothing is sent until `on_token_expiry` has been called and has
+        # moved that time forward.
         self.wall_clock: Callable[[], float] = time.time
         self.token_expires_at = math.inf
         self.on_token_expiry: Callable[[], None] = lambda: None
         self._sender_wakeup_event = asyncio.Event()
-        # Set while `run` waits for messages, until the next flush.
+        # Set while `run_send_loop` waits for messages, until the next flush.
         self._writer_for_immediate_flush: BatchWriter | None = None
         self._send_timeout: asyncio.Timeout | None = None
         self._send_started_at = 0.0  # in monotonic time

@@ -1,7 +1,7 @@
 """A send queue that can withhold the notifications of subscriptions whose tokens have expired.
 
 The changes of such a subscription are coalesced and withheld until a new token releases them or the subscription
-ends. The client is told about the expiry when the first change is withheld, or earlier if the caller asks for that.
+ends. The client is notified of the expiry when the first change is withheld, or earlier if the caller asks for that.
 Withheld changes count against the same limits as queued messages.
 """
 

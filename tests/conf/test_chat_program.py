@@ -103,7 +103,7 @@ def test_two_interactive_chat_processes_exchange_messages(broker):
         assert bob.reads() == "anna: hello: you"
         assert anna.reads() == "(delivered)"
         anna.types("eve: psst")
-        assert anna.reads() == "! nobody is called 'eve'; there are anna, bob"
+        assert anna.reads() == "! unknown user 'eve'; the users are anna, bob"
         anna.types("what?")
         assert anna.reads().startswith("write `name: text`")
         bob.types("/leave")

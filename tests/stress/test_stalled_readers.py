@@ -34,7 +34,7 @@ TEXT = "x" * 4000
 
 
 class StalledSubscriber:
-    """WebSocket subscriber that reads nothing until `wake` is called."""
+    """WebSocket subscriber that reads nothing until `start_reading` is called."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
@@ -55,7 +55,7 @@ class StalledSubscriber:
         self.notifications.append(await self._read_notification())
         return self
 
-    def wake_streams_of_nodes(self) -> None:
+    def start_reading(self) -> None:
         """Resume reading."""
         self._reading = asyncio.create_task(self._read())
 
@@ -112,7 +112,7 @@ async def test_subscribers_that_stop_reading_block_no_other_client_and_catch_up_
 
         rows = await publisher.rows(VALUES)
         for stalled in stalled_clients:
-            stalled.wake_streams_of_nodes()
+            stalled.start_reading()
         await until(
             lambda: all(has_value(stalled.notifications[-1], UPDATES - 1) for stalled in stalled_clients), 180
         )

@@ -1,4 +1,4 @@
-"""Simulation of overlays that the real `Topology` builds on measured delays, and of flooding through them."""
+"""Simulation of overlays that the real `OverlayTopology` builds on measured delays, and of flooding through them."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ class OverlayMeasurement:
 
 
 class TopologySimulator:
-    """The part of a tracker that places nodes: a `Topology` and its knowledge of delays.
+    """The part of a tracker that places nodes: a `OverlayTopology` and its knowledge of delays.
 
     `knows` is "labels" for region names only, "reports" for link measurements too, or "delays" for the true
     delays of all pairs.

@@ -38,12 +38,12 @@ _BIG_INTEGER_TYPE_PATTERN: Final = r"^DECIMAL\((?:19|2[0-9]|3[0-8]),0\)"
 
 @dataclass(frozen=True, slots=True)
 class LexicalFormColumns:
-    """Spark columns for the lexical form of a value.
+    """The Spark expressions that convert a source cell to the text and datatype of an RDF literal.
 
     Attributes:
-        text: The lexical form.
-        datatype: The value's natural datatype, if any: an IRI, or a column of IRIs and nulls.
-        rejection_conditions: Conditions under which the value rejects its row.
+        text: The literal's text, which RDF calls its lexical form.
+        datatype: The datatype implied by the cell's type, if any: an IRI, or a column of IRIs and nulls.
+        rejection_conditions: Conditions under which the cell is invalid and its row is rejected, each with its reason.
         constant_prefix: Text that the lexical form starts with in every row.
     """
 

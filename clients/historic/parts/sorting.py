@@ -40,7 +40,7 @@ _MIN_BYTES_WORTH_PARTITIONING: Final = 4 << 20
 # A subject with this many distinct records in the sample may be too large to merge in memory.
 _OVERSIZED_SUBJECT_MIN_RECORDS: Final = 30
 REJECTED_ROWS_OUTPUT_KIND: Final = "rejected"
-SUBJECT_STATISTICS_OUTPUT_KIND: Final = "told"
+SUBJECT_STATISTICS_OUTPUT_KIND: Final = "statistics"
 """The kind of output that has one row of statistics for each subject (see `parse_subject_statistics`)."""
 SUMMED_STATISTICS_COLUMNS: Final = ("lines", "bytes", "again", SOURCE_ROW_COUNT_COLUMN)
 """The subject statistics that are aggregated by summing."""

@@ -79,7 +79,7 @@ class PublisherChainState:
     `buffered_batches` or in one of the `missing_event_ranges`. These fields are meaningful only after the first batch has arrived.
 
     Attributes:
-        start_after_event_number: Sequence number after which the chain was told to start.
+        start_after_event_number: Sequence number after which the chain was set to start.
         backfill_start_number: Before the chain has started, events below this number are too old to request.
         next_number_when_stream_left: Next sequence number at the time when the node last left the stream.
         announced_unreceived_range: Range that neighbors claim beyond `newest_event_number`.

@@ -388,7 +388,7 @@ class RelayNode:
             )
             membership.publish_permission_decided_event.set()
 
-    # The LinkHandler interface, called by the link manager. Only `admit` may wait.
+    # The LinkHandler interface, called by the link manager. Only `authorize_incoming_link` may wait.
 
     async def authorize_incoming_link(self, peer: str, ticket: str) -> None:
         """Raise Unauthorized unless `ticket` permits a link with `peer` for a stream that this node has joined."""

@@ -117,8 +117,8 @@ class TrackerSessions:
         self._registry_trackers_by_stream: dict[str, list[str]] = {}
         # By stream, the tracker that supplied that list.
         self._registry_source_url_by_stream: dict[str, str] = {}
-        self._tracker_url_by_stream: dict[str, str] = {}  # by stream
-        self._tracker_lookup_tasks_by_stream: dict[str, asyncio.Task[None]] = {}  # by stream
+        self._tracker_url_by_stream: dict[str, str] = {}
+        self._tracker_lookup_tasks_by_stream: dict[str, asyncio.Task[None]] = {}
         self._report_to_old_tracker_until: dict[tuple[str, str], float] = {}  # by stream and previous tracker
         # Always knows the node, even without streams.
         self._default_tracker_url = self._configured_urls[0] if self._configured_urls else ""

@@ -17,7 +17,7 @@ In a large network, labels alone are nearly as good as the true delays. Network 
 few links that each node measures were tried, and did not help.
 
 A region label is only a claim. A node that names its victim's region counts as near until a link between them
-is measured, and attackers who really are in that region cannot be told from other nodes. Two colluding nodes can make
+is measured, and attackers who really are in that region cannot be distinguished from other nodes. Two colluding nodes can make
 their own link look as short as they like. The degree bounds the harm, because no node gets more links than that.
 
 The caller reports only existing links, passes on both nodes' measurements together if it has both, and removes links

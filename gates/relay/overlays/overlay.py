@@ -205,7 +205,11 @@ class StreamOverlay:
         return self._assign_neighbors_from_topology(changed | member.assigned_neighbors, now)
 
     def apply_timeouts(self, now: float) -> Collection[str]:
-        """End the wait for nodes to report their links if it is over, and let nodes link again whose block has expired."""
+        """Handle the overlay's expired timers, and return the IDs of the nodes that need new instructions.
+
+        When the grace period for reporting existing links ends, every node is assigned its neighbors. Outside that
+        period, two nodes whose link failed may be linked again once their block has expired.
+        """
         if self.link_reporting_grace_period is not None:
             if now < self._next_timeout_check_at or now < self.link_reporting_grace_period.earliest_end_at:
                 return ()

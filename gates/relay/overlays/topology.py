@@ -16,7 +16,7 @@ the link p-q for node v with a weight of 1/(w(v,p) + w(v,q) - w(p,q) + 1 ms)^2. 
 between regions survive, because insertion next to either of their ends costs no detour. With a lower exponent, good
 links wear away as nodes come and go; always taking the best link would always pick the same one.
 
-These invariants hold after each call, except between `adopt` and `repair`:
+These invariants hold after each call, except between `add_node_with_reported_links` and `repair_links`:
 
 - The graph is simple and connected, and no node has more than `degree` neighbors.
 - With more than `degree` nodes, all have exactly `degree` neighbors, except for one if both numbers are odd.
@@ -79,7 +79,7 @@ class OverlayTopology:
         self._rng = random.Random(seed)  # noqa: S311 - seeded, so that overlays are reproducible
         self._graph = OverlayGraph(degree)
         self._forbidden_peers_by_node: dict[str, dict[str, None]] = {}  # stored in both directions
-        self._reported_neighbors_by_node: dict[str, list[str]] = {}  # since the last `repair`
+        self._reported_neighbors_by_node: dict[str, list[str]] = {}  # since the last `repair_links`
 
     def __len__(self) -> int:
         return len(self._graph.nodes)

@@ -172,7 +172,7 @@ class TrackerSecurity:
 
 
 class _NoRevocations:
-    """An empty revocation list, for a server that is not told about revoked tokens."""
+    """An empty revocation list, for a server that is not notified of revoked tokens."""
 
     def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:  # noqa: ARG002 - required by the interface
         """Return False for every token."""

@@ -83,7 +83,7 @@ class TrackerState:
         self._client_join_rate_limiter = KeyedRateLimiter(
             interval_s, config.client_nodes + _STREAM_JOIN_RATE_LIMIT_BURST
         )
-        # For each node, the times of the first and the last change that it has not been told about.
+        # For each node, the times of the first and the last change that it has not been notified of.
         self._unsent_change_times_by_node: dict[str, tuple[float, float]] = {}
 
     @property

@@ -2,7 +2,7 @@
 
 When the client starts to consume a stream, the transport is handed over to an `HttpConsumer`, and the
 connection object and its parser are freed. Connections have no timers: the server's periodic sweep enforces their
-`deadline`.
+`abort_deadline`.
 """
 
 from __future__ import annotations

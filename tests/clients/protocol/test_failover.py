@@ -1,4 +1,4 @@
-"""Tests of `Failover`."""
+"""Tests of `BrokerFailover`."""
 
 from __future__ import annotations
 

@@ -127,7 +127,7 @@ def test_empty_input_gives_a_manifest_that_lists_no_files(spark, tmp_path):
 
 def test_partition_number_is_parsed_from_spark_file_name():
     assert parse_partition_number("part-00012-3f-7.c000.txt.gz") == 12
-    assert parse_partition_number("file:/part-1-x/kind=told/part-00003-3f-7.c000.txt") == 3
+    assert parse_partition_number("file:/part-1-x/kind=statistics/part-00003-3f-7.c000.txt") == 3
     with pytest.raises(ValueError, match="_SUCCESS"):
         parse_partition_number("_SUCCESS")
 
