@@ -96,6 +96,7 @@ class BrokerEventStreams:
             self._stream_hub,
             self._stream_port_server.stream_directory,
             self._stream_port_server.get_url_origin,
+            self._config.http.body_timeout_s,
         ).build_router()
 
     def get_stream_port_url_origin(self, hostname: str | None, scheme: str) -> str:

@@ -10,10 +10,11 @@ from typing import Any
 from fastapi import APIRouter, Request, Response
 
 from triplewire.broker.config import StreamConfig, build_section
-from triplewire.broker.errors import ConfigError, MalformedRequest, RequestTooLarge
+from triplewire.broker.errors import ConfigError, MalformedRequest
 from triplewire.broker.rights import Scope
 from triplewire.broker.wire.depth import parse_untrusted_json
 from triplewire.gates.http.router import require_token_scope
+from triplewire.gates.http.starlette_body import read_starlette_body
 from triplewire.gates.oauth.responses import build_json_response, with_error_responses
 
 from .directory import JSON_LD_MEDIA_TYPE, STREAM_LIST_URL_PATH, StreamListRenderer
@@ -40,12 +41,17 @@ class StreamAdministration:
     """
 
     def __init__(
-        self, hub: StreamHub, directory: StreamListRenderer, stream_port_url: Callable[[str | None, str], str]
+        self,
+        hub: StreamHub,
+        directory: StreamListRenderer,
+        stream_port_url: Callable[[str | None, str], str],
+        body_timeout_s: float,
     ) -> None:
         """Create the handlers. `stream_port_url` maps a request's host name and scheme to the stream port's URL."""
         self._stream_hub = hub
         self._stream_list_renderer = directory
         self._build_stream_port_url = stream_port_url
+        self._body_timeout_s = body_timeout_s
 
     def build_router(self) -> APIRouter:
         """Return the routes for the FastAPI application."""
@@ -90,7 +96,8 @@ class StreamAdministration:
     async def add(self, request: Request) -> Response:
         """Create a stream that exists until the broker stops. The body has `name` and the settings of [streams.NAME]."""
         access = require_token_scope(request.scope, Scope.ADMIN)
-        name, config = _parse_stream_definition(await _read_body(request))
+        body = await read_starlette_body(request, _MAX_STREAM_DEFINITION_BYTES, self._body_timeout_s)
+        name, config = _parse_stream_definition(body.decode("utf-8", "replace"))
         self._stream_hub.add_stream(name, config)
         log.info("%r created stream %s", access.client_id, name)
         summary = {"name": name, "kept": "in memory only: it is not there after a restart"}
@@ -103,17 +110,6 @@ class StreamAdministration:
         await self._stream_hub.remove_stream(name)
         log.info("%r removed stream %.100s", access.client_id, name)
         return Response(status_code=204)
-
-
-async def _read_body(request: Request) -> str:
-    body = bytearray()
-    async for chunk in request.stream():
-        body += chunk
-        if len(body) > _MAX_STREAM_DEFINITION_BYTES:
-            raise RequestTooLarge(
-                f"a stream's description may have at most {_MAX_STREAM_DEFINITION_BYTES} bytes"
-            )
-    return body.decode("utf-8", "replace")
 
 
 def _parse_stream_definition(text: str) -> tuple[str, StreamConfig]:

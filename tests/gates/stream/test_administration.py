@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 import httpx
@@ -42,11 +43,13 @@ def hub():
     return FakeHub()
 
 
-def client_of(hub, access):
+def client_of(hub, access, body_timeout_s=60):
     """Return an HTTP client whose requests have the given access."""
     app = FastAPI()
     app.include_router(
-        StreamAdministration(hub, EchoDirectory(), lambda host, scheme: f"{scheme}://{host}:1").build_router()
+        StreamAdministration(
+            hub, EchoDirectory(), lambda host, scheme: f"{scheme}://{host}:1", body_timeout_s
+        ).build_router()
     )
 
     async def routed(scope, receive, send):
@@ -126,4 +129,15 @@ async def test_invalid_stream_definition_is_rejected(hub, body, status):
         response = await client.post("/streams", content=body)
     assert response.status_code == status
     assert response.json()["error_description"]
+    assert hub.streams == {}
+
+
+async def test_stream_definition_that_never_ends_times_out_and_creates_nothing(hub):
+    async def stalled_body():
+        yield b'{"name": "a"}'
+        await asyncio.Event().wait()
+
+    async with asyncio.timeout(30), client_of(hub, UNRESTRICTED_ACCESS, body_timeout_s=0.01) as client:
+        response = await client.post("/streams", content=stalled_body())
+    assert (response.status_code, response.json()["error"]) == (504, "request_timeout")
     assert hub.streams == {}
