@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 
 import httpx
 
-from triplewire.clients.protocol.authorization import TokenSource
+from triplewire.broker.runtime.token_source import TokenSource
 
 
 class BearerAuth(httpx.Auth):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from triplewire.broker.config import PathsConfig
-from triplewire.clients.protocol.authorization import TokenSource
+from triplewire.broker.runtime.token_source import TokenSource
 from triplewire.clients.settings import ClientSettings
 
 
@@ -33,7 +33,6 @@ def create_token_source(
         return None
     # Imported here, so that a process without a login does not load the client library.
     from triplewire.clients.client_credentials import ClientCredentials  # noqa: PLC0415
-    from triplewire.clients.settings import ClientSettings  # noqa: PLC0415
 
     base_url = server_url.rstrip("/")
     return ClientCredentials(

@@ -24,10 +24,11 @@ from datetime import UTC, datetime
 from typing import Any
 
 from triplewire.broker.runtime.tasks import finish_before_cancel
+from triplewire.broker.wire.mqtt_topics import strip_shared_subscription_prefix
 from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
 
 from .client import MqttClient, MqttConnectionFactory
-from .settings import MqttSettings, strip_shared_subscription_prefix
+from .settings import MqttSettings
 
 # isort: split
 # These come after `.client`, whose ImportError says what to install.

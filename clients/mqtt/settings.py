@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -16,7 +15,6 @@ from triplewire.jsap.json_members import get_boolean, get_object, get_string, ge
 JSAP_MQTT_SECTION_PATH = "extended.mqtt"
 _DEFAULT_PORT, _DEFAULT_TLS_PORT = 1883, 8883
 _DEFAULT_CLIENT_ID = "triplewire-monitoring"
-_SHARED_SUBSCRIPTION_PREFIX = re.compile(r"^\$(?:share/[^/]+|queue|exclusive)/")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,11 +79,6 @@ class MqttSettings:
         if self.password_file is None:
             return None
         return Path(self.password_file).read_text(encoding="utf-8-sig").partition("\n")[0]
-
-
-def strip_shared_subscription_prefix(topic: str) -> str:
-    """Return a topic filter without the prefix of a shared subscription (MQTT 5, 4.8.2, or one of EMQX's)."""
-    return _SHARED_SUBSCRIPTION_PREFIX.sub("", topic)
 
 
 def _read_tls_files(section: Mapping[str, Any]) -> MqttTlsFiles | None:

@@ -7,49 +7,28 @@ asyncio. An HTTP flow requests this by yielding `FetchTokenStep`.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
-from typing import Protocol, TypeAlias
+from typing import TypeAlias
 
+from triplewire.broker.runtime.token_source import BearerToken, TokenSource
 from triplewire.broker.wire.subscribe import RenewTokenMessage, encode_client_message
+
+__all__ = [
+    "RENEWAL_REQUEST_ALIAS",
+    "Authorization",
+    "BearerToken",
+    "FetchTokenStep",
+    "FunctionTokenSource",
+    "SessionTokenState",
+    "TokenSource",
+    "as_token_source",
+    "obtain_token",
+]
 
 # The alias of renewal requests. No subscription gets it as its wire alias.
 RENEWAL_REQUEST_ALIAS = "renew#"
 _MAX_REFUSED_TOKEN_RENEWALS = 3
-
-
-@dataclass(frozen=True, slots=True)
-class BearerToken:
-    """A bearer token with its renewal and expiry times. `text` is None for an anonymous client.
-
-    The times are values of `time.monotonic()`, because the system clock can jump.
-    """
-
-    text: str | None = field(repr=False)
-    renew_at: float = math.inf
-    expires_at: float = math.inf
-
-
-class TokenSource(Protocol):
-    """A provider of bearer tokens that can replace a token which the broker refused."""
-
-    def known(self, refused: str | None = None) -> BearerToken | None:
-        """Return the cached token, or None if it is due for renewal or equals `refused`."""
-        ...
-
-    def token(self, refused: str | None = None) -> BearerToken:
-        """Return a token, and fetch one if necessary. Of several waiting threads, only one sends the request.
-
-        Raises:
-            BrokerRefused: The token endpoint refused the client.
-            ConnectionLost: The token endpoint is unreachable.
-        """
-        ...
-
-    async def token_async(self, refused: str | None = None) -> BearerToken:
-        """Return a token like `token`, without blocking the event loop."""
-        ...
 
 
 Authorization: TypeAlias = Callable[[], str | None] | TokenSource

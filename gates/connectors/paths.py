@@ -13,7 +13,7 @@ from typing import Any
 from jsonpath import JSONPathEnvironment, JSONPathError
 
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.clients.mqtt.settings import strip_shared_subscription_prefix
+from triplewire.broker.wire.mqtt_topics import strip_shared_subscription_prefix
 
 from .message import InputMessage
 

@@ -26,9 +26,9 @@ from triplewire.broker.errors import (
     ShuttingDown,
     Unauthorized,
 )
+from triplewire.broker.runtime.token_source import TokenSource
 from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 from triplewire.broker.wire.items import Item
-from triplewire.clients.protocol.authorization import TokenSource
 from triplewire.gates.relay.chains.checkpoints import PublisherChainCheckpoints
 from triplewire.gates.relay.chains.counts import RelayNodeCounters
 from triplewire.gates.relay.chains.forwarding import StreamForwarder

@@ -25,8 +25,8 @@ from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, ClientError, ProtocolError
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.tls import client_context
+from triplewire.broker.runtime.token_source import TokenSource
 from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
-from triplewire.clients.protocol.authorization import TokenSource
 from triplewire.gates.bearer_auth import BearerAuth
 from triplewire.gates.relay.chains.counts import RelayNodeCounters
 from triplewire.gates.relay.protocol.statuses import (
