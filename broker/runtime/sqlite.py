@@ -1,9 +1,11 @@
-"""Open an SQLite file for the exclusive use of one object."""
+"""Open an SQLite file for the exclusive use of one object, and translate its errors."""
 
 from __future__ import annotations
 
 import sqlite3
 import weakref
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 
 def connect_exclusively(path: str, owner: object) -> sqlite3.Connection:
@@ -21,3 +23,13 @@ def connect_exclusively(path: str, owner: object) -> sqlite3.Connection:
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
     connection.execute("PRAGMA journal_mode = WAL")
     return connection
+
+
+@contextmanager
+def translate_sqlite_errors(error_class: Callable[[str], Exception], file_description: str) -> Iterator[None]:
+    """Raise SQLite's errors as `error_class`, with a message that starts with `file_description`."""
+    try:
+        yield
+    except sqlite3.Error as error:
+        reason = "another program has it" if "locked" in str(error) else error
+        raise error_class(f"{file_description} can't be used: {reason}") from error

@@ -10,18 +10,17 @@ import ctypes
 import json
 import logging
 import os
-import sqlite3
 import uuid
 import weakref
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection
+from contextlib import AbstractContextManager
 from os import PathLike
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from triplewire.broker.errors import ClientError, OutboxFull
 from triplewire.broker.model import Update
-from triplewire.broker.runtime.sqlite import connect_exclusively
+from triplewire.broker.runtime.sqlite import connect_exclusively, translate_sqlite_errors
 from triplewire.clients.application import OperationWithEndpoint
 from triplewire.clients.protocol.flows import Method
 
@@ -154,14 +153,8 @@ class UpdateOutbox:
         _open_file_outboxes.discard(self)
         self._database.close()
 
-    @contextmanager
-    def _translate_sqlite_errors(self) -> Iterator[None]:
-        """Translate SQLite's errors to `ClientError`."""
-        try:
-            yield
-        except sqlite3.Error as error:
-            reason = "another program has it" if "locked" in str(error) else error
-            raise ClientError(f"the outbox {self.path} can't be used: {reason}") from error
+    def _translate_sqlite_errors(self) -> AbstractContextManager[None]:
+        return translate_sqlite_errors(ClientError, f"the outbox {self.path}")
 
 
 def _leak_outbox_files_after_fork() -> None:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.runtime.sqlite import connect_exclusively
+from triplewire.broker.runtime.sqlite import connect_exclusively, translate_sqlite_errors
 
 
 class ConnectorStateFile:
@@ -24,14 +23,8 @@ class ConnectorStateFile:
         """Close the database and release its lock."""
         self._database.close()
 
-    @contextmanager
-    def _translate_sqlite_errors(self) -> Iterator[None]:
-        """Convert SQLite errors to StoreError."""
-        try:
-            yield
-        except sqlite3.Error as error:
-            reason = "another program has it" if "locked" in str(error) else error
-            raise StoreError(f"{self._path} can't be used: {reason}") from error
+    def _translate_sqlite_errors(self) -> AbstractContextManager[None]:
+        return translate_sqlite_errors(StoreError, self._path)
 
     @contextmanager
     def _transaction(self, synchronous: str) -> Iterator[None]:

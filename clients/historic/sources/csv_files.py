@@ -242,15 +242,7 @@ def _parse_lines(
     fault = F.when(F.col("_encoding"), RowRejectionReason.BAD_ENCODING.value).otherwise(fault)
     row = _order_cells_by_column_names(source, F.col("_cells"), columns, names)
     is_preamble = F.col(RAW_TEXT_COLUMN).isin(preamble) if preamble else F.lit(False)
-    return frame.select(
-        row.alias(PARSED_ROW_COLUMN),
-        FILE_URI_COLUMN,
-        FILE_SPLIT_OFFSET_COLUMN,
-        ROW_INDEX_COLUMN,
-        RAW_TEXT_COLUMN,
-        fault.alias(PARSE_ERROR_COLUMN),
-        is_preamble.alias(_IS_PREAMBLE_COLUMN),
-    )
+    return _select_table_columns(frame, row, fault, is_preamble)
 
 
 def _find_line_rejection_reason(
@@ -310,6 +302,11 @@ def _read_files_with_multiline_cells(
     texts = [F.coalesce(F.col("_cells").getField(name), F.lit("")) for name in columns]
     joined = F.regexp_replace(F.concat_ws(_SENTINEL_CHARACTER, *texts), _WHITESPACE_REGEX_CLASS, "")
     is_preamble = joined.isin(list(files.preamble_lines)) if files.preamble_lines else F.lit(False)
+    return _select_table_columns(frame, row, fault, is_preamble)
+
+
+def _select_table_columns(frame: DataFrame, row: Column, fault: Column, is_preamble: Column) -> DataFrame:
+    """Select the columns of a `SourceTable`, and one that marks the lines before the data."""
     return frame.select(
         row.alias(PARSED_ROW_COLUMN),
         FILE_URI_COLUMN,
