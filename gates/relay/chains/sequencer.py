@@ -58,7 +58,7 @@ class EventSequencer:
     """A reorder buffer for one stream, which puts each publisher's events in order and finds missing ones.
 
     Adding a chain evicts those that have been idle for too long, or the least recently used one if there are
-    too many. An evicted chain's gaps become markers, and its position is remembered for up to `max_chains` evicted
+    too many. An evicted chain's gaps become markers, and its position is remembered for a limited number of evicted
     chains. If too much is buffered, the chain with the largest buffer gives up its oldest gap early.
 
     `delivery_delay_p99_ms` is the 99th percentile of the delay from a publisher to this node; it is clamped to between 50
