@@ -300,11 +300,11 @@ def test_query_results_equal_those_of_store_with_only_readable_graphs(readable, 
     for text in texts:
         if "FROM NAMED" in text and "{}" in text:
             continue  # Whether a named but empty graph exists depends on the store.
-        told, must_be = (
+        actual, expected = (
             _results_or_error(store, Query(text, readable_graphs=may))
             for store, may in ((everything, readable), (only, None))
         )
-        assert told == must_be, text
+        assert actual == expected, text
 
 
 def _results_or_error(store, query):

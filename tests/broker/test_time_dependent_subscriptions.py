@@ -30,18 +30,18 @@ def names(rows):
 
 def test_subscriber_is_notified_once_when_a_last_seen_timestamp_becomes_five_minutes_old(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} . :b :seen {time_literal(60)} }}")
-    held = clocked.subscribe(SILENT)
+    subscription = clocked.subscribe(SILENT)
     assert clocked.core.next_clock_tick_at_ns == START + 300 * SECOND
     clocked.pass_to(START + 300 * SECOND)
-    assert not held.told
+    assert not subscription.told
     clocked.pass_to(START + 300 * SECOND + 1)
-    assert names(held.told[0].delta.added) == ["a"]
+    assert names(subscription.told[0].delta.added) == ["a"]
     clocked.update("INSERT DATA { :c :other 5 }")
     clocked.pass_to(START + 400 * SECOND)
     clocked.update(
         f"DELETE DATA {{ :a :seen {time_literal(0)} }} ; INSERT DATA {{ :a :seen {time_literal(400)} }}"
     )
-    assert [(names(one.delta.added), names(one.delta.removed)) for one in held.told] == [
+    assert [(names(one.delta.added), names(one.delta.removed)) for one in subscription.told] == [
         (["a"], []),
         (["b"], []),
         ([], ["a"]),
@@ -54,10 +54,10 @@ def test_rows_leave_sliding_window_as_they_age(clocked):
     )
     clocked.update(f"INSERT DATA {{ {values} }}")
     window = "FILTER(?t > NOW() - 'PT1M'^^xsd:duration)"
-    held = clocked.subscribe(f"SELECT (AVG(?v) AS ?mean) {{ ?o :at ?t ; :value ?v {window} }}")
+    subscription = clocked.subscribe(f"SELECT (AVG(?v) AS ?mean) {{ ?o :at ?t ; :value ?v {window} }}")
     for second, mean in ((0, "1.5"), (60, "2"), (75, "2.5"), (85, "3"), (90, "0")):
         clocked.pass_to(START + second * SECOND)
-        ((found,),) = held.bag
+        ((found,),) = subscription.bag
         assert found.value == mean
 
 
@@ -85,22 +85,22 @@ def test_unrelated_update_evaluates_no_query_and_keeps_the_next_scheduled_reeval
 )
 def test_query_on_date_part_is_reevaluated_when_that_part_changes(clocked, expression, moments):
     """The clock starts at 8:00 on 15 January."""
-    held = clocked.subscribe(f"SELECT ({expression} AS ?part) {{}}")
+    subscription = clocked.subscribe(f"SELECT ({expression} AS ?part) {{}}")
     for number, moment in enumerate(moments, 1):
         assert clocked.core.next_clock_tick_at_ns == START + moment * SECOND
         clocked.pass_to(START + moment * SECOND)
-        assert held.sequence == number
+        assert subscription.sequence == number
 
 
 def test_query_that_selects_now_itself_is_reevaluated_at_the_configured_interval():
     clocked = ManualClockCore(every_s=2.5)
-    held = clocked.subscribe("SELECT (NOW() AS ?now) {}")
+    subscription = clocked.subscribe("SELECT (NOW() AS ?now) {}")
     clocked.pass_to(START + SECOND)
-    assert clocked.subscribe("SELECT (NOW() AS ?now) {}").bag == held.bag
+    assert clocked.subscribe("SELECT (NOW() AS ?now) {}").bag == subscription.bag
     for number in range(1, 4):
         clocked.pass_to(clocked.core.next_clock_tick_at_ns)
         assert clocked.now == START + int(2.5 * number * SECOND)
-        ((now,),) = held.bag
+        ((now,),) = subscription.bag
         assert now == Literal(
             time_literal(2.5 * number).partition('"^^')[0][1:].rstrip("0Z").rstrip(".") + "Z",
             datatype=now.datatype,
@@ -117,18 +117,18 @@ def test_results_equal_fresh_evaluation_after_clock_is_set_back(seed):
     for seconds in (500, -400, 30, -7200, 7500):
         now = clocked.now + seconds * SECOND
         clocked.pass_to(now, set_back=seconds < 0)
-        for held in clocked.held.values():
-            assert held.bag == clocked.fresh(held.query), held.query.sparql
+        for subscription in clocked.held.values():
+            assert subscription.bag == clocked.fresh(subscription.query), subscription.query.sparql
 
 
 def test_small_backward_clock_adjustment_repeats_no_notification(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} . :b :seen {time_literal(1)} }}")
-    held = clocked.subscribe(SILENT)
+    subscription = clocked.subscribe(SILENT)
     clocked.pass_to(START + 300 * SECOND + 5)
     clocked.pass_to(START + 299 * SECOND)
     clocked.update("INSERT DATA { :a :seen 'never' }")
     clocked.pass_to(START + 302 * SECOND)
-    assert [names(one.delta.added) for one in held.told] == [["a"], ["b"]]
+    assert [names(one.delta.added) for one in subscription.told] == [["a"], ["b"]]
 
 
 def test_ended_subscription_schedules_no_further_ticks(clocked):
@@ -141,8 +141,8 @@ def test_ended_subscription_schedules_no_further_ticks(clocked):
 
 
 def test_now_query_falls_back_to_periodic_evaluation_if_store_cannot_report_exact_changes():
-    held = SubscriptionRegistry(LimitsConfig(), analyze=analyze_query, has_exact_deltas=False)
-    unit, _ = held.find_or_create_query_group(Query(PROLOGUE + SILENT))
+    registry = SubscriptionRegistry(LimitsConfig(), analyze=analyze_query, has_exact_deltas=False)
+    unit, _ = registry.find_or_create_query_group(Query(PROLOGUE + SILENT))
     assert not unit.query_clock.time_dependence.timestamp_sources
     assert not unit.query_clock.time_dependence.has_predictable_change_times
 
@@ -150,10 +150,10 @@ def test_now_query_falls_back_to_periodic_evaluation_if_store_cannot_report_exac
 def test_invalid_date_does_not_end_subscription(clocked):
     wrong = "'2027-02-30T00:00:00Z'^^xsd:dateTime"
     clocked.update(f"INSERT DATA {{ :a :seen {wrong} . :b :seen {time_literal(0)} }}")
-    held = clocked.subscribe(SILENT)
+    subscription = clocked.subscribe(SILENT)
     clocked.update(f"INSERT DATA {{ :c :seen {wrong} }}")
     clocked.pass_to(START + 400 * SECOND)
-    assert [names(one.delta.added) for one in held.told] == [["b"]]
+    assert [names(one.delta.added) for one in subscription.told] == [["b"]]
 
 
 def test_reevaluation_schedule_stays_bounded_when_a_query_deadline_changes_often(clocked):
@@ -185,8 +185,8 @@ def test_query_failing_at_its_scheduled_reevaluation_does_not_affect_other_subsc
     ):
         messages += [message for _, message in clocked.core.execute_request(ClockTick()).subscriber_messages]
     assert {type(one).__name__ for one in messages} == {"Failure", "Notification"}
-    (told,) = [one for one in messages if isinstance(one, Notification)]
-    assert clocked.held[told.spuid] is goes_on
+    (notification,) = [one for one in messages if isinstance(one, Notification)]
+    assert clocked.held[notification.spuid] is goes_on
 
 
 def test_second_subscription_to_a_now_query_is_notified_without_rereading_stored_timestamps(clocked):
@@ -196,7 +196,9 @@ def test_second_subscription_to_a_now_query_is_notified_without_rereading_stored
     unit.query_clock.read_dataset_timestamps = lambda *_: 1 // 0
     clocked.subscribe(SILENT)
     clocked.pass_to(START + 400 * SECOND)
-    assert [names(one.delta.added) for held in clocked.held.values() for one in held.told] == [["a"], ["a"]]
+    assert [
+        names(one.delta.added) for subscription in clocked.held.values() for one in subscription.told
+    ] == [["a"], ["a"]]
 
 
 def test_documented_time_queries_notify_at_expected_times(clocked):
@@ -214,8 +216,8 @@ def test_documented_time_queries_notify_at_expected_times(clocked):
             clocked.update(
                 f"INSERT DATA {{ :o{second} :room :kitchen ; :time {time_literal(second)} ; :temperature {value} }}"
             )
-        for name, held in (("hot", hot), ("mean", mean), ("booking", booking), ("session", session)):
-            rows = [" ".join(term.value.rpartition("/")[2] for term in row) for row in held.bag]
+        for name, subscription in (("hot", hot), ("mean", mean), ("booking", booking), ("session", session)):
+            rows = [" ".join(term.value.rpartition("/")[2] for term in row) for row in subscription.bag]
             if found.setdefault(name, [(0, [])])[-1][1] != rows:
                 found[name].append((second, rows))
     assert found["hot"] == [(0, []), (600, ["kitchen"]), (900, [])]

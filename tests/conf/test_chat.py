@@ -62,7 +62,7 @@ async def test_chat_message_is_received_then_confirmed_to_sender_then_removed_fr
         await anna.send_message(bob.user_iri, "Ciao!")
         await until(lambda: len(book) == 4)
         assert book[:2] == [("Bob", "received"), ("Anna", "delivered")]
-        # The last two are told by one update, on two connections.
+        # The last two notifications come from one update, on two connections.
         assert set(book[2:]) == {("Bob", "knows that the sender knows"), ("Anna", "removed")}
         assert (bob_hears.texts, anna_hears.texts) == (["Ciao!"], [])
         assert (anna_hears.events, bob_hears.events) == (2, 2)

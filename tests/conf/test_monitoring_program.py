@@ -153,5 +153,5 @@ def _count_subscriptions(broker) -> int:
 
 
 async def _subscribed(mosquitto) -> bool:
-    """Before the adapter has its session nobody keeps messages for it."""
+    """The MQTT server retains no messages for the adapter until its session exists."""
     return "triplewire-monitoring 1 #" in mosquitto.log.read_text()

@@ -113,21 +113,21 @@ def test_dashboard_queries_are_valid_promql(tmp_path):
     ]
     path = tmp_path / "questions.yml"
     path.write_text(yaml.safe_dump({"groups": [{"name": "dashboard", "rules": rules}]}))
-    status, said = promtool("check", "rules", str(path))
-    assert (status, f"{len(rules)} rules found" in said) == (0, True), said
+    status, output = promtool("check", "rules", str(path))
+    assert (status, f"{len(rules)} rules found" in output) == (0, True), output
 
 
 @pytest.mark.parametrize("what", [("rules", "alerts.yml"), ("config", "prometheus.yml")])
 def test_promtool_accepts_alert_rules_and_configuration(what):
     kind, name = what
-    status, said = promtool("check", kind, str(OPERATIONS.joinpath(name)))
-    assert status == 0, said
+    status, output = promtool("check", kind, str(OPERATIONS.joinpath(name)))
+    assert status == 0, output
 
 
 def test_prometheus_alert_rules_pass_their_promtool_unit_tests():
     """The cases are in alerts_test.yml."""
-    status, said = promtool("test", "rules", str(RULES_TEST))
-    assert (status, "SUCCESS" in said) == (0, True), said
+    status, output = promtool("test", "rules", str(RULES_TEST))
+    assert (status, "SUCCESS" in output) == (0, True), output
 
 
 def test_each_alert_rule_has_a_severity_a_summary_and_a_test_case_in_which_it_fires():
@@ -144,12 +144,12 @@ def test_each_alert_rule_has_a_severity_a_summary_and_a_test_case_in_which_it_fi
 
 
 def test_docs_list_every_alert_with_its_severity():
-    told = []
+    documented_alerts = []
     for names, how_soon, _ in _ROW.findall(BOOK):
         alerts, soon = re.findall(r"\w+", names), how_soon.split(", ")
-        told += zip(alerts, soon * (len(alerts) // len(soon)), strict=True)
+        documented_alerts += zip(alerts, soon * (len(alerts) // len(soon)), strict=True)
     soon = {"page": "now", "ticket": "today"}
-    assert told == [(rule["alert"], soon[rule["labels"]["severity"]]) for rule in RULES]
+    assert documented_alerts == [(rule["alert"], soon[rule["labels"]["severity"]]) for rule in RULES]
     for _, _, advice in _ROW.findall(BOOK):
         assert len(advice) > 40
 

@@ -43,8 +43,8 @@ def test_example_network_delivers_each_published_event_to_all_sixteen_relays():
 async def test_example_network_exits_with_0_after_publishing_the_given_number_of_events(capsys):
     for relays in (1, 3):
         assert await run_example(ExampleRelayNetwork(relays, 2, 0), items=2, pause_s=0.0) == 0
-        said = capsys.readouterr().out.splitlines()
-        assert [line.split(" ")[0] for line in said] == ["tracker", "relays", "item", "item"]
+        lines = capsys.readouterr().out.splitlines()
+        assert [line.split(" ")[0] for line in lines] == ["tracker", "relays", "item", "item"]
 
 
 async def test_example_network_exits_with_1_if_an_event_does_not_reach_all_relays(capsys, monkeypatch):

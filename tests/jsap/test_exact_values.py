@@ -57,7 +57,7 @@ def test_value_read_from_a_literal_equals_plain_python_value_and_serializes_loss
         assert (each.value, each.datatype) == (original.value, original.datatype)
 
 
-def test_value_derived_from_a_parsed_time_is_serialized_anew_not_as_the_original_literal():
+def test_value_derived_from_a_parsed_time_is_not_serialized_as_the_original_literal():
     """Otherwise a changed time would be bound as the old one."""
     instant, day = (
         to_python_value(literal(INSTANT, "dateTime")),

@@ -99,7 +99,7 @@ def test_sparql_variables_named_self_or_like_other_parameters_can_be_bound_by_ke
 def test_graphs_set_on_a_query_or_update_override_the_profile_wide_graphs(chat):
     sent = chat.query("SENT", sender="urn:a")
     assert sent.default_graphs == ("urn:chat",)
-    assert sent.named_graphs == ("urn:chat",), "no named ones are said, so that GRAPH finds these"
+    assert sent.named_graphs == ("urn:chat",), "without named graphs, GRAPH matches the default graphs"
     assert chat.query("LOG") == Query("SELECT * {?s ?p ?o}", ("urn:log",), ("urn:n",))
     assert chat.update("OWN") == Update("DROP ALL", (), ("urn:n",))
 

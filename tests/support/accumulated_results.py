@@ -23,10 +23,10 @@ def assert_changes_match_results(analyse, data, texts, updates, alike=lambda bag
     store = embedded()
     core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=analyse))
     core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
-    bags, told = {}, {}
+    bags, query_texts = {}, {}
     for text in texts:
         ((_, first),) = core.execute_request(SubscribeRequest(Query(text), 1)).subscriber_messages
-        bags[first.spuid], told[first.spuid] = Counter(first.delta.added), text
+        bags[first.spuid], query_texts[first.spuid] = Counter(first.delta.added), text
     for text in updates:
         for _, message in core.execute_request(Update(PROLOGUE + text)).subscriber_messages:
             assert message.delta
@@ -34,7 +34,9 @@ def assert_changes_match_results(analyse, data, texts, updates, alike=lambda bag
             assert not message.delta.removed - bags[message.spuid]
             bags[message.spuid] = message.delta.apply(bags[message.spuid])
         for spuid, bag in bags.items():
-            assert alike(bag) == alike(store.evaluate(Query(told[spuid])).bag()), told[spuid]
-            ((_, late),) = core.execute_request(SubscribeRequest(Query(told[spuid]), 2)).subscriber_messages
-            assert Counter(late.delta.added) == bag, told[spuid]
+            assert alike(bag) == alike(store.evaluate(Query(query_texts[spuid])).bag()), query_texts[spuid]
+            ((_, late),) = core.execute_request(
+                SubscribeRequest(Query(query_texts[spuid]), 2)
+            ).subscriber_messages
+            assert Counter(late.delta.added) == bag, query_texts[spuid]
             core.execute_request(UnsubscribeRequest(late.spuid, 2))

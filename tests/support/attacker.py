@@ -129,7 +129,7 @@ class Attacker:
         self.wires: dict[str, AttackerLink] = {}
         self._opened: list[AttackerLink] = []
         self.names: dict[str, NeighborContact] = {}
-        self.told: StreamInstructions | None = None
+        self.stream_instructions: StreamInstructions | None = None
         self.publishes = False
         self.dials: Callable[[str], bool] = lambda _: True
         self._says = says
@@ -157,10 +157,18 @@ class Attacker:
         """Wait until `peers`, or else all assigned neighbors, share the stream with the attacker."""
 
         def shared() -> bool:
-            wanted = peers or tuple(neighbor.node for neighbor in self.told.neighbours) if self.told else ()
+            wanted = (
+                peers or tuple(neighbor.node for neighbor in self.stream_instructions.neighbours)
+                if self.stream_instructions
+                else ()
+            )
             return bool(wanted) and all(self._shares(peer) for peer in wanted)
 
-        await until(shared, within_s, lambda: f"{self.name} has {[*self.wires]}, is told {self.told}")
+        await until(
+            shared,
+            within_s,
+            lambda: f"{self.name} has {[*self.wires]}, and the instructions {self.stream_instructions}",
+        )
 
     def _shares(self, peer: str) -> bool:
         wire = self.wires.get(peer)
@@ -201,7 +209,9 @@ class Attacker:
         linked = {peer: self._rtt_ms for peer, wire in self.wires.items() if wire.has_events_to_request}
         # Report links to other attackers too, since they do not contradict that.
         linked |= {peer: self._rtt_ms for peer in self.names if peer.startswith("a")}
-        said = {"neighbours": linked, "publishes": self.publishes, "consumers": 1} | self._says | says
+        status_fields = (
+            {"neighbours": linked, "publishes": self.publishes, "consumers": 1} | self._says | says
+        )
         proven = {
             "key": encode_base64url(self.public),
             "proof": encode_base64url(create_key_possession_proof(STREAM, self.name, self.key)),
@@ -214,7 +224,11 @@ class Attacker:
             links_at="ws://127.0.0.1:9/links",
             streams_at="",
             capacity=1,
-            streams={STREAM: NodeStreamStatus(epoch, counter, **((proven if self.publishes else {}) | said))},
+            streams={
+                STREAM: NodeStreamStatus(
+                    epoch, counter, **((proven if self.publishes else {}) | status_fields)
+                )
+            },
         )
 
     async def put(self, body: bytes | None = None) -> httpx.Response:
@@ -231,11 +245,14 @@ class Attacker:
             response = await self.put()
             if response.is_success:
                 instructions = TrackerInstructions.parse(response.content, TrackerMessageLimits())
-                if (told := instructions.streams.get(STREAM)) is not None:
-                    self.told, self.token = told, told.certificate
-                    self._taken = (instructions.epoch, told.counter)
-                    self.names |= {neighbor.node: neighbor for neighbor in told.neighbours}
-                    await self._link_with_neighbors(told)
+                if (stream_instructions := instructions.streams.get(STREAM)) is not None:
+                    self.stream_instructions, self.token = (
+                        stream_instructions,
+                        stream_instructions.certificate,
+                    )
+                    self._taken = (instructions.epoch, stream_instructions.counter)
+                    self.names |= {neighbor.node: neighbor for neighbor in stream_instructions.neighbours}
+                    await self._link_with_neighbors(stream_instructions)
             await asyncio.sleep(_HEARTBEAT_S)
 
     async def _link_with_neighbors(self, instructions: StreamInstructions) -> None:

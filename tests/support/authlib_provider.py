@@ -35,7 +35,7 @@ class ProviderState:
 
     def __init__(self):
         self.issuer = ""
-        self.told = {}
+        self.overrides = {}
         self.asked = Counter()
         self.rotate()
 
@@ -45,10 +45,10 @@ class ProviderState:
     def metadata(self):
         """Return the provider metadata (OpenID Connect Discovery 1.0, section 3)."""
         metadata = OpenIDProviderMetadata(
-            issuer=self.told.get("issuer", self.issuer),
+            issuer=self.overrides.get("issuer", self.issuer),
             authorization_endpoint=f"{self.issuer}/authorize",
             token_endpoint=self.issuer + TOKEN,
-            jwks_uri=self.told.get("jwks_uri", self.issuer + JWKS),
+            jwks_uri=self.overrides.get("jwks_uri", self.issuer + JWKS),
             response_types_supported=["code"],
             subject_types_supported=["public"],
             id_token_signing_alg_values_supported=["RS256"],
@@ -61,8 +61,8 @@ class ProviderState:
 
     def jwks(self):
         found = {"keys": [self.key.as_dict(private=False)]}
-        if "padding" in self.told:
-            found["padding"] = "x" * self.told["padding"]
+        if "padding" in self.overrides:
+            found["padding"] = "x" * self.overrides["padding"]
         return found
 
 
@@ -96,10 +96,10 @@ class AccessTokenGenerator(JWTBearerTokenGenerator):
         return {"keys": [self.state.key.as_dict(private=True)]}
 
     def get_audiences(self, *_):
-        return self.state.told.get("audience", "triplewire")
+        return self.state.overrides.get("audience", "triplewire")
 
     def get_extra_claims(self, *_):
-        return self.state.told.get("claims", {})
+        return self.state.overrides.get("claims", {})
 
 
 class FormRequest(OAuth2Request):
@@ -145,15 +145,15 @@ class ProviderRequestHandler(BaseHTTPRequestHandler):
     oauth: ProviderAuthorizationServer
 
     def do_GET(self):
-        state, told = self.state, self.state.told
+        state, overrides = self.state, self.state.overrides
         if self.path == "/control":
             return self.answer(200, dict(state.asked))
         state.asked[self.path] += 1
-        time.sleep(told.get("delay", 0))
-        if "redirect" in told:
-            return self.answer(302, {}, {"Location": told["redirect"]})
-        if "status" in told:
-            return self.answer(told["status"], {})
+        time.sleep(overrides.get("delay", 0))
+        if "redirect" in overrides:
+            return self.answer(302, {}, {"Location": overrides["redirect"]})
+        if "status" in overrides:
+            return self.answer(overrides["status"], {})
         document = {DISCOVERY: state.metadata, JWKS: state.jwks}.get(self.path)
         return self.answer(200, document()) if document else self.answer(404, {})
 
@@ -166,16 +166,16 @@ class ProviderRequestHandler(BaseHTTPRequestHandler):
         request = self.state.issuer + self.path, self.headers, dict(parse_qsl(body))
         return self.answer(*self.oauth.create_token_response(request))
 
-    def tell(self, told):
-        if told.pop("rotate", False):
+    def tell(self, overrides):
+        if overrides.pop("rotate", False):
             self.state.rotate()
-        together = self.state.told | told
-        self.state.told = {name: value for name, value in together.items() if value is not None}
+        together = self.state.overrides | overrides
+        self.state.overrides = {name: value for name, value in together.items() if value is not None}
 
     def answer(self, status, body, headers=()):
         content = json.dumps(body).encode()
         self.send_response(status)
-        if self.state.told.get("compress"):
+        if self.state.overrides.get("compress"):
             content = gzip.compress(content)
             self.send_header("Content-Encoding", "gzip")
         for name, value in dict(headers).items():

@@ -37,8 +37,8 @@ def memory_core(*, naive=False):
 
 def subscribe_on_core(core, text, subscriber=1):
     """Subscribe to a query, and return the first notification."""
-    ((_, told),) = core.execute_request(SubscribeRequest(Query(text), subscriber)).subscriber_messages
-    return told
+    ((_, notification),) = core.execute_request(SubscribeRequest(Query(text), subscriber)).subscriber_messages
+    return notification
 
 
 class TimedUpdate:
@@ -57,8 +57,8 @@ class TimedUpdate:
 
     def delta(self):
         """Return the delta of the update's only notification."""
-        ((_, told),) = self.messages
-        return told.delta
+        ((_, notification),) = self.messages
+        return notification.delta
 
 
 def quantile(values, share):

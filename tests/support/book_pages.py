@@ -131,11 +131,11 @@ class PageRun:
         assert answer.status_code == 200, (block.text, answer.text)
 
     def _json(self, block: FencedBlock) -> None:
-        said = json.loads(block.text)
+        expected_json = json.loads(block.text)
         if "sent" in block.classes:
             self._on_socket().send(block.text.replace("sepa://subscription/…", self.spuid))
         elif "received" in block.classes:
-            self._received(said)
+            self._received(expected_json)
         elif block.title:
             (self.directory / block.title).write_text(
                 self._substitute_addresses(block.text), encoding="utf-8"
@@ -161,8 +161,8 @@ class PageRun:
         for line in filter(str.strip, self._substitute_addresses(block.text).splitlines()):
             pattern = re.compile(".*".join(map(re.escape, line.strip().split("…"))))
             deadline = time.monotonic() + _WAIT_S
-            while not pattern.search(said := self._said()):
-                assert time.monotonic() < deadline, f"nobody said {line!r}, but:\n{said}"
+            while not pattern.search(printed := self._read_all_output()):
+                assert time.monotonic() < deadline, f"no program printed {line!r}; the output is:\n{printed}"
                 time.sleep(0.05)
 
     def _serve(self, arguments: list[str]) -> None:
@@ -199,10 +199,10 @@ class PageRun:
         output = self.directory / f"output-{len(self._outputs)}.txt"
         self._start(words, follows=False, ends=False)
         deadline = time.monotonic() + _WAIT_S
-        while "ready\n" not in (said := output.read_text(encoding="utf-8")):
-            assert time.monotonic() < deadline, said
+        while "ready\n" not in (printed := output.read_text(encoding="utf-8")):
+            assert time.monotonic() < deadline, printed
             time.sleep(0.05)
-        found = re.findall(r"(?:https?|wss?)://[^/\s]*:(\d+)", said)
+        found = re.findall(r"(?:https?|wss?)://[^/\s]*:(\d+)", printed)
         for port, actual in zip(declared.values(), found, strict=False):
             self.ports[port] = int(actual)
         if command[1] == "relay":
@@ -253,7 +253,7 @@ class PageRun:
         """Wait until each background program has subscribed or exited, before the next block runs."""
         deadline = time.monotonic() + _WAIT_S
         while self._followed() < sum(program.poll() is None for program in self._following):
-            assert time.monotonic() < deadline, f"nobody follows:\n{self._said()}"
+            assert time.monotonic() < deadline, f"no subscriber connected:\n{self._read_all_output()}"
             time.sleep(0.05)
 
     def _followed(self) -> int:
@@ -275,12 +275,12 @@ class PageRun:
             "PYTHONUNBUFFERED": "1",
         }
 
-    def _said(self) -> str:
+    def _read_all_output(self) -> str:
         assert not self.problems
-        said = [path.read_text(encoding="utf-8", errors="replace") for path in self._outputs]
+        printed = [path.read_text(encoding="utf-8", errors="replace") for path in self._outputs]
         if self.shown is not None:
-            said.append(self.shown.inner_text("body"))
-        return "\n".join(said)
+            printed.append(self.shown.inner_text("body"))
+        return "\n".join(printed)
 
     def _on_socket(self) -> ClientConnection:
         if self.socket is None:

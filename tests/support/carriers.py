@@ -26,7 +26,7 @@ class FakeCarrier:
         self.overlay = overlay
         self.sinks = {}
         self.places = {}
-        self.told = []  # reported consumer counts
+        self.consumer_counts = []  # reported consumer counts
         self.carried = []
         self.dropped = []
         self.refuses = None
@@ -42,7 +42,7 @@ class FakeCarrier:
         self.dropped.append(stream)
 
     def set_consumer_count(self, stream, followers):
-        self.told.append((stream, followers))
+        self.consumer_counts.append((stream, followers))
 
     async def wait_until_allowed_to_publish(self, _):
         if self.refuses is not None:

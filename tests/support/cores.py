@@ -48,8 +48,8 @@ def subscribe(core, query=ALL, subscriber=1, alias=None):
     """Subscribe to a query on a core, and return the first notification."""
     outcome = core.execute_request(SubscribeRequest(query, subscriber, alias))
     assert outcome.update_result is None
-    ((told, message),) = outcome.subscriber_messages
-    assert told == subscriber
+    ((recipient, message),) = outcome.subscriber_messages
+    assert recipient == subscriber
     return message
 
 

@@ -318,12 +318,12 @@ def check_operations(text: str) -> None:
 def check_message(text: str) -> None:
     """Check that a client message either survives a round trip or raises an error with a code."""
     try:
-        said = decode_client_message(text)
+        decoded = decode_client_message(text)
     except InvalidClientMessageError:
         return
-    again = decode_client_message(encode_client_message(said))
+    again = decode_client_message(encode_client_message(decoded))
     # Serializing adds the scheme to a token, so an invalid token may not survive the round trip.
-    assert replace(again, authorization="") == replace(said, authorization="")
+    assert replace(again, authorization="") == replace(decoded, authorization="")
 
 
 def check_json(text: str) -> None:

@@ -33,12 +33,12 @@ def write_parts(directory, lines, parts=3, *, gzipped=False):
     """Write lines into `parts` files of similar size, with their manifest."""
     directory.mkdir(parents=True, exist_ok=True)
     size = -(-len(lines) // parts) or 1
-    told = []
+    manifest_entries = []
     for number in range(parts):
         own = lines[number * size : (number + 1) * size]
         data = b"".join(own)
         name = f"part-{number:05}.nq" + (".gz" if gzipped else "")
         (directory / name).write_bytes(gzip.compress(data) if gzipped else data)
-        told.append({"name": name, "lines": len(own), "bytes": len(data)})
-    (directory / "manifest.json").write_text(json.dumps({"parts": told}))
+        manifest_entries.append({"name": name, "lines": len(own), "bytes": len(data)})
+    (directory / "manifest.json").write_text(json.dumps({"parts": manifest_entries}))
     return NQuadsPartFiles(str(directory))

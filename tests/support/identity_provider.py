@@ -50,14 +50,14 @@ class RunningProvider:
         with urlopen(request, timeout=30) as response:
             return json.load(response)["access_token"]
 
-    def control(self, **told) -> None:
+    def control(self, **overrides) -> None:
         """Change the provider's behavior; a value of None resets an option.
 
         The options are `rotate=True`, `issuer` and `jwks_uri` (in the discovery document), `padding` (bytes in the
         JWKS), `compress`, `redirect` (a URL), `status`, `delay` (seconds), and the `claims` and `audience` of future
         tokens.
         """
-        with urlopen(f"{self.issuer}/control", data=json.dumps(told).encode(), timeout=30) as response:
+        with urlopen(f"{self.issuer}/control", data=json.dumps(overrides).encode(), timeout=30) as response:
             response.read()
 
     def asked(self, path: str) -> int:

@@ -163,8 +163,8 @@ def _start_kafka(folder: Path, port: int) -> subprocess.Popen[bytes]:
     while not _is_responding(port):
         if process.poll() is not None or time.monotonic() > until:
             process.kill()
-            said = (folder / "out.log").read_text()[-2000:]
-            raise RuntimeError(f"Kafka does not answer at {port}, exit status {process.wait()}: {said}")
+            log_tail = (folder / "out.log").read_text()[-2000:]
+            raise RuntimeError(f"Kafka does not answer at {port}, exit status {process.wait()}: {log_tail}")
         time.sleep(0.1)
     return process
 

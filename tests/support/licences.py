@@ -78,8 +78,8 @@ def licence(package: Distribution) -> str:
         for line in package.metadata.get_all("Classifier") or []
         if "License ::" in line
     ]
-    told = [SPDX.get(text, text) for text in ([written] if written in SPDX else classifiers)]
-    return " OR ".join(sorted(set(told))) or "unknown"
+    identifiers = [SPDX.get(text, text) for text in ([written] if written in SPDX else classifiers)]
+    return " OR ".join(sorted(set(identifiers))) or "unknown"
 
 
 def is_compatible(expression: str) -> bool:

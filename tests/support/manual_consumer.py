@@ -19,10 +19,10 @@ AGAIN = (("last-seen", "e58"), ("overlap", "10"))  # query for an immediate reco
 EARLIER = (*AGAIN, ("away", "2"))  # query for a reconnection to another relay
 
 
-def make_direct_flow(told=None, settings=None, **options):
+def make_direct_flow(hooks=None, settings=None, **options):
     """Create a consumer flow that reads from a single server."""
     return ConsumerSession(
-        [URL], settings or StreamSettings(), hooks=told or ConsumerHooks(), rng=random.Random(1), **options
+        [URL], settings or StreamSettings(), hooks=hooks or ConsumerHooks(), rng=random.Random(1), **options
     )
 
 
@@ -46,14 +46,14 @@ def tracker_assignment(url, node=""):
     return HttpReply(307, {"location": url, **({"triplewire-node": node} if node else {})})
 
 
-def make_tracked_flow(*others, told=None, settings=None, url=TRACKER, **options):
+def make_tracked_flow(*others, hooks=None, settings=None, url=TRACKER, **options):
     """Create a consumer flow that uses a tracker, and return the flow with its clock."""
     clock = options.pop("clock", None) or ManualFlowClock()
     settings = settings or StreamSettings()
     made = ConsumerSession(
         [url, *others],
         settings,
-        hooks=told or ConsumerHooks(),
+        hooks=hooks or ConsumerHooks(),
         rng=random.Random(1),
         clock=clock,
         wall_clock=lambda: clock.now + 1e9,

@@ -30,16 +30,16 @@ class SubscriptionModel:
         self.sequence = None
         self.rows = Counter()
 
-    def hear(self, told):
-        delta = decode_added_and_removed_rows(told)
-        assert told["alias"] == self.alias
+    def hear(self, notification):
+        delta = decode_added_and_removed_rows(notification)
+        assert notification["alias"] == self.alias
         assert not delta.added & delta.removed
         if self.sequence is None:
-            assert told["sequence"] == 0
+            assert notification["sequence"] == 0
         else:
-            assert told["sequence"] == self.sequence + 1
+            assert notification["sequence"] == self.sequence + 1
         assert delta.removed <= self.rows
-        self.sequence = told["sequence"]
+        self.sequence = notification["sequence"]
         self.rows = delta.apply(self.rows)
 
 
@@ -68,7 +68,6 @@ class OutboxMachine(RuleBasedStateMachine):
     def open(self):
         self.outbox = self.make(self.limits)
         self.wire = []  # messages sent but not yet read
-        self.held = []  # batches that are being sent
         self.room = 0
         self.away = None
         self.clients = dict(getattr(self, "clients", {}))
@@ -147,8 +146,8 @@ class OutboxMachine(RuleBasedStateMachine):
 
     def hear(self, message):
         if "notification" in message:
-            told = message["notification"]
-            self.clients[told["spuid"][0]].hear(told)
+            notification = message["notification"]
+            self.clients[notification["spuid"][0]].hear(notification)
 
     @precondition(lambda self: self.away is None)
     @rule()
@@ -189,7 +188,7 @@ class OutboxMachine(RuleBasedStateMachine):
 
     @precondition(lambda self: self.away is None)
     @rule(name=names | plain)
-    def starts_anew(self, name):
+    def restart_subscription(self, name):
         """Unsubscribe, read all remaining messages, and subscribe again."""
         self.outbox.put(Unsubscribed(self.spuid(name)))
         self.read_all()

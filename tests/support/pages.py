@@ -42,7 +42,7 @@ def open_page(browser, url, tab="", *, expected=(), **settings):
     problems = []
     host = url.rpartition(":")[0].partition("//")[2]
     page.on("pageerror", lambda error: problems.append(str(error)))
-    page.on("console", lambda said: said.type == "error" and problems.append(said.text))
+    page.on("console", lambda message: message.type == "error" and problems.append(message.text))
     page.on(
         "request",
         lambda asked: host in asked.url or asked.url.startswith("blob:") or problems.append(asked.url),

@@ -29,12 +29,12 @@ def probe_update_latency(url, per_s=50):
         here.close()
 
 
-def _probe(url, every_s, told):
+def _probe(url, every_s, pipe):
     latencies = []
     with httpx.Client(timeout=60) as client:
-        told.send("began")
+        pipe.send("began")
         due = time.perf_counter()
-        while not told.poll():
+        while not pipe.poll():
             number = len(latencies)
             text = f"DELETE WHERE {{ <urn:probe> <urn:value> ?o }} ; INSERT DATA {{ <urn:probe> <urn:value> {number} }}"
             # Measure from the scheduled time, so that a stalled broker does not get fewer samples.
@@ -42,4 +42,4 @@ def _probe(url, every_s, told):
             client.post(f"{url}/update", data={"update": text}).raise_for_status()
             latencies.append(time.perf_counter() - due)
             due = max(due + every_s, time.perf_counter() - 1.0)
-    told.send(latencies)
+    pipe.send(latencies)

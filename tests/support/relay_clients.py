@@ -27,11 +27,15 @@ class RecordingConsumer:
     def __init__(self, *urls: str, region: str = "") -> None:
         self.given: list[str | MissingEvents] = []
         self.times: dict[str | MissingEvents, float] = {}
-        self.told: list[Gap] = []
+        self.reported_gaps: list[Gap] = []
         self.reconnections = 0
         settings = StreamSettings(region=region, backoff_longest_s=1.0)
         self._consumer = AsyncStreamConsumer(
-            *urls, settings=settings, on_gap=self.told.append, on_reconnect=self._on_reconnect, commands=True
+            *urls,
+            settings=settings,
+            on_gap=self.reported_gaps.append,
+            on_reconnect=self._on_reconnect,
+            commands=True,
         )
         self._task: asyncio.Task[None] | None = None
 

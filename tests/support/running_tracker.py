@@ -58,9 +58,11 @@ class FakeNodes:
         self.http.close()
 
     def _node(self, name: str, number: int) -> SimulatedNode:
-        said = {"consumers": _CONSUMERS[number % len(_CONSUMERS)], "publishes": number == 0}
+        status_fields = {"consumers": _CONSUMERS[number % len(_CONSUMERS)], "publishes": number == 0}
         links: dict[str, set[str]] = {self.stream: set()}
-        return SimulatedNode(name, REGIONS[self.regions[name]], links=links, rtt_ms=self.rtt_ms, more=said)
+        return SimulatedNode(
+            name, REGIONS[self.regions[name]], links=links, rtt_ms=self.rtt_ms, more=status_fields
+        )
 
     def rtt_ms(self, node: str, peer: str) -> float:
         """Return the round-trip time between the regions of two nodes."""

@@ -53,12 +53,12 @@ class SchedulerHarness:
         self.gate.set()
         apply, loop_thread = self.store.apply_update, threading.current_thread()
 
-        def held_up(*arguments):
+        def blocking_apply(*arguments):
             if threading.current_thread() is not loop_thread:  # blocking the loop thread would deadlock
                 self.gate.wait(30)
             return apply(*arguments)
 
-        self.store.apply_update = held_up
+        self.store.apply_update = blocking_apply
         self.order = []
         core = Core(self.store, SubscriptionRegistry(limits))
         handle = core.execute_request

@@ -25,7 +25,7 @@ class ReceivedWebhook:
         return self.headers["webhook-id"]
 
     @property
-    def told(self):
+    def notification(self):
         """Return the notification in the request body."""
         return decode_broker_message(self.body)
 
@@ -54,8 +54,8 @@ class WebhookServer:
                     return
                 with lock:
                     number, outer.tries = outer.tries, outer.tries + 1
-                said = outer.check(body) or outer.answer(number)
-                status, headers = said if isinstance(said, tuple) else (said, {})
+                response = outer.check(body) or outer.answer(number)
+                status, headers = response if isinstance(response, tuple) else (response, {})
                 if status < 300:
                     outer.came.append(ReceivedWebhook({k.lower(): v for k, v in self.headers.items()}, body))
                 self.send_response(status)
@@ -95,9 +95,9 @@ class WebhookServer:
 def accumulate_notifications(notifications) -> Counter:
     """Add up notifications into results, asserting that no absent row is removed."""
     rows = Counter()
-    for told in notifications:
-        assert not told.delta.removed - rows
-        rows = told.delta.apply(rows)
+    for notification in notifications:
+        assert not notification.delta.removed - rows
+        rows = notification.delta.apply(rows)
     return rows
 
 
@@ -105,5 +105,5 @@ def deduplicate_notifications(came):
     """Return the requests' notifications without repeated IDs, as a deduplicating receiver sees them."""
     seen = {}
     for each in came:
-        seen.setdefault(each.id, each.told)
+        seen.setdefault(each.id, each.notification)
     return [*seen.values()]

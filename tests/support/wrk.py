@@ -43,7 +43,7 @@ def load(url: str, form: str, text: str, connections: int, seed: int = 1) -> Wrk
         script.write(_SCRIPT.format(seed=seed, text=text, path=f"/{form}", form=form))
         script.flush()
         command = [PROGRAM, "-t1", f"-c{connections}", "-d2s", "-s", script.name, url]
-        told = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    found = _FIGURES.search(told)
-    assert found is not None and not int(found[4]), told
+        output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    found = _FIGURES.search(output)
+    assert found is not None and not int(found[4]), output
     return WrkResult(*map(float, found.groups()[:3]))

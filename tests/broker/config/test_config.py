@@ -78,7 +78,7 @@ def test_string_values_are_converted_to_the_type_of_the_setting(override, value)
 
 
 @pytest.mark.parametrize(
-    ("overrides", "told"),
+    ("overrides", "expected_error"),
     [
         (["scheduler.queue=1"], "scheduler.queue is not a setting; did you mean scheduler.queue_size?"),
         (["scheduler.xyz=1"], "scheduler.xyz is not a setting; there are bulk_wait_s, evaluation_s"),
@@ -98,8 +98,8 @@ def test_string_values_are_converted_to_the_type_of_the_setting(override, value)
         (["log.level=LOUD"], "log.level must be one of"),
     ],
 )
-def test_invalid_setting_is_refused_with_its_name(overrides, told):
-    with pytest.raises(ConfigError, match=re.escape(told)):
+def test_invalid_setting_is_refused_with_its_name(overrides, expected_error):
+    with pytest.raises(ConfigError, match=re.escape(expected_error)):
         load(environment={}, overrides=overrides)
 
 

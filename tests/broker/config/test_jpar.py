@@ -126,26 +126,26 @@ def test_in_memory_endpoint_logs_a_warning_that_explains_how_to_persist_data(tmp
 
 
 @pytest.mark.parametrize(
-    ("document", "told"),
+    ("document", "expected_error"),
     [
         ([], "must be a JSON object"),
         ({"scheduler": {"timeout": "soon"}}, "scheduler.timeout must be a number"),
         ({"scheduler": {"queueSize": 0}}, "queue_size must be at least 1"),
     ],
 )
-def test_invalid_engine_jpar_is_refused(tmp_path, document, told):
-    with pytest.raises(ConfigError, match=told):
+def test_invalid_engine_jpar_is_refused(tmp_path, document, expected_error):
+    with pytest.raises(ConfigError, match=expected_error):
         load(engine_jpar=write(tmp_path, document), environment={})
 
 
 @pytest.mark.parametrize(
-    ("document", "told"),
+    ("document", "expected_error"),
     [
         ({}, "sparql11protocol must be an object"),
         ({"host": "h", "sparql11protocol": {"protocol": "ftp"}}, "must be http or https"),
         ({"host": "h", "sparql11protocol": {"protocol": "http", "query": {}}}, "query.path"),
     ],
 )
-def test_invalid_endpoint_jpar_is_refused(tmp_path, document, told):
-    with pytest.raises(ConfigError, match=told):
+def test_invalid_endpoint_jpar_is_refused(tmp_path, document, expected_error):
+    with pytest.raises(ConfigError, match=expected_error):
         load(endpoint_jpar=write(tmp_path, document), environment={})

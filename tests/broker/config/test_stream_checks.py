@@ -55,7 +55,7 @@ def test_streams_are_read_from_toml_tables(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("overrides", "told"),
+    ("overrides", "expected_error"),
     [
         (["streams.a/b.kind=publish"], "streams.a/b: the name"),
         (["streams.streams.kind=publish"], "streams.streams: the name"),
@@ -125,8 +125,8 @@ def test_streams_are_read_from_toml_tables(tmp_path):
         (["stream.host=0.0.0.0"], "stream.host = '0.0.0.0' opens the broker to the network"),
     ],
 )
-def test_invalid_stream_is_refused_with_the_setting_name(overrides, told):
-    with pytest.raises(ConfigError, match=re.escape(told)):
+def test_invalid_stream_is_refused_with_the_setting_name(overrides, expected_error):
+    with pytest.raises(ConfigError, match=re.escape(expected_error)):
         load(environment={}, overrides=overrides)
 
 

@@ -51,10 +51,10 @@ def test_every_past_state_is_rebuilt_from_arbitrary_snapshots(history, data):
         record(journal, history.deltas, now=1000)
         for _ in range(data.draw(st.integers(0, 3))):
             sequence = data.draw(st.integers(0, count))
-            held = data.draw(st.integers(sequence, count))
-            until = data.draw(st.integers(held, count))
+            applied_count = data.draw(st.integers(sequence, count))
+            until = data.draw(st.integers(applied_count, count))
             store = pyoxigraph.Store()
-            for delta in history.deltas[:held]:
+            for delta in history.deltas[:applied_count]:
                 write_delta(store, delta)
             write_snapshot_draft(directory, store, sequence).publish(until, 0)
         journal.close()
@@ -72,7 +72,7 @@ def test_every_past_state_is_rebuilt_from_arbitrary_snapshots(history, data):
 
 
 @pytest.fixture
-def held(journal):
+def data_directory(journal):
     """A data directory with forty records, and snapshots after records 10, 20 and 30."""
     store = pyoxigraph.Store()
     for start in range(0, 40, 10):
@@ -86,7 +86,7 @@ def base_snapshot_sequence(state):
     return state.base_snapshot.manifest.sequence if state.base_snapshot else None
 
 
-def test_rebuild_starts_from_the_nearest_earlier_snapshot(held):
+def test_rebuild_starts_from_the_nearest_earlier_snapshot(data_directory):
     for up_to, snapshot, records in (
         (None, 30, 10),
         (40, 30, 10),
@@ -95,41 +95,41 @@ def test_rebuild_starts_from_the_nearest_earlier_snapshot(held):
         (10, 10, 0),
         (9, 10, 1),  # no earlier snapshot exists, so a later snapshot is rolled back
     ):
-        state = rebuild_dataset(held, up_to)
+        state = rebuild_dataset(data_directory, up_to)
         assert (base_snapshot_sequence(state), state.replayed_record_count) == (snapshot, records)
         assert to_world(state) == replacements(40).worlds[up_to or 40]
 
 
-def test_damaged_snapshot_is_skipped_with_a_warning(held, caplog):
+def test_damaged_snapshot_is_skipped_with_a_warning(data_directory, caplog):
     caplog.set_level(logging.WARNING)
     for sequence, older in ((30, 20), (20, 10), (10, None)):
-        (held / "snapshots" / f"{sequence:020}" / "part-00000.nq.gz").write_bytes(b"x")
-        state = rebuild_dataset(held)
+        (data_directory / "snapshots" / f"{sequence:020}" / "part-00000.nq.gz").write_bytes(b"x")
+        state = rebuild_dataset(data_directory)
         assert base_snapshot_sequence(state) == older
         assert to_world(state) == replacements(40).worlds[-1]
         assert f"skipping snapshot {sequence}: " in caplog.text
 
 
-def test_rebuilding_backward_from_a_later_snapshot_fails_beyond_the_oldest_retained_record(held):
-    segment_starts = list_segment_start_sequences(held)
+def test_rebuilding_backward_from_a_later_snapshot_fails_beyond_the_oldest_retained_record(data_directory):
+    segment_starts = list_segment_start_sequences(data_directory)
     first_retained = next(first for first in segment_starts if first > 11)
     for first in segment_starts[: segment_starts.index(first_retained)]:
-        segment_path(held, first).unlink()
-    shutil.rmtree(held / "snapshots" / f"{10:020}")
+        segment_path(data_directory, first).unlink()
+    shutil.rmtree(data_directory / "snapshots" / f"{10:020}")
     assert first_retained < 19
     for target in range(first_retained - 1, 20):
-        assert base_snapshot_sequence(rebuild_dataset(held, target)) == 20
-        assert to_world(rebuild_dataset(held, target)) == replacements(40).worlds[target]
+        assert base_snapshot_sequence(rebuild_dataset(data_directory, target)) == 20
+        assert to_world(rebuild_dataset(data_directory, target)) == replacements(40).worlds[target]
     with pytest.raises(
         StoreError,
         match=f"the journal begins with record {first_retained}; record {first_retained - 1} is not kept",
     ):
-        rebuild_dataset(held, first_retained - 2)
+        rebuild_dataset(data_directory, first_retained - 2)
 
 
-def test_rebuilding_up_to_a_sequence_number_beyond_the_last_record_is_rejected(held):
+def test_rebuilding_up_to_a_sequence_number_beyond_the_last_record_is_rejected(data_directory):
     with pytest.raises(StoreError, match=r"record 40.*record 41"):
-        rebuild_dataset(held, 41)
+        rebuild_dataset(data_directory, 41)
 
 
 def test_empty_directory_rebuilds_the_empty_dataset(tmp_path):
@@ -141,17 +141,17 @@ def test_empty_directory_rebuilds_the_empty_dataset(tmp_path):
     )
 
 
-def test_rebuild_fails_if_no_snapshot_is_intact_and_the_first_records_are_missing(held):
-    segment_path(held, 1).unlink()
+def test_rebuild_fails_if_no_snapshot_is_intact_and_the_first_records_are_missing(data_directory):
+    segment_path(data_directory, 1).unlink()
     for sequence in (10, 20, 30):
-        (held / "snapshots" / f"{sequence:020}" / "manifest.json").write_bytes(b"x")
+        (data_directory / "snapshots" / f"{sequence:020}" / "manifest.json").write_bytes(b"x")
     with pytest.raises(JournalDamaged, match="intact snapshot: the journal begins with record"):
-        rebuild_dataset(held)
-    shutil.rmtree(held / "journal")
+        rebuild_dataset(data_directory)
+    shutil.rmtree(data_directory / "journal")
     with pytest.raises(JournalDamaged, match="intact snapshot: there is no journal"):
-        rebuild_dataset(held)
-    shutil.rmtree(held / "snapshots")
-    assert to_world(rebuild_dataset(held)) == ModelDataset()
+        rebuild_dataset(data_directory)
+    shutil.rmtree(data_directory / "snapshots")
+    assert to_world(rebuild_dataset(data_directory)) == ModelDataset()
 
 
 def test_journal_started_on_existing_data_cannot_be_rebuilt_without_its_initial_snapshot(tmp_path):

@@ -185,7 +185,7 @@ def test_follower_resyncs_to_a_leader_that_lost_its_last_records(pair):
     assert rows(follower, "SELECT ?o { :a :p ?o }") == ["1", "3"]
     until(lambda: any(notification.delta.removed for notification in received))
     subscriber.close()
-    assert sum(told.delta.removed.total() for told in received) == 1
+    assert sum(notification.delta.removed.total() for notification in received) == 1
 
 
 def test_follower_reloads_a_snapshot_if_the_leader_deleted_the_records_it_still_needs(pair):

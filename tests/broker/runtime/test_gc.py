@@ -110,9 +110,9 @@ print(resident() - before)
 @pytest.mark.skipif(sys.platform != "linux", reason="glibc is Linux's")
 def test_allocator_tuning_returns_large_freed_blocks_to_the_system():
     kept = {}
-    for told in ("no", "yes"):
+    for tuned in ("no", "yes"):
         done = subprocess.run(
-            [sys.executable, "-c", _ALLOCATION_SCRIPT, told], capture_output=True, text=True, check=True
+            [sys.executable, "-c", _ALLOCATION_SCRIPT, tuned], capture_output=True, text=True, check=True
         )
-        kept[told] = int(done.stdout)
+        kept[tuned] = int(done.stdout)
     assert kept["yes"] < 1_000_000 < kept["no"]

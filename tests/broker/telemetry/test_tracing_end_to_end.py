@@ -177,13 +177,13 @@ def test_opentelemetry_sdk_is_not_imported_without_an_endpoint():
 
 
 @pytest.mark.parametrize(
-    ("setting", "said"),
+    ("setting", "expected_error"),
     [
         ("endpoint=localhost:4318", "tracing.endpoint"),
         ("sample=1.5", "tracing.sample"),
         ("spans=0", "tracing.spans"),
     ],
 )
-def test_invalid_tracing_settings_fail_at_startup(setting, said):
-    with pytest.raises(RuntimeError, match=said):
+def test_invalid_tracing_settings_fail_at_startup(setting, expected_error):
+    with pytest.raises(RuntimeError, match=expected_error):
         RunningBroker.start("--set", f"tracing.{setting}")

@@ -90,8 +90,8 @@ def test_json_body_is_parsed_to_its_value():
 
 
 @given(items())
-def test_arbitrary_body_passes_or_raises_item_error(said):
-    if said.syntax in {"text/n3", "application/json", "application/ld+json"}:
-        assert error_location(said) in {"", "body"}
+def test_arbitrary_body_passes_or_raises_item_error(event):
+    if event.syntax in {"text/n3", "application/json", "application/ld+json"}:
+        assert error_location(event) in {"", "body"}
     else:
-        assert error_location(said) == ""
+        assert error_location(event) == ""

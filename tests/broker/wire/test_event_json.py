@@ -54,7 +54,7 @@ json_bodies = st.recursive(
     lambda inner: st.one_of(
         st.lists(inner, max_size=3), st.dictionaries(st.text(max_size=3), inner, max_size=3)
     ),
-).map(lambda said: json.dumps(said, separators=(",", ":")).encode())
+).map(lambda document: json.dumps(document, separators=(",", ":")).encode())
 same_in_json = st.one_of(
     items(syntax=syntaxes.filter(lambda syntax: syntax != "application/json"), body=text_bodies),
     items(syntax=st.just("application/json"), body=json_bodies),
@@ -67,9 +67,9 @@ def small_object(**members):
     return {name: value for name, value in (SMALL | named).items() if value is not ...}
 
 
-def decode_one(said):
+def decode_one(document):
     """Decode a JSON object into its single event."""
-    (item,) = decode_json_events(json.dumps(said).encode())
+    (item,) = decode_json_events(json.dumps(document).encode())
     return item
 
 
@@ -132,7 +132,7 @@ def test_body_is_embedded_as_json_only_for_valid_application_json(syntax, body, 
 
 
 @pytest.mark.parametrize(
-    ("syntax", "said", "body"),
+    ("syntax", "json_value", "body"),
     [
         ("text/turtle", "<a> <b> 'é'.", "<a> <b> 'é'.".encode()),
         ("text/plain", "\r\n\0", b"\r\n\0"),
@@ -146,8 +146,8 @@ def test_body_is_embedded_as_json_only_for_valid_application_json(syntax, body, 
         (COMMAND_EVENT_SYNTAX, "Test-Connection", b"Test-Connection"),
     ],
 )
-def test_body_field_decodes_from_string_or_json_value(syntax, said, body):
-    assert decode_one(small_object(Syntax=syntax, Body=said)).body == body
+def test_body_field_decodes_from_string_or_json_value(syntax, json_value, body):
+    assert decode_one(small_object(Syntax=syntax, Body=json_value)).body == body
 
 
 @pytest.mark.parametrize(
@@ -168,7 +168,7 @@ def test_decoder_trims_whitespace_ignores_null_fields_and_splits_comma_separated
 
 
 @pytest.mark.parametrize(
-    ("said", "why"),
+    ("document", "why"),
     [
         (small_object(Event_Id=...), "Event-Id: is missing"),
         (small_object(Source_Id=None), "Source-Id: is missing"),
@@ -198,14 +198,14 @@ def test_decoder_trims_whitespace_ignores_null_fields_and_splits_comma_separated
         (None, "must be a JSON object"),
     ],
 )
-def test_invalid_json_event_is_rejected_with_its_array_index_or_line_number(said, why):
+def test_invalid_json_event_is_rejected_with_its_array_index_or_line_number(document, why):
     with pytest.raises(ItemError) as alone:
-        decode_one(said)
+        decode_one(document)
     assert why in str(alone.value)
     with pytest.raises(ItemError) as second:
-        decode_json_events(json.dumps([SMALL, said]).encode())
+        decode_json_events(json.dumps([SMALL, document]).encode())
     assert str(second.value) == f"event 2, {alone.value}"
-    items, error = read_lines(json.dumps(SMALL).encode() + b"\r\n" + json.dumps(said).encode() + b"\r\n")
+    items, error = read_lines(json.dumps(SMALL).encode() + b"\r\n" + json.dumps(document).encode() + b"\r\n")
     assert len(items) == 1
     assert error == f"line 2, {alone.value}"
 
@@ -299,9 +299,9 @@ def test_invalid_lines_are_skipped_and_reported_if_an_on_invalid_callback_is_giv
 
 
 @given(st.lists(same_in_json, max_size=3))
-def test_events_round_trip_through_json(said):
-    assert decode_json_events(encode_events_as_json_array(said)) == said
-    assert read_lines(encode_events_as_json_lines(said)) == (said, None)
+def test_events_round_trip_through_json(events):
+    assert decode_json_events(encode_events_as_json_array(events)) == events
+    assert read_lines(encode_events_as_json_lines(events)) == (events, None)
 
 
 @given(items(body=bodies))
@@ -320,9 +320,9 @@ def test_any_event_encodes_as_one_json_line_with_its_headers(item):
 
 
 @given(st.data(), st.lists(same_in_json, max_size=3))
-def test_line_reader_result_is_independent_of_chunking(data, said):
-    lines = encode_events_as_json_lines(said)
-    assert feed_chunks(data.draw(random_chunks(lines))) == (said, None)
+def test_line_reader_result_is_independent_of_chunking(data, events):
+    lines = encode_events_as_json_lines(events)
+    assert feed_chunks(data.draw(random_chunks(lines))) == (events, None)
     spoilt = data.draw(st.sampled_from([b"{\r\n", b"x", b" " * 111 + b"\n", b"[]\n", b""]))
     parts = data.draw(random_chunks(lines + spoilt + lines))
     assert feed_chunks(parts, LIMITS) == feed_chunks([lines + spoilt + lines], LIMITS)

@@ -173,8 +173,8 @@ def test_custom_header_with_characters_that_could_inject_another_header_is_rejec
     ],
 )
 def test_event_header_values_with_inner_whitespace_punctuation_or_unicode_are_accepted(value):
-    said = item(event_id=value, event_type=value, headers=(("X", value),))
-    assert f"Event-Type: {value}\r\n".encode() in encode_event(said)
+    event = item(event_id=value, event_type=value, headers=(("X", value),))
+    assert f"Event-Type: {value}\r\n".encode() in encode_event(event)
 
 
 @pytest.mark.parametrize("value", [" a", "a ", "\ta", "a\t", " ", "a |  "])

@@ -169,7 +169,7 @@ def test_content_type_selects_rdf_parser(content_type, format_):
 
 
 @pytest.mark.parametrize(
-    ("content_type", "said"),
+    ("content_type", "expected_error"),
     [
         (None, "needs a Content-Type"),
         ("", "needs a Content-Type"),
@@ -180,10 +180,10 @@ def test_content_type_selects_rdf_parser(content_type, format_):
         ("*/*", "*/*"),
     ],
 )
-def test_missing_vague_or_non_rdf_content_type_is_rejected(content_type, said):
+def test_missing_vague_or_non_rdf_content_type_is_rejected(content_type, expected_error):
     with pytest.raises(UnsupportedMediaType, match="text/turtle") as caught:
         rdf_format(content_type)
-    assert said in caught.value.description
+    assert expected_error in caught.value.description
 
 
 @pytest.mark.parametrize(

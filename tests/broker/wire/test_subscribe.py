@@ -219,7 +219,7 @@ def test_broker_messages_round_trip(message):
 
 
 @pytest.mark.parametrize(
-    ("said", "resumable", "resume"),
+    ("resume_json", "resumable", "resume"),
     [
         ("{}", True, None),
         ('{"spuid":"s","sequence":3}', True, SubscriptionResumePoint("s", 3)),
@@ -233,9 +233,9 @@ def test_broker_messages_round_trip(message):
     ],
 )
 def test_subscribe_is_resumable_if_resume_is_an_object_and_has_a_position_if_that_is_valid(
-    said, resumable, resume
+    resume_json, resumable, resume
 ):
-    message = decode_client_message(f'{{"subscribe":{{"sparql":"ASK {{}}","resume":{said}}}}}')
+    message = decode_client_message(f'{{"subscribe":{{"sparql":"ASK {{}}","resume":{resume_json}}}}}')
     assert isinstance(message, SubscribeMessage)
     assert (message.is_resumable, message.resume_point) == (resumable, resume)
 

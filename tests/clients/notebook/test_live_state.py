@@ -90,4 +90,4 @@ def test_state_version_changes_on_new_results_disconnect_reconnect_and_close():
         seen.append(feed.wait_for_new_state_version(seen[-1], 0))
 
     assert len(set(seen)) == 5
-    assert feed.wait_for_new_state_version(seen[-1], 60) == seen[-1], "a closed feed keeps nobody waiting"
+    assert feed.wait_for_new_state_version(seen[-1], 60) == seen[-1], "a closed feed does not block"

@@ -16,7 +16,7 @@ class CachedTokenSource:
         return BearerToken("known") if refused != "known" else None
 
 
-def test_token_function_is_called_anew_on_each_lookup_without_caching():
+def test_token_function_is_called_on_each_lookup_without_caching():
     texts = iter(["one", "two", "three"])
     source = as_token_source(lambda: next(texts))
 

@@ -13,7 +13,7 @@ UNKNOWN_UNSUBSCRIBE = '{"unsubscribe":{"spuid":"nobody"}}'
 
 
 @pytest.fixture
-def nobody():
+def unreachable_url():
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return f"ws://127.0.0.1:{probe.getsockname()[1]}/subscribe"
@@ -29,9 +29,9 @@ async def test_receive_returns_the_reply_to_a_sent_message_and_none_after_timeou
     await open_socket.close()
 
 
-async def test_unreachable_broker_raises_connection_lost_with_url(nobody):
-    with pytest.raises(ConnectionLost, match=nobody):
-        await ClientWebSocket.open(nobody, SETTINGS)
+async def test_unreachable_broker_raises_connection_lost_with_url(unreachable_url):
+    with pytest.raises(ConnectionLost, match=unreachable_url):
+        await ClientWebSocket.open(unreachable_url, SETTINGS)
 
 
 async def test_opening_websocket_to_a_plain_http_server_raises_connection_lost(fake):

@@ -99,12 +99,12 @@ async def test_response_timeout_raises_connection_lost():
             await post.finish(0.02)
 
 
-@pytest.mark.parametrize("said", [b"SSH-2.0\r\n\r\n", b"HTTP/1.1 two\r\n\r\n"])
-async def test_non_http_response_raises_broker_misbehaved(said):
+@pytest.mark.parametrize("response_bytes", [b"SSH-2.0\r\n\r\n", b"HTTP/1.1 two\r\n\r\n"])
+async def test_non_http_response_raises_broker_misbehaved(response_bytes):
 
     async def work(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
-        writer.write(said)
+        writer.write(response_bytes)
         await reader.read()
 
     async with posting(work) as post:

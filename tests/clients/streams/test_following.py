@@ -221,7 +221,7 @@ def test_on_reconnect_is_not_called_for_first_connection():
 
 def test_consumer_switches_to_another_relay_after_receiving_invalid_data(item):
     lost = []
-    consumer, clock = make_tracked_flow(told=ConsumerHooks(on_disconnect=lost.append))
+    consumer, clock = make_tracked_flow(hooks=ConsumerHooks(on_disconnect=lost.append))
     flow = consumer.iter_steps()
     consume_for(5, flow, clock, item, node="r1")
     assert isinstance(flow.send(b"\r\n"), SleepStep)

@@ -67,7 +67,7 @@ def test_reconnect_to_a_single_server_sends_only_the_last_seen_parameter(item):
 
 def test_no_gap_is_reported_if_new_relay_knows_the_last_seen_event(item):
     gaps = []
-    consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
+    consumer, clock = make_tracked_flow(hooks=ConsumerHooks(on_gap=gaps.append))
     flow = consumer.iter_steps()
     consume_for(60, flow, clock, item)
     flow.send(b""), next(flow), flow.send(tracker_assignment(TWO)), flow.send(KNOWN)
@@ -77,7 +77,7 @@ def test_no_gap_is_reported_if_new_relay_knows_the_last_seen_event(item):
 
 def test_gap_is_reported_if_new_relay_does_not_know_the_last_seen_event(item):
     gaps = []
-    consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
+    consumer, clock = make_tracked_flow(hooks=ConsumerHooks(on_gap=gaps.append))
     flow = consumer.iter_steps()
     consume_for(60, flow, clock, item)
     flow.send(b""), next(flow), flow.send(tracker_assignment(TWO)), flow.send(OK)
@@ -196,7 +196,7 @@ def test_publisher_clock_running_ahead_does_not_shorten_the_reported_time_away(i
 
 def test_too_short_replay_reports_a_gap_only_for_a_publisher_last_seen_before_it(item):
     gaps = []
-    consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
+    consumer, clock = make_tracked_flow(hooks=ConsumerHooks(on_gap=gaps.append))
     flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     for number in range(60):
@@ -221,7 +221,7 @@ def test_too_short_replay_reports_a_gap_only_for_a_publisher_last_seen_before_it
 )
 def test_no_gap_is_reported_if_replay_reaches_back_to_last_event_of_an_idle_publisher(item, covered, first):
     gaps = []
-    consumer, clock = make_tracked_flow(told=ConsumerHooks(on_gap=gaps.append))
+    consumer, clock = make_tracked_flow(hooks=ConsumerHooks(on_gap=gaps.append))
     flow = consumer.iter_steps()
     next(flow), flow.send(tracker_assignment(ONE)), flow.send(OK)
     for number in range(60):

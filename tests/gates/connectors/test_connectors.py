@@ -52,7 +52,7 @@ async def test_connector_directory_prevents_resending_after_a_restart(broker, tm
     finally:
         server.stop()
     assert (tmp_path / "outputs" / "a.db").exists()
-    assert [each.told.sequence for each in server.came] == [*range(len(server.came))]
+    assert [each.notification.sequence for each in server.came] == [*range(len(server.came))]
 
 
 @pytest.mark.parametrize(

@@ -149,12 +149,12 @@ def test_applying_all_events_gives_the_current_results(answers, key, size):
     queue = UndeliveredEventQueue(None, OutputConfig(key=key, message_bytes=size))
     before = []
     queue.enqueue_result_changes([initial_results(before)])
-    for answer, is_anew in answers:
+    for answer, is_initial in answers:
         one, other = Counter(answer), Counter(before)
         queue.enqueue_result_changes(
             [
                 initial_results(answer)
-                if is_anew
+                if is_initial
                 else change((one - other).elements(), (other - one).elements())
             ]
         )

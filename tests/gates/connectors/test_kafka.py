@@ -237,14 +237,14 @@ async def test_killed_broker_neither_loses_nor_duplicates_kafka_messages(kafka, 
             broker.kill()
             broker = await asyncio.to_thread(begun)
 
-        async def told():
+        async def fetch_progress():
             async with httpx.AsyncClient(base_url=broker.http, timeout=30) as http:
                 health = (await http.get("/health")).json()
                 found = await http.post("/query", data={"query": "SELECT ?n { <urn:a> <urn:seen> ?n }"})
             rows = found.json()["results"]["bindings"]
             return [row["n"]["value"] for row in rows], health["outputs"]["waiting"]
 
-        await poll_until_equal(told, ([total], 0), 120)
+        await poll_until_equal(fetch_progress, ([total], 0), 120)
     finally:
         await producer.stop()
         broker.stop()

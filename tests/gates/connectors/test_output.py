@@ -73,7 +73,7 @@ async def test_initial_results_and_each_change_are_delivered_in_order(broker, se
         await until(lambda: len(server.came) == 4)
     types = [each.headers["ce-type"].removeprefix("triplewire.") for each in server.came]
     assert types == ["added", "added", "removed", "changed"]
-    assert [each.told.sequence for each in server.came] == [0, 1, 2, 3]
+    assert [each.notification.sequence for each in server.came] == [0, 1, 2, 3]
     assert receiver_values(server) == [3]
 
 
@@ -96,7 +96,7 @@ async def test_refused_messages_are_retried_in_order_and_shown_in_health(broker,
             await broker.scheduler.submit(put(value))
         await until(lambda: receiver_values(server) == [4] and connector.sent_event_count == len(server.came))
         assert (connector.health()["waiting"], connector.health()["trouble"]) == (0, "")
-    assert [each.told.sequence for each in server.came] == [*range(len(server.came))]
+    assert [each.notification.sequence for each in server.came] == [*range(len(server.came))]
 
 
 async def test_unreachable_receiver_bounds_the_queue_and_coalesces_changes(broker, server, output):

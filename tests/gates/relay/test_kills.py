@@ -232,5 +232,5 @@ async def test_killed_relays_and_lossy_links_lose_no_event(relay_count, node_cou
             posted = {each for each in reader.ids if each.startswith("poster-")}
             assert_complete([each for each in reader.ids if each in posted], poster.sent, is_late=True)
             assert_complete([each for each in reader.ids if each not in posted], flow.sent)
-            assert not reader.told
+            assert not reader.reported_gaps
         assert any(reader.reconnections for reader in readers)

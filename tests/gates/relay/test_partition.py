@@ -194,10 +194,10 @@ def test_each_side_receives_only_its_own_events_during_the_partition(outcome):
 def test_cached_events_reach_all_consumers_after_the_partition(outcome):
     for letter, readers in outcome.readers[LONG].items():
         for number, reader in enumerate(readers):
-            who = f"consumer {number} of {letter}, which reconnected {reader.reconnections} times; told {reader.told}"
+            who = f"consumer {number} of {letter}, which reconnected {reader.reconnections} times; gaps: {reader.reported_gaps}"
             assert_complete(reader.ids, outcome.sent[LONG], is_late=True, who=who)
             assert not reader.gaps
-            assert not reader.told
+            assert not reader.reported_gaps
 
 
 def test_events_that_left_the_cache_during_a_partition_are_reported_to_consumers_as_lost(outcome):
@@ -205,7 +205,7 @@ def test_events_that_left_the_cache_during_a_partition_are_reported_to_consumers
     for letter, readers in outcome.readers[SHORT].items():
         for reader in readers:
             assert reader.gaps
-            assert {gap.missing for gap in reader.told} == {*reader.gaps}
+            assert {gap.missing for gap in reader.reported_gaps} == {*reader.gaps}
             chains = {gap.chain for gap in reader.gaps}
             for source, ids in sent.items():
                 # A marker does not name its chain's publisher, so try each chain.

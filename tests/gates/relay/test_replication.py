@@ -275,10 +275,10 @@ async def test_consumer_count_changes_are_reported_to_the_relay_node_until_the_s
 
     async with run_background_task(read()):
         assert feed.consumer_count == 1
-    assert [count for _, count in carrier.told] == [1, 2, 0, 1, 0]
+    assert [count for _, count in carrier.consumer_counts] == [1, 2, 0, 1, 0]
     await feed.close()
     feed.adjust_consumer_count(-1)
-    assert len(carrier.told) == 5
+    assert len(carrier.consumer_counts) == 5
     assert carrier.dropped == ["events"]
 
 

@@ -47,13 +47,13 @@ def test_list_of_streams_is_a_dcat_catalog_in_json_ld(loop):
     store.load(body, format=RdfFormat.JSON_LD)
     dataset = NamedNode(f"{BASE}/events")
 
-    def told(predicate):
+    def objects_of(predicate):
         return {quad.object for quad in store.quads_for_pattern(dataset, NamedNode(predicate), None)}
 
-    assert NamedNode(f"{DCAT}Dataset") in told("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
-    assert told("http://purl.org/dc/terms/title") == {Literal("What happens")}
-    assert told("http://purl.org/dc/terms/identifier") == {Literal("id-events")}
-    assert told("urn:triplewire:publish") == {NamedNode(f"{BASE}/events/publish")}
+    assert NamedNode(f"{DCAT}Dataset") in objects_of("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
+    assert objects_of("http://purl.org/dc/terms/title") == {Literal("What happens")}
+    assert objects_of("http://purl.org/dc/terms/identifier") == {Literal("id-events")}
+    assert objects_of("urn:triplewire:publish") == {NamedNode(f"{BASE}/events/publish")}
     ways = {
         str(row["u"].value)
         for row in store.query(f"SELECT ?u {{ <{BASE}/events> <{DCAT}distribution>/<{DCAT}accessURL> ?u }}")
@@ -70,19 +70,22 @@ def test_list_of_streams_reports_event_rate_and_event_sources_from_recent_histor
     feeds = feeds_of(loop, "events")
     stream, directory = feeds["events"], StreamListRenderer(feeds, loop.wall)
 
-    def told():
+    def describe_stream():
         return json.loads(directory.render(BASE, "", UNRESTRICTED_ACCESS)[0])["dcat:dataset"][0]
 
-    assert told()["tw:itemsPerSecond"] == 0
+    assert describe_stream()["tw:itemsPerSecond"] == 0
     stream.accept_events([item(f"e{number}", source_id=f"s{number}") for number in range(120)], "us")
-    assert told()["tw:itemsPerSecond"] == 0, "the summary is cached briefly"
+    assert describe_stream()["tw:itemsPerSecond"] == 0, "the summary is cached briefly"
     loop.advance(2)
-    assert told()["tw:itemsPerSecond"] == 2
-    assert (len(told()["sosa:madeBySensor"]), told()["tw:sensorsNotListed"]) == (100, 20)
-    assert told()["sosa:madeBySensor"][0]["dct:identifier"] == "s119"
-    assert told()["dct:temporal"]["dcat:endDate"] == "2026-01-01T00:00:00Z"
+    assert describe_stream()["tw:itemsPerSecond"] == 2
+    assert (len(describe_stream()["sosa:madeBySensor"]), describe_stream()["tw:sensorsNotListed"]) == (
+        100,
+        20,
+    )
+    assert describe_stream()["sosa:madeBySensor"][0]["dct:identifier"] == "s119"
+    assert describe_stream()["dct:temporal"]["dcat:endDate"] == "2026-01-01T00:00:00Z"
     loop.advance(61)
-    assert told()["tw:itemsPerSecond"] == 0
+    assert describe_stream()["tw:itemsPerSecond"] == 0
 
 
 def test_list_of_streams_names_only_the_sources_of_the_newest_events(loop):

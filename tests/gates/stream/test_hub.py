@@ -165,7 +165,7 @@ async def test_streams_are_added_and_removed_at_run_time(hub_of):
 
 
 @pytest.mark.parametrize(
-    ("name", "settings", "told"),
+    ("name", "settings", "expected_error"),
     [
         ("events", {}, "there is a stream events already"),
         ("a/b", {}, "the name"),
@@ -181,10 +181,10 @@ async def test_streams_are_added_and_removed_at_run_time(hub_of):
     ],
 )
 async def test_adding_a_stream_with_invalid_name_or_settings_at_run_time_is_rejected(
-    hub_of, name, settings, told
+    hub_of, name, settings, expected_error
 ):
     hub = hub_of(events=StreamConfig())
-    with pytest.raises(RequestError, match=told):
+    with pytest.raises(RequestError, match=expected_error):
         hub.add_stream(name, StreamConfig(**settings))
     assert set(hub.feeds_by_stream_name) == {"events"}
 
@@ -248,7 +248,7 @@ async def carried(broker):
 async def test_replicated_stream_sends_local_events_to_other_relays_and_stores_theirs(carried, broker):
     hub, carrier = carried
     assert set(carrier.sinks) == {"news", "more"}
-    assert carrier.told == [("more", 1)]
+    assert carrier.consumer_counts == [("more", 1)]
     assert [hub.feeds_by_stream_name[name].heartbeat_interval_s for name in ("news", "more", "alone")] == [
         11,
         11,
@@ -283,7 +283,7 @@ async def test_replicated_stream_stored_in_a_remote_sparql_endpoint_logs_a_warni
 async def test_only_replicated_streams_report_that_other_relays_are_unreachable(carried):
     hub, carrier = carried
     carrier.there = False
-    streams = {name: held.stream for name, held in hub._streams_by_name.items()}
+    streams = {name: managed.stream for name, managed in hub._streams_by_name.items()}
     assert {name: stream.are_other_relays_reachable() for name, stream in streams.items()} == {
         "news": False,
         "more": False,
@@ -308,11 +308,11 @@ async def test_health_reports_event_id_conflicts_unstored_events_and_history_wri
 async def test_derived_stream_counts_as_consumer_of_its_inputs(carried):
     hub, carrier = carried
     hub.add_stream("both", StreamConfig(kind="join", of=("news", "alone")))
-    await until(lambda: ("news", 1) in carrier.told)
+    await until(lambda: ("news", 1) in carrier.consumer_counts)
     await carrier.sinks["news"].accept_events([item("theirs")], "them")
     await until(lambda: history_ids(hub.feeds_by_stream_name["both"]) == ["theirs"])
     await hub.remove_stream("both")
-    assert carrier.told[-1] == ("news", 0)
+    assert carrier.consumer_counts[-1] == ("news", 0)
     hub.add_stream("late", StreamConfig(overlay=True))
     assert "late" in carrier.sinks
     await hub.remove_stream("late")

@@ -112,7 +112,7 @@ class ConsumerStateMachine(RuleBasedStateMachine):
         second.come()
 
     @invariant()
-    def nobody_misses_anything_or_hears_it_twice(self):
+    def no_consumer_misses_or_repeats_an_event(self):
         for reader in self.readers:
             assert reader.items == self.taken[: len(reader.items)]
 
@@ -123,7 +123,7 @@ class ConsumerStateMachine(RuleBasedStateMachine):
                 reader.come()
             self.loop.advance(3)
             self.stream.close()
-            self.nobody_misses_anything_or_hears_it_twice()
+            self.no_consumer_misses_or_repeats_an_event()
             assert {len(reader.items) for reader in self.readers} == {len(self.taken)}
 
 

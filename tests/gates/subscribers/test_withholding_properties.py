@@ -52,11 +52,11 @@ class WithholdingMachine(OutboxMachine):
 
     @precondition(lambda self: self.away is None)
     @rule(name=names | plain)
-    def starts_anew(self, name):
+    def restart_subscription(self, name):
         """Subscribe again, with a new token that also releases the subscription."""
         self.withheld.discard(name)
         self.outbox.release_withheld_notifications([self.spuid(name)])
-        super().starts_anew(name)
+        super().restart_subscription(name)
 
     def read_all(self):
         if self.away is None:

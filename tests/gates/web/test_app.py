@@ -74,7 +74,7 @@ def test_health_reports_counters_and_accepts_head(sparql):
 
 
 def test_subscriptions_whose_queries_differ_only_in_constants_are_listed_as_one_entry(sparql):
-    texts = [f"SELECT ?s {{ ?s <urn:told:p> <urn:told:{number}> }}" for number in range(3)]
+    texts = [f"SELECT ?s {{ ?s <urn:listed:p> <urn:listed:{number}> }}" for number in range(3)]
     lines = []
     with contextlib.ExitStack() as stack:
         for text in texts:
@@ -86,7 +86,7 @@ def test_subscriptions_whose_queries_differ_only_in_constants_are_listed_as_one_
             lines.append(stream.iter_lines())  # dropping the iterator would close the stream
             assert next(lines[-1])
         (unit,) = [
-            entry for entry in sparql.http.get("/units").json()["units"] if "urn:told" in entry["query"]
+            entry for entry in sparql.http.get("/units").json()["units"] if "urn:listed" in entry["query"]
         ]
         subscriptions = sparql.http.get("/subscriptions").json()["subscriptions"]
     assert unit["query"] in texts

@@ -35,9 +35,9 @@ def data(tmp_path):
 
 def test_verify_lists_snapshots_and_segments(data, capsys):
     assert cli.run(["journal", "verify", str(data)]) == 0
-    said = capsys.readouterr().out.splitlines()
-    assert said[0].startswith("snapshot 10: 1 quads")
-    assert said[-1] == f"whole: 1 snapshots, {len(list_segment_start_sequences(data))} segments"
+    lines = capsys.readouterr().out.splitlines()
+    assert lines[0].startswith("snapshot 10: 1 quads")
+    assert lines[-1] == f"whole: 1 snapshots, {len(list_segment_start_sequences(data))} segments"
 
 
 def test_verify_reports_damage_and_exits_with_1(data, capsys):

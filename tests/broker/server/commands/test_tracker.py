@@ -66,7 +66,7 @@ def test_tracker_may_listen_on_all_interfaces_with_tls_and_auth_or_with_open_to_
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "expected_error"),
     [
         (["--host", "0.0.0.0"], "tracker.host = '0.0.0.0' opens the broker to the network"),
         (["--host", "0.0.0.0", "--secure", "--set", "security.provider=http://p"], "in plain text"),
@@ -84,9 +84,9 @@ def test_tracker_may_listen_on_all_interfaces_with_tls_and_auth_or_with_open_to_
         (["--set", "tracker.port=many"], "tracker.port"),
     ],
 )  # fmt: skip
-def test_invalid_tracker_settings_are_refused_by_name(run, capsys, arguments, said):
+def test_invalid_tracker_settings_are_refused_by_name(run, capsys, arguments, expected_error):
     config, code = run(*arguments)
     assert (config, code) == (None, 2)
-    told = capsys.readouterr().err
-    assert said in told
-    assert len(told.splitlines()) == 1
+    stderr = capsys.readouterr().err
+    assert expected_error in stderr
+    assert len(stderr.splitlines()) == 1

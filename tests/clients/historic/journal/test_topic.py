@@ -38,8 +38,8 @@ writer = stream.writeStream.format("parquet").option("checkpointLocation", f"{fo
 writer.trigger(availableNow=True).start(f"{folder}/rows").awaitTermination()
 streamed = spark.read.schema(rows.schema).parquet(f"{folder}/rows")
 for found in (rows, streamed):
-    told = found.selectExpr("sequence", "unix_millis(time)", "client", "added", "graph", "subject", "predicate", "object")
-    print(json.dumps(sorted(map(list, told.collect()), key=str)))
+    changes = found.selectExpr("sequence", "unix_millis(time)", "client", "added", "graph", "subject", "predicate", "object")
+    print(json.dumps(sorted(map(list, changes.collect()), key=str)))
 """
 
 

@@ -16,8 +16,8 @@ def test_repeated_load_sends_nothing_unless_restarted_or_graph_differs(fake, tmp
     files = open_part_files(str(tmp_path))
     with SparqlClient(fake.http) as client:
         line_counts = [
-            load_into_broker(files, client, fake.http, settings, restart=anew).sent_line_count
-            for settings, anew in [
+            load_into_broker(files, client, fake.http, settings, restart=restart).sent_line_count
+            for settings, restart in [
                 (None, False),
                 (None, False),
                 (None, True),

@@ -117,7 +117,7 @@ def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cel
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected_note"),
     [
         ("t,v\n2024-01-01,3\n2024-01-02,-200\n", "# nulls = [-200], if"),
         ("t,Peak W\n2024-01-01,3\n", '# unit = "W", if'),
@@ -136,9 +136,9 @@ def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cel
         ("timezone,Asia/Tokyo,\nt,v,w\n2024-01-01 10:00,3,4\n", "the file says 'Asia/Tokyo'"),
     ],
 )
-def test_drafted_mapping_mentions_uncertain_guesses_and_omitted_columns(tmp_path, text, said):
+def test_drafted_mapping_mentions_uncertain_guesses_and_omitted_columns(tmp_path, text, expected_note):
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
-    assert said in draft_mapping_from_csv(tmp_path / "data.csv")
+    assert expected_note in draft_mapping_from_csv(tmp_path / "data.csv")
 
 
 def test_drafted_mapping_treats_minus_999_as_null_except_in_columns_with_values_near_it(tmp_path):

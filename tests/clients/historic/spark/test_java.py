@@ -29,11 +29,11 @@ def test_suitable_java_in_java_home_is_chosen(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("version", "said"), [("1.8.0_402", "Java 1"), ("11.0.2", "Java 11"), ("?", "can't be run")]
+    ("version", "expected_error"), [("1.8.0_402", "Java 1"), ("11.0.2", "Java 11"), ("?", "can't be run")]
 )
-def test_unsuitable_java_home_is_an_error_without_fallback(tmp_path, version, said):
+def test_unsuitable_java_home_is_an_error_without_fallback(tmp_path, version, expected_error):
     write_fake_java(tmp_path, version)
-    with pytest.raises(JavaNotFound, match=said):
+    with pytest.raises(JavaNotFound, match=expected_error):
         java.find_java_home({"JAVA_HOME": str(tmp_path), "PATH": ""})
 
 

@@ -47,14 +47,14 @@ class FakeNeighbor:
 
     def __init__(self, peer, kept=(), newest=0):
         self.peer_id = peer
-        self.said = []
+        self.sent_messages = []
         self.kept = {each.first_event_number: each for each in kept}
         self.newest = newest
         self.forwarding = None
 
     def send_control_message(self, message):
         for each in decode_frame(message):
-            self.said.append(each)
+            self.sent_messages.append(each)
             if isinstance(each, ResendRequest):
                 asyncio.get_running_loop().call_soon(self._answer, each)
 
@@ -80,7 +80,7 @@ def requested_ranges(link):
     """Return the ranges that were requested over the link."""
     return [
         (message.first_event_number, message.last_event_number)
-        for message in link.said
+        for message in link.sent_messages
         if isinstance(message, ResendRequest)
     ]
 
@@ -133,7 +133,7 @@ class RestartedNode:
             await asyncio.sleep(0.01)
         await asyncio.sleep(0.02)
 
-    def said(self):
+    def gap_markers(self):
         """Return the gap markers: a range for the default chain, and the chain's name for any other."""
         return [(first, last) if chain == CHAIN.hex() else chain for chain, first, last in self.sink.gaps]
 
@@ -171,7 +171,7 @@ async def test_restarted_node_fetches_missed_events_from_a_second_neighbor_if_th
     await until(lambda: len(back.sink.ids) == 5)
     assert requested_ranges(link)[0] == (8, 8) and (4, 7) in requested_ranges(other)
     await back.settled()
-    assert back.said() == [] and back.places.get_last_stored_event_number(CHAIN) == 8
+    assert back.gap_markers() == [] and back.places.get_last_stored_event_number(CHAIN) == 8
     await back.forwarding.close()
 
 
@@ -181,9 +181,9 @@ async def test_restarted_node_recovers_events_that_a_neighbor_cached_and_reports
     back.certify()
     back.tell(7, 8)
     await until(lambda: len(back.sink.ids) == 2)
-    assert back.said() == [(4, 6)] and back.places.get_last_stored_event_number(CHAIN) == 8
+    assert back.gap_markers() == [(4, 6)] and back.places.get_last_stored_event_number(CHAIN) == 8
     await back.settled()
-    assert back.said() == [(4, 6)]
+    assert back.gap_markers() == [(4, 6)]
     await back.forwarding.close()
 
 
@@ -193,7 +193,7 @@ async def test_events_reported_as_possibly_lost_are_still_accepted_when_they_arr
     back.certify()
     back.tell(9, 8)
     await back.settled()
-    assert back.said() == [(4, 8)] and back.places.get_last_stored_event_number(CHAIN) == 3
+    assert back.gap_markers() == [(4, 8)] and back.places.get_last_stored_event_number(CHAIN) == 3
     assert {*back.origin} == {(CHAIN, 8, 8)}
     back.forwarding.handle_received_batch(make_batch(4, 5), back.links[0])
     await until(lambda: len(back.sink.ids) == 5)
@@ -223,7 +223,7 @@ async def test_node_that_missed_nothing_requests_nothing(places_of):
         back.certify(chain)
         back.tell(9, 8, chain)
     await back.settled()
-    assert (back.said(), requested_ranges(link), back.origin) == ([], [], [])
+    assert (back.gap_markers(), requested_ranges(link), back.origin) == ([], [], [])
     await back.forwarding.close()
 
 
@@ -236,7 +236,7 @@ async def test_new_stream_starts_after_its_neighbors_newest_event_without_reques
     back.tell(9, 8)
     await back.settled()
     assert (
-        back.said(),
+        back.gap_markers(),
         requested_ranges(link),
         places.get_last_stored_event_number(CHAIN),
         places.get_last_stored_event_number(OTHER),
@@ -246,7 +246,7 @@ async def test_new_stream_starts_after_its_neighbors_newest_event_without_reques
     await back.forwarding.close()
 
 
-@pytest.mark.parametrize(("ago_s", "there", "is_known", "is_told"), [
+@pytest.mark.parametrize(("ago_s", "there", "is_known", "expects_gap"), [
     (30, True, True, False),
     (700, True, True, True),  # Chains may have started and been forgotten meanwhile.
     (30, True, False, True),  # The other nodes are new too.
@@ -254,7 +254,7 @@ async def test_new_stream_starts_after_its_neighbors_newest_event_without_reques
 ])  # fmt: skip
 @pytest.mark.usefixtures("simulated_time")
 async def test_restarted_node_reports_possible_loss_only_if_whole_publishers_may_have_been_missed(
-    places_of, ago_s, there, is_known, is_told
+    places_of, ago_s, there, is_known, expects_gap
 ):
     left_at = time.time() - ago_s
     back = RestartedNode(places_of(9, ago_s=ago_s, there=there), FakeNeighbor("a", newest=8))
@@ -262,8 +262,8 @@ async def test_restarted_node_reports_possible_loss_only_if_whole_publishers_may
         back.certify()
         back.tell(9, 8)
     await back.settled()
-    assert back.said() == (["*"] if is_told else [])
-    if is_told:
+    assert back.gap_markers() == (["*"] if expects_gap else [])
+    if expects_gap:
         ((_, first, last),) = back.sink.gaps
         assert left_at - 1 <= first <= time.time() - ago_s + 1
         assert left_at + ago_s - 1 <= last <= time.time() + 1
@@ -280,7 +280,7 @@ async def test_node_with_a_damaged_checkpoint_file_refetches_all_events_and_repo
     back.certify()
     back.tell(1, 2)
     await back.settled()
-    assert len(back.sink.ids) == 2 and back.said() == ["*"]
+    assert len(back.sink.ids) == 2 and back.gap_markers() == ["*"]
     await back.forwarding.close()
 
 
@@ -292,7 +292,7 @@ async def test_loss_notices_after_a_restart_are_capped_at_100_publishers_plus_on
         back.certify(chain)
         back.tell(9, 8, chain)
     await back.settled()
-    assert len(back.sink.gaps) == 101 and back.said()[-1] == "*"
+    assert len(back.sink.gaps) == 101 and back.gap_markers()[-1] == "*"
     await back.forwarding.close()
 
 
@@ -311,7 +311,7 @@ async def test_reconnected_node_fetches_the_events_that_it_missed_while_disconne
     back.tell(2, 3, link=1)
     await until(lambda: len(back.sink.ids) == 3)
     await back.settled()
-    assert back.said() == [] and back.places.get_last_stored_event_number(CHAIN) == 3
+    assert back.gap_markers() == [] and back.places.get_last_stored_event_number(CHAIN) == 3
     await back.forwarding.close()
 
 
@@ -383,10 +383,10 @@ def test_every_missed_event_is_delivered_or_reported(tmp_path_factory, data):
         await back.settled()
         await asyncio.sleep(0)
         came = [number_of[event_id] for event_id in back.sink.ids]
-        told = {number for _, first, last in back.sink.gaps for number in range(first, last + 1)}
+        reported_missing = {number for _, first, last in back.sink.gaps for number in range(first, last + 1)}
         await back.forwarding.close()
         assert came == sorted({*came})
-        assert {*range(1, had + 1), *came} | told >= {*range(1, newest + 1 + goes_on)}
+        assert {*range(1, had + 1), *came} | reported_missing >= {*range(1, newest + 1 + goes_on)}
         assert back.places.get_last_stored_event_number(CHAIN) == max([following - 1, *came])
         if any(neighbours) or goes_on:
             assert {*came} >= {n for kept in neighbours for n in kept if n >= following}

@@ -96,17 +96,17 @@ async def test_malformed_events_in_a_signed_batch_are_reported_as_lost():
 
 async def test_capacity_callback_runs_once_the_queue_is_half_empty():
     sink = RecordingSink(may_take=asyncio.Event())
-    told = []
-    gives, _ = make_queue(sink, 4, lambda: told.append(len(gives)))
+    queue_lengths = []
+    gives, _ = make_queue(sink, 4, lambda: queue_lengths.append(len(gives)))
     for number in range(1, 5):
         assert not gives.is_full
         gives.put([make_slice(items(1), number)])
     assert gives.is_full
     await asyncio.sleep(0.02)
-    assert not told
+    assert not queue_lengths
     sink.may_take.set()
     await until(lambda: len(sink.ids) == 4)
-    assert max(told) == 2
+    assert max(queue_lengths) == 2
     await gives.close()
 
 

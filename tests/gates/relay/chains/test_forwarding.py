@@ -76,11 +76,11 @@ class InMemoryLink:
         self.peer_id = peer
         self.there = there
         self.back = None
-        self.said = []
+        self.sent_messages = []
 
     def send_control_message(self, message):
         for decoded in decode_frame(message):
-            self.said.append(decoded)
+            self.sent_messages.append(decoded)
             asyncio.get_running_loop().call_soon(self._arrive, decoded)
 
     send_batch = send_control_message
@@ -158,11 +158,11 @@ async def test_resent_batch_is_forwarded_only_if_it_is_the_newest(here):
     here.forwarding.handle_received_batch(make_batch(5), a)
     filling = make_batch(2)
     here.forwarding.handle_resent_batch(filling, a)
-    assert filling not in b.said
+    assert filling not in b.sent_messages
     here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 9)}), b)
     news = make_batch(9)
     here.forwarding.handle_resent_batch(news, a)
-    assert news not in a.said and news not in b.said and news in c.said
+    assert news not in a.sent_messages and news not in b.sent_messages and news in c.sent_messages
 
 
 async def test_new_neighbor_receives_the_cached_ranges():
@@ -171,7 +171,7 @@ async def test_new_neighbor_receives_the_cached_ranges():
     here.forwarding.handle_received_batch(make_batch(7, 2), here.links[0])
     late = FakeLink("late")
     here.forwarding.add_neighbor(late)
-    assert late.said == [
+    assert late.sent_messages == [
         CertificateMessage("a.b.c", has_published_events=True),
         CachedEventRangesMessage({CHAIN: (7, 8)}),
     ]
@@ -200,22 +200,22 @@ async def test_new_neighbor_gets_certificates_of_active_publishers_and_must_requ
     late = FakeLink("late")
     here.forwarding.add_neighbor(late)
     begun, begins = CertificateMessage("a.b.c", has_published_events=True), CertificateMessage("a.b.c")
-    assert late.said == [
+    assert late.sent_messages == [
         *(begun, CachedEventRangesMessage({b"mine....": (1, 1)})),
         *(begins, CachedEventRangesMessage({CHAIN: (1, 0)})),
         *(begun, CachedEventRangesMessage({b"busy....": (7, 7)})),
         CachedEventRangesMessage({b"ended...": (1, 0)}),
     ]
-    late.said.clear()
+    late.sent_messages.clear()
     for chain in (OTHER, CHAIN, b"ended..."):
         here.forwarding.handle_certificate_request(chain, late)
-    assert late.said == [begun, begins, CachedEventRangesMessage({CHAIN: (1, 0)})]
-    late.said.clear()
+    assert late.sent_messages == [begun, begins, CachedEventRangesMessage({CHAIN: (1, 0)})]
+    late.sent_messages.clear()
     here.forwarding.handle_certificate_request(b"busy....", late)
-    assert late.said == [begun, CachedEventRangesMessage({b"busy....": (7, 7)})]
+    assert late.sent_messages == [begun, CachedEventRangesMessage({b"busy....": (7, 7)})]
     here.forwarding.handle_certificate_request(CHAIN, stranger := FakeLink("x"))
     here.forwarding.handle_certificate_request(b"mine....", stranger)
-    assert stranger.said == [begun]
+    assert stranger.sent_messages == [begun]
     assert here.forwarding.is_certificate_expiring(
         b"ended..."
     ) and not here.forwarding.is_certificate_expiring(CHAIN)
@@ -249,8 +249,8 @@ async def test_forwarded_certificate_says_whether_its_publisher_has_already_sent
     here = ForwarderHarness()
     a, b, c = here.links
     here.certify(OTHER, has_events=True, earlier_claims={b: AnnouncedEventRange(3, 2, 3)})
-    assert (a.said, b.said) == ([], [CertificateMessage("a.b.c")])
-    assert c.said == [
+    assert (a.sent_messages, b.sent_messages) == ([], [CertificateMessage("a.b.c")])
+    assert c.sent_messages == [
         CertificateMessage("a.b.c"),
         CertificateMessage("a.b.c", has_published_events=True),
         CachedEventRangesMessage({OTHER: (3, 2)}),
@@ -281,13 +281,13 @@ async def test_certificate_of_an_idle_publisher_is_not_sent_to_new_neighbors(mon
     here = ForwarderHarness(has_events=True)
     here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (3, 5)}), here.links[0])
     here.forwarding.add_neighbor(soon := FakeLink("d"))
-    assert soon.said == [
+    assert soon.sent_messages == [
         CertificateMessage("a.b.c", has_published_events=True),
         CachedEventRangesMessage({CHAIN: (3, 2)}),
     ]
     await asyncio.sleep(0.11)
     here.forwarding.add_neighbor(late := FakeLink("e"))
-    assert late.said == [CachedEventRangesMessage({CHAIN: (3, 2)})]
+    assert late.sent_messages == [CachedEventRangesMessage({CHAIN: (3, 2)})]
     await here.forwarding.close()
 
 
@@ -312,16 +312,19 @@ async def test_publishers_start_number_is_announced_before_its_batches_are_forwa
     """A publisher's new neighbor fetches the first events while later ones flow, and its own neighbors need them too."""
     here = ForwarderHarness()
     a, b, c = here.links
-    b.said.clear()
+    b.sent_messages.clear()
     here.certify(OTHER, has_events=True)
-    assert not b.said and not c.of(CachedEventRangesMessage)
+    assert not b.sent_messages and not c.of(CachedEventRangesMessage)
     here.forwarding.handle_cached_ranges(CachedEventRangesMessage({OTHER: (1, 3)}), a)
-    told = [CertificateMessage("a.b.c", has_published_events=True), CachedEventRangesMessage({OTHER: (1, 0)})]
-    assert b.said == told
+    announcements = [
+        CertificateMessage("a.b.c", has_published_events=True),
+        CachedEventRangesMessage({OTHER: (1, 0)}),
+    ]
+    assert b.sent_messages == announcements
     first, fourth = make_batch(1, 3, chain=OTHER), make_batch(4, chain=OTHER)
     here.forwarding.handle_received_batch(fourth, a)
     here.forwarding.handle_resent_batch(first, a)
-    assert b.said == [*told, fourth]
+    assert b.sent_messages == [*announcements, fourth]
 
     there = ForwarderHarness("xyz")  # the view of one of those neighbors
     x, y, _ = there.links
@@ -340,15 +343,15 @@ async def test_first_received_batch_sets_the_announced_start_of_a_publisher_if_n
     b = here.links[1]
     fifth = make_batch(5)
     here.forwarding.handle_received_batch(fifth, here.links[0])
-    assert b.said == [
+    assert b.sent_messages == [
         CertificateMessage("a.b.c", has_published_events=True),
         CachedEventRangesMessage({CHAIN: (5, 4)}),
         fifth,
     ]
-    b.said.clear()
+    b.sent_messages.clear()
     here.certify(OTHER, has_events=True, expires=(later := time.time() + 60))
     here.certify(OTHER, expires=later, source="c")
-    assert b.said == [CertificateMessage("a.b.c")]
+    assert b.sent_messages == [CertificateMessage("a.b.c")]
     here.forwarding.handle_received_batch(make_batch(3, chain=OTHER), here.links[2])
     here.forwarding.handle_received_batch(make_batch(1, 2, chain=OTHER), here.links[0])
     await until(lambda: len(here.sink.ids) == 4)
@@ -458,8 +461,8 @@ async def test_new_neighbor_gets_cached_ranges_before_unsent_batches_and_reports
     one.forwarding.remove_neighbor("a")
     one.forwarding.publish_local_batch(make_batch(6))
     newcomer = ForwarderHarness("", has_events=True)
-    said = connect_nodes(one, newcomer).said
-    assert [type(each) for each in said if not isinstance(each, CertificateMessage)][:2] == [
+    sent_messages = connect_nodes(one, newcomer).sent_messages
+    assert [type(each) for each in sent_messages if not isinstance(each, CertificateMessage)][:2] == [
         CachedEventRangesMessage,
         SignedBatch,
     ]
@@ -558,25 +561,25 @@ async def test_resend_reply_sends_cached_batches_before_listing_unavailable_even
     there = [make_batch(3), make_batch(4), make_batch(8)]
     for each in there:
         here.forwarding.handle_received_batch(each, here.links[1])
-    a.said.clear()
+    a.sent_messages.clear()
     here.forwarding.handle_resend_request(ResendRequest(CHAIN, 1, 10), a)
-    assert a.said == [
+    assert a.sent_messages == [
         *map(ResentBatch, there),
         EventsUnavailableReply(CHAIN, 1, 2),
         EventsUnavailableReply(CHAIN, 5, 7),
         EventsUnavailableReply(CHAIN, 9, 10),
         CachedEventRangesMessage({CHAIN: (3, 8)}),
     ]
-    a.said.clear()
+    a.sent_messages.clear()
     here.forwarding.handle_resend_request(ResendRequest(CHAIN, 3, 4), a)
-    assert a.said == [ResentBatch(there[0]), ResentBatch(there[1])]
+    assert a.sent_messages == [ResentBatch(there[0]), ResentBatch(there[1])]
 
 
 async def test_oversized_resend_request_is_answered_in_part(here):
     a = here.links[0]
     for first in (1, 1_000, 1_001, 5_000):
         here.forwarding.handle_received_batch(make_batch(first), here.links[1])
-    a.said.clear()
+    a.sent_messages.clear()
     here.forwarding.handle_resend_request(ResendRequest(CHAIN, 1, 10**12), a)
     assert [each.batch.first_event_number for each in a.of(ResentBatch)] == [1, 1_000]
     assert a.of(EventsUnavailableReply) == [EventsUnavailableReply(CHAIN, 2, 999)]
@@ -586,7 +589,7 @@ async def test_non_neighbor_may_request_resends_only_of_locally_published_events
     x = FakeLink("x")
     here.forwarding.handle_received_batch(make_batch(1), here.links[0])
     here.forwarding.handle_resend_request(ResendRequest(CHAIN, 1, 1), x)
-    assert x.said == [] and here.counted.resent_refused == 1
+    assert x.sent_messages == [] and here.counted.resent_refused == 1
     own = b"87654321"
     here.certify(own, source="")
     here.forwarding.publish_local_batch(make_batch(1, chain=own))
@@ -602,7 +605,7 @@ async def test_resend_limit_is_per_node_and_survives_reconnection():
     for _ in range(20):
         here.forwarding.handle_resend_request(ResendRequest(CHAIN, 1, 100), a)
         here.forwarding.remove_neighbor("a")
-        a.said = a.of(ResentBatch)
+        a.sent_messages = a.of(ResentBatch)
         here.forwarding.add_neighbor(a)
     assert 0 < len(a.of(ResentBatch)) < 120
     assert here.counted.resent_refused >= 18
@@ -640,8 +643,13 @@ async def test_missing_event_is_requested_from_other_neighbors_if_its_announcer_
     here.forwarding.handle_received_batch(make_batch(1), b)
     here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 10**9)}), a)
     here.forwarding.handle_received_batch(make_batch(3), b)
-    await until(lambda: ResendRequest(CHAIN, 2, 2) in b.said and ResendRequest(CHAIN, 2, 2) in c.said, 5)
-    assert ResendRequest(CHAIN, 2, 2) in a.said
+    await until(
+        lambda: (
+            ResendRequest(CHAIN, 2, 2) in b.sent_messages and ResendRequest(CHAIN, 2, 2) in c.sent_messages
+        ),
+        5,
+    )
+    assert ResendRequest(CHAIN, 2, 2) in a.sent_messages
 
 
 async def test_resend_requests_to_a_disconnected_neighbor_go_to_another_neighbor_at_once(here):

@@ -39,7 +39,7 @@ class NetworkConditions:
     lies: bool  # One neighbor claims events that do not exist.
     begins: bool  # Each chain's start is set in advance.
     want_items: int
-    held_parcels: int
+    max_buffered_batches: int
 
 
 NETWORK_CONDITIONS = st.builds(
@@ -59,7 +59,7 @@ NETWORK_CONDITIONS = st.builds(
     lies=st.booleans(),
     begins=st.booleans(),
     want_items=st.sampled_from([1, 3, 1_000]),
-    held_parcels=st.sampled_from([3, 1_000]),
+    max_buffered_batches=st.sampled_from([3, 1_000]),
 )
 
 
@@ -105,11 +105,11 @@ class SequencerSimulation:
         self.weather = conditions
         self.rng = Random(conditions.seed)
         limits = EventSequencerLimits(
-            max_events_per_request=conditions.want_items, max_buffered_batches=conditions.held_parcels
+            max_events_per_request=conditions.want_items, max_buffered_batches=conditions.max_buffered_batches
         )
         self.into = EventSequencer(Random(conditions.seed), limits, p99_ms=P99_MS)
         self.now = 0.0
-        self.told = defaultdict(ChainModel)
+        self.chain_models = defaultdict(ChainModel)
         self.published = {}
         self.kept = [defaultdict(list) for _ in range(conditions.peers)]
         self.asks = 0
@@ -161,7 +161,7 @@ class SequencerSimulation:
         heapq.heappush(self._events, (at, next(self._serial), action))
 
     def _receive_batch(self, parcel):
-        model = self.told[parcel.chain_id]
+        model = self.chain_models[parcel.chain_id]
         if model.next is None or parcel.last_event_number >= model.next:
             # Events whose position has passed do not count as arrived.
             passed = 0 if model.next is None else model.next - 1
@@ -226,18 +226,18 @@ class SequencerSimulation:
     def _record_deliveries(self, deliveries):
         for each in deliveries:
             chain = each.chain_id if isinstance(each, LostEventsMarker) else each.batch.chain_id
-            self.told[chain].take(each, self.now)
+            self.chain_models[chain].take(each, self.now)
 
     def _check_invariants(self):
-        assert self.into.buffered_batch_count <= self.weather.held_parcels
-        for model in self.told.values():
+        assert self.into.buffered_batch_count <= self.weather.max_buffered_batches
+        for model in self.chain_models.values():
             if model.waits():
                 assert self.now - model.moved_at <= self.into.max_wait_for_missing_events_s + ROUNDING_S
 
 
 def check_final_state(world):
     """Check that every arrived event was delivered, and that every earlier one was delivered or reported."""
-    for chain, model in world.told.items():
+    for chain, model in world.chain_models.items():
         assert model.delivered == model.come
         assert not model.delivered & model.marked
         if model.come:
@@ -249,7 +249,7 @@ def check_final_state(world):
         assert max(model.come, default=0) <= world.published[chain]
     assert world.into.buffered_batch_count == world.into.buffered_bytes == 0
     assert world.into.next_deadline() is None
-    assert world.into.counters.lost == sum(len(model.marked) for model in world.told.values())
+    assert world.into.counters.lost == sum(len(model.marked) for model in world.chain_models.values())
 
 
 @settings(max_examples=examples(400), deadline=None)
@@ -272,7 +272,7 @@ def test_no_gap_is_given_up_if_a_neighbor_has_everything(weather, heads):
         "deaf": 0.0,
         "says_absent": True,
         "begins": True,
-        "held_parcels": 1_000,
+        "max_buffered_batches": 1_000,
         "tells_heads": 1.0 if heads else 0.0,
     }
     world = SequencerSimulation(NetworkConditions(**{**vars(weather), **calm}))
@@ -280,21 +280,22 @@ def test_no_gap_is_given_up_if_a_neighbor_has_everything(weather, heads):
     check_final_state(world)
     assert world.into.counters.markers == 0
     for chain, last in world.published.items():
-        told = world.told[chain]
-        assert told.delivered == set(range(1, max(told.come, default=0) + 1))
+        model = world.chain_models[chain]
+        assert model.delivered == set(range(1, max(model.come, default=0) + 1))
         if heads and not weather.lies:
             # Heads also reveal a lost tail.
-            assert told.delivered == set(range(1, last + 1))
+            assert model.delivered == set(range(1, last + 1))
 
 
 @settings(max_examples=examples(150), deadline=None)
 @given(NETWORK_CONDITIONS)
 def test_nothing_is_requested_without_loss(weather):
-    calm = {"loses": 0.0, "longest_s": 0.1, "tells_heads": 0.0, "held_parcels": 1_000, "begins": True}
+    calm = {"loses": 0.0, "longest_s": 0.1, "tells_heads": 0.0, "max_buffered_batches": 1_000, "begins": True}
     world = SequencerSimulation(NetworkConditions(**{**vars(weather), **calm}))
     world.run()
     check_final_state(world)
     assert (world.asks, world.into.counters.markers) == (0, 0)
     assert all(
-        told.delivered == set(range(1, world.published[chain] + 1)) for chain, told in world.told.items()
+        model.delivered == set(range(1, world.published[chain] + 1))
+        for chain, model in world.chain_models.items()
     )

@@ -50,13 +50,13 @@ def instruct(member, counter, *peers, epoch="e", **more):
 async def test_peer_becomes_a_forwarding_neighbor_once_both_ends_have_sent_join(member):
     a, b = FakeLink("a"), FakeLink("b")
     instruct(member, 1, a, "b")
-    assert a.said == [JoinStreamMessage("news", TICKET)] and "a" not in member.event_forwarder
+    assert a.sent_messages == [JoinStreamMessage("news", TICKET)] and "a" not in member.event_forwarder
     member.handle_join_message(a)
     assert "a" in member.event_forwarder
     member.handle_join_message(b)
-    assert b.said == [JoinStreamMessage("news", TICKET)] and "b" in member.event_forwarder
+    assert b.sent_messages == [JoinStreamMessage("news", TICKET)] and "b" in member.event_forwarder
     instruct(member, 1, a, b)
-    assert len(a.said) == len(b.said) == 1
+    assert len(a.sent_messages) == len(b.sent_messages) == 1
     assert member.build_status_report().neighbours == {"a": 7.0, "b": 7.0}
     assert member.changed == ["news", "news"]
 
@@ -121,10 +121,10 @@ async def test_old_neighbor_is_dropped_only_when_its_replacement_has_joined(memb
     instruct(member, 1, a, b)
     instruct(member, 2, b, c)
     assert set(member.event_forwarder.neighbor_links) == {"a", "b"}
-    assert LeaveStreamMessage("news") not in a.said
+    assert LeaveStreamMessage("news") not in a.sent_messages
     member.handle_join_message(c)
     assert set(member.event_forwarder.neighbor_links) == {"b", "c"}
-    assert a.said[-1] == LeaveStreamMessage("news")
+    assert a.sent_messages[-1] == LeaveStreamMessage("news")
 
 
 async def test_old_neighbor_is_dropped_if_its_replacement_fails_or_times_out(member, monkeypatch):
@@ -168,7 +168,7 @@ async def test_joining_peer_that_the_tracker_never_assigns_gets_a_leave_message_
 
     def sent_away():
         member.reconcile_neighbors()
-        return x.said == [LeaveStreamMessage("news")]
+        return x.sent_messages == [LeaveStreamMessage("news")]
 
     await until(sent_away)
     assert not member.is_peer_authorized(x) and not member.needs_link_to("x")
@@ -203,9 +203,9 @@ async def test_join_message_is_resent_to_a_departed_peer_only_after_new_tracker_
     instruct(member, 1, a)
     member.remove_link(a)
     assert "a" not in member.event_forwarder
-    assert len(a.said) == 1
+    assert len(a.sent_messages) == 1
     instruct(member, 2, a)
-    assert a.said == [JoinStreamMessage("news", TICKET)] * 2
+    assert a.sent_messages == [JoinStreamMessage("news", TICKET)] * 2
     member.handle_join_message(a)
     assert "a" in member.event_forwarder
 
@@ -232,7 +232,7 @@ async def test_leaving_the_stream_sends_leave_to_all_peers(member):
     member.handle_join_message(x)
     instruct(member, 1, a)
     member.leave_stream()
-    assert a.said[-1] == x.said[-1] == LeaveStreamMessage("news")
+    assert a.sent_messages[-1] == x.sent_messages[-1] == LeaveStreamMessage("news")
     assert not member.event_forwarder.neighbor_links and not member.assigned_neighbors
     member.handle_join_message(a)
     assert "a" not in member.event_forwarder

@@ -51,14 +51,14 @@ class RecordingNode:
     """A stand-in for the node that records the instructions that it receives."""
 
     def __init__(self):
-        self.told: list[tuple[str, str, StreamInstructions]] = []
+        self.received_instructions: list[tuple[str, str, StreamInstructions]] = []
         self.tracked: TrackerSessions
 
     def build_status_report(self, streams):
         return make_status("a", "i", streams)
 
     def apply_stream_instructions(self, stream, epoch, instructions, _status):
-        self.told.append((stream, epoch, instructions))
+        self.received_instructions.append((stream, epoch, instructions))
 
 
 def make_sessions(*trackers, **settings):
@@ -135,11 +135,11 @@ async def test_stream_moves_to_the_tracker_that_the_registry_names(monkeypatch):
             return [other] if stream == "special" else []
 
         monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
-        talk, _, told = make_sessions(home)
+        talk, _, node = make_sessions(home)
         talk.start()
         talk.join("special")
         talk.join("plain")
-        await until(lambda: {stream for stream, _, _ in told.told} == {"special", "plain"})
+        await until(lambda: {stream for stream, _, _ in node.received_instructions} == {"special", "plain"})
         async with httpx.AsyncClient() as http:
             for _ in range(100):
                 at_home = (await http.get(f"{home}/topology/special")).status_code
@@ -278,11 +278,11 @@ async def test_tracker_with_two_urls_gets_only_one_session(monkeypatch):
             return [f"{alias}/"]
 
         monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
-        talk, counted, told = make_sessions(url)
+        talk, counted, node = make_sessions(url)
         talk.start()
         talk.join(STREAM)
         await until(lambda: alias in talk._clients_by_url)
-        await until(lambda: len(told.told) > 3)
+        await until(lambda: len(node.received_instructions) > 3)
         await wait_for_members(url, ["a"])
         assert talk._tracker_url_by_stream == {STREAM: url}
         assert not talk._clients_by_url[alias].is_running
@@ -322,32 +322,32 @@ async def test_node_registers_at_the_new_url_of_a_tracker_that_moved_with_its_si
 
 
 async def test_failure_in_one_stream_does_not_block_instructions_for_others(caplog):
-    talk, _, told = make_sessions("http://a")
-    fine = told.apply_stream_instructions
+    talk, _, node = make_sessions("http://a")
+    fine = node.apply_stream_instructions
 
     def fails(stream, *more):
         if stream == "one":
             raise KeyError("a bug")
         fine(stream, *more)
 
-    told.apply_stream_instructions = fails
+    node.apply_stream_instructions = fails
     talk._tracker_url_by_stream |= dict.fromkeys(("one", "two"), "http://a")
     streams = {"one": StreamInstructions(1), "two": StreamInstructions(2)}
     talk.apply_tracker_instructions("http://a", TrackerInstructions("e", 3.0, streams), None)
-    assert [stream for stream, _, _ in told.told] == ["two"]
+    assert [stream for stream, _, _ in node.received_instructions] == ["two"]
     assert "a bug" in caplog.text
     await talk.close()
 
 
 async def test_node_keeps_reporting_to_its_tracker_after_an_unexpected_error(caplog):
     async with tracker() as url:
-        talk, _, told = make_sessions(url)
-        fine, told.build_status_report = told.build_status_report, lambda _: {}["a bug"]
+        talk, _, node = make_sessions(url)
+        fine, node.build_status_report = node.build_status_report, lambda _: {}["a bug"]
         talk.start()
         talk.join(STREAM)
         await until(lambda: "a bug" in talk.get_last_error(STREAM)[0])
-        told.build_status_report = fine
-        await until(lambda: bool(told.told))
+        node.build_status_report = fine
+        await until(lambda: bool(node.received_instructions))
         assert "KeyError" in caplog.text
         await talk.close()
 
@@ -381,11 +381,11 @@ async def test_oversized_or_endless_response_counts_as_a_failure(answer, monkeyp
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    talk, _, told = make_sessions(url)
+    talk, _, node = make_sessions(url)
     talk.start()
     talk.join(STREAM)
     await until(lambda: talk.health()["tracker_trouble"], 5)
-    assert not told.told
+    assert not node.received_instructions
     await talk.close()
     server.close()
     await asyncio.gather(*serving)
@@ -393,10 +393,10 @@ async def test_oversized_or_endless_response_counts_as_a_failure(answer, monkeyp
 
 async def test_closing_deregisters_the_node_at_once():
     async with tracker() as url:
-        talk, _, told = make_sessions(url)
+        talk, _, node = make_sessions(url)
         talk.start()
         talk.join(STREAM)
-        await until(lambda: told.told)
+        await until(lambda: node.received_instructions)
         await wait_for_members(url, ["a"])
         await talk.close()
         await wait_for_members(url, [], 2)
@@ -404,25 +404,25 @@ async def test_closing_deregisters_the_node_at_once():
 
 async def test_leaving_a_stream_is_reported_at_once():
     async with tracker() as url:
-        talk, _, told = make_sessions(url)
+        talk, _, node = make_sessions(url)
         talk.start()
         talk.join(STREAM)
-        await until(lambda: told.told)
+        await until(lambda: node.received_instructions)
         talk.leave_stream(STREAM)
         await wait_for_members(url, [], 2)
         await talk.close()
 
 
 async def test_instructions_from_another_tracker_or_an_earlier_tracker_run_are_ignored():
-    talk, counted, told = make_sessions("http://a", "http://b")
+    talk, counted, node = make_sessions("http://a", "http://b")
     talk._tracker_url_by_stream[STREAM] = "http://a"
     one = {STREAM: StreamInstructions(1)}
     talk.apply_tracker_instructions("http://a", TrackerInstructions("e1", 3.0, one), None)
     talk.apply_tracker_instructions("http://b", TrackerInstructions("e2", 3.0, one), None)
-    assert (len(told.told), counted.instructions_ignored) == (1, 1)
+    assert (len(node.received_instructions), counted.instructions_ignored) == (1, 1)
     talk.apply_tracker_instructions("http://a", TrackerInstructions("e3", 3.0, one), None)
     talk.apply_tracker_instructions("http://a", TrackerInstructions("e1", 3.0, one), None)
-    assert (len(told.told), counted.instructions_ignored) == (2, 2)
+    assert (len(node.received_instructions), counted.instructions_ignored) == (2, 2)
     await talk.close()
 
 
@@ -488,12 +488,12 @@ async def test_invalid_tracker_response_is_reported_in_health():
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    talk, _, told = make_sessions(url)
+    talk, _, node = make_sessions(url)
     talk.start()
     talk.join(STREAM)
     await until(lambda: talk.health()["tracker_trouble"])
     assert "expected" in talk.get_last_error(STREAM)[0]
-    assert not told.told
+    assert not node.received_instructions
     with pytest.raises(ProtocolError):
         await talk._clients_by_url[url].fetch_tracker_urls_for_stream(STREAM)
     await talk.close()
@@ -503,13 +503,13 @@ async def test_invalid_tracker_response_is_reported_in_health():
 
 async def test_node_id_in_use_is_reported_as_a_temporary_error():
     async with tracker() as url, LocalOverlay(url) as overlay:
-        node = await overlay.add("n00")
-        await until(lambda: node.counters.instructions)
-        talk, _, told = make_sessions(url)
-        told.build_status_report = lambda streams: make_status("n00", "other", streams)
+        first_node = await overlay.add("n00")
+        await until(lambda: first_node.counters.instructions)
+        talk, _, node = make_sessions(url)
+        node.build_status_report = lambda streams: make_status("n00", "other", streams)
         talk.start()
         talk.join(STREAM)
         await until(lambda: "409" in talk.get_last_error(STREAM)[0])
         assert not talk.get_last_error(STREAM)[1]  # The ID may become free soon.
-        assert not told.told
+        assert not node.received_instructions
         await talk.close()

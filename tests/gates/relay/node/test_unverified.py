@@ -26,14 +26,14 @@ class FakeLink:
 
 
 async def test_queued_messages_are_replayed_in_order_after_one_key_refresh():
-    told, asked, may_learn = [], [], asyncio.Event()
+    delivered, asked, may_learn = [], [], asyncio.Event()
 
     async def learn():
         asked.append(1)
         await may_learn.wait()
 
     unproven, a, b = (
-        UnverifiedMessageQueue(learn, lambda link, message: told.append((link, message))),
+        UnverifiedMessageQueue(learn, lambda link, message: delivered.append((link, message))),
         FakeLink(),
         FakeLink(),
     )
@@ -41,25 +41,29 @@ async def test_queued_messages_are_replayed_in_order_after_one_key_refresh():
     for link, message in some:
         unproven.put(link, message)
     await until(lambda: bool(asked))
-    assert (unproven.has_messages_from(a), unproven.has_messages_from(FakeLink()), told) == (True, False, [])
+    assert (unproven.has_messages_from(a), unproven.has_messages_from(FakeLink()), delivered) == (
+        True,
+        False,
+        [],
+    )
     may_learn.set()
-    await until(lambda: told == some)
+    await until(lambda: delivered == some)
     assert len(unproven) == 0
     unproven.put(b, LeaveStreamMessage("four"))
-    await until(lambda: len(told) == 4)
+    await until(lambda: len(delivered) == 4)
     assert len(asked) == 2
 
 
 async def test_messages_are_replayed_even_if_the_key_refresh_fails(caplog):
-    told = []
+    delivered = []
 
     async def learn():
         raise ValueError("a bug")
 
-    unproven = UnverifiedMessageQueue(learn, lambda _, message: told.append(message))
+    unproven = UnverifiedMessageQueue(learn, lambda _, message: delivered.append(message))
     for name in ("one", "two"):
         unproven.put(FakeLink(), LeaveStreamMessage(name))
-        await until(lambda name=name: told[-1:] == [LeaveStreamMessage(name)])
+        await until(lambda name=name: delivered[-1:] == [LeaveStreamMessage(name)])
     assert "a bug" in caplog.text
 
 

@@ -59,9 +59,9 @@ def test_link_failure_reported_by_only_one_end_takes_longer_to_block_the_node_pa
 def test_peers_that_one_node_can_block_by_reporting_link_failures_are_rate_limited():
     found = make_detector()
     peers = ["b", "c", "d", "e"]
-    said = dict.fromkeys(peers)
-    assert found.block_peers_with_failed_links("a", peers, said, 0.0) == []
-    assert found.block_peers_with_failed_links("a", peers, said, AFTER_S) == ["b", "c", "d"]
+    reported_links = dict.fromkeys(peers)
+    assert found.block_peers_with_failed_links("a", peers, reported_links, 0.0) == []
+    assert found.block_peers_with_failed_links("a", peers, reported_links, AFTER_S) == ["b", "c", "d"]
     assert found.block_peers_with_failed_links("a", ["e", "f"], {"e": None, "f": None}, AFTER_S + 29.0) == []
     assert found.block_peers_with_failed_links("a", ["e", "f"], {"e": None, "f": None}, AFTER_S + 30.0) == [
         "e"

@@ -50,16 +50,16 @@ def test_both_ends_get_the_same_ticket_signed_once():
     token = issuer.get_link_ticket("a", "b")
     assert issuer.get_link_ticket("b", "a") == token
     assert issuer._counters.signed == 1
-    said = keys.verify_link_ticket(token, clock.now)
-    assert (said.stream_name, said.node_id_pair) == ("S", {"a", "b"})
-    assert said.expires_at == clock.now + LIFE_S
+    verified_ticket = keys.verify_link_ticket(token, clock.now)
+    assert (verified_ticket.stream_name, verified_ticket.node_id_pair) == ("S", {"a", "b"})
+    assert verified_ticket.expires_at == clock.now + LIFE_S
 
 
 def test_ticket_is_always_valid_for_at_least_half_its_lifetime():
     issuer, clock, keys = make_issuer()
     for _ in range(50):
-        said = keys.verify_link_ticket(issuer.get_link_ticket("a", "b"), clock.now)
-        assert LIFE_S / 2 <= said.expires_at - clock.now <= LIFE_S
+        verified_ticket = keys.verify_link_ticket(issuer.get_link_ticket("a", "b"), clock.now)
+        assert LIFE_S / 2 <= verified_ticket.expires_at - clock.now <= LIFE_S
         clock.now += 17.0
     assert issuer._counters.signed == 1 + 50 * 17 // 151
 

@@ -95,7 +95,7 @@ def test_join_or_leave_in_a_large_overlay_changes_few_nodes(choice):
     tracker = build_overlay(world, choice=choice)
 
     topology, rng = tracker.topology, random.Random(2)
-    told = Counter()
+    change_size_counts = Counter()
     for number in range(500):
         gone = rng.choice(world.nodes)
         peers = topology.get_neighbors(gone)
@@ -104,9 +104,9 @@ def test_join_or_leave_in_a_large_overlay_changes_few_nodes(choice):
         changed = tracker.leave(gone)
         assert changed == 4 or not has_perfect_matching(sorted(peers), linked)
         assert changed <= 8
-        told[changed] += 1
+        change_size_counts[changed] += 1
         assert tracker.join(f"new-{number}") == 5
-    assert told[4] >= 480
+    assert change_size_counts[4] >= 480
     check_invariants(topology)
 
 

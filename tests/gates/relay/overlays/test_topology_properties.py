@@ -32,13 +32,13 @@ class TopologyMachine(RuleBasedStateMachine):
         self.topology = OverlayTopology(
             delay_by_region, degree=degree, choice=choice, seed=seed, sample_size=4
         )
-        self.told = {}
+        self.assigned_neighbors = {}
         self.refused = set()
         self.is_adopting = False
 
     def tell(self, changed):
         for node in changed:
-            self.told[node] = self.topology.get_neighbors(node)
+            self.assigned_neighbors[node] = self.topology.get_neighbors(node)
 
     @rule(node=names)
     def join(self, node):
@@ -51,19 +51,21 @@ class TopologyMachine(RuleBasedStateMachine):
 
     @rule(node=names)
     def leave(self, node):
-        self.told.pop(node, None)
+        self.assigned_neighbors.pop(node, None)
         self.refused = {pair for pair in self.refused if node not in pair}
         peers = self.topology.get_neighbors(node)
         changed = self.topology.remove_node(node)
         if not self.refused and not self.is_adopting:
-            assert peers <= changed | {p for p in peers if self.topology.get_neighbors(p) == self.told[p]}
+            assert peers <= changed | {
+                p for p in peers if self.topology.get_neighbors(p) == self.assigned_neighbors[p]
+            }
         self.tell(changed)
         self.settle()
 
     @rule(node=names, reported=st.lists(names, max_size=9))
     def adopt(self, node, reported):
         self.topology.add_node_with_reported_links(node, reported)
-        self.told[node] = frozenset(reported)
+        self.assigned_neighbors[node] = frozenset(reported)
         self.is_adopting = True
         assert all(len(self.topology.get_neighbors(peer)) <= self.degree for peer in self.topology)
         assert all(peer not in self.topology.get_neighbors(peer) for peer in self.topology)
@@ -111,7 +113,7 @@ class TopologyMachine(RuleBasedStateMachine):
         assert all(len(topology.get_neighbors(node)) <= degree for node in topology)
         if self.is_adopting:
             return
-        assert self.told == {node: topology.get_neighbors(node) for node in topology}
+        assert self.assigned_neighbors == {node: topology.get_neighbors(node) for node in topology}
         if not self.refused:
             free = sum(min(degree, count - 1) - len(topology.get_neighbors(node)) for node in topology)
             assert free == (0 if count <= degree else count * degree % 2)

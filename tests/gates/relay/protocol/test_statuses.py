@@ -97,11 +97,11 @@ def test_instructions_round_trip_on_one_line(sent):
 
 
 def test_repr_of_instructions_hides_tickets_and_certificates():
-    said = TrackerInstructions(
+    instructions = TrackerInstructions(
         "e", 3.0, {"S": StreamInstructions(1, (NeighborContact("n", "ws://h", "tkt"),), "crt")}
     )
-    assert "tkt" not in repr(said)
-    assert "crt" not in repr(said)
+    assert "tkt" not in repr(instructions)
+    assert "crt" not in repr(instructions)
 
 
 def test_neighbor_contact_round_trips_through_json_and_rejects_a_non_websocket_url():
@@ -126,7 +126,7 @@ def status_with_field(path, value):
 
 
 @pytest.mark.parametrize(
-    ("path", "value", "said"),
+    ("path", "value", "expected_error"),
     [
         (["instance"], ..., "instance: is required"),
         (["instance"], "", "instance: expected"),
@@ -182,13 +182,13 @@ def status_with_field(path, value):
         (["streams", "S", "neighbours", "m"], 10**400, "streams.S.neighbours.m: input should be"),
     ],
 )
-def test_invalid_status_error_names_the_field(path, value, said):
-    with pytest.raises(MalformedRequest, match="^" + re.escape(said)):
+def test_invalid_status_error_names_the_field(path, value, expected_error):
+    with pytest.raises(MalformedRequest, match="^" + re.escape(expected_error)):
         NodeStatus.parse("n", status_with_field(path, value), LIMITS)
 
 
 @pytest.mark.parametrize(
-    ("body", "said"),
+    ("body", "expected_error"),
     [
         (b"", "the body is not JSON"),
         (b"\xff", "the body is not JSON"),
@@ -198,8 +198,8 @@ def test_invalid_status_error_names_the_field(path, value, said):
         (b"[" + b"[]," * 60_000 + b"1]", "the JSON has more than"),
     ],
 )
-def test_body_that_is_not_a_small_json_object_is_refused(body, said):
-    with pytest.raises(MalformedRequest, match="^" + re.escape(said)):
+def test_body_that_is_not_a_small_json_object_is_refused(body, expected_error):
+    with pytest.raises(MalformedRequest, match="^" + re.escape(expected_error)):
         NodeStatus.parse("n", body, LIMITS)
 
 
@@ -276,17 +276,17 @@ def error_message(read, body, error):
 @given(st.sampled_from(FIELD_PATHS), json_values)
 def test_any_json_in_any_field_gives_a_status_or_an_encodable_error(path, value):
     body = status_with_field(path, value)
-    said = error_message(lambda body: NodeStatus.parse("n", body, LIMITS), body, MalformedRequest)
-    if said is None:
+    message = error_message(lambda body: NodeStatus.parse("n", body, LIMITS), body, MalformedRequest)
+    if message is None:
         status = NodeStatus.parse("n", body, LIMITS)
         assert NodeStatus.parse("n", status.encode(), LIMITS) == status
     else:
-        assert said.encode()
-        assert len(said) < 500
+        assert message.encode()
+        assert len(message) < 500
 
 
 @given(json_values)
 def test_any_json_as_stream_instructions_is_parsed_or_raises_protocol_error(value):
     body = json.dumps({"epoch": "e", "heartbeat_s": 3, "streams": {"S": value}})
-    said = error_message(lambda body: TrackerInstructions.parse(body, LIMITS), body, ProtocolError)
-    assert said is None or said.startswith("streams.S")
+    message = error_message(lambda body: TrackerInstructions.parse(body, LIMITS), body, ProtocolError)
+    assert message is None or message.startswith("streams.S")

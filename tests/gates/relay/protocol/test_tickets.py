@@ -182,11 +182,11 @@ def test_cached_ticket_expires_after_the_allowed_clock_skew():
 def test_token_cache_evicts_the_least_recently_used(monkeypatch):
     keys = trusted_keys(remembered=2)
     first, second, third = (make_ticket(expires=NOW + life) for life in (10, 20, 30))
-    said = keys.verify_link_ticket(first, NOW)
+    verified_ticket = keys.verify_link_ticket(first, NOW)
     keys.verify_link_ticket(second, NOW)
-    assert keys.verify_link_ticket(first, NOW) is said
+    assert keys.verify_link_ticket(first, NOW) is verified_ticket
     keys.verify_link_ticket(third, NOW)  # evicts the second
-    assert keys.verify_link_ticket(first, NOW) is said
+    assert keys.verify_link_ticket(first, NOW) is verified_ticket
     found = keys.verify_link_ticket(second, NOW)
     assert keys.verify_link_ticket(second, NOW) is found
 

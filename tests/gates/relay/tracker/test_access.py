@@ -166,14 +166,14 @@ async def test_expired_token_loses_all_rights(world, access):
 
 async def test_changed_permissions_apply_at_once_and_notify_listeners(world, access):
     relay = await authenticate_client(world, access, "relay")
-    told = []
+    publisher_ids = []
     end = access.add_permission_change_listener(
-        lambda: told.append(access.get_publisher_client_id("news", relay))
+        lambda: publisher_ids.append(access.get_publisher_client_id("news", relay))
     )
     world.write(PERMISSIONS.replace('publish = ["news"]', "publish = []"))
     assert world.guarded.reload_permissions()
 
-    assert told == [None]
+    assert publisher_ids == [None]
     end()
 
 

@@ -132,17 +132,22 @@ async def test_node_status_put_returns_its_neighbors_and_tickets_with_cache_cont
         answer = await tracker.put(make_node_status("n0", number=2))
         assert answer.headers["content-type"].startswith("application/json")
         assert answer.headers["cache-control"] == "no-store"
-        said = TrackerInstructions.parse(answer.content, TrackerMessageLimits())
-        assert said.heartbeat_s == SETTINGS.heartbeat_s
-        assert {neighbour.node for neighbour in said.streams["S"].neighbours} == {"n1", "n2", "n3", "n4"}
+        instructions = TrackerInstructions.parse(answer.content, TrackerMessageLimits())
+        assert instructions.heartbeat_s == SETTINGS.heartbeat_s
+        assert {neighbour.node for neighbour in instructions.streams["S"].neighbours} == {
+            "n1",
+            "n2",
+            "n3",
+            "n4",
+        }
         keys = TrustedTrackerKeys()
         keys.add_tracker_keys((await tracker.get("/keys")).content, "http://t")
-        ticket = keys.verify_link_ticket(said.streams["S"].neighbours[0].ticket, time.time())
+        ticket = keys.verify_link_ticket(instructions.streams["S"].neighbours[0].ticket, time.time())
         assert "n0" in ticket.node_id_pair
 
 
 @pytest.mark.parametrize(
-    ("node", "body", "said"),
+    ("node", "body", "expected_error"),
     [
         ("n", b"", "the body is not JSON"),
         ("n", b"{", "the body is not JSON"),
@@ -151,10 +156,10 @@ async def test_node_status_put_returns_its_neighbors_and_tickets_with_cache_cont
         ("a b", b"{}", "node ID"),
     ],
 )
-async def test_invalid_status_is_refused_with_400_and_registers_nothing(node, body, said):
+async def test_invalid_status_is_refused_with_400_and_registers_nothing(node, body, expected_error):
     async with running_harness() as tracker:
         answer = await tracker.http.put(f"/nodes/{node}", content=body)
-        assert said in assert_error(answer, 400, "bad_request")
+        assert expected_error in assert_error(answer, 400, "bad_request")
         assert tracker.tracking.collect_metrics()["nodes"] == 0
 
 
@@ -274,10 +279,10 @@ async def test_tracker_neither_refuses_nor_admits_nodes_until_it_has_read_the_re
         for _ in range(20):
             tracker.clock.now += 0.5
             tracker.tracking.run_periodic_work(tracker.clock.now)
-            said = (await tracker.put(status)).json()["streams"]
-        assert "registry" in said["other"]["refused"]
-        assert said["news"]["refused"] == ""
-        assert said["news"]["certificate"]
+            instructions_by_stream = (await tracker.put(status)).json()["streams"]
+        assert "registry" in instructions_by_stream["other"]["refused"]
+        assert instructions_by_stream["news"]["refused"] == ""
+        assert instructions_by_stream["news"]["certificate"]
 
 
 async def test_second_process_with_the_same_node_id_gets_409():
@@ -582,13 +587,15 @@ async def test_clients_see_only_the_streams_that_they_may_consume():
 
 async def test_client_without_publish_rights_gets_no_certificate():
     async with running_harness(NameAuthority()) as tracker:
-        said = (
+        document = (
             await tracker.put(make_node_status("a", streams=publisher_statuses("a", "S", "T")), "bob")
         ).json()["streams"]
-        assert said["S"]["certificate"] == ""
-        assert "may not follow" in said["T"]["refused"]
-        said = (await tracker.put(make_node_status("b", streams=publisher_statuses("b", "S")), "ann")).json()
-        assert said["streams"]["S"]["certificate"]
+        assert document["S"]["certificate"] == ""
+        assert "may not follow" in document["T"]["refused"]
+        document = (
+            await tracker.put(make_node_status("b", streams=publisher_statuses("b", "S")), "ann")
+        ).json()
+        assert document["streams"]["S"]["certificate"]
 
 
 async def test_revoked_right_removes_the_node_from_the_overlay_at_once():
@@ -640,18 +647,18 @@ async def test_publisher_lookups_do_not_use_up_a_nodes_status_rate_limit():
 
 async def test_status_body_counts_against_the_memory_and_client_quotas():
     async with running_harness() as tracker:
-        held, received = [], []
+        reserved_sizes, received = [], []
         app = tracker.tracker.app
 
         async def holding(scope, receive, send):
-            scope["extensions"] = {"triplewire.hold": held.append}
+            scope["extensions"] = {"triplewire.hold": reserved_sizes.append}
             await app(scope, receive, send)
 
         tracker.quotas.count_received_bytes = lambda *what: received.append(what)
         status = make_node_status("a").encode()
         async with httpx.AsyncClient(transport=httpx.ASGITransport(holding), base_url="http://t") as http:
             assert (await http.put("/nodes/a", content=status)).status_code == 200
-        assert sum(held) == len(status)
+        assert sum(reserved_sizes) == len(status)
         assert received == [("", "127.0.0.1", len(status))]
 
 

@@ -97,13 +97,13 @@ async def test_node_is_removed_soon_after_its_sse_connection_to_the_tracker_clos
             await anext(events)
             answer = await http.put("/nodes/b", content=make_node_status("b", "another").encode())
             assert answer.json()["error"] == "node_in_use"
-        told = await put_when_id_is_free(http, make_node_status("b", "another"))
-        assert [neighbour.node for neighbour in told.streams["S"].neighbours] == ["a"]
+        instructions = await put_when_id_is_free(http, make_node_status("b", "another"))
+        assert [neighbour.node for neighbour in instructions.streams["S"].neighbours] == ["a"]
         async with client(tracker.http) as other, instruction_events(other, "b", "another") as events:
             await anext(events)
         async with asyncio.timeout(30), instruction_events(http, "a") as events:
-            async for told in events:  # The tracker notices that "b" is gone, and notifies "a".
-                if not told.streams["S"].neighbours:
+            async for instructions in events:  # The tracker notices that "b" is gone, and notifies "a".
+                if not instructions.streams["S"].neighbours:
                     break
 
 

@@ -69,9 +69,9 @@ def test_tracker_web_page_health_and_public_keys_are_served_without_a_token(site
     assert answer.status_code == 200
     if path == "/health":
         assert answer.json() == {"status": "ok"}
-        told = site.ask("GET", path, "admin").json()
-        assert told["registry"]["streams"] == 3
-        assert told["registry"]["problems"] == []
+        document = site.ask("GET", path, "admin").json()
+        assert document["registry"]["streams"] == 3
+        assert document["registry"]["problems"] == []
 
 
 def test_missing_scope_gives_403(site):
@@ -125,9 +125,9 @@ def test_clients_see_only_their_streams_and_admins_see_all(site):
 
 
 def test_stream_route_lists_the_registered_trackers_in_order(site):
-    told = site.ask("GET", "/streams/news", "reader").json()
+    document = site.ask("GET", "/streams/news", "reader").json()
 
-    assert told == {
+    assert document == {
         "stream": "news",
         "registered": True,
         "title": "News",

@@ -105,10 +105,12 @@ async def test_example_registry_parses_without_problems(fresh_broker):
 
 async def test_registry_changes_apply_at_once_and_notify_listeners(fresh_broker):
     registry = make_registry(fresh_broker.http, unregistered="refuse")
-    told = []
+    observed_permissions = []
     async with registry.keep_subscribed():
         assert registry.is_loaded
-        end = registry.add_change_listener(lambda: told.append(registry.may_publish("s", "a")))
+        end = registry.add_change_listener(
+            lambda: observed_permissions.append(registry.may_publish("s", "a"))
+        )
         assert not registry.allows_stream("s")
         assert not registry.may_publish("s", "a")
         await run_update(fresh_broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a', 'b')} }} }}")
@@ -118,11 +120,11 @@ async def test_registry_changes_apply_at_once_and_notify_listeners(fresh_broker)
         await run_update(fresh_broker, f"DELETE DATA {{ GRAPH <{GRAPH}> {{ <urn:s:s> tw:mayPublish 'a' }} }}")
         await until(lambda: not registry.may_publish("s", "a"))
         assert registry.may_publish("s", "b")
-        assert told == [True, False]
+        assert observed_permissions == [True, False]
         end()
         await run_update(fresh_broker, f"DROP GRAPH <{GRAPH}>")
         await until(lambda: not registry.allows_stream("s"))
-        assert told == [True, False]
+        assert observed_permissions == [True, False]
 
 
 async def test_replacing_a_streams_tracker_list_notifies_listeners_only_of_the_complete_new_list(

@@ -98,7 +98,7 @@ def test_link_tickets_are_renewed_without_changing_neighbors_or_the_instruction_
 def test_join_notifies_at_most_five_other_nodes():
     """The number does not grow with the size of the overlay."""
     world = TrackerSimulation()
-    told = Counter()
+    change_size_counts = Counter()
     for number in range(512):
         node = SimulatedNode(f"n{number}", f"r{number % 16}", links={"S": set()})
         world.tracking.handle_node_status(node.build_status_report(), UNRESTRICTED_ACCESS, world.now)
@@ -107,8 +107,8 @@ def test_join_notifies_at_most_five_other_nodes():
         due = world.tracking.pop_nodes_due_for_instructions(world.now + world.config.debounce_s)
         for name in due:
             world.tracking.get_instructions_for_node(name)
-        told[1 + len(due)] += 1
-    assert max(told) <= 6
+        change_size_counts[1 + len(due)] += 1
+    assert max(change_size_counts) <= 6
     topology = world.tracking.describe_topology("S")["nodes"]
     assert {len(node["neighbours"]) for node in topology.values()} == {DEGREE}
 
@@ -118,12 +118,12 @@ def test_leaving_node_causes_notifications_to_at_most_six_nodes_including_its_ne
     neighbours = world.nodes["n010"].links["S"]
     world.die("n010")
     world.tracking.remove_node("n010", world.now)
-    told = set()
+    notified_nodes = set()
     for _ in range(30):
-        told.update(world.step())
-    assert told
-    assert len(told) <= DEGREE + 2
-    assert neighbours <= told
+        notified_nodes.update(world.step())
+    assert notified_nodes
+    assert len(notified_nodes) <= DEGREE + 2
+    assert neighbours <= notified_nodes
     assert set(world.degrees().values()) == {DEGREE}
 
 
@@ -135,8 +135,8 @@ def test_notifications_are_debounced_up_to_a_maximum_delay():
         world.join(f"m{number}")
         world.now += 0.01
     assert world.tracking.pop_nodes_due_for_instructions(world.now) == []
-    told = world.tracking.pop_nodes_due_for_instructions(world.now + world.config.debounce_s)
-    assert len(told) == len(set(told)) > 0
+    notified_nodes = world.tracking.pop_nodes_due_for_instructions(world.now + world.config.debounce_s)
+    assert len(notified_nodes) == len(set(notified_nodes)) > 0
     world.settle()
     for number in range(10, 60):  # Nodes keep joining.
         world.join(f"m{number}")
@@ -483,10 +483,10 @@ def test_existing_nodes_keep_their_neighbors_while_the_tracker_waits_for_returni
     world.die(gone)
     world.step(0.2)
     for name in before.keys() & world.nodes.keys():
-        told = stream_instructions(world, name)
-        assert world.nodes[name].links["S"] == {one.node for one in told.neighbours}
+        instructions = stream_instructions(world, name)
+        assert world.nodes[name].links["S"] == {one.node for one in instructions.neighbours}
         assert gone not in world.nodes[name].links["S"]
-        assert (told.counter > before[name].counter) == (name in bereaved)
+        assert (instructions.counter > before[name].counter) == (name in bereaved)
     world.run(14.0)
     world.settle()
     assert not world.tracking.collect_metrics()["collecting"]
@@ -644,10 +644,10 @@ def test_link_failures_reported_with_a_wrong_instruction_number_or_epoch_are_ign
     world = make_overlay(10, unlinked_s=1.0)
     name = "n003"
     epoch, counter = world.nodes[name].taken["S"]
-    for said in ((epoch, counter - 1), ("another", counter), (epoch, counter + 1)):
+    for version in ((epoch, counter - 1), ("another", counter), (epoch, counter + 1)):
         for _ in range(5):
             nothing = dict.fromkeys(world.nodes[name].links["S"])
-            status = make_node_status(name, "1", "r3", streams={"S": NodeStreamStatus(*said, nothing)})
+            status = make_node_status(name, "1", "r3", streams={"S": NodeStreamStatus(*version, nothing)})
             answered = world.tracking.handle_node_status(status, UNRESTRICTED_ACCESS, world.now)
             assert answered.streams["S"].counter == counter
             world.now += 0.5
@@ -713,8 +713,8 @@ def test_publisher_gets_a_certificate_that_is_renewed_at_half_its_lifetime():
     world = TrackerSimulation(judge=OnlyAnnPolicy())
     status, who = publisher_status("a")
     certificate = world.tracking.handle_node_status(status, who, world.now).streams["S"].certificate
-    said = trusted_keys(world).certificate(certificate, WALL_CLOCK_START + world.now)
-    assert (said.publisher_client_id, said.node, said.chain_id, said.link_url) == (
+    verified = trusted_keys(world).certificate(certificate, WALL_CLOCK_START + world.now)
+    assert (verified.publisher_client_id, verified.node, verified.chain_id, verified.link_url) == (
         "ann",
         "a",
         derive_chain_id("S", "a", decode_base64url(KEY)),
@@ -742,11 +742,11 @@ def test_revoked_rights_are_pushed_without_waiting_for_a_status():
 def test_stolen_public_key_gets_no_certificate_without_a_valid_proof():
     world = TrackerSimulation(judge=OnlyAnnPolicy())
     status, _ = publisher_status("n05")
-    said = status.streams["S"]
+    stream_status = status.streams["S"]
     thief = Access("ann")
     of_another = publisher_statuses("mallory", "S")["S"].proof
     for proof in ("A" * 86, of_another, publisher_statuses("n05", "T")["T"].proof):
-        stolen = make_node_status("n05", streams={"S": replace(said, proof=proof)})
+        stolen = make_node_status("n05", streams={"S": replace(stream_status, proof=proof)})
         assert world.tracking.handle_node_status(stolen, thief, world.now).streams["S"].certificate == ""
     assert world.tracking.collect_metrics()["unproven"] == 3
     assert world.tracking.handle_node_status(status, thief, world.now).streams["S"].certificate
@@ -760,9 +760,9 @@ def test_instruction_number_rises_each_time_a_node_is_refused_or_readmitted():
     for allowed in ({"ann"}, (), {"ann"}, ()):
         judge.allowed = allowed
         for _ in range(2):
-            told = world.tracking.handle_node_status(status, who, world.now).streams["T"]
-            assert bool(told.refused) != bool(allowed)
-            numbers.append(told.counter)
+            instructions = world.tracking.handle_node_status(status, who, world.now).streams["T"]
+            assert bool(instructions.refused) != bool(allowed)
+            numbers.append(instructions.counter)
     admitted, refused = numbers[:2] + numbers[4:6], numbers[2:4] + numbers[6:]
     assert max(admitted[:2]) < min(refused[:2]) <= max(refused[:2]) < min(admitted[2:]) <= max(admitted[2:])
     assert max(admitted) < min(refused[2:])
@@ -1174,20 +1174,22 @@ def test_nodes_that_return_together_with_their_links_are_not_rate_limited():
     world = TrackerSimulation(client_nodes=12)
     names = [f"n{number}" for number in range(12)]
     ann = Access("ann")
-    told = {}
+    instructions_by_node = {}
     for again in range(4):
         for name in names:
-            said = NodeStreamStatus()
+            stream_status = NodeStreamStatus()
             if again:
-                one = told[name].streams["S"]
-                said = NodeStreamStatus(
-                    told[name].epoch, one.counter, {peer.node: 1.0 for peer in one.neighbours}
+                one = instructions_by_node[name].streams["S"]
+                stream_status = NodeStreamStatus(
+                    instructions_by_node[name].epoch, one.counter, {peer.node: 1.0 for peer in one.neighbours}
                 )
-            world.tracking.handle_node_status(make_node_status(name, streams={"S": said}), ann, world.now)
+            world.tracking.handle_node_status(
+                make_node_status(name, streams={"S": stream_status}), ann, world.now
+            )
         for _ in range(6):
             world.step(0.25)
-        told = {name: world.tracking.get_instructions_for_node(name) for name in names}
-        assert all(len(one.streams["S"].neighbours) == DEGREE for one in told.values())
+        instructions_by_node = {name: world.tracking.get_instructions_for_node(name) for name in names}
+        assert all(len(one.streams["S"].neighbours) == DEGREE for one in instructions_by_node.values())
         isolate_tracker(world, 9.0)
         assert not len(world.tracking.nodes)
     assert world.tracking.counters.put_off == 0
@@ -1212,13 +1214,13 @@ def test_rejoining_one_stream_is_rate_limited_without_affecting_others():
 def test_streams_per_node_are_limited():
     world = TrackerSimulation(node_streams=3, streams=5)
     names = [f"S{number}" for number in range(10)]
-    said = world.tracking.handle_node_status(
+    instructions_by_stream = world.tracking.handle_node_status(
         make_node_status("a", streams={name: NodeStreamStatus() for name in names}),
         UNRESTRICTED_ACCESS,
         world.now,
     ).streams
-    assert [bool(said[name].refused) for name in names] == 3 * [False] + 7 * [True]
-    assert "tracker.node_streams" in said["S9"].refused
+    assert [bool(instructions_by_stream[name].refused) for name in names] == 3 * [False] + 7 * [True]
+    assert "tracker.node_streams" in instructions_by_stream["S9"].refused
     world.join("b", "T", "U")
     assert sorted(world.tracking.overlay_manager.list_streams()) == ["S0", "S1", "S2", "T", "U"]
 
@@ -1230,7 +1232,7 @@ def test_unregistered_streams_per_client_are_limited():
         def is_stream_registered(stream):
             return stream.startswith("registered")
 
-    def said(name, who, *streams):
+    def report_streams(name, who, *streams):
         return world.tracking.handle_node_status(
             make_node_status(name, streams={stream: NodeStreamStatus() for stream in streams}),
             Access(who),
@@ -1238,22 +1240,22 @@ def test_unregistered_streams_per_client_are_limited():
         ).streams
 
     world = TrackerSimulation(judge=Judge(), streams=8, client_streams=2)
-    assert not any(one.refused for one in said("e0", "evil", "x0", "x1").values())
+    assert not any(one.refused for one in report_streams("e0", "evil", "x0", "x1").values())
     for number in range(4):
-        refused = said(f"e{number}", "evil", f"y{number}")[f"y{number}"].refused
+        refused = report_streams(f"e{number}", "evil", f"y{number}")[f"y{number}"].refused
         assert bool(refused) == (number > 1)
     assert "tracker.client_streams" in refused
     for name in "abc":
-        assert not any(one.refused for one in said(name, name, f"{name}0", f"{name}1").values())
-    found = said("e2", "evil", "a0", "registered-1")
+        assert not any(one.refused for one in report_streams(name, name, f"{name}0", f"{name}1").values())
+    found = report_streams("e2", "evil", "a0", "registered-1")
     assert not any(one.refused for one in found.values())
-    assert "tracker.streams" in said("z", "zoe", "z")["z"].refused
-    assert not said("z", "zoe", "registered-2")["registered-2"].refused
+    assert "tracker.streams" in report_streams("z", "zoe", "z")["z"].refused
+    assert not report_streams("z", "zoe", "registered-2")["registered-2"].refused
     for name in ("a", "b", "c", "z", "e0", "e1", "e2", "e3"):
         world.tracking.remove_node(name, world.now)
     assert not world.tracking._streams_per_client_quota._holders_by_stream_name
-    assert not any(one.refused for one in said("e", "evil", "u", "v").values())
-    assert not any(one.refused for one in said("o", "", *"abcdef").values())
+    assert not any(one.refused for one in report_streams("e", "evil", "u", "v").values())
+    assert not any(one.refused for one in report_streams("o", "", *"abcdef").values())
 
 
 def test_redirect_checks_the_permission_of_only_the_chosen_node():

@@ -80,14 +80,14 @@ class TrackerMachine(RuleBasedStateMachine):
     def lie(self, name, stream, epoch, counter, data):
         """Send an arbitrary stream status for an existing node."""
         if name in self.world.nodes and stream in self.world.nodes[name].links:
-            said = data.draw(
+            reported_links = data.draw(
                 st.dictionaries(
                     st.sampled_from([*NAMES, "x"]).filter(lambda peer: peer != name),
                     st.none() | st.floats(0, 200),
                 )
             )
             true = self.world.nodes[name].build_status_report()
-            one = NodeStreamStatus(self.world.tracking.epoch if epoch else "other", counter, said)
+            one = NodeStreamStatus(self.world.tracking.epoch if epoch else "other", counter, reported_links)
             status = make_node_status(name, "1", true.region, streams={**true.streams, stream: one})
             self.world.tracking.handle_node_status(status, UNRESTRICTED_ACCESS, self.world.now)
             self.world.speak(name)
@@ -123,11 +123,11 @@ class TrackerMachine(RuleBasedStateMachine):
             return
         for name in self.world.tracking.nodes:
             for stream, one in self.world.tracking.get_instructions_for_node(name).streams.items():
-                told = frozenset(neighbour.node for neighbour in one.neighbours)
+                assigned_neighbors = frozenset(neighbour.node for neighbour in one.neighbours)
                 counter, before = self.counters.get((name, stream), (0, None))
                 assert one.counter >= counter
-                assert one.counter > counter or told == before
-                self.counters[name, stream] = (one.counter, told)
+                assert one.counter > counter or assigned_neighbors == before
+                self.counters[name, stream] = (one.counter, assigned_neighbors)
 
     def teardown(self):
         """Check that all nodes converge on the tracker's topology, and that no state remains after they are gone."""

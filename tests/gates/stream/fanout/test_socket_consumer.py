@@ -152,7 +152,7 @@ def test_websocket_and_http_consumers_receive_the_same_events(steps):
 
 
 @pytest.mark.parametrize(
-    ("said", "code"),
+    ("message", "code"),
     [
         ("hello", 1003),
         (b"hello", 1003),
@@ -160,9 +160,9 @@ def test_websocket_and_http_consumers_receive_the_same_events(steps):
         ("x" * 20_000, 1008),
     ],
 )
-async def test_data_frame_from_consumer_closes_connection(said, code):
+async def test_data_frame_from_consumer_closes_connection(message, code):
     async with serving() as port, connect_websocket(port) as consumer:
-        await consumer.send(said)
+        await consumer.send(message)
         assert (await wait_for_close(consumer))[0] == code
         await until(lambda: not port.server.consumer_count)
 

@@ -25,7 +25,7 @@ def test_plugin_exception_rejects_event_and_is_logged(caplog):
 
 
 @pytest.mark.parametrize(
-    ("settings", "told"),
+    ("settings", "expected_error"),
     [
         ({"only": ("alarm",)}, "streams.f.only: expected kind=value"),
         ({"only": ("colour=red",)}, "streams.f.only: .* unknown or empty"),
@@ -38,8 +38,8 @@ def test_plugin_exception_rejects_event_and_is_logged(caplog):
         ({"python": "builtins:dict"}, "callable"),
     ],
 )
-def test_invalid_filter_setting_raises_a_config_error_that_names_the_setting(settings, told):
-    with pytest.raises(ConfigError, match=told):
+def test_invalid_filter_setting_raises_a_config_error_that_names_the_setting(settings, expected_error):
+    with pytest.raises(ConfigError, match=expected_error):
         configured_filter(**settings)
 
 

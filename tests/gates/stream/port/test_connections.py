@@ -18,10 +18,10 @@ class Transport:
     """A transport with a given socket and peer address."""
 
     def __init__(self, opened, peer):
-        self._told = {"socket": opened, "peername": peer}
+        self._extra_info = {"socket": opened, "peername": peer}
 
     def get_extra_info(self, name):
-        return self._told[name]
+        return self._extra_info[name]
 
 
 class FakeConnection:

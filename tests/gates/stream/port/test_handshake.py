@@ -29,7 +29,7 @@ def request(version="1.1", **headers):
 
 
 @pytest.mark.parametrize(
-    ("headers", "form", "told"),
+    ("headers", "form", "subprotocol"),
     [
         ({}, WEBSOCKET_TEXT_FORMAT, None),
         ({"accept": "*/*"}, WEBSOCKET_TEXT_FORMAT, None),
@@ -52,18 +52,18 @@ def request(version="1.1", **headers):
         ),
     ],
 )
-def test_format_is_chosen_by_subprotocol_then_by_accept(headers, form, told):
+def test_format_is_chosen_by_subprotocol_then_by_accept(headers, form, subprotocol):
     head, results = accept_websocket(request(**headers))
     assert results is form
     assert head.startswith(b"HTTP/1.1 101 ")
     assert ACCEPTED in head.split(b"\r\n")
     assert b"Extensions" not in head
-    assert (told is None) == (b"Sec-WebSocket-Protocol" not in head)
-    assert told is None or b"Sec-WebSocket-Protocol: " + told in head.split(b"\r\n")
+    assert (subprotocol is None) == (b"Sec-WebSocket-Protocol" not in head)
+    assert subprotocol is None or b"Sec-WebSocket-Protocol: " + subprotocol in head.split(b"\r\n")
 
 
 @pytest.mark.parametrize(
-    ("headers", "said"),
+    ("headers", "expected_error"),
     [
         ({"sec_websocket_key": None}, "Sec-WebSocket-Key"),
         ({"sec_websocket_key": "short"}, "Sec-WebSocket-Key"),
@@ -73,8 +73,8 @@ def test_format_is_chosen_by_subprotocol_then_by_accept(headers, form, told):
         ({"version": "1.0"}, "1.0"),
     ],
 )
-def test_invalid_handshake_is_rejected_with_its_cause(headers, said):
-    with pytest.raises(MalformedRequest, match=said):
+def test_invalid_handshake_is_rejected_with_its_cause(headers, expected_error):
+    with pytest.raises(MalformedRequest, match=expected_error):
         accept_websocket(request(**headers))
 
 

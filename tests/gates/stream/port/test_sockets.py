@@ -21,13 +21,13 @@ def test_all_addresses_of_a_host_get_the_same_port():
 
 
 def test_port_bound_as_shared_can_be_bound_again_only_by_another_shared_socket():
-    (held,) = bind_sockets("127.0.0.1", 0, shared=True)
-    worker = bind_socket(held.family, held.getsockname(), shared=True)
+    (reserved,) = bind_sockets("127.0.0.1", 0, shared=True)
+    worker = bind_socket(reserved.family, reserved.getsockname(), shared=True)
     worker.listen()
-    with socket.create_connection(held.getsockname(), 2) as client:
+    with socket.create_connection(reserved.getsockname(), 2) as client:
         accepted, address = worker.accept()
         assert address == client.getsockname()
         accepted.close()
     with pytest.raises(OSError, match="in use"):
-        bind_socket(held.family, held.getsockname())
-    close_all([held, worker])
+        bind_socket(reserved.family, reserved.getsockname())
+    close_all([reserved, worker])

@@ -15,13 +15,13 @@ class FakeSupervisor:
     """A supervisor that records its callbacks."""
 
     def __init__(self):
-        self.told = []
+        self.reports = []
 
     def on_batch_send_time_report(self, took):
-        self.told.append(took)
+        self.reports.append(took)
 
     def on_worker_lost(self, worker):
-        self.told.append(worker)
+        self.reports.append(worker)
 
 
 class FakeChannel:
@@ -58,10 +58,10 @@ async def test_silent_stalled_or_backlogged_worker_is_unhealthy():
     assert worker.check_health(now + UNRESPONSIVE_TIMEOUT_S) is not None
 
 
-async def test_supervisor_is_told_of_a_workers_send_durations_and_of_its_lost_connection():
+async def test_supervisor_is_notified_of_a_workers_send_durations_and_of_its_lost_connection():
     owner = FakeSupervisor()
     worker = WorkerProcess(owner, 0, WorkerQuotaLedger(Quotas(LimitsConfig())))
     worker._on_message(BatchSendTimeReport("e", 0.1))
     worker._on_channel_closed()
-    assert owner.told == [BatchSendTimeReport("e", 0.1), worker]
+    assert owner.reports == [BatchSendTimeReport("e", 0.1), worker]
     assert worker.ready_future.exception() is not None
