@@ -135,10 +135,10 @@ async def test_stream_moves_to_the_tracker_that_the_registry_names(monkeypatch):
             return [other] if stream == "special" else []
 
         monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
-        talk, _, node = make_sessions(home)
-        talk.start()
-        talk.join("special")
-        talk.join("plain")
+        sessions, _, node = make_sessions(home)
+        sessions.start()
+        sessions.join_stream("special")
+        sessions.join_stream("plain")
         await until(lambda: {stream for stream, _, _ in node.received_instructions} == {"special", "plain"})
         async with httpx.AsyncClient() as http:
             for _ in range(100):
@@ -149,7 +149,7 @@ async def test_stream_moves_to_the_tracker_that_the_registry_names(monkeypatch):
                 await asyncio.sleep(0.05)
             assert (at_home, there) == (404, 200)
             assert (await http.get(f"{home}/topology/plain")).status_code == 200
-        await talk.close()
+        await sessions.close()
 
 
 async def test_tracker_lookup_is_retried_until_it_succeeds(monkeypatch):
@@ -165,13 +165,13 @@ async def test_tracker_lookup_is_retried_until_it_succeeds(monkeypatch):
 
         monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
         monkeypatch.setattr(tracked, "_FIRST_LOOKUP_RETRY_DELAY_S", 0.01)
-        talk, _, _ = make_sessions(home)
-        talk.start()
-        talk.join("special")
+        sessions, _, _ = make_sessions(home)
+        sessions.start()
+        sessions.join_stream("special")
         await wait_for_any_member(other, "special")
-        talk.join("left")
-        talk.leave_stream("left")
-        await talk.close()
+        sessions.join_stream("left")
+        sessions.leave_stream("left")
+        await sessions.close()
         assert asked.count("special") == 3
         assert asked.count("left") == 0
 
@@ -220,13 +220,13 @@ async def test_stream_stays_with_its_tracker_when_a_registry_lookup_fails(monkey
             return [other]
 
         monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
-        talk, _, _ = make_sessions(home)
-        talk.start()
-        talk.join("special")
+        sessions, _, _ = make_sessions(home)
+        sessions.start()
+        sessions.join_stream("special")
         await wait_for_any_member(other, "special")
         await until(lambda: len(asked) > 5)
-        assert talk._tracker_url_by_stream == {"special": other}
-        await talk.close()
+        assert sessions._tracker_url_by_stream == {"special": other}
+        await sessions.close()
 
 
 async def test_stream_stays_with_its_tracker_when_a_fallback_tracker_has_no_registry(monkeypatch):
@@ -236,18 +236,18 @@ async def test_stream_stays_with_its_tracker_when_a_fallback_tracker_has_no_regi
     async with tracker() as second, tracker() as other:
         async with tracker() as first:
 
-            async def trackers_of(talk, _):
-                asked.append(talk.url)
-                return [other] if talk.url == first else []
+            async def trackers_of(sessions, _):
+                asked.append(sessions.url)
+                return [other] if sessions.url == first else []
 
             monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
-            talk, _, _ = make_sessions(first, second)
-            talk.start()
-            talk.join("special")
+            sessions, _, _ = make_sessions(first, second)
+            sessions.start()
+            sessions.join_stream("special")
             await wait_for_any_member(other, "special")
         await until(lambda: asked.count(second) > 3)
-        assert talk._tracker_url_by_stream == {"special": other}
-        await talk.close()
+        assert sessions._tracker_url_by_stream == {"special": other}
+        await sessions.close()
 
 
 async def test_return_to_preferred_trackers_makes_no_lookups_while_the_default_tracker_is_down(monkeypatch):
@@ -258,15 +258,15 @@ async def test_return_to_preferred_trackers_makes_no_lookups_while_the_default_t
         return []
 
     monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
-    talk, _, _ = make_sessions(DEAD_TRACKER_URL)
-    talk.start()
+    sessions, _, _ = make_sessions(DEAD_TRACKER_URL)
+    sessions.start()
     for number in range(20):
-        talk.join(f"s{number}")
-    await until(lambda: len(talk._registry_trackers_by_stream) == 20)
+        sessions.join_stream(f"s{number}")
+    await until(lambda: len(sessions._registry_trackers_by_stream) == 20)
     asked.clear()
-    await talk._fail_back_to_preferred_trackers()
+    await sessions._fail_back_to_preferred_trackers()
     assert not asked
-    await talk.close()
+    await sessions.close()
 
 
 async def test_tracker_with_two_urls_gets_only_one_session(monkeypatch):
@@ -278,20 +278,20 @@ async def test_tracker_with_two_urls_gets_only_one_session(monkeypatch):
             return [f"{alias}/"]
 
         monkeypatch.setattr(TrackerClient, "fetch_tracker_urls_for_stream", trackers_of)
-        talk, counted, node = make_sessions(url)
-        talk.start()
-        talk.join(STREAM)
-        await until(lambda: alias in talk._clients_by_url)
+        sessions, counted, node = make_sessions(url)
+        sessions.start()
+        sessions.join_stream(STREAM)
+        await until(lambda: alias in sessions._clients_by_url)
         await until(lambda: len(node.received_instructions) > 3)
         await wait_for_members(url, ["a"])
-        assert talk._tracker_url_by_stream == {STREAM: url}
-        assert not talk._clients_by_url[alias].is_running
+        assert sessions._tracker_url_by_stream == {STREAM: url}
+        assert not sessions._clients_by_url[alias].is_running
         assert not counted.instructions_ignored
         # A session that is started under the alias by accident sends no status.
-        talk._move_stream_to_tracker(STREAM, alias)
-        await until(lambda: talk._tracker_url_by_stream == {STREAM: url})
-        assert talk._clients_by_url[alias].answering_since is None
-        await talk.close()
+        sessions._move_stream_to_tracker(STREAM, alias)
+        await until(lambda: sessions._tracker_url_by_stream == {STREAM: url})
+        assert sessions._clients_by_url[alias].answering_since is None
+        await sessions.close()
         async with httpx.AsyncClient() as http:
             figures = (await http.get(f"{url}/metrics")).text
         assert "triplewire_tracker_joins_total 1.0" in figures
@@ -310,19 +310,19 @@ async def test_node_registers_at_the_new_url_of_a_tracker_that_moved_with_its_si
     async with tracker() as home:
         async with tracker(data=str(tmp_path)) as first:
             registered.append(first)
-            talk, _, _ = make_sessions(home)
-            talk.start()
-            talk.join(STREAM)
+            sessions, _, _ = make_sessions(home)
+            sessions.start()
+            sessions.join_stream(STREAM)
             await wait_for_members(first, ["a"])
         async with tracker(data=str(tmp_path)) as second:
             registered[:] = [second]
             await wait_for_members(second, ["a"])
-            assert talk.trusted_public_keys.find_other_tracker_urls(second) == [first]
-            await talk.close()
+            assert sessions.trusted_public_keys.find_other_tracker_urls(second) == [first]
+            await sessions.close()
 
 
 async def test_failure_in_one_stream_does_not_block_instructions_for_others(caplog):
-    talk, _, node = make_sessions("http://a")
+    sessions, _, node = make_sessions("http://a")
     fine = node.apply_stream_instructions
 
     def fails(stream, *more):
@@ -331,25 +331,25 @@ async def test_failure_in_one_stream_does_not_block_instructions_for_others(capl
         fine(stream, *more)
 
     node.apply_stream_instructions = fails
-    talk._tracker_url_by_stream |= dict.fromkeys(("one", "two"), "http://a")
+    sessions._tracker_url_by_stream |= dict.fromkeys(("one", "two"), "http://a")
     streams = {"one": StreamInstructions(1), "two": StreamInstructions(2)}
-    talk.apply_tracker_instructions("http://a", TrackerInstructions("e", 3.0, streams), None)
+    sessions.apply_tracker_instructions("http://a", TrackerInstructions("e", 3.0, streams), None)
     assert [stream for stream, _, _ in node.received_instructions] == ["two"]
     assert "a bug" in caplog.text
-    await talk.close()
+    await sessions.close()
 
 
 async def test_node_keeps_reporting_to_its_tracker_after_an_unexpected_error(caplog):
     async with tracker() as url:
-        talk, _, node = make_sessions(url)
+        sessions, _, node = make_sessions(url)
         fine, node.build_status_report = node.build_status_report, lambda _: {}["a bug"]
-        talk.start()
-        talk.join(STREAM)
-        await until(lambda: "a bug" in talk.get_last_error(STREAM)[0])
+        sessions.start()
+        sessions.join_stream(STREAM)
+        await until(lambda: "a bug" in sessions.get_last_error(STREAM)[0])
         node.build_status_report = fine
         await until(lambda: bool(node.received_instructions))
         assert "KeyError" in caplog.text
-        await talk.close()
+        await sessions.close()
 
 
 @pytest.mark.parametrize(
@@ -381,54 +381,54 @@ async def test_oversized_or_endless_response_counts_as_a_failure(answer, monkeyp
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    talk, _, node = make_sessions(url)
-    talk.start()
-    talk.join(STREAM)
-    await until(lambda: talk.health()["tracker_trouble"], 5)
+    sessions, _, node = make_sessions(url)
+    sessions.start()
+    sessions.join_stream(STREAM)
+    await until(lambda: sessions.health()["tracker_trouble"], 5)
     assert not node.received_instructions
-    await talk.close()
+    await sessions.close()
     server.close()
     await asyncio.gather(*serving)
 
 
 async def test_closing_deregisters_the_node_at_once():
     async with tracker() as url:
-        talk, _, node = make_sessions(url)
-        talk.start()
-        talk.join(STREAM)
+        sessions, _, node = make_sessions(url)
+        sessions.start()
+        sessions.join_stream(STREAM)
         await until(lambda: node.received_instructions)
         await wait_for_members(url, ["a"])
-        await talk.close()
+        await sessions.close()
         await wait_for_members(url, [], 2)
 
 
 async def test_leaving_a_stream_is_reported_at_once():
     async with tracker() as url:
-        talk, _, node = make_sessions(url)
-        talk.start()
-        talk.join(STREAM)
+        sessions, _, node = make_sessions(url)
+        sessions.start()
+        sessions.join_stream(STREAM)
         await until(lambda: node.received_instructions)
-        talk.leave_stream(STREAM)
+        sessions.leave_stream(STREAM)
         await wait_for_members(url, [], 2)
-        await talk.close()
+        await sessions.close()
 
 
 async def test_instructions_from_another_tracker_or_an_earlier_tracker_run_are_ignored():
-    talk, counted, node = make_sessions("http://a", "http://b")
-    talk._tracker_url_by_stream[STREAM] = "http://a"
+    sessions, counted, node = make_sessions("http://a", "http://b")
+    sessions._tracker_url_by_stream[STREAM] = "http://a"
     one = {STREAM: StreamInstructions(1)}
-    talk.apply_tracker_instructions("http://a", TrackerInstructions("e1", 3.0, one), None)
-    talk.apply_tracker_instructions("http://b", TrackerInstructions("e2", 3.0, one), None)
+    sessions.apply_tracker_instructions("http://a", TrackerInstructions("e1", 3.0, one), None)
+    sessions.apply_tracker_instructions("http://b", TrackerInstructions("e2", 3.0, one), None)
     assert (len(node.received_instructions), counted.instructions_ignored) == (1, 1)
-    talk.apply_tracker_instructions("http://a", TrackerInstructions("e3", 3.0, one), None)
-    talk.apply_tracker_instructions("http://a", TrackerInstructions("e1", 3.0, one), None)
+    sessions.apply_tracker_instructions("http://a", TrackerInstructions("e3", 3.0, one), None)
+    sessions.apply_tracker_instructions("http://a", TrackerInstructions("e1", 3.0, one), None)
     assert (len(node.received_instructions), counted.instructions_ignored) == (2, 2)
-    await talk.close()
+    await sessions.close()
 
 
 async def test_unknown_signing_key_triggers_one_key_refresh():
     async with tracker() as url:
-        talk, _, _ = make_sessions(DEAD_TRACKER_URL, url)
+        sessions, _, _ = make_sessions(DEAD_TRACKER_URL, url)
         async with httpx.AsyncClient() as http:
             jwks = (await http.get(f"{url}/keys")).json()
         stranger = TrackerSigningKey.load_or_create(None)
@@ -444,12 +444,12 @@ async def test_unknown_signing_key_triggers_one_key_refresh():
         try:
             for _ in range(5):
                 with pytest.raises(Unauthorized):
-                    await talk.ticket(token)
+                    await sessions.ticket(token)
         finally:
             TrackerClient.fetch_public_keys = original
         assert sorted(asked) == sorted([DEAD_TRACKER_URL, url])
-        assert jwks["keys"][0]["kid"] in talk.trusted_public_keys._public_keys
-        await talk.close()
+        assert jwks["keys"][0]["kid"] in sessions.trusted_public_keys._public_keys
+        await sessions.close()
 
 
 async def test_key_refresh_does_not_wait_for_dead_trackers(monkeypatch, simulated_time):
@@ -465,16 +465,16 @@ async def test_key_refresh_does_not_wait_for_dead_trackers(monkeypatch, simulate
     dead = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     async with tracker() as url:
         for trackers in ((url, dead), (dead, url)):
-            talk, _, _ = make_sessions(*trackers)
-            talk.start()
-            talk.join(STREAM)
-            await until(lambda: talk._clients_by_url[url].answering_since is not None)  # noqa: B023
-            await talk.refresh_public_keys()
+            sessions, _, _ = make_sessions(*trackers)
+            sessions.start()
+            sessions.join_stream(STREAM)
+            await until(lambda: sessions._clients_by_url[url].answering_since is not None)  # noqa: B023
+            await sessions.refresh_public_keys()
             began = simulated_time.now
             for _ in range(3):
-                await talk.refresh_public_keys()
+                await sessions.refresh_public_keys()
             assert simulated_time.now - began < tracker_client._HTTP_TIMEOUT_S, trackers
-            await talk.close()
+            await sessions.close()
     server.close()
 
 
@@ -488,15 +488,15 @@ async def test_invalid_tracker_response_is_reported_in_health():
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    talk, _, node = make_sessions(url)
-    talk.start()
-    talk.join(STREAM)
-    await until(lambda: talk.health()["tracker_trouble"])
-    assert "expected" in talk.get_last_error(STREAM)[0]
+    sessions, _, node = make_sessions(url)
+    sessions.start()
+    sessions.join_stream(STREAM)
+    await until(lambda: sessions.health()["tracker_trouble"])
+    assert "expected" in sessions.get_last_error(STREAM)[0]
     assert not node.received_instructions
     with pytest.raises(ProtocolError):
-        await talk._clients_by_url[url].fetch_tracker_urls_for_stream(STREAM)
-    await talk.close()
+        await sessions._clients_by_url[url].fetch_tracker_urls_for_stream(STREAM)
+    await sessions.close()
     server.close()
     await server.wait_closed()
 
@@ -505,11 +505,11 @@ async def test_node_id_in_use_is_reported_as_a_temporary_error():
     async with tracker() as url, LocalOverlay(url) as overlay:
         first_node = await overlay.add("n00")
         await until(lambda: first_node.counters.instructions)
-        talk, _, node = make_sessions(url)
+        sessions, _, node = make_sessions(url)
         node.build_status_report = lambda streams: make_status("n00", "other", streams)
-        talk.start()
-        talk.join(STREAM)
-        await until(lambda: "409" in talk.get_last_error(STREAM)[0])
-        assert not talk.get_last_error(STREAM)[1]  # The ID may become free soon.
+        sessions.start()
+        sessions.join_stream(STREAM)
+        await until(lambda: "409" in sessions.get_last_error(STREAM)[0])
+        assert not sessions.get_last_error(STREAM)[1]  # The ID may become free soon.
         assert not node.received_instructions
-        await talk.close()
+        await sessions.close()

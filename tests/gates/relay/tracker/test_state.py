@@ -713,7 +713,7 @@ def test_publisher_gets_a_certificate_that_is_renewed_at_half_its_lifetime():
     world = TrackerSimulation(judge=OnlyAnnPolicy())
     status, who = publisher_status("a")
     certificate = world.tracking.handle_node_status(status, who, world.now).streams["S"].certificate
-    verified = trusted_keys(world).certificate(certificate, WALL_CLOCK_START + world.now)
+    verified = trusted_keys(world).verify_certificate(certificate, WALL_CLOCK_START + world.now)
     assert (verified.publisher_client_id, verified.node, verified.chain_id, verified.link_url) == (
         "ann",
         "a",
