@@ -86,6 +86,8 @@ nav:
       - use/subscriptions.md
       - use/state-or-events.md
       - use/time.md
+      - use/geofences.md
+      - use/rdf-1.2.md
       - use/query-cost.md
       - use/python.md
       - use/javascript.md
@@ -96,7 +98,8 @@ nav:
       - use/integrations.md
       - use/device-messages.md
       - use/webhooks.md
-      - use/mqtt-and-kafka.md
+      - use/mqtt.md
+      - use/kafka.md
       - use/import.md
       - use/archive.md
       - use/web-interface.md
@@ -108,9 +111,11 @@ nav:
       - run/stores.md
       - run/proxies.md
       - run/security.md
+      - run/oauth.md
       - run/monitoring.md
       - run/alerts.md
       - run/backup.md
+      - run/upgrading.md
       - run/followers.md
       - run/kafka.md
       - run/relays.md
@@ -122,6 +127,7 @@ nav:
       - reference/stream-protocol.md
       - reference/settings.md
       - reference/command-line.md
+      - reference/jsap.md
       - reference/mapping.md
       - reference/python.md
       - reference/limits.md
@@ -129,5 +135,5 @@ nav:
       - reference/troubleshooting.md
       - reference/relays.md
       - reference/relay-threats.md
-      - Security policy: reference/security.md
+      - Security guarantees: reference/security.md
       - changelog.md
