@@ -444,7 +444,7 @@ async def test_unknown_signing_key_triggers_one_key_refresh():
         try:
             for _ in range(5):
                 with pytest.raises(Unauthorized):
-                    await sessions.ticket(token)
+                    await sessions.verify_link_ticket(token)
         finally:
             TrackerClient.fetch_public_keys = original
         assert sorted(asked) == sorted([DEAD_TRACKER_URL, url])

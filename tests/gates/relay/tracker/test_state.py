@@ -714,7 +714,7 @@ def test_publisher_gets_a_certificate_that_is_renewed_at_half_its_lifetime():
     status, who = publisher_status("a")
     certificate = world.tracking.handle_node_status(status, who, world.now).streams["S"].certificate
     verified = trusted_keys(world).verify_certificate(certificate, WALL_CLOCK_START + world.now)
-    assert (verified.publisher_client_id, verified.node, verified.chain_id, verified.link_url) == (
+    assert (verified.publisher_client_id, verified.node_id, verified.chain_id, verified.link_url) == (
         "ann",
         "a",
         derive_chain_id("S", "a", decode_base64url(KEY)),
@@ -835,7 +835,7 @@ def test_only_nodes_in_a_stream_get_a_ticket_to_connect_to_its_publishing_node()
     chain = derive_chain_id("S", "p", decode_base64url(KEY)).hex()
     found = world.tracking.find_publishing_node("n002", "S", chain)
     ticket = trusted_keys(world).verify_link_ticket(found.ticket, WALL_CLOCK_START + world.now)
-    assert (found.node_id, found.link_url) == ("p", "ws://p.example:8002/links")
+    assert (found.node, found.links_at) == ("p", "ws://p.example:8002/links")
     assert (ticket.stream_name, ticket.node_id_pair) == ("S", {"n002", "p"})
     for name, stream, asked, error in (
         ("stranger", "S", chain, Forbidden),
