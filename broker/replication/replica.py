@@ -40,6 +40,7 @@ from .forwarder import AppliedRecordTracker, UpdateForwarder
 from .leader import create_leader_auth
 from .shared_writes import ElectedWriterRouter, WriterElection
 from .topic import JournalTopicClient, KafkaSnapshotStore
+from .writer_role import ElectedWriterRole
 
 log = logging.getLogger("triplewire.broker.replication")
 
@@ -59,6 +60,7 @@ class KafkaReplica:
     def __init__(self, config: Config, store: EmbeddedStore, scheduler: Scheduler) -> None:
         self.replication_state = ReplicationState()
         self.last_error = ""
+        self.writer_role = ElectedWriterRole()
         journal = config.journal
         self._journal_config = journal
         self._dataset, self._idempotency_tracker = store.dataset, store.idempotency_tracker
@@ -272,10 +274,12 @@ class KafkaReplica:
             await self._apply_messages(await self._topic_client.read(_TOPIC_READ_TIMEOUT_S), scheduler)
         self._next_offset = end
         self._journal_queue.take_writer_role(self.replication_state.last_applied_record_time_ms)
+        self.writer_role.start_term()
         log.info("this broker writes from record %d on", self._dataset.last_sequence_number + 1)
 
     async def _give_up_writer_role(self, scheduler: Scheduler) -> None:
         """Give up the writer's role: undo the changes that the topic may not have, and resume reading."""
+        self.writer_role.end_term()
         if self._snapshot_task is not None:
             self._snapshot_task.cancel()
         async with self._commit_lock:

@@ -16,6 +16,7 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Query
+from triplewire.broker.replication.writer_role import WriterRole
 from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -110,6 +111,7 @@ class Broker:
         self.follower: Follower | KafkaReplica | None = None
         self.update_forwarder: UpdateForwarder | ElectedWriterRouter
         self.kafka_replica: KafkaReplica | None = None  # set if brokers share a journal in Kafka
+        self.writer_role = WriterRole(is_writer=not config.follow.url)
         if config.follow.url and isinstance(store, EmbeddedStore):
             from triplewire.broker.replication.follower import Follower  # noqa: PLC0415 - needed only by followers
             from triplewire.broker.replication.forwarder import UpdateForwarder  # noqa: PLC0415 - needed only by followers
@@ -121,6 +123,7 @@ class Broker:
         if config.journal.kafka and isinstance(store, EmbeddedStore):
             self.follower = self.kafka_replica = _create_kafka_replica(config, store, self.scheduler)
             self.update_forwarder = self.kafka_replica.write_router
+            self.writer_role = self.kafka_replica.writer_role
         self.streams = BrokerEventStreams(
             config, self.scheduler, self.write_executor, access_control.token_authority, self.quotas
         )
