@@ -105,7 +105,11 @@ def _describe_type(annotation: Any) -> str:
 
 
 def _capitalize(text: str) -> str:
-    return text[:1].upper() + text[1:] if text and not text.startswith(("http", "`")) else text
+    return (
+        text[:1].upper() + text[1:]
+        if text and not text.startswith(("http", "`", "true:", "false:"))
+        else text
+    )
 
 
 def all_settings() -> set[str]:

@@ -30,6 +30,14 @@ def test_every_setting_is_documented(page):
     assert "streams.events.window_s" in documented
 
 
+def test_every_setting_has_a_meaning(page):
+    assert [name for name, cells in rows(page).items() if len(cells) < 3 or not cells[2].strip("| ")] == []
+
+
+def test_toml_booleans_are_not_capitalized(page):
+    assert [name for name, cells in rows(page).items() if cells[-1].startswith(("True:", "False:"))] == []
+
+
 def test_table_row_of_a_setting_shows_its_default_type_and_description(page):
     default, kind, meaning = rows(page)["scheduler.queue_size"]
     assert (default, kind) == ("`1000`", "whole number")
