@@ -108,7 +108,7 @@ class JsonLinesReader(IncrementalEventReader):
         self._partial_line = bytearray()
 
     def _describe_error_location(self) -> str:
-        return f"line {self._current_event_number}"
+        return f"line {self.current_event_number}"
 
     def _parse_chunk(self, data: bytes, events: list[Item]) -> None:
         *lines, partial_line = data.split(b"\n")
@@ -128,7 +128,7 @@ class JsonLinesReader(IncrementalEventReader):
                 events.append(_decode_event(parse_event_json(line, "object"), self._limits))
             except ItemError as error:
                 self._handle_invalid_event(error)
-        self._current_event_number += 1
+        self.current_event_number += 1
 
     def _buffer_partial_line(self, part: bytes) -> None:
         if len(self._partial_line) + len(part) > self._max_line_bytes:

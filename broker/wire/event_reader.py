@@ -73,7 +73,7 @@ class IncrementalEventReader(ABC):
     ) -> None:
         self._limits = limits
         self._on_invalid_event = on_invalid
-        self._current_event_number = 1  # of the event or line being parsed
+        self.current_event_number = 1  # of the event or line being parsed
         self.error: ItemError | None = None
 
     def feed(self, data: bytes) -> list[Item]:
@@ -163,7 +163,7 @@ class EventReader(IncrementalEventReader):
         self._partial_header_bytes, self._current_event_headers, self._partial_body = b"", None, bytearray()
 
     def _describe_error_location(self) -> str:
-        return f"event {self._current_event_number} at byte {self._consumed_bytes}"
+        return f"event {self.current_event_number} at byte {self._consumed_bytes}"
 
     def _parse_chunk(self, data: bytes, events: list[Item]) -> None:
         position = 0
@@ -204,7 +204,7 @@ class EventReader(IncrementalEventReader):
         except ItemError as error:
             self._handle_invalid_event(error)
         self._consumed_bytes += head.headers_length + head.body_length
-        self._current_event_number += 1
+        self.current_event_number += 1
 
     def _find_end_of_headers(self, data: bytes, start: int, searched_bytes: int) -> int | None:
         """Return the offset at which the body starts, or None if the head is incomplete.

@@ -7,7 +7,6 @@ JSON, so that `$.json.temperature` can refer to its content. One Python process 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -53,7 +52,6 @@ _ARROW_SCHEMA: Final = pa.schema(
     ]
 )
 _PARSE_CHUNK_BYTES: Final = 1 << 20
-_EVENT_NUMBER_IN_ERROR_REGEX: Final = re.compile("item ([0-9]+) ")
 _ROWS_PER_BATCH: Final = 1000
 
 
@@ -102,8 +100,12 @@ def _parse_event_files_to_batches(batches: Iterator[pa.RecordBatch]) -> Iterator
 
 def _parse_events(content: memoryview) -> Iterator[dict[str, Any]]:
     """Yield one row for each event of a file. An invalid event gives a faulty row, and a framing error ends the file."""
-    errors: list[ItemError] = []
-    reader = EventReader(on_invalid=errors.append)
+    errors: dict[int, ItemError] = {}
+
+    def record_error(error: ItemError) -> None:
+        errors[reader.current_event_number] = error
+
+    reader = EventReader(on_invalid=record_error)
     number = 1
     for start in (*range(0, len(content), _PARSE_CHUNK_BYTES), None):
         try:
@@ -122,14 +124,9 @@ def _parse_events(content: memoryview) -> Iterator[dict[str, Any]]:
 
 
 def _merge_events_and_errors(
-    events: list[Item], errors: list[ItemError], first_number: int
+    events: list[Item], errors_by_number: dict[int, ItemError], first_number: int
 ) -> Iterator[dict[str, Any]]:
-    """Yield the rows of valid and invalid events in file order. Each error's message gives its event number."""
-    errors_by_number = {
-        int(match[1]): error
-        for error in errors
-        if (match := _EVENT_NUMBER_IN_ERROR_REGEX.match(error.location))
-    }
+    """Yield the rows of valid and invalid events in file order."""
     remaining = iter(events)
     for position in range(first_number, first_number + len(events) + len(errors_by_number)):
         yield (

@@ -25,13 +25,13 @@ JSON_EVENT = Item(
     headers=(("X-Foo", "bar"),),
 )
 TEXT_EVENT = Item("e2", "src", "text/plain", "21 \u00b0C\n".encode())
+INVALID_EVENT = b"Event-Id: e4\r\nSource-Id: src\r\nSyntax: nonsense\r\nBody-Length: 2\r\n\r\nab"
 BINARY_EVENT = Item("e3", "src", "application/octet-stream", b"\xff\xfe")
 
 
 def test_events_in_a_file_become_rows_and_invalid_events_get_a_rejection_reason(spark, tmp_path):
     wire = b"".join(map(encode_event, (JSON_EVENT, TEXT_EVENT, BINARY_EVENT)))
-    unfit = b"Event-Id: e4\r\nSource-Id: src\r\nSyntax: nonsense\r\nBody-Length: 2\r\n\r\nab"
-    (tmp_path / "a.items").write_bytes(wire + unfit + encode_event(JSON_EVENT))
+    (tmp_path / "a.items").write_bytes(wire + INVALID_EVENT + encode_event(JSON_EVENT))
     (tmp_path / "b.items").write_bytes(encode_event(TEXT_EVENT) + b"no item at all\r\n\r\n")
     (tmp_path / "c.items").write_bytes(encode_event(JSON_EVENT)[:-5])
     (tmp_path / "d.items").write_bytes(b"")
@@ -90,6 +90,14 @@ def test_events_keep_file_order_across_chunk_boundaries(monkeypatch):
     monkeypatch.setattr(items, "_PARSE_CHUNK_BYTES", 7)
     wire = b"".join(map(encode_event, (JSON_EVENT, TEXT_EVENT, JSON_EVENT)))
     assert [row["event_id"] for row in items._parse_events(memoryview(wire))] == ["e1", "e2", "e1"]
+
+
+@pytest.mark.parametrize("chunk_bytes", [7, 1000])
+def test_invalid_events_keep_their_position_among_valid_events(monkeypatch, chunk_bytes):
+    monkeypatch.setattr(items, "_PARSE_CHUNK_BYTES", chunk_bytes)
+    wire = INVALID_EVENT + encode_event(TEXT_EVENT) + INVALID_EVENT * 2
+    rows = items._parse_events(memoryview(wire))
+    assert [row.get("fault") for row in rows] == ["bad line", None, "bad line", "bad line"]
 
 
 def test_missing_event_file_raises_source_error(spark, tmp_path):
