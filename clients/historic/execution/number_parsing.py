@@ -121,7 +121,7 @@ def _shortest_round_trip_text(text: Column) -> Column:
     value = F.abs(F.when(text.rlike(_DOUBLE_PATTERN), text).try_cast("double"))
     digit_count = F.length(_significant_digits(_extract_mantissa(_strip_sign(text))))
     shortest = F.when((digit_count <= _EXACT_DOUBLE_DIGITS) & (value > _MIN_NORMAL_DOUBLE), _strip_sign(text))
-    for count in (1, _EXACT_DOUBLE_DIGITS, _EXACT_DOUBLE_DIGITS + 1):
+    for count in (1, _EXACT_DOUBLE_DIGITS, _EXACT_DOUBLE_DIGITS + 1, _EXACT_DOUBLE_DIGITS + 2):
         candidate = F.printf(F.lit(f"%.{count - 1}e"), value)
         shortest = shortest.when(candidate.try_cast("double") == value, candidate)
     return F.when(value <= _MAX_DOUBLE, shortest.otherwise(value.cast("string")))

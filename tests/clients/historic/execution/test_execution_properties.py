@@ -235,7 +235,7 @@ def test_iri_resolution_and_validation_match_reference(spark, values):
 @ONE_LARGE_EXAMPLE
 @pytest.mark.usefixtures("large_input_settings")
 def test_number_parsing_matches_reference_for_each_datatype(spark, values):
-    rows = numbered_rows(values)
+    rows = numbered_rows([*values, "-264393511422627648"])  # Java 17 prints this double with 18 digits
     for datatype in ("integer", "decimal", "double", None):
         datatype_iri = f"{XSD}{datatype}" if datatype else None
         mapping = csv_mapping(
