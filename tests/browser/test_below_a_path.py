@@ -8,7 +8,7 @@ from foreign.test_proxies import ProxiedBroker
 from playwright.sync_api import expect
 from support.pages import open_page
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.interop
 
 
 def test_page_shows_live_results_and_stream_events_behind_a_proxy_with_a_path_prefix(browser, tmp_path):

@@ -96,6 +96,8 @@ class ProxiedBroker:
     def __init__(self, name: str, folder: Path, below: str = "") -> None:
         self.http, self.streams, self.port = free_port(), free_port(), free_port()
         self.kind = KINDS[name]
+        # A missing program ends the test, so look for it before the broker starts.
+        command = [conda_program(name) if name == "traefik" else program(name), *self.kind.command]
         self.trust = str(LocalAuthority(folder).ca) if self.kind.tls else None
         self.verify: Any = ssl.create_default_context(cafile=self.trust) if self.trust else True
         scheme = "https" if self.trust else "http"
@@ -107,7 +109,6 @@ class ProxiedBroker:
             (text,) = [block.text for block in parse_fenced_blocks(page) if block.title == file]
             (folder / file).write_text(self._adapt_config(name, text, page))
         with (folder / "proxy.log").open("wb") as log:
-            command = [conda_program(name) if name == "traefik" else program(name), *self.kind.command]
             options = environment(HOME=str(folder), XDG_DATA_HOME=str(folder), XDG_CONFIG_HOME=str(folder))
             self.proxy = subprocess.Popen(command, cwd=folder, env=options, stdout=log, stderr=log)
         self.wait()
