@@ -20,6 +20,7 @@ from triplewire.clients.historic.errors import JavaNotFound
 from triplewire.clients.historic.spark.java import find_java_home
 
 from .running import free_port
+from .spark import FAST_JVM_START
 
 if TYPE_CHECKING:
     from .certificates import LocalAuthority
@@ -145,7 +146,7 @@ def _java_command() -> list[str]:
     except JavaNotFound as error:
         missing(str(error))
     java = "java" if home is None else str(Path(home, "bin", "java"))
-    options = ["-Xmx400m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+    options = ["-Xmx400m", *FAST_JVM_START.split()]
     return [java, *options, "-cp", f"{require_kafka_jars()}/*"]
 
 

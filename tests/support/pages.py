@@ -10,6 +10,8 @@ from playwright.sync_api import expect, sync_playwright
 from .faults import until
 from .requirements import missing
 
+# In order of preference. The headless shell has the same engine, and starts and opens pages faster.
+CHROMIUM_PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser")
 CHROMIUM_FLAGS = [
     "--no-sandbox",
     "--disable-gpu",
@@ -27,7 +29,7 @@ expect.set_options(timeout=30_000)
 @contextmanager
 def chromium():
     """Launch a headless Chromium."""
-    path = shutil.which("chromium") or shutil.which("chromium-browser") or missing("the program chromium")
+    path = next(filter(None, map(shutil.which, CHROMIUM_PROGRAMS)), None) or missing("the program chromium")
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=path, args=CHROMIUM_FLAGS)
         yield browser

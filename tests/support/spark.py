@@ -13,14 +13,18 @@ if TYPE_CHECKING:
 
     from pyspark.sql import SparkSession
 
-# For jobs of a few rows, Java's optimizing compiler costs more than it saves.
-_FAST_START = "-XX:TieredStopAtLevel=1"
+# Short runs spend much of their time in Java's optimizing compiler, in verifying classes, and in growing the metaspace.
+FAST_JVM_START = (
+    "-XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote"
+    " -XX:MetaspaceSize=256m -XX:+UseSerialGC"
+)
 SMALL_JOBS = {
     "spark.sql.shuffle.partitions": "2",
     "spark.default.parallelism": "2",
+    "spark.sql.extensions.test.loadFromCp": "false",  # skips registering MLlib's functions
     "spark.driver.memory": "1g",
-    "spark.driver.extraJavaOptions": _FAST_START,
-    "spark.executor.extraJavaOptions": _FAST_START,
+    "spark.driver.extraJavaOptions": FAST_JVM_START,
+    "spark.executor.extraJavaOptions": FAST_JVM_START,
 }
 
 _session: SparkSession | None = None

@@ -131,7 +131,8 @@ def run(filled, texts):
     return errors
 
 
-@pytest.mark.parametrize("filled", ["empty", "filled"])
+# The test of updates evaluates nearly the same patterns on an empty store.
+@pytest.mark.parametrize("filled", [pytest.param("empty", marks=pytest.mark.soak), "filled"])
 def test_largest_queries_within_the_complexity_limits_run_in_oxigraph_without_error(filled):
     texts = [
         (name, "query", as_query(FAMILIES[name](number)))

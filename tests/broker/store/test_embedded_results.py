@@ -88,25 +88,23 @@ def test_empty_put_creates_a_graph_and_delete_removes_it(memory):
 # --- answers as bytes -------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    "format_", [*RESULTS_FORMATS, *GRAPH_FORMATS], ids=lambda format_: format_.media_type
-)
-def test_serialized_results_parse_back_in_every_format(any_store, format_):
-    if format_ in RESULTS_FORMATS:
+def test_serialized_results_parse_back_in_every_format(any_store):
+    for format_ in RESULTS_FORMATS:
         sink = serialize_query_results(any_store, "SELECT ?s ?o { GRAPH :g { ?s :p ?o } }", format_)
+        assert sink.format is format_
         assert sink.form is QueryForm.SELECT
-        assert sink.getvalue().count(f"{EX}b".encode()) == 1
+        assert sink.getvalue().count(f"{EX}b".encode()) == 1, format_
         if format_.media_type != "text/csv":
             parsed = pyoxigraph.parse_query_results(sink.getvalue(), format=format_.oxigraph_format)
-            assert sorted(str(row["s"]) for row in parsed) == [f"<{EX}a>", f"<{EX}b>"]
-    else:
+            assert sorted(str(row["s"]) for row in parsed) == [f"<{EX}a>", f"<{EX}b>"], format_
+    for format_ in GRAPH_FORMATS:
         sink = serialize_query_results(
             any_store, "CONSTRUCT { ?s :p ?o } WHERE { GRAPH :g { ?s :p ?o } }", format_
         )
+        assert sink.format is format_
         assert sink.form.returns_triples
         parsed = {quad.triple for quad in pyoxigraph.parse(sink.getvalue(), format=format_.oxigraph_format)}
-        assert {triple.subject.value for triple in parsed} == {f"{EX}a", f"{EX}b"}
-    assert sink.format is format_
+        assert {triple.subject.value for triple in parsed} == {f"{EX}a", f"{EX}b"}, format_
 
 
 def test_ask_result_is_serialized_as_a_boolean(any_store):

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import sys
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from support.item_strategies import nearly_items, random_chunks, streams
 
+from triplewire.broker.wire import event_reader
 from triplewire.broker.wire.event_reader import EventReader, parse_event_headers
 from triplewire.broker.wire.items import (
     EVENT_FIELD_BY_HEADER_NAME,
@@ -267,15 +269,17 @@ def test_large_body_fed_in_many_chunks_is_buffered_in_at_most_twice_its_size():
     assert reader.finish() == []
 
 
-@pytest.mark.slow
-def test_event_headers_fed_byte_by_byte_are_scanned_in_linear_time():
-    """Searching the whole head for each byte would hit the test timeout."""
-    limits = EventSizeLimits(max_header_bytes=500_000)
+def test_event_headers_fed_byte_by_byte_are_scanned_in_linear_time(monkeypatch):
+    pattern = Mock(wraps=event_reader._END_OF_HEADERS_PATTERN)
+    monkeypatch.setattr(event_reader, "_END_OF_HEADERS_PATTERN", pattern)
+    limits = EventSizeLimits(max_header_bytes=2000)
     reader = EventReader(limits)
     for place in range(limits.max_header_bytes - 1):
         reader.feed(b"a\n"[place % 2 :][:1])
-    with pytest.raises(ItemError, match="longer than 500000 bytes"):
+    with pytest.raises(ItemError, match="longer than 2000 bytes"):
         reader.feed(b"a")
+    scanned_bytes = sum(len(data[start:end]) for (data, start, end), _ in pattern.search.call_args_list)
+    assert limits.max_header_bytes <= scanned_bytes <= 3 * limits.max_header_bytes
 
 
 def test_parsing_event_headers_returns_their_fields_and_the_header_and_body_lengths():

@@ -1,6 +1,7 @@
 """Tests of the script for spark-submit."""
 
 import json
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -47,7 +48,7 @@ def test_documented_spark_submit_command_writes_the_same_quads_as_a_local_run(sp
     home = Path(pyspark.__file__).parent
     submitted, _ = find_documented_block("spark-submit").split("triplewire history parts")
     on_loopback = SMALL_JOBS | INTERPRETED | {"spark.driver.host": "127.0.0.1"}
-    settings = " ".join(f"--conf {key}={value}" for key, value in on_loopback.items())
+    settings = " ".join(f"--conf {key}={shlex.quote(value)}" for key, value in on_loopback.items())
     for documented_text, replacement in (
         ("spark-submit", f"{home}/bin/spark-submit"),
         ("--master yarn", f"--master 'local-cluster[1,2,1024]' {settings}"),

@@ -99,7 +99,7 @@ async def test_kafka_source_yields_committed_changes_in_batch_and_streaming_mode
             subprocess.run, command, capture_output=True, text=True, check=False
         )
     finally:
-        kafka.stop()
+        kafka.kill()
     assert process.returncode == 0, process.stderr[-3000:]
     expected = [
         [row.sequence_number, row.time_ms, row.client_id, row.is_addition, *row.quad]
