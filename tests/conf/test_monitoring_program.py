@@ -140,7 +140,7 @@ async def test_invalid_profile_exits_with_1_and_names_the_path(tmp_path):
     profile.write_text(MONITORING.read_text(encoding="utf-8").replace('"queue": 10000', '"queue": "long"'))
     code, _, error = await run_to_completion("adapter", "--jsap", str(profile))
     assert code == 1
-    assert error.startswith("triplewire.conf.monitoring: extended.mqtt.queue: expected a whole number")
+    assert error.startswith("triplewire.conf.monitoring: extended.mqtt.queue: expected an integer")
 
 
 async def _count(url: str, query: str) -> int:

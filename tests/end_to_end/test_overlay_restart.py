@@ -130,7 +130,7 @@ def test_restarted_broker_records_a_gap_for_missed_events_that_no_relay_still_ha
     # A relay retains the last event of a chain longer, which proves that there were earlier events.
     until(lambda: "lost19" in read_history(cluster.broker))
     marker = read_history(cluster.broker)[-2]
-    assert marker.last_event_number - marker.first_event_number == 18
+    assert marker.last - marker.first == 18
     cluster.publish("after")
     until(lambda: "after" in read_history(cluster.broker))
     assert read_history(cluster.broker) == [*before, marker, "lost19", "after"]

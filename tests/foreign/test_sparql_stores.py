@@ -89,7 +89,7 @@ def test_subscriptions_and_graph_writes_succeed_on_virtuoso_with_a_default_graph
 def test_broker_detects_an_http_query_method_that_virtuoso_answers(virtuoso_store: RunningStore) -> None:
     """Virtuoso does not respond to queries that are posted directly."""
     endpoint = remote(virtuoso_store.query, virtuoso_store.update, endpoint_default_graph=DEFAULT)
-    endpoint.keep()
+    endpoint.run_maintenance()
     assert ask(endpoint, "ASK { ?s ?p ?o }") in (["true"], ["false"])
     endpoint.close()
 
@@ -129,7 +129,7 @@ def test_broker_detects_whether_fuseki_keeps_blank_node_labels_between_responses
 ) -> None:
     """By default, Fuseki renumbers blank nodes in each response."""
     endpoint = remote(fuseki_store.query, fuseki_store.update)
-    endpoint.keep()
+    endpoint.run_maintenance()
     assert endpoint.health()["endpoint"]["keeps_blank_nodes"] is fuseki_store.keeps_labels  # type: ignore[attr-defined]
     endpoint.close()
 
@@ -142,7 +142,7 @@ def test_fuseki_query_that_times_out_after_sending_status_200_raises_endpoint_er
     endpoint.apply_update(Update(f"INSERT DATA {{ <urn:many> <urn:p> {numbers} }}"))
     query = Query("SELECT * { ?a <urn:p> ?b . ?c <urn:p> ?d . ?e <urn:p> ?f }")
     with pytest.raises(EndpointError):
-        endpoint.try_answer_query(query, lambda _: CSV_RESULTS_FORMAT, MemoryResultSink())
+        endpoint.write_query_results(query, lambda _: CSV_RESULTS_FORMAT, MemoryResultSink())
     endpoint.close()
 
 

@@ -81,10 +81,8 @@ def feed_chunks(reader, chunks):
     try:
         for chunk in chunks:
             events += reader.feed(chunk)
-            assert (
-                sys.getsizeof(reader._partial_line) + sys.getsizeof(getattr(reader, "_partial_body", b""))
-                <= MAX_BUFFERED_BYTES
-            )
+            buffers = [value for value in vars(reader).values() if isinstance(value, bytes | bytearray)]
+            assert 0 < sum(map(sys.getsizeof, buffers)) <= MAX_BUFFERED_BYTES
         events += reader.finish()
     except ItemError as error:
         with pytest.raises(ItemError, match=f"^{error.location.split(',')[0]}"):

@@ -54,10 +54,10 @@ def read_archive_rows(frame):
     """Read the rows of an archive in the same form as `read_journal_rows`."""
     return sorted(
         (
-            row.sequence_number,
+            row.sequence,
             row.ms,
-            row.client_id,
-            row.is_addition,
+            row.client,
+            row.added,
             row.graph or "",
             row.subject,
             row.predicate,

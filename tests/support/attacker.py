@@ -76,7 +76,7 @@ class AttackerLink:
                 self.heard += decode_frame(frame)
 
     @property
-    def has_events_to_request(self) -> bool:
+    def is_open(self) -> bool:
         """Whether the peer has not closed the link."""
         return not self._task.done()
 
@@ -101,12 +101,12 @@ class AttackerLink:
 
     async def ended(self, within_s: float = 30.0) -> int | None:
         """Wait until the peer has closed the link, and return the close code."""
-        await until(lambda: not self.has_events_to_request, within_s, f"{self.peer} keeps the link")
+        await until(lambda: not self.is_open, within_s, f"{self.peer} keeps the link")
         return self.socket.close_code
 
     async def close(self) -> None:
         """Close the link."""
-        if self.has_events_to_request:
+        if self.is_open:
             await self.socket.close()
         await asyncio.gather(self._task, return_exceptions=True)
 
@@ -174,7 +174,7 @@ class Attacker:
         wire = self.wires.get(peer)
         return (
             wire is not None
-            and wire.has_events_to_request
+            and wire.is_open
             and any(isinstance(neighbor, JoinStreamMessage) for neighbor in wire.heard)
         )
 
@@ -206,7 +206,7 @@ class Attacker:
         """Build the attacker's next status for the tracker."""
         self._number += 1
         epoch, counter = self._taken
-        linked = {peer: self._rtt_ms for peer, wire in self.wires.items() if wire.has_events_to_request}
+        linked = {peer: self._rtt_ms for peer, wire in self.wires.items() if wire.is_open}
         # Report links to other attackers too, since they do not contradict that.
         linked |= {peer: self._rtt_ms for peer in self.names if peer.startswith("a")}
         status_fields = (
@@ -258,6 +258,6 @@ class Attacker:
     async def _link_with_neighbors(self, instructions: StreamInstructions) -> None:
         for neighbor in instructions.neighbours:
             wire = self.wires.get(neighbor.node)
-            if (wire is None or not wire.has_events_to_request) and self.dials(neighbor.node):
+            if (wire is None or not wire.is_open) and self.dials(neighbor.node):
                 with suppress(OSError, InvalidHandshake, TimeoutError):
                     self.wires[neighbor.node] = await self.share(neighbor.node)

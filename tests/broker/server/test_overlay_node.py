@@ -34,7 +34,7 @@ async def test_starting_a_relay_node_returns_the_configured_peer_url_or_else_its
         await overlay.relay_node.close()
     await overlay.relay_node.close()
     with pytest.raises(ShuttingDown):
-        await overlay.relay_node.ready("news")
+        await overlay.relay_node.wait_until_allowed_to_publish("news")
     configured = make_overlay_node(links_at="wss://here.example:1/links")
     try:
         assert await configured.start("") == "wss://here.example:1/links"

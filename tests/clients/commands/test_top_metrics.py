@@ -37,10 +37,10 @@ def test_metric_value_is_summed_over_labels_that_are_not_specified(page):
     page.errors.labels("stream", "401").inc(3)
     page.errors.labels("http", "500").inc(7)
     reading = page.read(0)
-    assert reading.value("triplewire_errors_total", status="401") == 5
-    assert reading.value("triplewire_errors_total") == 12
-    assert reading.value("triplewire_nothing") is None
-    assert reading.value("triplewire_errors_total", status="404") is None
+    assert reading.sum_matching_samples("triplewire_errors_total", status="401") == 5
+    assert reading.sum_matching_samples("triplewire_errors_total") == 12
+    assert reading.sum_matching_samples("triplewire_nothing") is None
+    assert reading.sum_matching_samples("triplewire_errors_total", status="404") is None
     assert reading.sum_by_labels("triplewire_errors_total", "gate") == {("http",): 9, ("stream",): 3}
 
 

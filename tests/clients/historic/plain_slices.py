@@ -56,14 +56,14 @@ def parse_number(term):
 def present_quads(history, as_of):
     """Map each quad to the (sequence, time) of its first addition or, with `as_of`, of the addition that was then in effect."""
     quads = {}
-    for change in sorted(history, key=lambda change: change.sequence):
+    for change in sorted(history, key=lambda change: change.sequence_number):
         if as_of is None:
-            if change.added:
-                quads.setdefault(change.quad, (change.sequence, change.time))
+            if change.is_addition:
+                quads.setdefault(change.quad, (change.sequence_number, change.time))
         elif change.time <= as_of:
             quads.pop(change.quad, None)
-            if change.added:
-                quads[change.quad] = (change.sequence, change.time)
+            if change.is_addition:
+                quads[change.quad] = (change.sequence_number, change.time)
     return quads
 
 
@@ -85,7 +85,9 @@ def observed(history, start, end, as_of=None):
 
 def replaced(history, start, end, as_of=None):
     if as_of is None:
-        additions = [(change.quad, change.sequence, change.time) for change in history if change.added]
+        additions = [
+            (change.quad, change.sequence_number, change.time) for change in history if change.is_addition
+        ]
     else:
         additions = [(quad, *at) for quad, at in present_quads(history, as_of).items()]
     return {

@@ -119,11 +119,11 @@ async def test_source_redelivers_messages_until_they_are_acknowledged(kafka):
     await source.close()
     again = source_of(kafka, "in")
     second = await takes(again, 3)
-    await again.done(second)
+    await again.acknowledge(second)
     await again.close()
     assert [int(each.body) for each in first] == [0, 1, 2, 3, 4]
     assert [each.delivery_id for each in second] == [each.delivery_id for each in first[2:]]
-    assert (second[0].key, second[0].topic) == ("k", "in")
+    assert (second[0].kafka_record_key, second[0].topic) == ("k", "in")
 
 
 async def create_topic(kafka, name, partitions=1, **settings):

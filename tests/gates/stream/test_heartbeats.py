@@ -158,7 +158,7 @@ async def test_stream_cut_off_from_other_relays_ends_responses_and_returns_503_u
         there = False
         stream._heartbeat_timer.cancel()
         stream._idle_before_heartbeat_s = 0.05
-        stream._send_heartbeat_if_due()
+        stream._send_heartbeat_if_idle()
         for consumer in consumers:
             assert await consumer.chunk() == b""
             assert await consumer.reader.read() == b""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, date, datetime, timedelta
 
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
 from triplewire.clients.historic.archive.slices import ArchiveQueryFilter, downsample, select_archived_values
@@ -65,7 +65,7 @@ def build_history(number, steps):
 
 def history_to_frame(spark, history):
     rows = [
-        (change.sequence, change.time, "", change.added, *change.quad, change.time.date())
+        (change.sequence_number, change.time, "", change.is_addition, *change.quad, change.time.date())
         for change in history
     ]
     return spark.createDataFrame(rows, SCHEMA)
@@ -82,7 +82,14 @@ def collect_samples(frame):
     return {(row.start.astimezone(UTC), *row[1:]) for row in frame.collect()}
 
 
-@settings(max_examples=2, deadline=None, suppress_health_check=list(HealthCheck), database=None)
+# Shrinking a failure would run Spark jobs for minutes.
+@settings(
+    max_examples=2,
+    phases=(Phase.generate,),
+    deadline=None,
+    suppress_health_check=list(HealthCheck),
+    database=None,
+)
 @given(
     st.lists(STEPS, min_size=60, max_size=60),
     st.timedeltas(timedelta(0), timedelta(days=4)),

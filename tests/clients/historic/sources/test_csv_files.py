@@ -101,7 +101,11 @@ def test_quoted_cells_follow_rfc_4180(spark, tmp_path):
         ("x;y\n'a;b';2\n", {"delimiter": ";", "quote": "'"}, {"x": "a;b", "y": "2"}),
         ("x\ty\na \t2,5\n", {"delimiter": "\t"}, {"x": "a ", "y": "2,5"}),
         ('x|y\n"a|2\n', {"delimiter": "|", "quote": ""}, {"x": '"a', "y": "2"}),
-        (' x    y\n  "a b" \t-2 \n', {"delimiter": "whitespace", "trimmed": True}, {"x": "a b", "y": "-2"}),
+        (
+            ' x    y\n  "a b" \t-2 \n',
+            {"delimiter": "whitespace", "trim_cells": True},
+            {"x": "a b", "y": "-2"},
+        ),
         ("a,1\n", {"header": False, "columns": ("x", "y")}, {"x": "a", "y": "1"}),
         (
             "gr\u00f6\u00dfe,y\n\u00b0C,2\n".encode("iso-8859-1"),
@@ -122,7 +126,7 @@ def test_quoted_cells_follow_rfc_4180(spark, tmp_path):
         ("x y,_bad\n1,2\n", {}, {"x y": "1", "_bad": "2"}),
         ("Time,time\n1,2\n", {}, {"Time": "1", "time": "2"}),
         ("x,,x\n1,2,3\n", {}, {"x (1)": "1", "column 2": "2", "x (2)": "3"}),
-        ('x,y\n 1 ," 2 "\n', {"trimmed": True}, {"x": "1", "y": " 2 "}),
+        ('x,y\n 1 ," 2 "\n', {"trim_cells": True}, {"x": "1", "y": " 2 "}),
     ],
 )
 def test_csv_cells_are_read_with_custom_delimiters_quotes_encodings_and_odd_headers(

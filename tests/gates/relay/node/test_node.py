@@ -279,7 +279,7 @@ async def test_new_node_fetches_more_certificates_than_fit_into_a_send_queue():
 async def test_certificates_are_sent_only_to_peers_with_a_ticket(overlay):
     one = overlay.nodes["n01"]
     await one.wait_until_allowed_to_publish(STREAM)
-    await one.publish(STREAM, items(3))
+    await one.publish_events(STREAM, items(3))
     await until(lambda: len(overlay.sinks["n00"].ids) == 3)
     chain = one._memberships_by_stream[STREAM].local_publisher_chain.chain_id
     late = await overlay.add("late")
@@ -641,7 +641,7 @@ async def test_removed_stream_is_left_and_its_idle_links_close(overlay):
 async def test_pending_events_are_sent_before_a_stream_is_removed(overlay):
     one = overlay.nodes["n00"]
     await one.wait_until_allowed_to_publish(STREAM)
-    published = [asyncio.create_task(one.publish(STREAM, items(1))) for _ in range(3)]
+    published = [asyncio.create_task(one.publish_events(STREAM, items(1))) for _ in range(3)]
     await asyncio.sleep(0)
     await one.remove_stream(STREAM)
     async with asyncio.timeout(30):
@@ -744,11 +744,11 @@ async def test_shared_link_carries_only_the_streams_that_both_ends_have_joined(o
     publisher, bystander = overlay.nodes["n00"], overlay.nodes["n02"]
     bystander.add_stream("more", RecordingSink())
     await publisher.wait_until_allowed_to_publish("more")
-    await publisher.publish("more", items(5, size=10_000))
+    await publisher.publish_events("more", items(5, size=10_000))
     await until(lambda: len(sink.ids) == 5)
 
     await publisher.wait_until_allowed_to_publish(STREAM)
-    await publisher.publish(STREAM, items(1, "marker"))
+    await publisher.publish_events(STREAM, items(1, "marker"))
     await until(lambda: overlay.sinks["n02"].ids)
     assert bystander.counters.data_in_bytes < 10_000
 

@@ -168,7 +168,7 @@ def test_token_signed_with_another_key_is_refused(site, tmp_path):
 
 
 def test_token_for_another_audience_is_refused(site):
-    running = site.started("security.provider_audience=others")
+    running = site.start_tracker("security.provider_audience=others")
     with httpx.Client(base_url=running.http, timeout=30) as http:
         answer = http.get("/streams", headers=site.broker.headers("relay"))
         assert_refused(answer, 401, "invalid_grant")

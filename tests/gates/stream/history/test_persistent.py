@@ -26,7 +26,7 @@ from triplewire.gates.stream.history.persistent import MIN_FILE_REWRITE_SAVINGS_
 TESTS = Path(__file__).parents[3]
 # Adds events of 300 bytes forever, and prints the number of each accepted event.
 WRITER = """
-import sys
+import sys, time
 from pathlib import Path
 from support.stepped import item
 from triplewire.broker.config import StreamConfig
@@ -35,7 +35,7 @@ from triplewire.gates.stream.history.persistent import PersistentHistory
 history = PersistentHistory("events", StreamConfig(history_items=300), Path(sys.argv[1]), sync_interval_s=0.01)
 while True:
     number = history.last_event_number + 1
-    history.add([StreamEntry(number, item(f"e{number}", b"x" * 300), history.wall_clock())])
+    history.add([StreamEntry(number, item(f"e{number}", b"x" * 300), time.time())])
     print(number, flush=True)
 """
 
