@@ -191,7 +191,9 @@ class MappingPreview:
             f"  {'; '.join(row['why']) or ', '.join(row['reasons'])}: {row['raw'][:80]}"
             for row in self.rejected_rows[:_MAX_PREVIEW_REJECTIONS]
         ]
-        heading = [f"{len(self.rejected_rows)} of the first {_PREVIEW_ROWS:,} rows would be rejected"]
+        heading = [
+            f"rejected rows: {len(self.rejected_rows):,} (checked up to {_PREVIEW_ROWS:,} rows per source)"
+        ]
         return [*self.warnings, *heading, *lines]
 
 

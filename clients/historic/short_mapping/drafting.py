@@ -55,7 +55,7 @@ def draft_mapping_from_csv(path: Path) -> str:
         raise SourceError(f"{path}: no column has numbers: write the mapping by hand")
     lines = [
         'base = "http://example.org/"',
-        *_draft_sensor_setting(sheet, roles.sensor_column, path),
+        *_draft_sensor_setting(sheet, roles, path),
         "",
         *_draft_source_section(sheet, path),
         "",
@@ -96,11 +96,18 @@ def draft_mapping_from_csv(path: Path) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _draft_sensor_setting(sheet: CsvSample, index: int | None, path: Path) -> list[str]:
-    if index is not None:
-        return [f"sensor = {{ column = {_to_toml_string(sheet.column_names[index])} }}"]
+def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path) -> list[str]:
+    """Draft the `sensor` setting. Without a recognized column, use the file's name and suggest an unused column."""
+    if roles.sensor_column is not None:
+        return [f"sensor = {{ column = {_to_toml_string(sheet.column_names[roles.sensor_column])} }}"]
     stem = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower()
-    return [f'sensor = "sensor/{stem or "1"}"  # no column names the sensor']
+    lines = [f'sensor = "sensor/{stem or "1"}"  # for all rows, because no sensor column was recognized']
+    for index in roles.unused_columns:
+        cells = list(filter(None, sheet.column_cells(index)))
+        if 1 < len(set(cells)) < len(cells):  # The names of several sensors both differ and repeat.
+            column = _to_toml_string(sheet.column_names[index])
+            return [*lines, f"# sensor = {{ column = {column} }}, if that column names the sensor"]
+    return lines
 
 
 def _draft_source_section(sheet: CsvSample, path: Path) -> list[str]:

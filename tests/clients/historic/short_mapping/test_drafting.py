@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import tomllib
 
 import pytest
 
@@ -108,6 +109,18 @@ def test_drafting_a_mapping_fails_for_a_file_without_times_or_numbers(tmp_path, 
     (tmp_path / "data.csv").write_bytes(data)
     with pytest.raises(SourceError, match=message):
         draft_mapping_from_csv(tmp_path / "data.csv")
+
+
+@pytest.mark.parametrize("header", ["Raum", '"Raum\nName"'])
+@pytest.mark.parametrize(("rooms", "is_suggested"), [("aabb", True), ("aaaa", False), ("abcd", False)])
+def test_unused_column_whose_values_differ_and_repeat_is_suggested_as_sensor(
+    tmp_path, header, rooms, is_suggested
+):
+    rows = "".join(f"2024-01-0{day},{room},3.5\n" for day, room in enumerate(rooms, 1))
+    (tmp_path / "data.csv").write_text(f"t,{header},v\n{rows}", encoding="utf-8")
+    draft = draft_mapping_from_csv(tmp_path / "data.csv")
+    assert ("# sensor = { column = " in draft) == is_suggested
+    assert tomllib.loads(draft)["sensor"] == "sensor/data"
 
 
 def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cells(tmp_path):
