@@ -14,7 +14,7 @@ from triplewire.broker.errors import (
     ClientError,
     DeadlineExceeded,
     EndpointError,
-    Forbidden,
+    GraphNotFound,
     Overloaded,
     RequestError,
     UnsupportedOperation,
@@ -27,7 +27,6 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
-from triplewire.broker.rights import ALL_RIGHTS
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent_headers
 from triplewire.clients.protocol.delivery import is_update_confirmation
 from triplewire.gates.bearer_auth import BearerAuth
@@ -35,6 +34,7 @@ from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER, JOURNAL_S
 from triplewire.gates.sparql.idempotency import build_forwarding_headers
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 
+from . import restricted_writes
 from .leader import create_leader_client
 
 _MAX_CACHED_UPDATE_RESULTS = 1000
@@ -113,6 +113,7 @@ class UpdateForwarder:
         """
         base, paths = url.rstrip("/"), self._url_paths
         self._leader_url = url
+        self._restricted_write_url = f"{base}{paths.journal}{restricted_writes.SUBPATH}"
         self._update_url = f"{base}{paths.journal}/update" if shared else f"{base}{paths.update}"
         self._graph_store_url = f"{base}{paths.journal}/graphs" if shared else f"{base}{paths.graph_store}"
 
@@ -121,7 +122,6 @@ class UpdateForwarder:
 
         Raises:
             UnsupportedOperation: `follow.updates` forbids forwarding.
-            Forbidden: The client's rights are restricted, and the leader would not know the client's identity.
             BrokerError: The leader rejected the write or is unreachable, or the change was not replicated in time.
         """
         if self._config.updates == "refuse":
@@ -129,11 +129,6 @@ class UpdateForwarder:
                 f"this broker follows {self._leader_url}: updates go there (follow.updates)"
             )
         assert isinstance(request, Update | GraphStoreWrite)
-        if request.rights != ALL_RIGHTS:
-            raise Forbidden(
-                f"this broker follows {self._leader_url}, which alone can authorize a client with rights to only some "
-                "graphs: send the update there"
-            )
         headers = (
             build_traceparent_headers()
             | build_forwarding_headers(request)
@@ -180,6 +175,9 @@ class UpdateForwarder:
     async def _send_request(
         self, request: Update | GraphStoreWrite, headers: dict[str, str]
     ) -> httpx.Response:
+        if restricted_writes.is_restricted(request.rights):
+            body = restricted_writes.encode_restricted_write(request)
+            return await self._http.post(self._restricted_write_url, content=body, headers=headers)
         if isinstance(request, GraphStoreWrite):
             return await self._send_graph_write(request, headers)
         if not request.using_graphs and not request.using_named_graphs:
@@ -212,7 +210,7 @@ class UpdateForwarder:
 
 def _response_confirms_write(request: Update | GraphStoreWrite, response: httpx.Response) -> bool:
     """Return whether the leader has applied the request. A proxy may send a page of its own with status 200."""
-    if isinstance(request, GraphStoreWrite):
+    if isinstance(request, GraphStoreWrite) or restricted_writes.is_restricted(request.rights):
         return response.status_code in {201, 204}
     return is_update_confirmation(response.status_code, response.content)
 
@@ -223,6 +221,10 @@ def _error_from_response(response: httpx.Response) -> BrokerError:
         code, description = str(document["error"]), str(document["error_description"])
     except (ValueError, KeyError, TypeError):
         return EndpointError(f"the leader answered {response.status_code} {response.text[:200]}")
+    if (
+        code == GraphNotFound.code
+    ):  # the Graph Store hides this error from clients that may not read the graph
+        return GraphNotFound(description)
     error_class: type[BrokerError] = Overloaded if response.status_code in {429, 503, 504} else RequestError
     error = error_class(description, code=code)
     error.status = response.status_code

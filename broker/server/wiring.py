@@ -16,6 +16,7 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Query
+from triplewire.broker.replication import restricted_writes
 from triplewire.broker.replication.writer_role import WriterRole
 from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.extras import describe_missing_extra
@@ -196,6 +197,13 @@ class Broker:
             router.add_route(paths.journal, self.journal_replication_gate, journal_feed.METHODS, Scope.ADMIN)
             router.add_route(
                 f"{paths.journal}/snapshot", self.journal_replication_gate, journal_feed.METHODS, Scope.ADMIN
+            )
+        if config.store.data or config.journal.kafka:
+            router.add_route(
+                f"{paths.journal}{restricted_writes.SUBPATH}",
+                traced(restricted_writes.RestrictedWriteGate(self.scheduler)),
+                restricted_writes.METHODS,
+                Scope.ADMIN,
             )
         if self.kafka_replica is not None:
             # These routes take the writes that other replicas forward, which must not be forwarded again.

@@ -1,0 +1,90 @@
+"""Forwarding of writes whose clients have rights to only some graphs.
+
+Only the broker that plans a write knows which graphs it touches, so the client's rights travel with the write. They have
+a route of their own, because a broker of an earlier version would ignore a header and apply the write with the
+forwarder's rights. The body is one line of JSON, followed by the text of the update or by the triples.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from triplewire.broker.errors import Forbidden, MalformedRequest, MethodNotAllowed
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
+from triplewire.broker.rights import Rights, Scope
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import HttpResponse
+from triplewire.gates.sparql.idempotency import build_replayed_response_headers, read_idempotency_key
+from triplewire.gates.sparql.update import WriteExecutor
+
+SUBPATH = "/restricted"
+METHODS = ("POST", "OPTIONS")
+
+
+def is_restricted(rights: Rights) -> bool:
+    """Return whether there is a graph that a client may not read or write. The right to write includes appending."""
+    return rights.readable_graphs is not None or rights.writable_graphs is not None
+
+
+def encode_restricted_write(write: Update | GraphStoreWrite) -> bytes:
+    """Encode a write and its client's rights as a request body. The idempotency key goes into the headers."""
+    rights = write.rights
+    head: dict[str, Any] = {
+        "read": rights.readable_graphs,
+        "append": rights.appendable_graphs,
+        "write": rights.writable_graphs,
+    }
+    if isinstance(write, Update):
+        head |= {"using": write.using_graphs, "using_named": write.using_named_graphs}
+        text = write.sparql
+    else:
+        head |= {"method": write.operation.value, "graph": write.graph, "dataset": write.is_whole_dataset}
+        text = write.triples
+    return f"{json.dumps(head, default=sorted)}\n{text}".encode()
+
+
+def decode_restricted_write(body: str) -> Update | GraphStoreWrite:
+    """Decode the result of `encode_restricted_write`. Raise `MalformedRequest` for any other text."""
+    line, _, text = body.partition("\n")
+    try:
+        head = json.loads(line)
+        graph_lists = head["read"], head["append"], head["write"]
+        rights = Rights(*(None if graphs is None else frozenset(graphs) for graphs in graph_lists))
+        if "method" in head:
+            operation = GraphStoreOperation(head["method"])
+            return GraphStoreWrite(operation, head["graph"], text, rights, head["dataset"])
+        return Update(text, tuple(head["using"]), tuple(head["using_named"]), rights)
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
+        raise MalformedRequest(f"the body is not a forwarded write: {error!r:.200}") from error
+
+
+def require_post(request: HttpRequest) -> None:
+    """Raise `MethodNotAllowed` unless the request's method is POST."""
+    if request.method != "POST":
+        raise MethodNotAllowed(f"{request.method} is not allowed; use POST", allow=METHODS)
+
+
+class RestrictedWriteGate:
+    """The HTTP handler that applies a forwarded write with the rights of its original client."""
+
+    def __init__(self, write_executor: WriteExecutor) -> None:
+        self._write_executor = write_executor
+
+    async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
+        """Apply the write, and respond as the Graph Store does. The forwarder hides what its client may not learn."""
+        require_post(request)
+        access = request.client_access
+        access.require_scope(Scope.UPDATE)
+        if is_restricted(access.rights):
+            raise Forbidden("a broker that forwards updates needs the rights to read and write all graphs")
+        write: Any = decode_restricted_write(await request.read_text())
+        if (key := read_idempotency_key(request)) is not None:
+            write = key.attach_to_write_request(write, access, "")
+        result = await self._write_executor.submit(write, bulk=request.is_low_priority)
+        assert result is not None
+        headers = build_replayed_response_headers(result)
+        if result.created_graph_iri:
+            headers.append(("Location", result.created_graph_iri))
+        status = 201 if result.was_graph_created else 204
+        await response.send(status, None, b"", headers, result.journal_sequence_number)
