@@ -96,9 +96,13 @@ def _check_webhook(path: str, output: OutputConfig) -> None:
 def _check_connection(path: str, config: ConnectorConfig) -> None:
     if config.mqtt_version not in MQTT_VERSIONS:
         raise ConfigError(f"{path}.mqtt_version must be one of {', '.join(MQTT_VERSIONS)}")
+    _check_client_certificate(path, config, is_tls=config.url.startswith(("https:", "mqtts:", "kafka+ssl:")))
+
+
+def _check_client_certificate(path: str, config: ServerLogin, *, is_tls: bool) -> None:
     if config.certificate_key and not config.certificate:
         raise ConfigError(f"{path}.certificate_key needs certificate")
-    if config.certificate and not config.url.startswith(("https:", "mqtts:", "kafka+ssl:")):
+    if config.certificate and not is_tls:
         raise ConfigError(f"{path}.certificate needs a URL with TLS: https, mqtts or kafka+ssl")
 
 
@@ -132,8 +136,16 @@ def _parse_topic_url(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddr
 
 
 def check_server_login_settings(path: str, address: TopicAddress, config: ServerLogin) -> None:
-    """Raise `ConfigError` if the SASL mechanism is unknown, or only one of user and password is set."""
+    """Raise `ConfigError` if the SASL mechanism is unknown, or the settings for the login do not fit together."""
     if config.sasl not in SASL_MECHANISMS:
         raise ConfigError(f"{path}.sasl must be one of {', '.join(SASL_MECHANISMS)}, not {config.sasl!r:.80}")
-    if bool(address.user) != bool(config.secret):
+    _check_client_certificate(path, config, is_tls=address.is_tls)
+    if config.token_url and config.sasl != "OAUTHBEARER":
+        raise ConfigError(f'{path}.token_url needs sasl = "OAUTHBEARER"')
+    if config.token_url and not config.token_url.startswith(("http://", "https://")):
+        raise ConfigError(f"{path}.token_url must be an http or https URL, not {config.token_url!r:.200}")
+    if config.sasl == "OAUTHBEARER" and not config.secret:
+        raise ConfigError(f"{path}.secret must name the file with the token, or with the client's secret")
+    has_token_file = config.sasl == "OAUTHBEARER" and not config.token_url
+    if bool(address.user) != bool(config.secret) and not has_token_file:
         raise ConfigError(f"{path}: a user in the URL and the password file `secret` must be set together")

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-SASL_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
+SASL_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 MQTT_VERSIONS = ("auto", "5", "3.1.1")
 INPUT_FORMATS = ("json", "senml")
 # The messages in flight and the remembered ones together must stay below MQTT's 65,535 packet identifiers.
@@ -11,11 +11,15 @@ MAX_UNACKNOWLEDGED_MESSAGES = 30_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerLogin:
-    """Credentials for another server: a secret file, a file of certificate authorities, and Kafka's SASL mechanism."""
+    """Credentials for another server: a secret file, the files for TLS, and the settings for Kafka's SASL."""
 
     secret: str = ""
     ca: str = ""
+    certificate: str = ""
+    certificate_key: str = ""
     sasl: str = "PLAIN"
+    token_url: str = ""
+    token_scope: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,8 +33,6 @@ class ConnectorConfig(ServerLogin):
     jsap: str = ""
     id: str = ""
     bindings: dict[str, str] = field(default_factory=dict)
-    certificate: str = ""
-    certificate_key: str = ""
     mqtt_version: str = "auto"
     directory: str = ""
     timeout_s: float = 30.0

@@ -42,13 +42,21 @@ def client_options(
     }
     if address.is_tls:
         options["ssl_context"] = load_tls_context(path, config)
-    if address.user:
+    if config.sasl == "OAUTHBEARER":
+        from .kafka_oauth import KafkaTokenProvider  # noqa: PLC0415 - httpx is slow to import
+
+        read_password(path, config)  # reports a missing file at the start
+        options |= {
+            "sasl_mechanism": config.sasl,
+            "sasl_oauth_token_provider": KafkaTokenProvider(path, config, address.user),
+        }
+    elif address.user:
         options |= {
             "sasl_mechanism": config.sasl,
             "sasl_plain_username": address.user,
             "sasl_plain_password": read_password(path, config),
         }
-    sasl_prefix = "SASL_" if address.user else ""
+    sasl_prefix = "SASL_" if "sasl_mechanism" in options else ""
     return {**options, "security_protocol": f"{sasl_prefix}{'SSL' if address.is_tls else 'PLAINTEXT'}"}
 
 

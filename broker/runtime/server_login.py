@@ -1,4 +1,4 @@
-"""Read the password and the certificate authorities that the settings name for a connection to another server."""
+"""Read the password and the TLS files that the settings name for a connection to another server."""
 
 from __future__ import annotations
 
@@ -26,12 +26,21 @@ def read_password(path: str, config: ServerLogin) -> str | None:
 
 
 def load_tls_context(path: str, config: ServerLogin) -> ssl.SSLContext:
-    """Return a TLS context that trusts the certificate authorities in `config.ca`, or else those of the system.
+    """Return a TLS context that trusts `config.ca` or else the system's authorities, and presents `config.certificate`.
 
     Raises:
-        ConfigError: The file cannot be used. The message names the settings section `path`.
+        ConfigError: A file cannot be used. The message names the settings section `path`.
     """
     try:
-        return client_context(config.ca)
+        shared_context = client_context(config.ca)
     except ClientError as error:
         raise ConfigError(f"{path}.ca = {error}") from error
+    if not config.certificate:
+        return shared_context
+    context = ssl.create_default_context(cafile=config.ca or None)
+    try:
+        # With an empty password, an encrypted key fails instead of prompting on the terminal.
+        context.load_cert_chain(config.certificate, config.certificate_key or None, password="")
+    except OSError as error:
+        raise ConfigError(f"{path}.certificate = {config.certificate!r}: {error}") from error
+    return context

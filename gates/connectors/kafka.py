@@ -13,14 +13,13 @@ from aiokafka.admin import AIOKafkaAdminClient
 from aiokafka.errors import KafkaError, MessageSizeTooLargeError, RecordListTooLargeError
 from aiokafka.structs import OffsetAndMetadata
 
-from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
+from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.runtime.kafka import client_options, close_consumer, close_producer
 
 from .events import EVENT_BODY_MEDIA_TYPE, OutputEvent
 from .message import InputMessage, SourceUnavailable
 from .sink import EventDeliveryError, EventTooLargeError
-from .tls import create_tls_context
 
 _MESSAGE_TOO_LARGE_ERRORS = (MessageSizeTooLargeError, RecordListTooLargeError)
 _MIN_PRODUCER_REQUEST_LIMIT_BYTES = 1024 * 1024
@@ -51,7 +50,7 @@ class KafkaSink:
         self._transactional_id = transactional_id
         self._timeout_s = config.timeout_s
         self._max_request_bytes = max(_MIN_PRODUCER_REQUEST_LIMIT_BYTES, 2 * config.message_bytes)
-        self._client_options = _connection_options(path, config, address)
+        self._client_options = client_options(path, config, address, config.timeout_s)
         self._offset_commit_partition = TopicPartition(address.topic, 0)
         self._producer: AIOKafkaProducer | None = None
         self._last_committed_event_id = ""  # read from Kafka on connecting
@@ -158,7 +157,7 @@ class KafkaSource:
         self._address = address
         self._group_id = group
         self._timeout_s = config.timeout_s
-        self._client_options = _connection_options(path, config, address)
+        self._client_options = client_options(path, config, address, config.timeout_s)
         self._consumer: AIOKafkaConsumer | None = None
         self.last_error = ""
         self.dropped_message_count = 0
@@ -216,11 +215,6 @@ class KafkaSource:
         await self.close()
         self.last_error = f"{self._address.display_url}: {str(error) or 'no answer in time'}"
         return SourceUnavailable(self.last_error)
-
-
-def _connection_options(path: str, config: ConnectorConfig, address: TopicAddress) -> dict[str, Any]:
-    options = client_options(path, config, address, config.timeout_s)
-    return options | {"ssl_context": create_tls_context(path, config)} if address.is_tls else options
 
 
 def _convert_record_to_input_message(record: Any) -> InputMessage:

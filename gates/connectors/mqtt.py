@@ -16,7 +16,7 @@ from paho.mqtt.reasoncodes import ReasonCode
 
 from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.broker.runtime.server_login import read_password
+from triplewire.broker.runtime.server_login import load_tls_context, read_password
 from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.clients.mqtt.client import MqttClient, MqttConnectionFactory
 from triplewire.clients.mqtt.link import MqttMessage, ReconnectingMqttSubscriber
@@ -27,7 +27,6 @@ from .events import EVENT_BODY_MEDIA_TYPE, OutputEvent
 from .input_state import InputConnectorStateFile
 from .message import InputMessage, SourceUnavailable
 from .sink import EventDeliveryError, EventRejectedError, EventTooLargeError
-from .tls import create_tls_context
 
 # A server may disconnect a client that sends control characters or non-characters (MQTT 5, 1.5.4).
 _FORBIDDEN_CHARACTERS = "\x00-\x1f\x7f-\x9f\ufdd0-\ufdef\ufeff" + "".join(
@@ -286,7 +285,7 @@ def _connection_settings(path: str, config: ConnectorConfig, address: TopicAddre
     read_password(path, config)
     tls = None
     if address.is_tls:
-        create_tls_context(path, config)
+        load_tls_context(path, config)
         tls = MqttTlsFiles(
             authority=config.ca or None,
             certificate=config.certificate or None,

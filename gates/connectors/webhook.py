@@ -17,11 +17,11 @@ import httpx
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.runtime.server_login import load_tls_context
 
 from .body import WebhookBodyTemplate
 from .events import OutputEvent
 from .sink import EventDeliveryError, EventRejectedError, EventTooLargeError, ReceiverPermanentlyGoneError
-from .tls import create_tls_context
 
 # Statuses that object to one request. Others, such as 401 and 404, apply to all requests until someone fixes the cause.
 _EVENT_REJECTED_HTTP_STATUSES = {400, 422, 431}
@@ -58,7 +58,7 @@ class WebhookSink:
         }
         self._http_client = httpx.AsyncClient(
             timeout=config.timeout_s,
-            verify=create_tls_context(path, config),
+            verify=load_tls_context(path, config),
             headers={"content-type": config.content_type, "accept-encoding": "identity", **config.headers},
         )
 
