@@ -15,7 +15,6 @@ from triplewire.clients import cli
         ("query", "SELECT * { ?s ?p ?o FILTER(?o > 1 AND ?o < 3) }", "use && instead of AND"),
         ("query", "SELECT * WHERE { ?s ?p ?o ?s ?q ?z }", "a dot is missing"),
         ("query", "SELECT ?s (COUNT(*) AS ?n) { ?s ?p ?o }", "GROUP BY"),
-        ("query", "q.rq", "-f q.rq"),
         ("update", "INSERT { <urn:a> <urn:b> 1 }", "INSERT DATA"),
         ("update", "INSERT DATA { kitchen <urn:b> 1 }", "kitchen is not an IRI"),
     ],
@@ -34,3 +33,9 @@ def test_syntax_error_has_the_same_message_over_http_websocket_and_the_command_l
     if command == "query":
         with Subscriber(broker.ws) as subscriber:
             assert subscriber.exchange({"subscribe": {"sparql": text}})["error_description"] == message
+
+
+def test_file_name_in_place_of_a_query_gets_the_same_advice_over_http_and_on_the_command_line(broker, capsys):
+    assert "-f q.rq" in httpx.post(f"{broker.http}/query", data={"query": "q.rq"}).json()["error_description"]
+    assert cli.run(["query", "--url", broker.http, "q.rq"]) != 0
+    assert "-f q.rq" in capsys.readouterr().err
