@@ -17,6 +17,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
+from itertools import chain, filterfalse
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple, Variable
@@ -250,7 +251,13 @@ class BindingsDelta:
     @classmethod
     def between(cls, vars: tuple[str, ...], before: Counter[Row], after: Counter[Row]) -> BindingsDelta:  # noqa: A002 - head.vars is the format's own name
         """Return the delta that turns the bag `before` into the bag `after`."""
-        return cls(vars, after - before, before - after)
+        added, removed = new_row_counter(), new_row_counter()
+        # Most rows are usually equal, and `filterfalse` skips those much faster than `Counter.__sub__` does.
+        for surplus, more, fewer in ((added, after, before), (removed, before, after)):
+            for row, count in filterfalse(fewer.items().__contains__, more.items()):
+                if count > fewer[row]:
+                    surplus[row] = count - fewer[row]
+        return cls(vars, added, removed)
 
     @classmethod
     def first(cls, answer: Bindings) -> BindingsDelta:
@@ -260,9 +267,20 @@ class BindingsDelta:
     def apply(self, before: Counter[Row]) -> Counter[Row]:
         """Return the bag that results from applying this delta to `before`."""
         after = before.copy()
-        after.update(self.added)
-        after.subtract(self.removed)
-        return +after
+        self.apply_in_place(after)
+        return after
+
+    def signed_counts(self) -> dict[Row, int]:
+        """Return the change in each row's multiplicity, which is negative for removed rows."""
+        return {row: -count for row, count in self.removed.items()} | self.added
+
+    def apply_in_place(self, rows: Counter[Row]) -> None:
+        """Add the added rows to the bag `rows`, and delete the removed ones from it."""
+        rows.update(self.added)
+        for row, count in self.removed.items():
+            rows[row] -= count
+            if rows[row] <= 0:
+                del rows[row]
 
     def __bool__(self) -> bool:
         return bool(self.added or self.removed)
@@ -286,9 +304,21 @@ class QuadDelta:
     dropped_graphs: Final[frozenset[NamedNode]] = frozenset()
     emptied_graphs: Final[frozenset[GraphName]] = field(default=frozenset(), compare=False)
     implicitly_created_graphs: Final[frozenset[NamedNode]] = field(default=frozenset(), compare=False)
+    _quads_by_predicate: dict[NamedNode, list[Quad]] | None = field(
+        default=None, init=False, repr=False, compare=False
+    )
 
     def __bool__(self) -> bool:
         return bool(self.inserted or self.deleted or self.created_graphs or self.dropped_graphs)
+
+    def quads_by_predicate(self) -> Mapping[NamedNode, Sequence[Quad]]:
+        """Return the inserted and the deleted quads of each predicate. They are grouped once for all queries."""
+        if self._quads_by_predicate is None:
+            groups: dict[NamedNode, list[Quad]] = {}
+            for quad in chain(self.inserted, self.deleted):
+                groups.setdefault(quad.predicate, []).append(quad)
+            self._quads_by_predicate = groups
+        return self._quads_by_predicate
 
     def inverse(self) -> QuadDelta:
         """Return the delta that undoes this one."""

@@ -64,12 +64,12 @@ def describe_evaluation(
     if choice is None:
         return f"{describe_evaluation_strategy(analysis, None)}{time_suffix}"
     text = f"{describe_evaluation_strategy(choice.query_analysis, choice.spu)}{time_suffix}"
-    parameterized = analysis.parameterized_query if choice.sharing_key != analysis.query else None
-    if parameterized is None:
+    if choice.sharing_key == analysis.query:
         return text
-    differences = [str(constant) for constant in parameterized.parameter_values]
+    instance = choice.spu.template_instance_for(analysis, shared=True)
+    differences = [str(constant) for constant in instance.parameter_values]
     differences += [
-        f"{variable} {operator} {number}" for variable, operator, number in parameterized.numeric_conditions
+        f"{variable} {operator} {number}" for variable, operator, number in instance.numeric_conditions
     ]
     return f"{text}; shared by queries that differ only in {', '.join(differences)}"
 

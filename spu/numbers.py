@@ -76,6 +76,12 @@ def parse_number(term: Term | None) -> NumericValue | None:
     return None
 
 
+def parse_count(term: Term | None) -> int:
+    """Return the value of an integer that the store has counted."""
+    assert isinstance(term, Literal), "a count is always bound"
+    return int(term.value)
+
+
 def compare_number(term: Term | None, comparison: str, threshold: Term) -> bool:
     """Evaluate `term comparison threshold` for a numeric threshold. A type error counts as false."""
     try:

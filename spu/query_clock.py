@@ -7,6 +7,9 @@ time, and `after_write` at the new time.
 
 Every evaluation of an SPU uses the group's own time as NOW(). That time advances with each request that
 involves the group, but never past a deadline that a tick has not processed yet.
+
+A new query reads the stored timestamps once. If it links their subjects to a constant, as in `?o :by :s1 ; :at ?t`, it
+reads only the timestamps of those subjects. The clock then also watches for new links, which can make an old timestamp relevant.
 """
 
 from __future__ import annotations
@@ -14,14 +17,16 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 from itertools import islice
+from typing import NamedTuple
 
-from pyoxigraph import Quad
+from pyoxigraph import BlankNode, NamedNode, Quad
 
 from triplewire.broker.model import DatasetView, QuadDelta, Query, Term
-from triplewire.broker.namespaces import XSD
+from triplewire.broker.namespaces import RDF, XSD
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.clock import CalendarPeriod
+from triplewire.spu.analysis.occurrence import Anchor, GraphTraversalStep, QuadRoute
 from triplewire.spu.analysis.timing import QueryTimeDependence, TimestampSource, find_timestamp_sources
 
 from .deadlines import NS_PER_SECOND, TimestampDeadlineQueue
@@ -29,6 +34,13 @@ from .deadlines import NS_PER_SECOND, TimestampDeadlineQueue
 _MAX_QUADS_DUE_AT_ONCE = 20_000  # with more quads due at once, the query is fully evaluated
 _MAX_TIMESTAMPS_READ_BY_LOOKUP = 100  # with more, the timestamps are read by a query and not by a lookup
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class _SubjectLink(NamedTuple):
+    """A predicate that leads from the subjects of timestamps to a constant of the query, or backwards."""
+
+    predicate: NamedNode
+    is_backwards: bool
 
 
 class QueryClock:
@@ -61,6 +73,7 @@ class QueryClock:
         self._deadline_queue = TimestampDeadlineQueue(timing.offsets_from_timestamp_ns)
         self._full_evaluation_at_ns: int | None = None
         self._pause_count = 0
+        self._watched_links: set[_SubjectLink] = set()
         self.has_loaded_dataset_timestamps = False  # whether the stored timestamps have been read
 
     @property
@@ -123,6 +136,26 @@ class QueryClock:
 
     # --- stored timestamps ---------------------------------------------------------------------------------------
 
+    def watch_links_of(self, analysis: QueryAnalysis) -> None:
+        """Let queries like the analyzed one read only the timestamps linked to their constants. Call this first."""
+        self._watched_links = {link for _, link, _ in self._find_linked_sources(analysis) if link is not None}
+
+    def _find_linked_sources(
+        self, analysis: QueryAnalysis
+    ) -> Iterator[tuple[TimestampSource, _SubjectLink | None, Term | None]]:
+        """Yield each source of a query's timestamps, with the link and the constant that restrict it, if any."""
+        anchors = analysis.find_anchors()
+        for index, pattern in enumerate(analysis.triple_patterns):
+            for source in find_timestamp_sources(self.time_dependence.timestamp_variables, [pattern]):
+                match anchors.get(index):
+                    case Anchor(
+                        QuadRoute(0, [GraphTraversalStep([(NamedNode() as predicate, backwards)], False)]),
+                        constant,
+                    ) if predicate.value != f"{RDF}type":
+                        yield source, _SubjectLink(predicate, backwards), constant
+                    case _:
+                        yield source, None, None
+
     def read_dataset_timestamps(self, query: Query, dataset: DatasetView) -> Collection[Term]:
         """Return the dataset's timestamps whose comparison with NOW() can still change a query's results.
 
@@ -137,10 +170,12 @@ class QueryClock:
             max(dataset.now_ns - max(self.time_dependence.offsets_from_timestamp_ns), 0)
         )
         timestamps_found: dict[Term, None] = {}
-        for source in find_timestamp_sources(
-            self.time_dependence.timestamp_variables, self._analyze_query(query).triple_patterns
-        ):
-            for row in dataset.evaluate(Query(_build_timestamps_query(source, since))).rows:
+        for source, link, constant in set(self._find_linked_sources(self._analyze_query(query))):
+            pattern = _timestamp_pattern_in_any_graph(source)
+            if link in self._watched_links:
+                linked = f"?s {'^' if link.is_backwards else ''}{link.predicate} {constant}"
+                pattern = f"{_in_any_graph(linked, '?h')} LATERAL {{ {pattern} }}"
+            for row in dataset.evaluate(Query(_build_timestamps_query(pattern, since))).rows:
                 timestamps_found.update(dict.fromkeys(term for term in row if term is not None))
         return timestamps_found
 
@@ -180,6 +215,8 @@ class QueryClock:
         for quad in delta.inserted:
             if self._is_timestamp_quad(quad):
                 self._deadline_queue.add(quad.object, self.now_ns)
+        for timestamp in self._find_newly_linked_timestamps(delta, dataset):
+            self._deadline_queue.add(timestamp, self.now_ns)
         for quad in delta.deleted:
             if (
                 self._is_timestamp_quad(quad)
@@ -187,6 +224,16 @@ class QueryClock:
             ):
                 self._deadline_queue.remove(quad.object, self.now_ns)
         self.schedule_next_deadline()
+
+    def _find_newly_linked_timestamps(self, delta: QuadDelta, dataset: DatasetView) -> Iterator[Term]:
+        """Yield the timestamps that were stored before the write which has linked their subjects to a constant."""
+        for predicate, is_backwards in self._watched_links:
+            for link in delta.quads_by_predicate().get(predicate, ()):
+                subject = link.object if is_backwards else link.subject
+                if link in delta.inserted and isinstance(subject, NamedNode | BlankNode):
+                    for source in self.time_dependence.timestamp_sources:
+                        quads = dataset.match_quads(subject, source.predicate, None, None)  # type: ignore[arg-type]  # the predicate comes from a valid pattern
+                        yield from (quad.object for quad in quads if quad not in delta.inserted)
 
     def _is_timestamp_quad(self, quad: Quad) -> bool:
         return any(
@@ -261,14 +308,17 @@ def build_next_due_timestamp_queries(timing: QueryTimeDependence, now_ns: int) -
 
 
 def _timestamp_pattern_in_any_graph(source: TimestampSource) -> str:
-    pattern = f"{source.subject or '?s'} {source.predicate or '?p'} ?time"
-    return f"{{ {pattern} }} UNION {{ GRAPH ?g {{ {pattern} }} }}"
+    return _in_any_graph(f"{source.subject or '?s'} {source.predicate or '?p'} ?time", "?g")
 
 
-def _build_timestamps_query(source: TimestampSource, since: str) -> str:
+def _in_any_graph(pattern: str, graph_variable: str) -> str:
+    return f"{{ {pattern} }} UNION {{ GRAPH {graph_variable} {{ {pattern} }} }}"
+
+
+def _build_timestamps_query(pattern: str, since: str) -> str:
     # The comparison fails for a timestamp without a zone, and for a term that is not a timestamp.
     datatypes = f"<{XSD}dateTime>, <{XSD}date>, <{XSD}string>"
     return (
-        f"SELECT DISTINCT ?time {{ {_timestamp_pattern_in_any_graph(source)}"
+        f"SELECT DISTINCT ?time {{ {pattern}"
         f" FILTER(COALESCE(?time >= {since}, DATATYPE(?time) IN ({datatypes}))) }}"
     )

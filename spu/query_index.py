@@ -1,4 +1,10 @@
-"""An index that finds, among any number of analyzed queries, those that a write can affect."""
+"""An index that finds, among any number of analyzed queries, those that a write can affect.
+
+A quad finds the triple patterns that it matches by their constants (`pattern_index.py`). That does not tell apart the
+queries about different things: every new observation matches `?o :value ?v`, whichever sensor the query names elsewhere. So
+a pattern with an anchor (`spu/analysis/join_paths.py`) is indexed by its route instead. The route is followed once from the
+quad, however many queries have it, and only the queries whose constant it reaches are affected.
+"""
 
 from __future__ import annotations
 
@@ -6,15 +12,45 @@ from collections.abc import Hashable, Iterable, Iterator
 from itertools import chain
 from typing import Generic, TypeVar
 
-from pyoxigraph import NamedNode, Variable
+from pyoxigraph import BlankNode, NamedNode, Quad, Variable
 
-from triplewire.broker.model import PossibleDatasetChanges, QuadDelta, Term
+from triplewire.broker.model import DatasetView, PossibleDatasetChanges, QuadDelta, Term
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, TriplePatternTerm
+from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, Anchor, QuadRoute, TriplePatternTerm
 
+from .lookups.neighbors import NeighborCache
+from .lookups.routes import LookupLimitExceeded, RouteWalker
 from .pattern_index import GraphKind, GraphNameOrKind, QuadPatternIndex, WildcardQuadPattern
 
 KeyT = TypeVar("KeyT", bound="Hashable")
+
+# The terms that one route may visit in one write. Beyond that, all its queries count as affected.
+_BASE_VISITS_PER_ROUTE, _VISITS_PER_CONSTANT, _MAX_VISITS_PER_ROUTE = 50, 50, 10_000
+_MAX_QUADS_FOR_ROUTES = 5000
+
+
+class _AnchoredQueries(Generic[KeyT]):
+    """The queries that have the same pattern and the same route, by the constant that the route must reach."""
+
+    def __init__(self, route: QuadRoute) -> None:
+        self._route = route
+        self.keys_by_constant: dict[Term, dict[KeyT, None]] = {}
+
+    def find_reached(self, quads: Iterable[Quad], walker: RouteWalker) -> Iterable[dict[KeyT, None]]:
+        """Return the keys for each constant that the route may reach from one of `quads`."""
+        constants = self.keys_by_constant
+        walker.remaining_visits = min(
+            _BASE_VISITS_PER_ROUTE + _VISITS_PER_CONSTANT * len(constants), _MAX_VISITS_PER_ROUTE
+        )
+        reached: set[Term] = set()
+        try:
+            for quad in quads:
+                reached.update(term for term in walker.follow_route(quad, self._route) if term in constants)
+                if len(reached) == len(constants):
+                    break
+        except LookupLimitExceeded:
+            return constants.values()
+        return [constants[term] for term in reached]
 
 
 class AffectedQueryIndex(Generic[KeyT]):
@@ -23,38 +59,76 @@ class AffectedQueryIndex(Generic[KeyT]):
     A lookup finds every affected query, and few others.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, neighbors: NeighborCache | None = None) -> None:
+        self._neighbors = neighbors
         self._pattern_index: QuadPatternIndex[KeyT] = QuadPatternIndex()
         self._keys_in_pattern_index: set[KeyT] = set()
+        self._route_index: QuadPatternIndex[_AnchoredQueries[KeyT]] = QuadPatternIndex()
+        self._queries_by_route: dict[tuple[WildcardQuadPattern, QuadRoute], _AnchoredQueries[KeyT]] = {}
+        self._anchors_by_key: dict[KeyT, set[tuple[WildcardQuadPattern, Anchor]]] = {}
         self._keys_affected_by_every_write: dict[KeyT, None] = {}
+        self._keys_affected_by_blank_subjects: dict[KeyT, None] = {}
         self._graph_existence_patterns_by_key: dict[KeyT, tuple[AnalyzedTriplePattern, ...]] = {}
 
-    def add(self, key: KeyT, analysis: QueryAnalysis) -> None:
-        """Index an analyzed query under `key`, so that `find_affected_queries` returns it for relevant writes."""
+    def add(self, key: KeyT, analysis: QueryAnalysis, *, use_anchors: bool = False) -> None:
+        """Index an analyzed query under `key`, so that `find_affected_queries` returns it for relevant writes.
+
+        With `use_anchors`, quads that are not linked to the query's constants do not count as relevant.
+        """
         if analysis.is_affected_by_every_write:
             self._keys_affected_by_every_write[key] = None
             return
-        self._keys_in_pattern_index.add(key)
-        self._pattern_index.add(key, _build_wildcard_patterns(analysis))
+        anchors = analysis.find_anchors() if use_anchors else {}
+        for number, pattern in enumerate(analysis.triple_patterns):
+            if pattern.has_blank_subject:
+                self._keys_affected_by_blank_subjects[key] = None
+            elif number in anchors:
+                for mask in _build_masks([pattern]):
+                    self._add_anchor(key, mask, anchors[number])
+            else:
+                self._keys_in_pattern_index.add(key)
+                self._pattern_index.add(key, _build_masks([pattern]))
         if graph_patterns := tuple(
-            occurrence for occurrence in analysis.triple_patterns if occurrence.depends_on_graph_existence
+            pattern for pattern in analysis.triple_patterns if pattern.depends_on_graph_existence
         ):
             self._graph_existence_patterns_by_key[key] = graph_patterns
+
+    def _add_anchor(self, key: KeyT, mask: WildcardQuadPattern, anchor: Anchor) -> None:
+        queries = self._queries_by_route.get((mask, anchor.route))
+        if queries is None:
+            queries = self._queries_by_route[mask, anchor.route] = _AnchoredQueries(anchor.route)
+            self._route_index.add(queries, [mask])
+        queries.keys_by_constant.setdefault(anchor.constant, {})[key] = None
+        self._anchors_by_key.setdefault(key, set()).add((mask, anchor))
 
     def remove(self, key: KeyT, analysis: QueryAnalysis) -> None:
         """Remove the query indexed under `key`. `analysis` must be the analysis with which it was added."""
         self._keys_affected_by_every_write.pop(key, None)
+        self._keys_affected_by_blank_subjects.pop(key, None)
         self._graph_existence_patterns_by_key.pop(key, None)
         self._keys_in_pattern_index.discard(key)
-        self._pattern_index.remove(key, _build_wildcard_patterns(analysis))
+        self._pattern_index.remove(key, _build_masks(analysis.triple_patterns))
+        for mask, (route, constant) in self._anchors_by_key.pop(key, ()):
+            keys_by_constant = self._queries_by_route[mask, route].keys_by_constant
+            del keys_by_constant[constant][key]
+            if not keys_by_constant[constant]:
+                del keys_by_constant[constant]
+            if not keys_by_constant:
+                self._route_index.remove(self._queries_by_route.pop((mask, route)), [mask])
 
-    def find_affected_queries(self, change: QuadDelta | PossibleDatasetChanges) -> dict[KeyT, None]:
+    def find_affected_queries(
+        self, change: QuadDelta | PossibleDatasetChanges, dataset: DatasetView | None = None
+    ) -> dict[KeyT, None]:
         """Return the keys of the indexed queries whose results a write can affect.
 
-        `change` is the write's exact quads, or the patterns of the quads that it may change in a remote store.
+        Args:
+            change: The write's exact quads, or the patterns of the quads that it may change in a remote store.
+            dataset: The dataset before the write. Without it, the routes to anchors are not followed.
         """
         affected_keys = dict(self._keys_affected_by_every_write)
         if isinstance(change, PossibleDatasetChanges):
+            assert not self._anchors_by_key, "anchors need exact deltas"
+            affected_keys.update(self._keys_affected_by_blank_subjects)
             affected_keys.update(self._pattern_index.find_keys_for_patterns(change.quad_patterns))
             affected_keys.update(self._find_dependent_on_graph_existence(change.created_or_dropped_graphs))
             return affected_keys
@@ -63,11 +137,34 @@ class AffectedQueryIndex(Generic[KeyT]):
                 chain(change.inserted, change.deleted), len(self._keys_in_pattern_index)
             )
         )
+        if self._queries_by_route:
+            for keys in self._find_by_anchors(change, dataset):
+                affected_keys.update(keys)
+        if self._keys_affected_by_blank_subjects and any(
+            isinstance(quad.subject, BlankNode) for quad in chain(change.inserted, change.deleted)
+        ):
+            affected_keys.update(self._keys_affected_by_blank_subjects)
         if change.created_graphs or change.dropped_graphs:
             affected_keys.update(
                 self._find_dependent_on_graph_existence((*change.created_graphs, *change.dropped_graphs))
             )
         return affected_keys
+
+    def _find_by_anchors(self, delta: QuadDelta, dataset: DatasetView | None) -> Iterator[dict[KeyT, None]]:
+        changed_quads = chain(delta.inserted, delta.deleted)
+        if dataset is None or len(delta.inserted) + len(delta.deleted) > _MAX_QUADS_FOR_ROUTES:
+            for queries in self._route_index.find_keys_matching_quads(
+                changed_quads, len(self._queries_by_route)
+            ):
+                yield from queries.keys_by_constant.values()
+            return
+        quads_by_route: dict[_AnchoredQueries[KeyT], list[Quad]] = {}
+        for quad in changed_quads:
+            for queries in chain.from_iterable(self._route_index.iter_key_sets_for_quads([quad])):
+                quads_by_route.setdefault(queries, []).append(quad)
+        walker = RouteWalker(delta, dataset.match_quads, 0, self._neighbors)
+        for queries, quads in quads_by_route.items():
+            yield from queries.find_reached(quads, walker)
 
     def _find_dependent_on_graph_existence(self, graphs: Iterable[NamedNode]) -> dict[KeyT, None]:
         affected_keys: dict[KeyT, None] = {}
@@ -79,8 +176,8 @@ class AffectedQueryIndex(Generic[KeyT]):
         return affected_keys
 
 
-def _build_wildcard_patterns(analysis: QueryAnalysis) -> Iterator[WildcardQuadPattern]:
-    for occurrence in analysis.triple_patterns:
+def _build_masks(patterns: Iterable[AnalyzedTriplePattern]) -> Iterator[WildcardQuadPattern]:
+    for occurrence in patterns:
         for graph in _graphs_of_pattern(occurrence):
             yield WildcardQuadPattern(
                 _constant_or_none(occurrence.subject),

@@ -24,6 +24,7 @@ from functools import partial
 from triplewire.broker.errors import BrokerError, ShuttingDown, TimeBudgetExceeded, TooManyRequests
 from triplewire.broker.model import (
     BackgroundQueryOutput,
+    Bindings,
     BindingsDelta,
     CoreOutputMessage,
     Failure,
@@ -82,16 +83,11 @@ class BackgroundQueryCoordinator:
         self._result_handlers_by_task: dict[OffloadedWork, Callable[[], None]] = {}
         self._initial_results_tasks: set[InitialResultsTask] = set()
         self._full_evaluation_tasks: set[FullEvaluationTask] = set()
-        # These three are keyed by spuid.
-        self._pending_subscribe_requests: dict[
-            str, SubscribeRequest
-        ] = {}  # requests that have no response yet
-        self._loading_task_by_subscription: dict[
-            str, InitialResultsTask
-        ] = {}  # for subscriptions whose changes are deferred
-        self._sent_results_by_subscription: dict[
-            str, NaiveSpu
-        ] = {}  # for subscriptions that are returning to the core
+        # By spuid: the requests that have no response yet, the tasks for which changes are deferred, and the results
+        # of the subscriptions that are returning to the core.
+        self._pending_subscribe_requests: dict[str, SubscribeRequest] = {}
+        self._loading_task_by_subscription: dict[str, InitialResultsTask] = {}
+        self._sent_results_by_subscription: dict[str, NaiveSpu] = {}
         self._retry_backoffs_by_query: dict[Query, Backoff] = {}
         # Output since the last call of `collect_messages_and_tasks`.
         self._tasks_to_start: list[OffloadedWork] = []
@@ -294,6 +290,7 @@ class BackgroundQueryCoordinator:
                 self._send_failure(subscription, error)
                 self._subscriptions.end_if_exists(subscription.spuid)
             return
+        self._subscriptions.cache_initial_results(subscriptions[0], results)
         for subscription in subscriptions:
             if subscription.spuid in self._pending_subscribe_requests:
                 self._send_initial_results(subscription, results)
@@ -319,9 +316,12 @@ class BackgroundQueryCoordinator:
         results can no longer be reconstructed, the subscriptions end. The caller invalidates the returned groups once
         the dataset has changed.
         """
-        subscriptions, stored_results = group.subscriptions, group.spu.stored_results
-        spu = None if stored_results is None else NaiveSpu(subscriptions[0].query, stored_results)
-        new_groups = self._move_subscriptions_to_background(subscriptions, spu)
+        new_groups = []
+        for instance in list(group.subscriptions_by_instance):
+            subscriptions = list(group.subscriptions_of_instance(instance))
+            new_groups += self._move_subscriptions_to_background(
+                subscriptions, group.spu.delivered_results(instance)
+            )
         groups_without_results = [new for new in new_groups if new.spu.stored_results is None]
         if groups_without_results:
             self._reconstruct_delivered_results(groups_without_results, undo)
@@ -333,19 +333,22 @@ class BackgroundQueryCoordinator:
         return new_groups
 
     def _move_subscriptions_to_background(
-        self, subscriptions: Iterable[Subscription], default_spu: NaiveSpu | None
+        self, subscriptions: Iterable[Subscription], delivered: Bindings | None
     ) -> list[BackgroundQueryGroup]:
         """Move subscriptions to background evaluation, grouped by their query and the results that they already have.
 
-        `default_spu` holds the results of the subscriptions that have no entry in `_sent_results_by_subscription`.
+        `delivered` are the results of the subscriptions that have no entry in `_sent_results_by_subscription`.
         """
         groups: dict[tuple[Query, NaiveSpu | None], BackgroundQueryGroup] = {}
         for subscription in subscriptions:
             self._loading_task_by_subscription.pop(subscription.spuid, None)
-            key = subscription.query, self._sent_results_by_subscription.pop(subscription.spuid, default_spu)
+            key = query, spu = (
+                subscription.query,
+                self._sent_results_by_subscription.pop(subscription.spuid, None),
+            )
             if key not in groups:
-                log.info("evaluating in the background: %.200s", " ".join(subscription.query.sparql.split()))
-                groups[key] = self._create_background_group(*key)
+                log.info("evaluating in the background: %.200s", " ".join(query.sparql.split()))
+                groups[key] = self._create_background_group(query, spu or NaiveSpu(query, delivered))
                 self._postpone_retry_on_core_thread(groups[key])
             self._subscriptions.move_to_query_group(subscription, groups[key], UNPARAMETERIZED_QUERY_INSTANCE)
         return list(groups.values())

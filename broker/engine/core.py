@@ -51,6 +51,7 @@ from triplewire.broker.model import (
     SubscribeRequest,
     SubscriberId,
     SubscriberLeft,
+    Subscription,
     SubscriptionResumed,
     Unsubscribed,
     UnsubscribeRequest,
@@ -110,9 +111,8 @@ class Core:
         self._query_deadline_schedule = subscriptions.query_deadline_schedule
         self._background_query_coordinator = background
         self._inline_update_policy = InlineUpdatePolicy(store, self._apply_update_on_event_loop)
-        self._pending_remote_writes: dict[
-            object, _StoreWriteFunction
-        ] = {}  # how to finish each slow write, by its future
+        # How to finish each slow write, by its future.
+        self._pending_remote_writes: dict[object, _StoreWriteFunction] = {}
         # The trace and the start time of the current request.
         self._request_trace: Trace | None = None
         self._request_time_ns = 0
@@ -215,6 +215,8 @@ class Core:
         delta, trace = prepared.quad_delta, self._request_trace
         if trace is not None:
             trace.end_span("commit", **_delta_span_attributes(delta))
+        if delta is not None:
+            self._subscriptions.neighbor_cache.invalidate(delta)
         messages: _AddressedMessages = []
         for group, error in prepared.errors_by_affected_group.items():
             group_messages = (
@@ -249,7 +251,7 @@ class Core:
         if trace is not None:
             trace.end_span("plan")
         delta = prepared.quad_delta = None if isinstance(change, PossibleDatasetChanges) else change
-        affected_groups = self._subscriptions.find_affected_query_groups(change)
+        affected_groups = self._subscriptions.find_affected_query_groups(change, self._store)
         if inline is not None:
             inline.check_affected_group_count(affected_groups)
         for group in affected_groups:
@@ -306,6 +308,8 @@ class Core:
             raise
         except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
             return self._fail_group_subscriptions(group, error)
+        if group.evaluation_strategy is not group.counted_strategy:
+            self._subscriptions.record_strategy_change(group)
         messages: _AddressedMessages = []
         added_count = removed_count = 0
         background = self._background_query_coordinator
@@ -314,7 +318,8 @@ class Core:
             if background is not None and background.is_loading_initial_results
             else None
         )
-        for change, subscriptions in changes:
+        for instance, change, subscriptions in changes:
+            self._subscriptions.result_cache.record_change(group, instance, change)
             added_count += change.added.total() * len(subscriptions)
             removed_count += change.removed.total() * len(subscriptions)
             for subscription in subscriptions:
@@ -413,14 +418,12 @@ class Core:
         ):
             resumed = SubscriptionResumed(resume.spuid, request.alias, resume.last_sequence_number)
             return CoreRequestOutcome(subscriber_messages=((request.subscriber, resumed),))
-        group, instance = self._subscriptions.find_or_create_query_group(request.query)
-        results = self._try_evaluate_initial_results(group, request.query, instance)
-        if results is None:
+        started = self._try_start_subscription(request)
+        if started is None:
             assert self._background_query_coordinator is not None
             self._background_query_coordinator.subscribe(request)
             return CoreRequestOutcome()
-        initial_delta = BindingsDelta.first(results)
-        subscription = self._subscriptions.add(group, instance, request)
+        subscription, initial_delta = started
         # The replaced subscription ends last. If it ended first, the SPU could drop the state that it has just loaded.
         if resume is not None:
             self._subscriptions.end_if_exists(resume.spuid)
@@ -431,6 +434,22 @@ class Core:
             subscription.spuid, subscription.alias, subscription.last_sequence_number, initial_delta
         )
         return CoreRequestOutcome(subscriber_messages=((request.subscriber, notification),))
+
+    def _try_start_subscription(self, request: SubscribeRequest) -> tuple[Subscription, BindingsDelta] | None:
+        """Add a subscription, and return it with its initial results. Return None if those are too slow for the core."""
+        cached = self._subscriptions.result_cache.find(request.query)
+        if cached is not None:
+            return self._subscriptions.add(cached.group, cached.instance, request), cached.results
+        group, instance = self._subscriptions.find_or_create_query_group(request.query)
+        results = self._try_evaluate_initial_results(group, request.query, instance)
+        if results is None:
+            return None
+        subscription, initial_delta = (
+            self._subscriptions.add(group, instance, request),
+            BindingsDelta.first(results),
+        )
+        self._subscriptions.cache_initial_results(subscription, initial_delta)
+        return subscription, initial_delta
 
     def _try_evaluate_initial_results(
         self, group: QueryGroup, query: Query, instance: QueryTemplateInstance

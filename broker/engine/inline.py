@@ -3,7 +3,7 @@
 Handing an update to the core thread and back costs more than applying a typical small update. So while the write queue is
 empty, the scheduler first tries the update inline. The same core code runs on both paths, and gives the same outcome.
 
-The event loop must never block, and the cost of an update is not known in advance. An attempt is therefore optimistic, and
+The event loop should not block, and the cost of an update is not known in advance. An attempt is therefore optimistic, and
 is abandoned before anything changes if one of these conditions fails:
 
 1. The store is in memory and has no journal, because a disk can stall.
@@ -13,7 +13,8 @@ is abandoned before anything changes if one of these conditions fails:
 5. The update affects few query groups.
 6. The SPUs need no evaluation that could be slow before the write. Again the store raises `CannotRunInline`.
 
-After the last check inline mode ends, and the update runs to completion as it would on the core thread. An abandoned
+After the last check inline mode ends, and the update runs to completion as it would on the core thread. An SPU may
+then still wait for a reader process, within the time budget; a query that exceeds it moves to the background. An abandoned
 update takes the general path from the beginning.
 
 This is the only module of the engine that switches the store's inline mode or handles `CannotRunInline`.

@@ -20,8 +20,10 @@ from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.units.naive import NaiveSpu
 from triplewire.spu.units.unit import EvaluationStrategy, Spu
 
-# Each change of results, with the subscriptions that it applies to.
-ResultChangesWithSubscriptions: TypeAlias = list[tuple[BindingsDelta, Collection[Subscription]]]
+# Each change of results, with the template instance and the subscriptions that it applies to.
+ResultChangesWithSubscriptions: TypeAlias = list[
+    tuple[QueryTemplateInstance, BindingsDelta, Collection[Subscription]]
+]
 
 
 @dataclass(slots=True, eq=False)
@@ -36,6 +38,7 @@ class QueryGroup:
         query_clock: The group's dependence on NOW(), or None if time cannot change its results.
         subscriptions_by_instance: The subscriptions of each template instance, by spuid. Most instances have one subscription, which is
             stored directly: with a million instances, a dictionary for each would take half of the memory.
+        counted_strategy: The strategy under which the registry counts the group. It follows the SPU's after each write.
     """
 
     sharing_key: Hashable
@@ -46,6 +49,7 @@ class QueryGroup:
     subscriptions_by_instance: dict[QueryTemplateInstance, Subscription | dict[str, Subscription]] = field(
         default_factory=dict
     )
+    counted_strategy: EvaluationStrategy = EvaluationStrategy.FULL
 
     # --- evaluation ---------------------------------------------------------------------------------------------
 
@@ -77,7 +81,7 @@ class QueryGroup:
             dataset.now_ns = self.query_clock.now_ns
         changes: ResultChangesWithSubscriptions = []
         for instance, change in self.spu.after_write(delta, dataset).items():
-            changes.append((change, self._subscriptions_of_instance(instance)))
+            changes.append((instance, change, self.subscriptions_of_instance(instance)))
         if self.query_clock is not None and delta is not None:
             self.query_clock.update_deadlines_after_write(delta, dataset)
         return changes
@@ -126,10 +130,11 @@ class QueryGroup:
         return [
             subscription
             for instance in self.subscriptions_by_instance
-            for subscription in self._subscriptions_of_instance(instance)
+            for subscription in self.subscriptions_of_instance(instance)
         ]
 
-    def _subscriptions_of_instance(self, instance: QueryTemplateInstance) -> Collection[Subscription]:
+    def subscriptions_of_instance(self, instance: QueryTemplateInstance) -> Collection[Subscription]:
+        """Return the subscriptions to one of the group's queries."""
         entry = self.subscriptions_by_instance[instance]
         return entry.values() if isinstance(entry, dict) else (entry,)
 
@@ -144,7 +149,7 @@ class QueryGroup:
     def metric_labels(self) -> tuple[str, str]:
         """The labels for metrics and traces: the evaluation strategy, and the query form in lower case or ""."""
         form = None if self.query_analysis is None else self.query_analysis.form
-        return self.evaluation_strategy.value, "" if form is None else form.value.lower()
+        return self.counted_strategy.value, "" if form is None else form.value.lower()
 
     def describe_evaluation(self) -> str:
         """Describe in one line how the group's results are kept up to date."""

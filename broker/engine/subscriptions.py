@@ -22,6 +22,8 @@ from uuid import uuid4
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TooManyRequests, UnknownSubscription
 from triplewire.broker.model import (
+    BindingsDelta,
+    DatasetView,
     PossibleDatasetChanges,
     QuadDelta,
     Query,
@@ -31,18 +33,22 @@ from triplewire.broker.model import (
 )
 from triplewire.broker.runtime.gc import GcFreezePolicy
 from triplewire.broker.sparql.guard import check_query_limits
+from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.now import format_now_literal
-from triplewire.spu.analysis.analysis import QueryAnalysis
+from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
 from triplewire.spu.analysis.timing import QueryTimeDependence
 from triplewire.spu.explanation import describe_time_dependence
 from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE, QueryTemplateInstance
+from triplewire.spu.lookups.neighbors import NeighborCache
 from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.query_index import AffectedQueryIndex
+from triplewire.spu.units.adaptive import AdaptiveSpu
 from triplewire.spu.units.choice import choose_spu, query_sharing_key
 from triplewire.spu.units.naive import NaiveSpu
-from triplewire.spu.units.unit import Spu
+from triplewire.spu.units.unit import EvaluationStrategy, Spu
 
 from .query_group import BackgroundQueryGroup, QueryGroup
+from .result_cache import InitialResultCache
 from .timetable import QueryDeadlineSchedule
 
 _BY_CREATION_ORDER = attrgetter("creation_order")
@@ -57,9 +63,10 @@ class SubscriptionRegistry:
         analyze: A function that analyzes a query. Without it, every write affects every query.
         has_exact_deltas: Whether the store reports exact deltas. If it does not, every query needs full evaluation.
         timetable: The schedule for groups whose results change with time.
+        work_clock: The clock by which SPUs find out whether full evaluation is cheaper. Without it, they never switch.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - each has a default
         self,
         limits: LimitsConfig,
         create_full_spu: Callable[[Query], Spu] = NaiveSpu,
@@ -67,13 +74,17 @@ class SubscriptionRegistry:
         *,
         has_exact_deltas: bool = True,
         timetable: QueryDeadlineSchedule | None = None,
+        work_clock: Callable[[], float] | None = None,
     ) -> None:
         self._limits = limits
         self._full_evaluation_spu_factory = create_full_spu
         self._analyze_query = analyze
         self._store_reports_exact_deltas = has_exact_deltas
         self.query_deadline_schedule = timetable or QueryDeadlineSchedule()
-        self._query_index: AffectedQueryIndex[QueryGroup] = AffectedQueryIndex()
+        self._work_clock = work_clock
+        self.neighbor_cache = NeighborCache()
+        self.result_cache = InitialResultCache()
+        self._query_index: AffectedQueryIndex[QueryGroup] = AffectedQueryIndex(self.neighbor_cache)
         self._group_creation_counter = count(1)
         self._query_groups_by_key: dict[Hashable, QueryGroup] = {}
         self._groups_by_subscription_id: dict[str, tuple[QueryGroup, QueryTemplateInstance]] = {}
@@ -81,7 +92,9 @@ class SubscriptionRegistry:
         # A query can have several background groups. New subscribers join the latest.
         self._background_groups_by_query: dict[Query, BackgroundQueryGroup] = {}
         self._gc_tuner = GcFreezePolicy()
-        self._subscription_counts_by_labels: Counter[tuple[str, str]] = Counter()  # by `QueryGroup.kind`
+        self._subscription_counts_by_labels: Counter[tuple[str, str]] = (
+            Counter()
+        )  # by `QueryGroup.metric_labels`
         self._query_group_counts_by_labels: Counter[tuple[str, str]] = Counter()
 
     def __len__(self) -> int:
@@ -94,14 +107,17 @@ class SubscriptionRegistry:
     # --- query groups -------------------------------------------------------------------------------------------
 
     def find_affected_query_groups(
-        self, delta: QuadDelta | PossibleDatasetChanges | None
+        self, delta: QuadDelta | PossibleDatasetChanges | None, dataset: DatasetView | None = None
     ) -> list[QueryGroup]:
-        """Return the groups of subscriptions whose results a write can affect, oldest first; all if `delta` is None."""
+        """Return the groups of subscriptions whose results a write can affect, oldest first; all if `delta` is None.
+
+        With the `dataset` before the write, groups whose constants are not linked to the changed quads are left out.
+        """
         if not self._query_groups_by_key or (delta is not None and not delta):
             return []
         if delta is None or self._analyze_query is None:
             return list(self._query_groups_by_key.values())
-        return sorted(self._query_index.find_affected_queries(delta), key=_BY_CREATION_ORDER)
+        return sorted(self._query_index.find_affected_queries(delta, dataset), key=_BY_CREATION_ORDER)
 
     def find_or_create_query_group(
         self, query: Query, *, include_background: bool = True
@@ -131,7 +147,7 @@ class SubscriptionRegistry:
                 if self._store_reports_exact_deltas
                 else None
             )
-            group = shared_group or self._query_groups_by_key.get(query) or self._create_query_group(analysis)
+            group = shared_group or self._query_groups_by_key.get(query) or self._choose_query_group(analysis)
             instance = group.template_instance_for(analysis)
         if group.query_clock is not None:
             group.query_clock.advance_unless_deadline_passed(self.query_deadline_schedule.clock())
@@ -158,11 +174,11 @@ class SubscriptionRegistry:
             if group.query_clock is not None and group.query_clock.now_ns > now_ns:
                 group.query_clock.reset_after_clock_setback(now_ns)
 
-    def _create_query_group(self, analysis: QueryAnalysis) -> QueryGroup:
-        """Create an empty group for a query's subscribers, with the cheapest exact way to compute its changes."""
+    def _choose_query_group(self, analysis: QueryAnalysis) -> QueryGroup:
+        """Find the cheapest exact way to compute a query's changes, and return the existing or a new group for it."""
         assert self._analyze_query is not None
         choice = (
-            choose_spu(analysis, self._analyze_query, self._limits.answer_rows)
+            choose_spu(analysis, self._analyze_query, self._limits.answer_rows, self.neighbor_cache)
             if self._store_reports_exact_deltas
             else None
         )
@@ -170,17 +186,31 @@ class SubscriptionRegistry:
             return self._initialize_query_group(
                 QueryGroup(analysis.query, self._full_evaluation_spu_factory(analysis.query), analysis)
             )
-        return self._initialize_query_group(QueryGroup(choice.sharing_key, choice.spu, choice.query_analysis))
+        sharing_key, spu, spu_analysis = choice
+        if sharing_key in self._query_groups_by_key:
+            return self._query_groups_by_key[sharing_key]
+        # Matching the changed quads against one pattern never costs more than writing them.
+        if self._work_clock is not None and (
+            len(spu_analysis.triple_patterns) > 1 or spu.stores_current_results
+        ):
+            spu = AdaptiveSpu(spu, self._work_clock)
+        return self._initialize_query_group(QueryGroup(sharing_key, spu, spu_analysis), analysis)
 
-    def _initialize_query_group(self, group: QueryGroup) -> QueryGroup:
-        """Give a new group of subscriptions its creation number, and a clock if its query uses NOW()."""
+    def _initialize_query_group(
+        self, group: QueryGroup, first_query: QueryAnalysis | None = None
+    ) -> QueryGroup:
+        """Give a new group of subscriptions its creation number, and a clock if its query uses NOW().
+
+        `first_query` is the subscribed query, if the group's analysis is that of a template or a part of it.
+        """
         group.creation_order = next(self._group_creation_counter)
+        group.counted_strategy = group.evaluation_strategy
         timing = None if group.query_analysis is None else group.query_analysis.time_dependence
         if timing is not None:
             assert self._analyze_query is not None
-            if (
-                not self._store_reports_exact_deltas
-            ):  # without deltas, the stored timestamps cannot be tracked
+            assert group.query_analysis is not None
+            # Without deltas, the stored timestamps cannot be tracked.
+            if not self._store_reports_exact_deltas:
                 timing = QueryTimeDependence(
                     calendar_periods=timing.calendar_periods,
                     has_predictable_change_times=timing.has_predictable_change_times
@@ -190,7 +220,15 @@ class SubscriptionRegistry:
             group.query_clock = QueryClock(
                 timing, self._analyze_query, self.query_deadline_schedule.reevaluation_interval_s, schedule
             )
+            group.query_clock.watch_links_of(first_query or group.query_analysis)
         return group
+
+    def record_strategy_change(self, group: QueryGroup) -> None:
+        """Count a group and its subscriptions under the evaluation strategy to which its SPU has switched."""
+        old_labels, group.counted_strategy = group.metric_labels, group.evaluation_strategy
+        for labels, sign in ((old_labels, -1), (group.metric_labels, 1)):
+            self._query_group_counts_by_labels[labels] += sign
+            self._subscription_counts_by_labels[labels] += sign * len(group.subscriptions)
 
     def _schedule_group_deadline(self, group: QueryGroup, due_at_ns: int) -> None:
         if group.subscriptions_by_instance:  # an empty group is scheduled when it gets its first subscription
@@ -223,6 +261,17 @@ class SubscriptionRegistry:
         self._subscription_ids_by_subscriber.setdefault(request.subscriber, set()).add(spuid)
         self._gc_tuner.adjust_to_subscription_count(len(self))
         return subscription
+
+    def cache_initial_results(self, subscription: Subscription, results: BindingsDelta) -> None:
+        """Keep the current results of a new subscription for later subscribers to the same query."""
+        if self._analyze_query is not None and self._store_reports_exact_deltas:
+            query = subscription.query
+            order = (
+                self._analyze_query(query).result_order
+                if contains_any(query.sparql, "ORDER")
+                else ResultOrder.UNORDERED
+            )
+            self.result_cache.add(query, *self._groups_by_subscription_id[subscription.spuid], results, order)
 
     def move_to_query_group(
         self, subscription: Subscription, group: QueryGroup, instance: QueryTemplateInstance
@@ -257,7 +306,13 @@ class SubscriptionRegistry:
             self._query_groups_by_key[group.sharing_key] = group
             self._query_group_counts_by_labels[group.metric_labels] += 1
             if group.query_analysis is not None:
-                self._query_index.add(group, group.query_analysis)
+                # A clock must see all timestamps, and a join costs no more than the search for an anchor.
+                use_anchors = (
+                    self._store_reports_exact_deltas
+                    and group.query_clock is None
+                    and group.evaluation_strategy is not EvaluationStrategy.JOINED
+                )
+                self._query_index.add(group, group.query_analysis, use_anchors=use_anchors)
         group.add_subscription(subscription, instance)
         if is_new_group and group.query_clock is not None:
             group.query_clock.schedule_next_deadline(force=True)
@@ -305,6 +360,8 @@ class SubscriptionRegistry:
         query = self._get_subscription(spuid).query
         group, instance = self._groups_by_subscription_id.pop(spuid)
         group.remove_subscription(spuid, instance)
+        if instance not in group.subscriptions_by_instance:
+            self.result_cache.discard(group, instance)
         self._subscription_counts_by_labels[group.metric_labels] -= 1
         if group.subscriptions_by_instance:
             return

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
@@ -83,7 +84,12 @@ class Broker:
         background, max_concurrent = None, config.scheduler.evaluators
         if isinstance(store, EmbeddedStore):
             self.subscriptions = SubscriptionRegistry(
-                config.limits, analyze=self._choose_query_analyzer(), timetable=timetable
+                config.limits,
+                analyze=self._choose_query_analyzer(),
+                timetable=timetable,
+                work_clock=time.thread_time
+                if store.query_evaluator is None
+                else store.query_evaluator.read_work_clock,
             )
             if store.query_evaluator is not None:
                 background = BackgroundQueryCoordinator(

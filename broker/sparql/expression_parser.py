@@ -141,7 +141,7 @@ class ExpressionParser(TripleParser, ABC):
         elif key in {"EXISTS", "NOT"}:
             self.accept("NOT")
             self.expect("EXISTS", "EXISTS after NOT; to negate an expression, use !")
-            expression = Exists(self.read_group_pattern())
+            expression = Exists(self.read_group_pattern(), is_negated=key == "NOT")
         else:
             expression = self._read_literal_aggregate_or_triple()
         expression.start_offset, expression.end_offset = first.start_offset, self.previous_token.end_offset

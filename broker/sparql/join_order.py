@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
+from .tree import SubjectOrObject
+
 
 class TermBinding(Enum):
     """The state of a pattern's subject, predicate or object at lookup time: free, bound or constant."""
@@ -18,6 +20,13 @@ _BOUND_SUBJECT_SELECTIVITY, _BOUND_PREDICATE_SELECTIVITY = 8, 2
 _OBJECT_SELECTIVITY_BY_BINDING = {TermBinding.FREE: 0, TermBinding.BOUND: 4, TermBinding.CONSTANT: 3}
 # A path that repeats or branches from one known end comes after a look-up by subject or by a bound object.
 _ONE_END_BOUND_PATH_SELECTIVITY = 5.5
+
+
+def binding_of_node(node: SubjectOrObject, bound: set[str]) -> TermBinding:
+    """Return the state of one position of a parsed pattern, when the variables `bound` have values."""
+    if not isinstance(node, str):
+        return TermBinding.CONSTANT
+    return TermBinding.BOUND if node in bound else TermBinding.FREE
 
 
 def pattern_selectivity(subject: TermBinding, predicate: TermBinding, object_: TermBinding) -> int:

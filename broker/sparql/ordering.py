@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from .join_order import TermBinding, path_selectivity, pattern_selectivity
+from .join_order import TermBinding, binding_of_node, path_selectivity, pattern_selectivity
 from .parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 from .tree import (
     Bind,
@@ -121,28 +121,22 @@ class _ReorderablePattern(NamedTuple):
     text: str
     variable_names: frozenset[str]
 
-    def estimate_selectivity(self, bound: set[str]) -> float:
-        """Estimate how selective the pattern is when these variables are bound."""
-        if not path_always_matches_quad(self.property_path):
+    def estimate_selectivity(self, bound: set[str], nodes: set[SubjectOrObject]) -> float:
+        """Estimate how selective the pattern is when `bound` have values. Other patterns require quads with `nodes`."""
+        if not path_always_matches_quad(self.property_path) and nodes.isdisjoint((self.subject, self.object)):
             return -1  # last, when its ends are known to be nodes of the graph
         subject, object_ = (
-            _binding_state_of_node(self.subject, bound),
-            _binding_state_of_node(self.object, bound),
+            binding_of_node(self.subject, bound),
+            binding_of_node(self.object, bound),
         )
         if not is_predicate_chain(self.property_path):
             return path_selectivity(subject, object_)
         predicate = (
-            _binding_state_of_node(self.property_path.predicate, bound)
+            binding_of_node(self.property_path.predicate, bound)
             if isinstance(self.property_path, PredicatePath)
             else TermBinding.CONSTANT
         )
         return pattern_selectivity(subject, predicate, object_)
-
-
-def _binding_state_of_node(node: SubjectOrObject, bound: set[str]) -> TermBinding:
-    if not isinstance(node, str):
-        return TermBinding.CONSTANT
-    return TermBinding.BOUND if node in bound else TermBinding.FREE
 
 
 class _JoinPlanner:
@@ -202,7 +196,7 @@ class _JoinPlanner:
                 ),
             ]
             elements = [
-                Filter(Exists(optional.group_pattern)) if element is optional else element
+                Filter(Exists(optional.group_pattern, is_negated=True)) if element is optional else element
                 for element in elements
                 if element is not condition
             ]
@@ -336,8 +330,14 @@ def _connected_components(
 def _format_lateral_chain(patterns: list[_ReorderablePattern], bound: set[str]) -> str:
     """Write patterns as a chain of LATERAL, taking the most selective one at each step."""
     parts = []
+    nodes = {
+        end
+        for pattern in patterns
+        if path_always_matches_quad(pattern.property_path)
+        for end in (pattern.subject, pattern.object)
+    }
     while patterns:
-        best = max(patterns, key=lambda pattern: pattern.estimate_selectivity(bound))
+        best = max(patterns, key=lambda pattern: pattern.estimate_selectivity(bound, nodes))
         patterns = [pattern for pattern in patterns if pattern is not best]
         parts.append(f"LATERAL {{ {best.text} }}")
         bound |= best.variable_names

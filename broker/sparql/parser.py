@@ -71,7 +71,7 @@ def parse_query(
         text: The query. Check its limits with `guard` first.
         defaults: The base IRI and the prefixes that need no declaration. None means that they are unknown: then prefixed
             names with an undeclared prefix are accepted and keep their spelling.
-        slots: If the text is the example of a shape, its `SparqlTextShape.slots`.
+        slots: If the text is the example of a shape, its `SparqlTextShape.constant_indexes_by_offset`.
 
     Raises:
         SparqlSyntaxError: The text is not a query.

@@ -97,7 +97,7 @@ def _is_valid_prefix_name(name: str) -> bool:
 class Prologue:
     """The base IRI and the prefixes that are in force at some point of a text.
 
-    Prologues are compared by identity. Use `Prologue.shared` for one that is a key of caches, and `copy` before changing it.
+    Prologues are compared by identity. Use `Prologue.get_cached` for one that is a key of caches, and `copy` before changing it.
     """
 
     def __init__(self, base_iri: str | None = None, prefixes: Mapping[str, str] | None = None) -> None:

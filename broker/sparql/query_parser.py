@@ -5,6 +5,7 @@ from __future__ import annotations
 from .expression_parser import CONSTRAINT_START_TOKENS, ExpressionParser
 from .term_parser import IRI_START_TOKENS, LITERAL_START_TOKENS
 from .tree import (
+    MAX_STORED_VALUES_ROWS,
     Bind,
     Column,
     Constant,
@@ -19,6 +20,7 @@ from .tree import (
     Select,
     Service,
     SortKey,
+    SubjectOrObject,
     SubSelect,
     SyntaxExtension,
     TriplesBlock,
@@ -147,33 +149,36 @@ class QueryParser(ExpressionParser):
         while has_rows and not self.accept(")"):
             names.append(self.read_variable())
         always_bound = set(names)
+        rows: list[dict[str, SubjectOrObject]] = []
         self.expect("{")
         while not self.accept("}"):
             row_start = self.expect("(", "( or }").start_offset if has_rows else 0
+            row = {}
             for name in names:
                 if self.lookahead == ")" and has_rows:
                     self.raise_syntax_error(
                         row_start, f"this row has fewer values than the {len(names)} variables of VALUES"
                     )
-                if not self._read_values_block_entry():
+                if self.accept("UNDEF"):
                     always_bound.discard(name)
+                else:
+                    row[name] = self._read_values_block_entry()
+            if len(rows) <= MAX_STORED_VALUES_ROWS:
+                rows.append(row)
             if has_rows:
                 self.expect(")", f") after the row's {len(names)} value{'s' * (len(names) != 1)}")
-        return Values(frozenset(names), frozenset(always_bound))
+        return Values(
+            frozenset(names), frozenset(always_bound), rows if len(rows) <= MAX_STORED_VALUES_ROWS else None
+        )
 
-    def _read_values_block_entry(self) -> bool:
-        """Read one value of VALUES. Return False for UNDEF."""
-        if self.accept("UNDEF"):
-            return False
+    def _read_values_block_entry(self) -> SubjectOrObject:
         if self.lookahead in IRI_START_TOKENS:
-            self.read_iri()
-        elif self.lookahead in LITERAL_START_TOKENS:
-            self.read_literal()
-        elif self.lookahead == "<<(":
-            self.read_triple_term()
-        else:
+            return self.read_iri()
+        if self.lookahead in LITERAL_START_TOKENS:
+            return self.read_literal()
+        if self.lookahead != "<<(":
             self.raise_expected("an IRI, a literal or UNDEF")
-        return True
+        return self.read_triple_term()
 
     # --- query forms ------------------------------------------------------------------------------------------------
 

@@ -1,14 +1,15 @@
 """The syntax tree of queries and updates, as `parser` builds it.
 
-The tree keeps the structure of the text: `{ {A} B }` is not simplified, and `start` and `end` are offsets in the text, so
+The tree keeps the structure of the text: `{ {A} B }` is not simplified, and nodes have their offsets in the text, so
 that parts can be replaced. In patterns a variable is its name, and a blank node is a name that begins with `_:`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from itertools import count, islice, pairwise
 from typing import TypeAlias
 
 from triplewire.broker.namespaces import RDF, XSD
@@ -19,6 +20,7 @@ AGGREGATES = frozenset({"COUNT", "SUM", "MIN", "MAX", "AVG", "SAMPLE", "GROUP_CO
 VOLATILE_FUNCTIONS = frozenset({"RAND", "UUID", "STRUUID", "BNODE"})
 # Each comparison operator with its operands swapped.
 MIRRORED_OPERATORS = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "=": "="}
+MAX_STORED_VALUES_ROWS = 32  # a VALUES block can have millions
 
 
 class SyntaxExtension(Enum):
@@ -102,6 +104,7 @@ class RepeatedPath:
 
     path: PropertyPath
     allows_zero_length: bool
+    is_transitive: bool = True  # false for `path?`
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +162,25 @@ def match_count_depends_on_bindings(path: PropertyPath) -> bool:
     return False
 
 
+def split_sequence_path(triple: Triple, blank_nodes: Iterator[str]) -> Iterator[Triple]:
+    """Yield one triple pattern for each step of a sequence path, in forward direction and linked by `blank_nodes`."""
+    subject, path, object_ = triple
+    match path:
+        case InversePath(inner):
+            yield from split_sequence_path((object_, inner, subject), blank_nodes)
+        case SequencePath(steps):
+            nodes = [subject, *islice(blank_nodes, len(steps) - 1), object_]
+            for step, (first, last) in zip(steps, pairwise(nodes), strict=True):
+                yield from split_sequence_path((first, step, last), blank_nodes)
+        case _:
+            yield triple
+
+
+def unused_blank_nodes() -> Iterator[str]:
+    """Yield blank node labels that cannot occur in a query."""
+    return (f"_:/{number}" for number in count())
+
+
 def is_plain_triple_pattern(triple: Triple) -> bool:
     """Check that a triple pattern has neither a property path nor a triple term with variables."""
     return isinstance(triple[1], PredicatePath) and not any(isinstance(node, TripleTerm) for node in triple)
@@ -211,6 +233,14 @@ class Expression:
     def exists_patterns(self) -> list[GroupGraphPattern]:
         """The patterns of the expression's EXISTS and NOT EXISTS."""
         return [part.group_pattern for part in self.subexpressions() if isinstance(part, Exists)]
+
+    def is_function_of(self, names: Iterable[str]) -> bool:
+        """Check whether the values of these variables in one row determine the value of the expression."""
+        return (
+            self.variables.issubset(names)
+            and not self.exists_patterns
+            and self.called_function_names.isdisjoint({*AGGREGATES, *VOLATILE_FUNCTIONS, "NOW"})
+        )
 
     def conjuncts(self) -> Iterator[Expression]:
         """Yield the operands of `&&`, however they are bracketed; or the expression itself."""
@@ -288,6 +318,7 @@ class Exists(Expression):
     """EXISTS or NOT EXISTS."""
 
     group_pattern: GroupGraphPattern
+    is_negated: bool
 
 
 # --- graph patterns ---------------------------------------------------------------------------------------------------
@@ -374,10 +405,11 @@ class Service:
 
 @dataclass(slots=True)
 class Values:
-    """A VALUES block: its variables, and those that have a value in every row."""
+    """A VALUES block: its variables, those that have a value in every row, and its rows unless there are many."""
 
     variables: frozenset[str]
     always_bound_variables: frozenset[str]
+    rows: list[dict[str, SubjectOrObject]] | None
 
 
 @dataclass(slots=True)

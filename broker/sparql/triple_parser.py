@@ -244,7 +244,8 @@ class TripleParser(TermParser):
         else:
             path = PredicatePath(self._read_predicate_iri())
         if self.lookahead in {"*", "?", "+"} and not self.at_signed_number():
-            path = RepeatedPath(path, allows_zero_length=self.consume().text != "+")
+            modifier = self.consume().text
+            path = RepeatedPath(path, allows_zero_length=modifier != "+", is_transitive=modifier != "?")
         return InversePath(path) if is_inverse else path
 
     def _read_negated_property_set(self) -> NegatedPropertySet:

@@ -57,6 +57,7 @@ class TimeLimitedQueryEvaluator:
         self.are_changed_quads_in_store = True
         # Set while an update runs on the event loop. Only work that is known to be short may start then.
         self.is_on_event_loop = False
+        self._reader_wait_s = 0.0
         dataset.add_change_listener(lambda delta: self._time_budget.count_written_quads(len(delta.inserted)))
 
     def evaluate(
@@ -95,6 +96,10 @@ class TimeLimitedQueryEvaluator:
         finally:
             is_exact = clock is time.thread_time or not is_short
             budget.record_duration(cost_key, value_count, live_quads, clock() - started_at, certain=is_exact)
+
+    def read_work_clock(self) -> float:
+        """Return the seconds that the calling thread has run, plus those that the core has waited for reader processes."""
+        return time.thread_time() + self._reader_wait_s
 
     @contextlib.contextmanager
     def release_store_lock(self) -> Iterator[None]:
@@ -176,11 +181,14 @@ class TimeLimitedQueryEvaluator:
 
     def _evaluate_in_reader_process(self, query: ValidatedQuery, deadline: float) -> Bindings:
         collector = ResultRowCollector(_MAX_CORE_THREAD_RESULT_BYTES)
+        started_at = time.perf_counter()
         try:
             with translate_query_errors(query):
                 self._run_in_reader_process(query, collector, deadline)
         except RequestTooLarge as error:
             raise TimeBudgetExceeded("the results are too large for the core thread") from error
+        finally:
+            self._reader_wait_s += time.perf_counter() - started_at
         return collector.parse_bindings(self._limits.answer_rows)
 
     def _run_in_reader_process(

@@ -18,9 +18,8 @@ it bound.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
-from itertools import count, pairwise
 from typing import TypeAlias
 
 from triplewire.broker.sparql.tree import (
@@ -45,18 +44,20 @@ from triplewire.broker.sparql.tree import (
     Service,
     SubjectOrObject,
     SubSelect,
+    Triple,
     TriplesBlock,
     TripleTerm,
     UnionPattern,
     Values,
     match_count_depends_on_bindings,
     path_always_matches_quad,
+    split_sequence_path,
+    unused_blank_nodes,
 )
 
 from .join_paths import GraphContext, JoinEdge, JoinScope, property_path_to_join_edges
 from .reasons import FullEvaluationReason
 
-PropertyPathEndpoint: TypeAlias = "SubjectOrObject | None"
 PatternTerm: TypeAlias = "str | Constant | None"
 _ORDER_DEPENDENT_AGGREGATES = {
     "GROUP_CONCAT": FullEvaluationReason.GROUP_CONCAT,
@@ -87,6 +88,11 @@ class PlaceholderTriplePattern:
     variable_names: tuple[str | None, ...] = ()  # of subject, predicate and object, including blank nodes
     enclosing_join_scopes: list[JoinScope] = field(default_factory=list)
 
+    @property
+    def names_resource(self) -> bool:
+        """Whether the subject is a constant, so that few quads match."""
+        return isinstance(self.subject, Constant)
+
 
 @dataclass(slots=True)
 class GroupPatternAnalysis:
@@ -101,16 +107,17 @@ class GroupPatternAnalysis:
     optional_variables: set[str] = field(default_factory=set)
     filter_variables: set[str] = field(default_factory=set)  # used in the group's own filters
     every_solution_matches_quad: bool = False  # every solution uses a quad of the active graph
+    # The subjects and objects of the group's own triples that match a quad. They are nodes of the active graph.
+    node_variables: set[str] = field(default_factory=set)
+    zero_length_path_ends: list[tuple[SubjectOrObject, SubjectOrObject]] = field(default_factory=list)
     join_edges: list[JoinEdge] = field(default_factory=list)  # from the triples that every solution matches
     full_evaluation_reasons: dict[FullEvaluationReason, None] = field(default_factory=dict)
     nondeterminism_reasons: dict[FullEvaluationReason, None] = field(default_factory=dict)
     has_sub_select: bool = False
-    has_order_sensitive_aggregates: bool = (
-        False  # two evaluations of the same group can differ, so they must not be compared
-    )
-    has_order_sensitive_sub_select: bool = (
-        False  # the same holds for the rows, because a sub-SELECT has such aggregates
-    )
+    # Two evaluations of the same group can differ, so they must not be compared.
+    has_order_sensitive_aggregates: bool = False
+    # The same holds for the rows, because a sub-SELECT has such aggregates.
+    has_order_sensitive_sub_select: bool = False
 
     def merge(self, part: GroupPatternAnalysis, keys: set[str] | None = None) -> None:
         """Add the triple patterns and variables of a nested graph pattern to this analysis.
@@ -153,7 +160,7 @@ class TriplePatternCollector:
     """Visitor that collects a query's triple patterns, each with the variables that identify the rows it affects."""
 
     def __init__(self) -> None:
-        self._blank_node_counter = count()
+        self._blank_nodes = unused_blank_nodes()
 
     def analyze_query(self, select: Select) -> GroupPatternAnalysis:
         """Collect the triple patterns and variables of a whole query.
@@ -168,13 +175,15 @@ class TriplePatternCollector:
     @staticmethod
     def _add_describe_patterns(select: Select, result: GroupPatternAnalysis) -> None:
         result.full_evaluation_reasons[FullEvaluationReason.DESCRIBE] = None
-        nodes = [node for node in select.describe_targets if isinstance(node, Constant)]
-        if select.star_text_span is not None or len(nodes) < len(select.describe_targets):
+        if select.star_text_span is not None:
             result.triple_patterns.append(PlaceholderTriplePattern(None, None, None, _DEFAULT_GRAPH))
             return
-        result.triple_patterns += [
-            PlaceholderTriplePattern(node, None, None, _DEFAULT_GRAPH) for node in nodes
-        ]
+        for target in select.describe_targets:
+            pattern = PlaceholderTriplePattern(target, None, None, _DEFAULT_GRAPH)
+            if isinstance(target, str) and not select.is_aggregate:
+                pattern.variable_names = (target, None, None)
+                pattern.enclosing_join_scopes = [JoinScope(None, result.join_edges)]
+            result.triple_patterns.append(pattern)
         # Oxigraph also describes objects that are blank nodes, and those cannot be known in advance.
         result.triple_patterns.append(
             PlaceholderTriplePattern(None, None, None, _DEFAULT_GRAPH, has_blank_subject=True)
@@ -238,6 +247,10 @@ class TriplePatternCollector:
                 filters.append(element.expression)
             else:
                 self._visit_group_element(element, result, context, outer_variables)
+        for ends in result.zero_length_path_ends:
+            # If another triple makes an end a node of the graph, the match comes and goes with that triple.
+            if result.node_variables.isdisjoint(ends):
+                self._add_zero_length_path_patterns(*ends, result, context)
         for expression in filters:
             self._visit_expression(expression, result, context, outer_variables)
         return result
@@ -387,6 +400,14 @@ class TriplePatternCollector:
         if select.has_limit_or_offset:
             part.unsubstitutable_variables |= columns
         result.merge(part, projected)
+        # Each row that binds one of these variables comes from a solution with the same value.
+        exported, prefix = projected & part.always_bound_variables, next(self._blank_nodes)
+        for edge in part.join_edges:
+            source, target = (
+                f"{prefix}/{end}" if isinstance(end, str) and end not in exported else end
+                for end in (edge.source, edge.target)
+            )
+            result.join_edges.append(edge._replace(source=source, target=target))
         result.always_bound_variables |= part.always_bound_variables & projected
         result.in_scope_variables |= columns
         result.mentioned_variables |= columns
@@ -413,33 +434,17 @@ class TriplePatternCollector:
             # Substituting a literal as the subject of a triple term makes the store fail, not return no rows.
             if isinstance(end, TripleTerm):
                 result.unsubstitutable_variables |= end.variables
-        for first, step, last in self._split_sequence_path(path, subject, object_):
+        for first, step, last in split_sequence_path((subject, path, object_), self._blank_nodes):
             result.join_edges += property_path_to_join_edges(first, step, last, context)
             self._visit_property_path(step, first, last, result, context)
-
-    def _split_sequence_path(
-        self, path: PropertyPath, subject: PropertyPathEndpoint, object_: PropertyPathEndpoint
-    ) -> Iterator[tuple[PropertyPathEndpoint, PropertyPath, PropertyPathEndpoint]]:
-        """Yield the steps of a sequence path in forward direction, with new blank nodes between them."""
-        match path:
-            case InversePath(inner):
-                yield from self._split_sequence_path(inner, object_, subject)
-            case SequencePath(steps):
-                nodes = [subject, *(self._new_blank_node() for _ in steps[1:]), object_]
-                for step, (first, last) in zip(steps, pairwise(nodes), strict=True):
-                    yield from self._split_sequence_path(step, first, last)
-            case _:
-                yield subject, path, object_
-
-    def _new_blank_node(self) -> str:
-        """Return a blank node label that cannot occur in a query."""
-        return f"_:/{next(self._blank_node_counter)}"
+            if path_always_matches_quad(step):
+                result.node_variables |= {end for end in (first, last) if isinstance(end, str)}
 
     def _visit_property_path(  # noqa: C901 - one case for each kind of path
         self,
         path: PropertyPath,
-        subject: PropertyPathEndpoint,
-        object_: PropertyPathEndpoint,
+        subject: SubjectOrObject,
+        object_: SubjectOrObject,
         result: GroupPatternAnalysis,
         context: GraphContext,
     ) -> None:
@@ -449,8 +454,7 @@ class TriplePatternCollector:
             case PredicatePath(predicate):
                 self._add_pattern(subject, predicate, object_, result, context)
             case InversePath() | SequencePath():
-                for first, step, last in self._split_sequence_path(path, subject, object_):
-                    self._visit_property_path(step, first, last, result, context)
+                self._visit_nested_sequence((subject, path, object_), result, context)
             case AlternativePath(paths):
                 for inner in paths:
                     self._visit_property_path(inner, subject, object_, result, context)
@@ -462,13 +466,24 @@ class TriplePatternCollector:
             case RepeatedPath(inner, zero):
                 self._visit_repeated_path(inner, subject, object_, result, context)
                 if zero:
-                    self._add_zero_length_path_patterns(subject, object_, result, context)
+                    result.zero_length_path_ends.append((subject, object_))
+
+    def _visit_nested_sequence(
+        self, triple: Triple, result: GroupPatternAnalysis, context: GraphContext
+    ) -> None:
+        """Add the steps of a sequence inside another path. Only the solutions that take this route join them."""
+        first_new_pattern, edges = len(result.triple_patterns), []
+        for first, step, last in split_sequence_path(triple, self._blank_nodes):
+            edges += property_path_to_join_edges(first, step, last, context)
+            self._visit_property_path(step, first, last, result, context)
+        for pattern in result.triple_patterns[first_new_pattern:]:
+            pattern.enclosing_join_scopes.insert(-1, JoinScope(None, edges))
 
     def _visit_repeated_path(
         self,
         inner: PropertyPath,
-        subject: PropertyPathEndpoint,
-        object_: PropertyPathEndpoint,
+        subject: SubjectOrObject,
+        object_: SubjectOrObject,
         result: GroupPatternAnalysis,
         context: GraphContext,
     ) -> None:
@@ -477,7 +492,7 @@ class TriplePatternCollector:
         The ends of a changed match are reached by repeating the path from the changed quad.
         """
         part = GroupPatternAnalysis()
-        first, last = self._new_blank_node(), self._new_blank_node()
+        first, last = next(self._blank_nodes), next(self._blank_nodes)
         self._visit_property_path(inner, first, last, part, context)
         repetition = RepeatedPath(inner, allows_zero_length=True)
         edges = [
@@ -488,11 +503,12 @@ class TriplePatternCollector:
             pattern.key_variables, pattern.is_in_repeated_path = set(), True
             pattern.enclosing_join_scopes = [JoinScope(None, edges), JoinScope(None, result.join_edges)]
         result.triple_patterns += part.triple_patterns
+        result.zero_length_path_ends += part.zero_length_path_ends
 
     @staticmethod
     def _add_zero_length_path_patterns(
-        subject: PropertyPathEndpoint,
-        object_: PropertyPathEndpoint,
+        subject: SubjectOrObject,
+        object_: SubjectOrObject,
         result: GroupPatternAnalysis,
         context: GraphContext,
     ) -> None:
@@ -515,9 +531,9 @@ class TriplePatternCollector:
 
     @staticmethod
     def _add_pattern(
-        subject: PropertyPathEndpoint,
+        subject: SubjectOrObject,
         predicate: PatternTerm,
-        object_: PropertyPathEndpoint,
+        object_: SubjectOrObject,
         result: GroupPatternAnalysis,
         context: GraphContext,
     ) -> None:
@@ -540,5 +556,5 @@ def _node_variables(node: SubjectOrObject) -> set[str]:
     return {node} if isinstance(node, str) else set()
 
 
-def _path_end_to_pattern_term(end: PropertyPathEndpoint) -> PatternTerm:
+def _path_end_to_pattern_term(end: SubjectOrObject) -> PatternTerm:
     return None if isinstance(end, TripleTerm) or (isinstance(end, str) and end.startswith("_:")) else end

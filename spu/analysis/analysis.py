@@ -1,10 +1,10 @@
 """The analysis of a query: which quads its results depend on, and how the changed rows can be found.
 
-    analysis = analyze(Query("SELECT ?value WHERE { ?sensor :value ?value ; :room <urn:kitchen> }"), None, {...})
-    analysis.occurrences[0].match_quad(quad)   # Can adding or removing this quad change the results?
-    analysis.occurrences[0].all_key_variables           # (?sensor, ?value): the changed rows agree with the quad on these.
-    analysis.select_with_key_columns(keys)            # The query with the keys as columns, for evaluation by key.
-    analysis.parameterized                     # The query template for all rooms, and this query's room.
+    analysis = analyze_query(Query("SELECT ?value WHERE { ?sensor :value ?value ; :room <urn:kitchen> }"))
+    analysis.triple_patterns[0].match_quad(quad)    # Can adding or removing this quad change the results?
+    analysis.triple_patterns[0].all_key_variables   # (?sensor, ?value): the changed rows agree with the quad on these.
+    analysis.select_with_key_columns(keys)          # The query with the keys as columns, for evaluation by key.
+    analysis.parameterized_query                    # The query template for all rooms, and this query's room.
 
 The analysis is sound: a quad that matches no pattern changes nothing, and rows that disagree with the keys do not
 change. If a query is not understood, `is_affected_by_every_write` is true.
@@ -12,9 +12,10 @@ change. If a query is not understood, `is_affected_by_every_write` is true.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from functools import lru_cache
 from itertools import chain
 from typing import NamedTuple
@@ -23,7 +24,6 @@ from pyoxigraph import NamedNode, Quad, Variable
 
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import QuadDelta, Query, QueryForm, Term
-from triplewire.broker.rights import DEFAULT_GRAPH, resolve_readable_dataset
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.ordering import rewrite_for_given_variables
@@ -46,29 +46,37 @@ from triplewire.broker.sparql.tree import (
 
 from .algebra import PlaceholderTriplePattern
 from .clock import NowComparison, NowFunctionUsage, find_now_comparisons, find_now_usage
-from .join_paths import GraphContext, JoinPath
+from .join_paths import JoinPath
 from .occurrence import (
     AnalyzedTriplePattern,
+    Anchor,
     GraphSet,
-    GraphTraversalStep,
     KeyVariableLookup,
     TriplePatternTerm,
     UnsupportedQuery,
-    parse_canonical_term,
 )
 from .reasons import FullEvaluationReason
+from .resolution import ConstantResolver
 from .rewriting import AggregateColumn
 from .shape_analysis import QueryShapeAnalysis, analyze_query_shape, parameterize_query_shape
 from .timing import QueryTimeDependence, find_time_dependence
 
 _MAX_ANALYZED_QUERY_CHARS = 100_000  # parsing takes about a second per million characters
-_NO_GRAPHS = frozenset[NamedNode]()
+_parse_cached = lru_cache(maxsize=16)(parse_query)  # one subscribe needs the same tree several times
+
+
+class ResultOrder(Enum):
+    """The values that decide the order of a query's rows."""
+
+    UNORDERED = auto()
+    BY_COLUMNS = auto()
+    BY_HIDDEN_VALUES = auto()  # the order can change although the rows do not
 
 
 class KeyRestrictedQuery(NamedTuple):
     """A query that is evaluated only for given values of some variables, its keys.
 
-    `accepts_values_block` says whether `Dataset.evaluate` may pass those values in a VALUES block.
+    `accepts_values_block` says whether `DatasetView.evaluate` may pass those values in a VALUES block.
     """
 
     query: Query
@@ -147,6 +155,7 @@ class QueryAnalysis:
     _shape_analysis: QueryShapeAnalysis | None = field(default=None, repr=False, compare=False)
     _constant_texts: tuple[str, ...] = field(default=(), repr=False, compare=False)
     _default_prologue: Prologue | None = field(default=None, repr=False, compare=False)
+    _has_union_default_graph: bool = field(default=False, repr=False, compare=False)
 
     @property
     def is_affected_by_every_write(self) -> bool:
@@ -165,7 +174,13 @@ class QueryAnalysis:
         The quad is None for a created or dropped graph.
         """
         for occurrence in self.triple_patterns:
-            for quad in chain(delta.inserted, delta.deleted):
+            predicate = occurrence.predicate
+            quads = (
+                delta.quads_by_predicate().get(predicate, ())
+                if isinstance(predicate, NamedNode)
+                else chain(delta.inserted, delta.deleted)
+            )
+            for quad in quads:
                 if (bindings := occurrence.match_quad(quad)) is not None:
                     yield occurrence, quad, {key: bindings[key] for key in occurrence.key_variables}
             if occurrence.depends_on_graph_existence:
@@ -222,13 +237,66 @@ class QueryAnalysis:
         """The syntax beyond SPARQL 1.1 that the query uses. Empty if the query is not understood."""
         return frozenset() if self._shape_analysis is None else self._shape_analysis.syntax_extensions
 
+    @property
+    def syntax_tree(self) -> Select | None:
+        """The query's syntax tree with placeholders for its constants, or None if the query is not understood."""
+        return None if self._shape_analysis is None else self._shape_analysis.syntax_tree
+
+    def create_resolver(self) -> ConstantResolver:
+        """Create an object that gives the terms and graphs for the placeholders in `syntax_tree`."""
+        assert self._shape_analysis is not None, "the query is understood"
+        return ConstantResolver(
+            self._shape_analysis, self._constant_texts, self.query, self._has_union_default_graph
+        )
+
+    def find_anchors(self) -> dict[int, Anchor]:
+        """Return, by the index of a triple pattern, a constant to which a matching quad must be linked to matter."""
+        if self._shape_analysis is None:
+            return {}
+        resolver, patterns = (
+            self.create_resolver(),
+            self._shape_analysis.where_clause_analysis.triple_patterns,
+        )
+        try:
+            return {
+                index: Anchor(
+                    resolver.resolve_route(path, patterns[index].variable_names),
+                    resolver.resolve_constant(path.end),
+                )
+                for index, path in enumerate(self._shape_analysis.anchor_paths)
+                if path is not None and isinstance(path.end, Constant)
+            }
+        except (UnsupportedQuery, ValueError):  # the store will report the invalid constant
+            return {}
+
+    @property
+    def result_order(self) -> ResultOrder:
+        """The values that decide the order of the query's rows."""
+        select = self.syntax_tree
+        if select is None:
+            return ResultOrder.BY_HIDDEN_VALUES
+        # The order of a sub-SELECT is not guaranteed to survive, but it does in Oxigraph, and applications rely on it.
+        if not any(isinstance(node, Select) and node.order_by for node in walk(select)):
+            return ResultOrder.UNORDERED
+        columns = [variable.value for variable in self.projected_variables if self.form is QueryForm.SELECT]
+        is_by_columns = all(key.expression.is_function_of(columns) for key in select.order_by)
+        return ResultOrder.BY_COLUMNS if is_by_columns else ResultOrder.BY_HIDDEN_VALUES
+
+    def is_bound_in_every_solution(self, name: str) -> bool:
+        """Check whether the WHERE clause certainly binds a variable, which need not be a column."""
+        shape = self._shape_analysis
+        return shape is not None and name in shape.where_clause_analysis.always_bound_variables
+
     def walk_syntax_tree(self) -> Iterable[TreeNode]:
         """Iterate over the nodes of the query's syntax tree, in which constants are replaced by placeholders."""
         return () if self._shape_analysis is None else walk(self._shape_analysis.syntax_tree)
 
-    def parse(self) -> ParsedSparql[Select]:
-        """Parse the query's text into a syntax tree with its real constants. Raises RequestError if that fails."""
-        return parse_query(self.query.sparql, self._default_prologue)
+    def parse(self, derived: Query | None = None) -> ParsedSparql[Select]:
+        """Parse the query, or one that was derived from it, with its real constants. Raises RequestError."""
+        sparql = (derived or self.query).sparql
+        return (_parse_cached if len(sparql) <= MAX_CACHEABLE_TEXT_CHARS else parse_query)(
+            sparql, self._default_prologue
+        )
 
     def _find_now_usage(self) -> NowFunctionUsage | None:
         sparql = self.query.sparql
@@ -310,9 +378,7 @@ class QueryAnalysis:
     def reorder_joins_from_variables(self, query: Query, keys: Iterable[Variable]) -> KeyRestrictedQuery:
         """Rewrite a query that was derived from this one, so that its joins start from the variables in `keys`."""
         try:
-            rewritten = rewrite_for_given_variables(
-                parse_query(query.sparql, self._default_prologue), {key.value for key in keys}
-            )
+            rewritten = rewrite_for_given_variables(self.parse(query), {key.value for key in keys})
         except RequestError:  # the store will report it
             rewritten = None
         if rewritten is None:
@@ -337,12 +403,19 @@ class QueryAnalysis:
         timing = self.time_dependence
         if timing is not None and not timing.depends_only_on_timestamps and not self.full_evaluation_reasons:
             return "full: NOW()"
-        description = self.describe_incremental_evaluation()
-        return (
-            description
-            if self.full_evaluation_reasons or not self.triple_patterns
-            else f"full: {description}"
+        select = self.syntax_tree
+        is_ranking = (
+            select is not None and select.form == "SELECT" and select.order_by and select.has_limit_or_offset
         )
+        if is_ranking and self.full_evaluation_reasons == (FullEvaluationReason.SLICE,):
+            return "full: LIMIT or OFFSET over rows or sort keys whose changes cannot be found"
+        if self.full_evaluation_reasons or not self.triple_patterns:
+            return self.describe_incremental_evaluation()
+        if self.syntax_extensions:
+            return "full: a triple term in a pattern"
+        if keyless := [pattern for pattern in self.triple_patterns if not pattern.all_key_variables]:
+            return f"full: {'; '.join(dict.fromkeys(map(self._describe_pattern_evaluation, keyless)))}"
+        return "full: the aggregates cannot be updated group by group"
 
     def _describe_pattern_evaluation(self, occurrence: AnalyzedTriplePattern) -> str:
         if occurrence.all_key_variables:
@@ -355,6 +428,9 @@ class QueryAnalysis:
             variables = " ".join(map(str, self.late_bound_optional_variables))
             return f"{text}: an OPTIONAL is not well designed ({variables})"
         return f"{text}: the pattern has no key"
+
+
+QueryAnalyzer = Callable[[Query], QueryAnalysis]
 
 
 def analyze_query(
@@ -385,9 +461,8 @@ def analyze_query(
             )
             shape_or_error = analyze_query_shape(query_shape, defaults)
         if isinstance(shape_or_error, QueryShapeAnalysis):
-            return _QueryAnalysisBuilder(
-                query_shape, shape_or_error, constants, query, defaults, union_default_graph
-            ).build()
+            resolver = ConstantResolver(shape_or_error, constants, query, union_default_graph)
+            return _build_analysis(query_shape, resolver, defaults)
     except (UnsupportedQuery, ValueError) as reason:
         shape_or_error = str(reason)
     return QueryAnalysis(
@@ -412,200 +487,80 @@ def _parse_now_usage(sparql: str, defaults: Prologue | None) -> NowFunctionUsage
     )
 
 
-@dataclass(slots=True)
-class _QueryAnalysisBuilder:
-    """Builder of one query's analysis, from the analysis cached for all queries that differ only in constants."""
-
-    query_shape: SparqlTextShape
-    shape_analysis: QueryShapeAnalysis
-    constant_texts: tuple[str, ...]
-    query: Query
-    default_prologue: Prologue
-    union_default_graph: bool
-
-    def build(self) -> QueryAnalysis:
-        shape_analysis, root = self.shape_analysis, self.shape_analysis.where_clause_analysis
-        needs_full_evaluation = bool(root.full_evaluation_reasons or root.nondeterminism_reasons)
-        default, named = self._resolve_dataset()
-        contexts = {
-            context: self._resolve_graph_context(context, default, named)
-            for context in shape_analysis.graph_contexts
-        }
-        occurrences = [
-            self._build_triple_pattern(
-                pattern,
-                None if needs_full_evaluation else join_path,
-                contexts,
-                needs_full_evaluation=needs_full_evaluation,
-            )
+def _build_analysis(shape: SparqlTextShape, resolver: ConstantResolver, defaults: Prologue) -> QueryAnalysis:
+    """Build one query's analysis from the analysis that is cached for all queries which differ only in constants."""
+    shape_analysis = resolver.shape_analysis
+    root, select = shape_analysis.where_clause_analysis, shape_analysis.syntax_tree
+    return QueryAnalysis(
+        resolver.query,
+        QueryForm(select.form),
+        _to_variables(shape_analysis.result_columns),
+        frozenset(_to_variables(shape_analysis.always_bound_variables)),
+        tuple(
+            _build_triple_pattern(pattern, join_path, resolver)
             for pattern, join_path in zip(root.triple_patterns, shape_analysis.join_paths, strict=True)
-        ]
-        return QueryAnalysis(
-            self.query,
-            QueryForm(shape_analysis.syntax_tree.form),
-            _to_variables(shape_analysis.result_columns),
-            frozenset(_to_variables(shape_analysis.always_bound_variables)),
-            tuple(occurrences),
-            (*root.full_evaluation_reasons, *root.nondeterminism_reasons),
-            tuple(root.nondeterminism_reasons),
-            shape_analysis.syntax_tree.distinct,
-            _to_variables(shape_analysis.syntax_tree.group_by_variables)
-            if shape_analysis.syntax_tree.is_aggregate
-            else None,
-            root.has_order_sensitive_aggregates or root.has_order_sensitive_sub_select,
-            self._build_parameterized_query(),
-            _to_variables(sorted(root.optional_variables & root.always_bound_variables)),
-            _shape_analysis=shape_analysis,
-            _constant_texts=self.constant_texts,
-            _default_prologue=self.default_prologue,
-        )
-
-    def _resolve_constant(self, constant: Constant) -> Term:
-        return parse_canonical_term(self._constant_text(constant), self.shape_analysis.base_iri)
-
-    def _constant_text(self, constant: Constant) -> str:
-        return (
-            constant.text
-            if constant.placeholder_index is None
-            else self.constant_texts[constant.placeholder_index] + constant.language_or_datatype_suffix
-        )
-
-    def _resolve_pattern_term(self, term: str | Constant | None) -> TriplePatternTerm:
-        if term is None:
-            return None
-        return Variable(term) if isinstance(term, str) else self._resolve_constant(term)
-
-    def _build_triple_pattern(
-        self,
-        pattern: PlaceholderTriplePattern,
-        join_path: JoinPath | None,
-        contexts: Mapping[GraphContext, GraphSet],
-        *,
-        needs_full_evaluation: bool,
-    ) -> AnalyzedTriplePattern:
-        keys = (
-            ()
-            if needs_full_evaluation
-            else tuple(
-                Variable(name)
-                for name in sorted(pattern.key_variables & self.shape_analysis.substitutable_variables)
-            )
-        )
-        return AnalyzedTriplePattern(
-            self._resolve_pattern_term(pattern.subject),
-            self._resolve_pattern_term(pattern.predicate),
-            self._resolve_pattern_term(pattern.object),
-            contexts[pattern.graph_context],
-            keys,
-            pattern.is_in_repeated_path,
-            pattern.depends_on_graph_existence,
-            pattern.has_blank_subject,
-            None
-            if join_path is None
-            else self._build_key_lookup(join_path, pattern.variable_names, contexts),
-        )
-
-    def _build_key_lookup(
-        self,
-        join_path: JoinPath,
-        variable_names: tuple[str | None, ...],
-        contexts: Mapping[GraphContext, GraphSet],
-    ) -> KeyVariableLookup:
-        hops = []
-        for edge in join_path.edges:
-            predicates = tuple(
-                (self._resolve_predicate(predicate), backwards) for predicate, backwards in edge.predicates
-            )
-            hops.append(
-                GraphTraversalStep(
-                    predicates, edge.is_repeated_path, contexts[edge.graph_context].single_graph
-                )
-            )
-        return KeyVariableLookup(
-            variable_names.index(join_path.start_variable), tuple(hops), Variable(join_path.key_variable)
-        )
-
-    def _resolve_predicate(self, constant: Constant | None) -> NamedNode | None:
-        predicate = None if constant is None else self._resolve_constant(constant)
-        assert predicate is None or isinstance(predicate, NamedNode), (
-            "the parser accepts only IRIs as predicates"
-        )
-        return predicate
-
-    def _resolve_dataset(self) -> tuple[GraphSet, frozenset[NamedNode] | None]:
-        """Return the graphs that form the query's default graph, and its named graphs (None for all)."""
-        query, select = self.query, self.shape_analysis.syntax_tree
-        if query.readable_graphs is not None:
-            return self._resolve_readable_dataset(query.readable_graphs)
-        if query.default_graphs or query.named_graphs:  # SPARQL 1.1 Protocol, 2.1.4
-            return GraphSet(_to_named_nodes(query.default_graphs)), _to_named_nodes(query.named_graphs)
-        everything = GraphSet(None, includes_default_graph=True)
-        if select.default_graphs or select.named_graphs:
-            default = self._resolve_graph_names(select.default_graphs)
-            named = self._resolve_graph_names(select.named_graphs)
-            return everything if self.union_default_graph else GraphSet(default), named
-        return everything if self.union_default_graph else GraphSet(
-            _NO_GRAPHS, includes_default_graph=True
-        ), None
-
-    def _resolve_readable_dataset(
-        self, readable: frozenset[str]
-    ) -> tuple[GraphSet, frozenset[NamedNode] | None]:
-        query, select = self.query, self.shape_analysis.syntax_tree
-        from_clauses = [
-            tuple(graph.value for graph in self._resolve_graph_names(names))
-            for names in (select.default_graphs, select.named_graphs)
-        ]
-        default, named = resolve_readable_dataset(
-            readable, (query.default_graphs, query.named_graphs), from_clauses, union=self.union_default_graph
-        )
-        return GraphSet(
-            _to_named_nodes(set(default) - {DEFAULT_GRAPH}), includes_default_graph=DEFAULT_GRAPH in default
-        ), _to_named_nodes(named)
-
-    def _resolve_graph_names(self, names: Iterable[Constant]) -> frozenset[NamedNode]:
-        return frozenset(name for name in map(self._resolve_constant, names) if isinstance(name, NamedNode))
-
-    def _resolve_graph_context(
-        self, context: GraphContext, default: GraphSet, named: frozenset[NamedNode] | None
-    ) -> GraphSet:
-        if context.kind == "default":
-            return default
-        if context.graph_name is not None:
-            graph_names = self._resolve_graph_names([context.graph_name])
-            return GraphSet(graph_names if named is None else graph_names & named)
-        return GraphSet(
-            named, graph_variable=Variable(context.graph_variable) if context.graph_variable else None
-        )
-
-    def _build_parameterized_query(self) -> ParameterizedQuery | None:
-        texts = [self._constant_text(constant) for constant in self.shape_analysis.parameterizable_constants]
-        parameterized = parameterize_query_shape(
-            self.query_shape, self.default_prologue, tuple(map(texts.index, texts))
-        )
-        if parameterized is None:
-            return None
-        return ParameterizedQuery(
-            replace(self.query, sparql=parameterized.text_template.fill_in_constants(self.constant_texts)),
-            _to_variables(parameterized.parameters),
-            tuple(map(self._resolve_constant, parameterized.replaced_constants)),
-            tuple(
-                Variable(column) if isinstance(column, str) else self._resolve_constant(column)
-                for column in parameterized.column_sources
-            ),
-            tuple(
-                NumericCondition(
-                    Variable(comparison.variable),
-                    comparison.operator,
-                    self._resolve_constant(comparison.constant),
-                )
-                for comparison in parameterized.numeric_comparisons
-            ),
-        )
+        ),
+        (*root.full_evaluation_reasons, *root.nondeterminism_reasons),
+        tuple(root.nondeterminism_reasons),
+        select.distinct,
+        _to_variables(select.group_by_variables) if select.is_aggregate else None,
+        root.has_order_sensitive_aggregates or root.has_order_sensitive_sub_select,
+        _build_parameterized_query(shape, resolver, defaults),
+        _to_variables(sorted(root.optional_variables & root.always_bound_variables)),
+        _shape_analysis=shape_analysis,
+        _constant_texts=resolver.constant_texts,
+        _default_prologue=defaults,
+        _has_union_default_graph=resolver.union_default_graph,
+    )
 
 
-def _to_named_nodes(graphs: Iterable[str]) -> frozenset[NamedNode]:
-    return frozenset(map(NamedNode, graphs))
+def _build_triple_pattern(
+    pattern: PlaceholderTriplePattern, join_path: JoinPath | None, resolver: ConstantResolver
+) -> AnalyzedTriplePattern:
+    root = resolver.shape_analysis.where_clause_analysis
+    keys: tuple[Variable, ...] = ()
+    lookup = None
+    if not (root.full_evaluation_reasons or root.nondeterminism_reasons):
+        keys = _to_variables(sorted(pattern.key_variables & resolver.shape_analysis.substitutable_variables))
+        if join_path is not None and isinstance(join_path.end, str):
+            route = resolver.resolve_route(join_path, pattern.variable_names)
+            lookup = KeyVariableLookup(route, Variable(join_path.end))
+    return AnalyzedTriplePattern(
+        resolver.resolve_pattern_term(pattern.subject),
+        resolver.resolve_pattern_term(pattern.predicate),
+        resolver.resolve_pattern_term(pattern.object),
+        resolver.resolve_graphs(pattern.graph_context),
+        keys,
+        pattern.is_in_repeated_path,
+        pattern.depends_on_graph_existence,
+        pattern.has_blank_subject,
+        lookup,
+    )
+
+
+def _build_parameterized_query(
+    shape: SparqlTextShape, resolver: ConstantResolver, defaults: Prologue
+) -> ParameterizedQuery | None:
+    texts = list(map(resolver.constant_text, resolver.shape_analysis.parameterizable_constants))
+    parameterized = parameterize_query_shape(shape, defaults, tuple(map(texts.index, texts)))
+    if parameterized is None:
+        return None
+    resolve = resolver.resolve_constant
+    return ParameterizedQuery(
+        replace(
+            resolver.query, sparql=parameterized.text_template.fill_in_constants(resolver.constant_texts)
+        ),
+        _to_variables(parameterized.parameters),
+        tuple(map(resolve, parameterized.replaced_constants)),
+        tuple(
+            Variable(column) if isinstance(column, str) else resolve(column)
+            for column in parameterized.column_sources
+        ),
+        tuple(
+            NumericCondition(Variable(comparison.variable), comparison.operator, resolve(comparison.constant))
+            for comparison in parameterized.numeric_comparisons
+        ),
+    )
 
 
 def _to_variables(names: Iterable[str]) -> tuple[Variable, ...]:

@@ -13,17 +13,24 @@ the row, and all the other triples existed together with it. If not, they exist 
 nested part (OPTIONAL, MINUS, EXISTS, UNION or sub-SELECT) has changed. That solution agrees with the row on the
 exported variables, and the same argument applies to it. So all triples of the path existed together, before or after
 the update. Searching both states, and ignoring some triples, can find too many keys but never too few.
+
+A join path can also end at a constant of the query, an *anchor*. In `{ ?o :by :s1 ; :value ?v }`, a quad that matches
+`?o :value ?v` matters only if following `:by` from its subject leads to :s1. Such a path may end in any group, because
+a quad that changes no solution of a group changes nothing outside it either.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+import math
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
+from operator import itemgetter
 from typing import NamedTuple
 
 from triplewire.broker.sparql.tree import (
+    RDF_TYPE,
     AlternativePath,
     Constant,
     InversePath,
@@ -38,6 +45,8 @@ DirectedPredicates = tuple[tuple[Constant | None, bool], ...]
 
 # A subject usually has one object for a predicate, but an object often has many subjects.
 _SUBJECT_TO_OBJECT_COST, _OBJECT_TO_SUBJECT_COST, _REPEATED_PATH_COST = 1, 3, 3
+# A class is a poor anchor, because many subjects have it.
+_CLASS_ANCHOR_COST = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,13 +62,13 @@ class GraphContext:
 
 
 class JoinEdge(NamedTuple):
-    """A triple pattern or property path that connects two variables of a query.
+    """A triple pattern or property path that connects a variable of a query with another variable or a constant.
 
     A repeated edge can be followed any number of times.
     """
 
-    source_variable: str
-    target_variable: str
+    source: str | Constant
+    target: str | Constant
     predicates: DirectedPredicates
     is_repeated_path: bool
     graph_context: GraphContext
@@ -67,9 +76,12 @@ class JoinEdge(NamedTuple):
     def reverse(self) -> JoinEdge:
         """Return the same edge in the opposite direction."""
         predicates = tuple((predicate, not backwards) for predicate, backwards in self.predicates)
-        return self._replace(
-            source_variable=self.target_variable, target_variable=self.source_variable, predicates=predicates
-        )
+        return self._replace(source=self.target, target=self.source, predicates=predicates)
+
+    @property
+    def follows_rdf_type(self) -> bool:
+        """Whether the edge links subjects with their classes."""
+        return any(predicate is not None and predicate.text == RDF_TYPE for predicate, _ in self.predicates)
 
     @property
     def traversal_cost(self) -> int:
@@ -92,22 +104,22 @@ class JoinScope(NamedTuple):
 
 
 class JoinPath(NamedTuple):
-    """A route through a query's patterns, from one pattern's variable to a variable that identifies result rows."""
+    """A route through a query's patterns, from one pattern's variable to a key variable or to a constant."""
 
     start_variable: str
     edges: tuple[JoinEdge, ...]
-    key_variable: str
+    end: str | Constant
 
 
 def property_path_to_join_edges(
     source: object, path: PropertyPath, target: object, context: GraphContext
 ) -> list[JoinEdge]:
-    """Return a list with the edge by which a property path links two variables.
+    """Return a list with the edge by which a property path links two variables or constants.
 
-    The list is empty if an end is not a variable or the path is too complex.
+    The list is empty if an end is a triple term or the path is too complex.
     """
     steps = _path_predicates(path)
-    if not isinstance(source, str) or not isinstance(target, str) or steps is None:
+    if not isinstance(source, str | Constant) or not isinstance(target, str | Constant) or steps is None:
         return []
     return [JoinEdge(source, target, *steps, context)]
 
@@ -137,45 +149,53 @@ def find_join_path(
 ) -> JoinPath | None:
     """Find the cheapest route through a query's patterns from a variable in `starts` to one in `key_costs`.
 
-    The route ends in the outermost scope. This uses Dijkstra's algorithm, and returns None if there is no route.
+    The route ends in the outermost scope. Return None if there is no route.
+    """
+    best_path, best_cost = None, math.inf
+    for cost, level, path in _iter_cheapest_join_paths(starts, scopes):
+        if cost >= best_cost:
+            break
+        if level == len(scopes) - 1 and isinstance(path.end, str):
+            total_cost = cost + key_costs.get(path.end, math.inf)
+            if total_cost < best_cost:
+                best_path, best_cost = path, total_cost
+    return best_path
+
+
+def find_anchor_path(starts: Iterable[str], scopes: Sequence[JoinScope]) -> JoinPath | None:
+    """Find the cheapest route through a query's patterns from a variable in `starts` to a constant, if there is one."""
+    candidates = [
+        (cost + _CLASS_ANCHOR_COST * any(edge.follows_rdf_type for edge in path.edges), path)
+        for cost, _, path in _iter_cheapest_join_paths(starts, scopes)
+        if isinstance(path.end, Constant)
+    ]
+    return min(candidates, key=itemgetter(0))[1] if candidates else None
+
+
+def _iter_cheapest_join_paths(
+    starts: Iterable[str], scopes: Sequence[JoinScope]
+) -> Iterator[tuple[int, int, JoinPath]]:
+    """Yield the cheapest route to each variable and constant in each scope, by Dijkstra's algorithm.
+
+    Each route comes after its cost and the index of the scope in which it ends.
     """
     tiebreaker = count()
-    queue = [(0, next(tiebreaker), 0, start, JoinPath(start, (), start)) for start in starts]
-    visited = set[tuple[int, str]]()
+    queue = [(0, next(tiebreaker), 0, JoinPath(start, (), start)) for start in starts]
+    visited = set[tuple[int, str | Constant]]()
     while queue:
-        cost, _, level, name, path = heappop(queue)
-        if (level, name) in visited:
+        cost, _, level, path = heappop(queue)
+        if (level, path.end) in visited:
             continue
-        visited.add((level, name))
-        if level == len(scopes):
-            return path
+        visited.add((level, path.end))
+        yield cost, level, path
+        if isinstance(path.end, Constant):
+            continue
         if level < len(scopes) - 1:
             exported = scopes[level + 1].exported_variables
-            if exported is None or name in exported:
-                heappush(queue, (cost, next(tiebreaker), level + 1, name, path))
-        elif name in key_costs:
-            heappush(
-                queue,
-                (
-                    cost + key_costs[name],
-                    next(tiebreaker),
-                    len(scopes),
-                    name,
-                    path._replace(key_variable=name),
-                ),
-            )
+            if exported is None or path.end in exported:
+                heappush(queue, (cost, next(tiebreaker), level + 1, path))
         for edge in scopes[level].join_edges:
-            for directed_edge in (edge, edge.reverse()):
-                if directed_edge.source_variable == name:
-                    extended_path = path._replace(edges=(*path.edges, directed_edge))
-                    heappush(
-                        queue,
-                        (
-                            cost + directed_edge.traversal_cost,
-                            next(tiebreaker),
-                            level,
-                            directed_edge.target_variable,
-                            extended_path,
-                        ),
-                    )
-    return None
+            if path.end in (edge.source, edge.target):
+                step = edge if edge.source == path.end else edge.reverse()
+                longer_path = JoinPath(path.start_variable, (*path.edges, step), step.target)
+                heappush(queue, (cost + step.traversal_cost, next(tiebreaker), level, longer_path))

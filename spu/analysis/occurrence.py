@@ -76,15 +76,25 @@ class GraphTraversalStep(NamedTuple):
     graph: GraphName | None
 
 
+class QuadRoute(NamedTuple):
+    """Steps through the data that start at the term of a changed quad at `start_position`, where 0 is the subject."""
+
+    start_position: int
+    steps: tuple[GraphTraversalStep, ...]
+
+
 class KeyVariableLookup(NamedTuple):
-    """The steps through the data from a changed quad to the variable values that identify the affected rows.
+    """The route from a changed quad to the values of a variable that identify the affected rows."""
 
-    The steps start at the quad's term at `start_position_in_quad`, where 0 is the subject.
-    """
-
-    start_position_in_quad: int
-    traversal_steps: tuple[GraphTraversalStep, ...]
+    route: QuadRoute
     key_variable: Variable
+
+
+class Anchor(NamedTuple):
+    """A constant of a query, and the route by which a changed quad must reach it to affect the results."""
+
+    route: QuadRoute
+    constant: Term
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,9 +112,8 @@ class AnalyzedTriplePattern:
     key_variables: tuple[Variable, ...] = ()
     # The pattern is inside a path with `*`, `+` or `?`, or represents the nodes that a zero-length path matches.
     is_in_repeated_path: bool = False
-    depends_on_graph_existence: bool = (
-        False  # creating or dropping even an empty graph can change the results
-    )
+    # Creating or dropping even an empty graph can change the results.
+    depends_on_graph_existence: bool = False
     has_blank_subject: bool = False  # only blank subjects match; DESCRIBE follows those
     key_variable_lookup: KeyVariableLookup | None = None
 
@@ -122,7 +131,7 @@ class AnalyzedTriplePattern:
 
     @property
     def matches_every_quad(self) -> bool:
-        """Whether every quad of the pattern's graphs matches and can change any row."""
+        """Whether the pattern has neither constants nor keys, so that each write to its graphs needs a full evaluation."""
         return not self.all_key_variables and self.subject is self.predicate is self.object is None
 
     def match_quad(self, quad: Quad) -> dict[Variable, Term] | None:

@@ -31,12 +31,16 @@ from triplewire.broker.sparql.tree import (
     UnionPattern,
     Variable,
     is_predicate_chain,
+    match_count_depends_on_bindings,
+    split_sequence_path,
+    unused_blank_nodes,
     variables_of_triple,
 )
 
 TextEdit = tuple[int, int, str]
 
 _DUMMY_COLUMN = " (1 AS ?something)"
+COUNT_DISTINCT = "COUNT DISTINCT"  # the function name of an `AggregateColumn` for COUNT(DISTINCT ?x)
 _INCREMENTAL_AGGREGATE_FUNCTIONS = frozenset({"COUNT", "SUM", "AVG", "MIN", "MAX"})
 _PARAMETERIZABLE_TERM_KINDS = frozenset({TermKind.IRI, TermKind.STRING, TermKind.NUMBER})
 
@@ -131,11 +135,30 @@ class AggregateColumn(NamedTuple):
     function: str
     argument: str
 
+    def format_column(self) -> str:
+        """Write the column in SPARQL."""
+        argument = self.argument if self.argument == "*" else f"?{self.argument}"
+        call = (
+            f"COUNT(DISTINCT {argument})"
+            if self.function == COUNT_DISTINCT
+            else f"{self.function}({argument})"
+        )
+        return f"({call} AS ?{self.column_name})"
+
+
+def incremental_aggregate_name(call: FunctionCall) -> str | None:
+    """Return the function name that an `AggregateColumn` has for a call, or None if running totals cannot compute it."""
+    if call.name == "COUNT" and not all(isinstance(argument, Variable) for argument in call.arguments):
+        return None  # Oxigraph skips an unbound variable, but gives no count if an expression fails
+    if call.distinct:
+        return COUNT_DISTINCT if call.name == "COUNT" and call.arguments else None
+    return call.name if call.name in _INCREMENTAL_AGGREGATE_FUNCTIONS else None
+
 
 def find_simple_aggregates(select: Select) -> tuple[AggregateColumn, ...] | None:
     """Return a query's aggregate columns, if it selects only GROUP BY variables and COUNT, SUM, AVG, MIN or MAX.
 
-    Return None if the query has anything else, such as DISTINCT, HAVING, LIMIT or an expression.
+    Return None if the query has anything else, such as SELECT DISTINCT, HAVING, LIMIT or an expression.
     """
     if select.distinct or select.having or select.has_limit_or_offset or select.star_text_span is not None:
         return None
@@ -146,9 +169,7 @@ def find_simple_aggregates(select: Select) -> tuple[AggregateColumn, ...] | None
                 pass
             case FunctionCall("COUNT", [], distinct=False):
                 aggregate_columns.append(AggregateColumn(item.variable, "COUNT", "*"))
-            case FunctionCall(function, [Variable(name)], distinct=False) if (
-                function in _INCREMENTAL_AGGREGATE_FUNCTIONS
-            ):
+            case FunctionCall(_, [Variable(name)]) as call if function := incremental_aggregate_name(call):
                 aggregate_columns.append(AggregateColumn(item.variable, function, name))
             case _:
                 return None
@@ -164,13 +185,21 @@ def find_parameterizable_constants(select: Select) -> list[Constant]:
 
     These are the constants of the triples that every solution must match, outside sub-SELECTs, in text order.
 
-    The ends of a sequence path count too. Other occurrences of the same constant can stay as they are,
+    The ends of property paths count too. Other occurrences of the same constant can stay as they are,
     because a row in which the parameter equals the constant is a row of the original query in any case.
     """
+    blank_nodes = unused_blank_nodes()
+    steps = [
+        step
+        for triple, _ in _mandatory_triples(select.where)
+        for step in split_sequence_path(triple, blank_nodes)
+    ]
+    classes = {object_ for _, path, object_ in steps if _is_rdf_type(path)}
     constants: dict[int, Constant] = {}
-    for (subject, path, object_), _ in _mandatory_triples(select.where):
-        if is_predicate_chain(path):
-            ends = (subject,) if _is_rdf_type(path) else (subject, object_)
+    for subject, path, object_ in steps:
+        if not match_count_depends_on_bindings(path):
+            ends_in_class = _is_rdf_type(path) or (subject in classes and not is_predicate_chain(path))
+            ends = (subject,) if ends_in_class else (subject, object_)
             constants |= {
                 end.start_offset: end
                 for end in ends
@@ -271,7 +300,8 @@ def _triple_variables(triple: Triple, parameters_by_offset: Mapping[int, str]) -
 def _is_rdf_type(path: PropertyPath) -> bool:
     """Check whether a property path is just the predicate rdf:type.
 
-    Its objects never become parameters, since nearly every subject has a class and classes select distinct queries.
+    Its objects and their superclasses never become parameters, since
+    nearly every subject has a class and classes select distinct queries.
     """
     return (
         isinstance(path, PredicatePath)

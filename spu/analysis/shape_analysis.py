@@ -29,12 +29,15 @@ from triplewire.broker.sparql.tree import (
 
 from . import rewriting
 from .algebra import GroupPatternAnalysis, PlaceholderTriplePattern, TriplePatternCollector
-from .join_paths import GraphContext, JoinPath, find_join_path
+from .join_paths import JoinPath, find_anchor_path, find_join_path
 from .occurrence import UnsupportedQuery
+from .reasons import FullEvaluationReason
 from .rewriting import AggregateColumn, NumericComparison, QueryTextTemplate
 
 # A variable that only one pattern uses is a poor key: it may be a value that many rows share.
 _SINGLE_USE_VARIABLE_COST = 10
+# The search for anchors takes cubic time in the number of patterns.
+_MAX_PATTERNS_WITH_ANCHORS = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,9 +48,8 @@ class ParameterizedQueryShape:
     parameters: tuple[str, ...]
     replaced_constants: tuple[Constant, ...]
     numeric_comparisons: tuple[NumericComparison, ...]
-    column_sources: tuple[
-        str | Constant, ...
-    ]  # the source of each original column: a template column or a constant
+    # The source of each original column: a template column or a constant.
+    column_sources: tuple[str | Constant, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +69,7 @@ class QueryShapeAnalysis:
     substitutable_variables: frozenset[str]  # the variables that may be keys
     always_bound_variables: frozenset[str]
     join_paths: tuple[JoinPath | None, ...]  # for each pattern, the path to a key that the pattern lacks
-    graph_contexts: tuple[GraphContext, ...]  # the active graphs of the patterns and of the join paths
+    anchor_paths: tuple[JoinPath | None, ...]  # for each pattern, the path to a constant of the query
     parameterizable_constants: tuple[Constant, ...]
 
     @property
@@ -156,16 +158,18 @@ def _build_shape_analysis(shape: SparqlTextShape, defaults: Prologue) -> QuerySh
         certain &= set(columns)
     parameterizable = (
         ()
-        if root.full_evaluation_reasons or root.nondeterminism_reasons or root.has_order_sensitive_sub_select
+        if not _can_have_parameters(select, root) or root.has_order_sensitive_sub_select
         else tuple(rewriting.find_parameterizable_constants(select))
     )
     join_paths = tuple(_find_join_paths(root.triple_patterns, key_candidates))
+    anchor_paths = tuple(
+        find_anchor_path(filter(None, pattern.variable_names), pattern.enclosing_join_scopes)
+        if len(root.triple_patterns) <= _MAX_PATTERNS_WITH_ANCHORS and not pattern.names_resource
+        else None
+        for pattern in root.triple_patterns
+    )
     for pattern in root.triple_patterns:
         pattern.enclosing_join_scopes.clear()  # saves memory, as very many shapes can be cached
-    contexts = dict.fromkeys(pattern.graph_context for pattern in root.triple_patterns)
-    contexts.update(
-        dict.fromkeys(edge.graph_context for path in join_paths if path is not None for edge in path.edges)
-    )
     return QueryShapeAnalysis(
         parsed.text,
         tuple(shape.constant_spans()),
@@ -180,7 +184,7 @@ def _build_shape_analysis(shape: SparqlTextShape, defaults: Prologue) -> QuerySh
         frozenset(key_candidates),
         frozenset(certain),
         join_paths,
-        tuple(contexts),
+        anchor_paths,
         parameterizable,
     )
 
@@ -197,13 +201,13 @@ def parameterize_query_shape(
     shape_analysis = analyze_query_shape(shape, defaults)
     assert isinstance(shape_analysis, QueryShapeAnalysis), "the caller has analyzed the shape"
     select, root = shape_analysis.syntax_tree, shape_analysis.where_clause_analysis
-    if select.form not in {"SELECT", "ASK"} or root.full_evaluation_reasons or root.nondeterminism_reasons:
+    if not _can_have_parameters(select, root):
         return None
     constants = shape_analysis.parameterizable_constants
     filters = rewriting.find_parameterizable_filters(
         select, shape_analysis.always_bound_variables if select.distinct else root.always_bound_variables
     )
-    if not (constants or filters) or any(pattern.is_in_repeated_path for pattern in root.triple_patterns):
+    if not (constants or filters):
         return None
     distinct_indexes = list(dict.fromkeys(first_equal_indexes))
     parameters = tuple(
@@ -235,9 +239,11 @@ def parameterize_query_shape(
     edits += rewriting.edits_to_add_columns(
         select, (*parameters, *extra_columns), shape_analysis.in_scope_variables, constant_columns
     )
+    parameter_text = "".join(f" ?{name}" for name in parameters)
     if select.has_group_by:
-        parameter_text = "".join(f" ?{name}" for name in parameters)
         edits.append((select.group_by_end_offset, select.group_by_end_offset, f"{parameter_text} "))
+    elif select.is_aggregate:
+        edits.append((select.where_end_offset, select.where_end_offset, f" GROUP BY{parameter_text} "))
     constants_by_column = {
         item.variable: item.expression.constant
         for item in constant_columns
@@ -251,6 +257,14 @@ def parameterize_query_shape(
         tuple(comparisons),
         columns,
     )
+
+
+def _can_have_parameters(select: Select, root: GroupPatternAnalysis) -> bool:
+    """Check whether a query's rows can be picked from those of a template that has variables for its constants."""
+    reasons = {*root.full_evaluation_reasons, *root.nondeterminism_reasons}
+    if rewriting.find_simple_aggregates(select) is not None:
+        reasons.discard(FullEvaluationReason.UNGROUPED_AGGREGATE)  # the template groups by the parameters
+    return select.form in {"SELECT", "ASK"} and not reasons
 
 
 def _find_cheapest_common_key_variable(

@@ -47,6 +47,11 @@ class ConstructQuerySpu(QueryTemplateSpu):
         self._triple_and_solution_counts: ConstructQueryState | None = None
         self._changes_while_loading: list[tuple[Counter[Row], Counter[Row], Mapping[str, int]]] = []
 
+    def remove_template_instance(self, instance: QueryTemplateInstance) -> None:
+        """Stop computing changes for the query, and drop its triples."""
+        super().remove_template_instance(instance)
+        self._triple_and_solution_counts, self._changes_while_loading = None, []
+
     def load_initial_state(
         self,
         query: Query,  # noqa: ARG002

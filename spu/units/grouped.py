@@ -1,8 +1,8 @@
 """The SPU for aggregates, which stores each group and updates its counts, sums and extremes from the changed solutions.
 
 The millionth solution of a group therefore costs as much as the tenth. If a result cannot be derived that way
-(HAVING, other functions, expressions, or `StoreEvaluationRequired`), the store evaluates the affected groups, selected by
-their keys if possible.
+(other functions, or `StoreEvaluationRequired`), the store evaluates the affected groups, selected by their keys if
+possible (`group_reader.py`).
 
 Each row is stored as subscribers received it, because another evaluation could differ: a sum of doubles in
 its last digit, or the minimum of `1` and `1.0`. As in `template.py`, one SPU serves all queries that differ only in
@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
 from operator import itemgetter
 from typing import NamedTuple, TypeAlias
 
@@ -28,40 +27,30 @@ from triplewire.broker.model import (
     Query,
     QueryForm,
     Row,
-    Term,
 )
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.instances import QueryTemplateInstance
+from triplewire.spu.term_order import StoreEvaluationRequired
 
-from .key_lookup import AffectedKeyFinder
+from .group_reader import GroupByValues, GroupReader, Groups
 from .keyed import EvaluationCostModel
 from .template import QueryTemplateSpu, make_row_projector
-from .top_values import StoreEvaluationRequired
 from .totals import AggregatePlan, StoredAggregateGroup
-from .unit import ChangedRowFinder, EvaluationStrategy
+from .unit import ChangedRowFinder, EvaluationStrategy, order_stored_rows
 
-GroupByValues: TypeAlias = tuple[Term | None, ...]
 # The change in the number of solutions for each combination of aggregated values.
 SolutionCountChanges: TypeAlias = Counter[Row]
 
-# With at most this many groups, each may be large, so their totals are loaded with the initial results.
-_MAX_GROUPS_TO_PRELOAD_TOTALS = 64
-
-
-class _AggregateQueryVariants(NamedTuple):
-    """An aggregate query in two forms: one for all groups, and one for groups with given GROUP BY values."""
-
-    all_groups_query: Query
-    selected_groups_query: Query
-    accepts_values_block: bool
+# The totals of this many groups are loaded with the initial results, which costs far less than one query for each.
+_MAX_GROUPS_TO_PRELOAD_TOTALS = 1024
 
 
 class AggregateQueryState(NamedTuple):
     """The groups of one aggregate query at one time, and its ordered results if it has ORDER BY."""
 
-    groups_by_key: dict[GroupByValues, StoredAggregateGroup]
+    groups_by_key: Groups
     ordered_results: Bindings | None
 
 
@@ -90,30 +79,8 @@ class AggregateQuerySpu(QueryTemplateSpu):
         self.evaluation_strategy = (
             EvaluationStrategy.COUNTED if self.has_only_count_aggregates else EvaluationStrategy.GROUPED
         )
-        self._template_parameters = tuple(map(Variable, parameters))
-        self._non_parameter_group_variables = tuple(key for key in keys if key.value not in parameters)
-        self._all_group_variables = keys
-        self._substitutable_group_variables = tuple(
-            key for key in self._non_parameter_group_variables if template.can_substitute_variables([key])
-        )
-        substituted = (*self._template_parameters, *self._substitutable_group_variables)
-        rows_query = template.select_with_key_columns(keys)
-        self._result_rows_query = _AggregateQueryVariants(
-            rows_query, *template.reorder_joins_from_variables(rows_query, substituted)
-        )
-        self._running_totals_query = self._result_rows_query
-        if self._aggregate_plan is not None:
-            names = [key.value for key in keys]
-            group_by = f"GROUP BY {' '.join(map(str, keys))}" if names else ""
-            totals_query = template.with_projection(self._aggregate_plan.build_projection(names), group_by)
-            self._running_totals_query = _AggregateQueryVariants(
-                totals_query, *template.reorder_joins_from_variables(totals_query, substituted)
-            )
-            # The number of columns before the totals.
-            self._first_totals_column_index = len(names) + len(self._aggregate_plan.aggregates)
-        self._groups_by_template_instance: dict[
-            QueryTemplateInstance, dict[GroupByValues, StoredAggregateGroup]
-        ] = {}
+        self._reader = GroupReader(template, keys, parameters, self._aggregate_plan)
+        self._groups_by_template_instance: dict[QueryTemplateInstance, Groups] = {}
         # The changes of subscribed instances whose groups are still being loaded.
         self._changes_while_loading: dict[
             QueryTemplateInstance, dict[GroupByValues, SolutionCountChanges]
@@ -154,36 +121,27 @@ class AggregateQuerySpu(QueryTemplateSpu):
         ]
         if state.ordered_results is None:
             return Bindings(instance.column_names, tuple(stored_rows))
-        return _order_stored_rows(
+        return order_stored_rows(
             state.ordered_results,
             Counter(stored_rows),
-            {key.value for key in self._non_parameter_group_variables},
+            {key.value for key in self._reader.group_variables},
         )
 
-    def _load_all_groups(
-        self, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> dict[GroupByValues, StoredAggregateGroup]:
+    def _load_all_groups(self, instance: QueryTemplateInstance, dataset: DatasetView) -> Groups:
         """Evaluate all GROUP BY groups of the query `instance` in the store.
 
         If there are many, the running totals of each group are only loaded when it first changes.
         """
-        groups = (
-            {}
-            if self.has_only_count_aggregates
-            else self._evaluate_groups(self._result_rows_query, instance, [{}], dataset)
-        )
-        return (
-            self._evaluate_groups(self._running_totals_query, instance, [{}], dataset)
-            if len(groups) <= _MAX_GROUPS_TO_PRELOAD_TOTALS
-            else groups
-        )
+        if self._reader.selectable_variables and not self.has_only_count_aggregates:
+            groups = self._reader.read_groups(instance, None, dataset, with_totals=False)
+            if len(groups) > _MAX_GROUPS_TO_PRELOAD_TOTALS or self._aggregate_plan is None:
+                return groups
+        return self._read_groups_with_totals(instance, None, dataset)
 
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
     ) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Update the aggregates whose solutions a write changed, and return the result change of each affected query."""
-        if delta is None and isinstance(self.changed_row_finder, AffectedKeyFinder):
-            return self._reevaluate_all_groups(dataset)
         added_solutions, removed_solutions = self.changed_row_finder.after_write(delta, dataset)
         changes = {}
         for instance, groups in self._group_changed_solutions(added_solutions, removed_solutions).items():
@@ -197,29 +155,12 @@ class AggregateQuerySpu(QueryTemplateSpu):
                 changes[instance] = change
         return changes
 
-    def describe_evaluation(self, analysis: QueryAnalysis) -> str:
+    def describe_evaluation(self, analysis: QueryAnalysis) -> str:  # noqa: ARG002 - the row finder has the analysis
         """Describe in one line how the query's aggregates are kept up to date, for `/explain`."""
-        keys = " ".join(map(str, self._all_group_variables))
-        if analysis.group_by_variables is None:
-            return f"rows are stored by {keys}, and evaluated again for the keys that are {self.changed_row_finder.strategy_description}"
+        keys = " ".join(map(str, self._reader.group_variables))
         scope = f" per {keys}" if keys else ""
         subject = "counts" if self.has_only_count_aggregates else "aggregates"
         return f"{subject}{scope} are updated from the changed solutions: {self.changed_row_finder.strategy_description}"
-
-    def _reevaluate_all_groups(self, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
-        """Evaluate all subscribed queries from scratch and return their changes, when the changed quads are unknown."""
-        changes = {}
-        for instance, stored_groups in self._groups_by_template_instance.items():
-            new_groups = self._groups_by_template_instance[instance] = self._load_all_groups(
-                instance, dataset
-            )
-            before, after = (
-                Counter(row for group in groups.values() for row in group.result_rows)
-                for groups in (stored_groups, new_groups)
-            )
-            if change := BindingsDelta.between(instance.column_names, before, after):
-                changes[instance] = change
-        return changes
 
     def _group_changed_solutions(
         self, added_solutions: Counter[Row], removed_solutions: Counter[Row]
@@ -228,7 +169,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
         changes: dict[QueryTemplateInstance, dict[GroupByValues, SolutionCountChanges]] = {}
         column_indexes = self.changed_row_finder.column_indexes
         # A variable that no solution binds has no column.
-        key_indexes = [column_indexes.get(key.value, -1) for key in self._non_parameter_group_variables]
+        key_indexes = [column_indexes.get(key.value, -1) for key in self._reader.group_variables]
         variables = () if self._aggregate_plan is None else self._aggregate_plan.aggregated_variables
         value_indexes = [column_indexes.get(name, -1) for name in variables]
         for rows, sign in ((added_solutions, 1), (removed_solutions, -1)):
@@ -299,11 +240,11 @@ class AggregateQuerySpu(QueryTemplateSpu):
         plan: AggregatePlan,
     ) -> None:
         """Compute and store a group's result row from its running totals, or raise StoreEvaluationRequired."""
-        if not group.solution_count and self._non_parameter_group_variables:
+        if not group.solution_count and self._reader.group_variables:
             group.result_rows = ()
             return
         names = (
-            *(key.value for key in self._non_parameter_group_variables),
+            *(key.value for key in self._reader.group_variables),
             *(aggregate.column_name for aggregate in plan.aggregates),
         )
         project = make_row_projector(
@@ -313,97 +254,26 @@ class AggregateQuerySpu(QueryTemplateSpu):
 
     def _reevaluate_groups(
         self, instance: QueryTemplateInstance, group_keys: list[GroupByValues], dataset: DatasetView
-    ) -> dict[GroupByValues, StoredAggregateGroup]:
+    ) -> Groups:
         """Query the store for the groups with the GROUP BY values `group_keys`, singly or at once as is cheaper.
 
         A group that no longer exists has no rows.
         """
         started_at = time.perf_counter()
-        if (
-            self._substitutable_group_variables or not self._non_parameter_group_variables
-        ) and self._cost_model.is_per_key_evaluation_cheaper(len(group_keys)):
-            column_indexes = [
-                self._non_parameter_group_variables.index(key) for key in self._substitutable_group_variables
-            ]
-            key_values = dict.fromkeys(tuple([key[index] for index in column_indexes]) for key in group_keys)
-            groups = self._evaluate_groups(
-                self._running_totals_query,
-                instance,
-                [
-                    dict(zip(self._substitutable_group_variables, values, strict=True))
-                    for values in key_values
-                ],
-                dataset,
-            )
+        if self._reader.can_select_groups and self._cost_model.is_per_key_evaluation_cheaper(len(group_keys)):
+            groups = self._read_groups_with_totals(instance, group_keys, dataset)
             self._cost_model.record_per_key_duration(len(group_keys), time.perf_counter() - started_at)
         else:
-            groups = self._evaluate_groups(self._running_totals_query, instance, [{}], dataset)
+            groups = self._read_groups_with_totals(instance, None, dataset)
             self._cost_model.record_full_evaluation_duration(time.perf_counter() - started_at)
         return {key: groups.get(key) or StoredAggregateGroup() for key in group_keys}
 
-    def _evaluate_groups(
-        self,
-        group_query: _AggregateQueryVariants,
-        instance: QueryTemplateInstance,
-        key_values: Sequence[Mapping[Variable, Term | None]],
-        dataset: DatasetView,
-    ) -> dict[GroupByValues, StoredAggregateGroup]:
-        """Query the store for the groups whose GROUP BY variables have `key_values`; `[{}]` selects all groups."""
-        constants = dict(zip(self._template_parameters, instance.parameter_values, strict=True))
-        substitutions = [{**constants, **keys} for keys in key_values]
-        if substitutions[0]:
-            results = dataset.evaluate(
-                group_query.selected_groups_query,
-                substitutions,  # type: ignore[arg-type]  # keys are certainly bound
-                group_query.accepts_values_block,
-            )
-        else:
-            results = dataset.evaluate(group_query.all_groups_query)
-        column_indexes = {name: index for index, name in enumerate(results.vars)}
-        project = make_row_projector(instance.column_sources, column_indexes)
-        key_indexes = [column_indexes[key.value] for key in self._non_parameter_group_variables]
-        rows_by_key: dict[GroupByValues, list[Row]] = {}
-        for row in results.rows:
-            rows_by_key.setdefault(tuple([row[index] for index in key_indexes]), []).append(row)
-        plan = None if group_query is self._result_rows_query else self._aggregate_plan
-        groups = {
-            key: self._build_group(tuple(map(project, group_rows)), group_rows, plan)
-            for key, group_rows in rows_by_key.items()
-        }
-        if not self._non_parameter_group_variables and not groups and self._aggregate_plan is not None:
+    def _read_groups_with_totals(
+        self, instance: QueryTemplateInstance, group_keys: list[GroupByValues] | None, dataset: DatasetView
+    ) -> Groups:
+        groups = self._reader.read_groups(instance, group_keys, dataset)
+        # A query without GROUP BY has one group even if it has no solutions.
+        if not self._reader.group_variables and not groups and self._aggregate_plan is not None:
             groups[()] = self._aggregate_plan.empty_group()
             self._compute_group_row(instance, (), groups[()], self._aggregate_plan)
         return groups
-
-    def _build_group(
-        self, projected_rows: tuple[Row, ...], rows: list[Row], plan: AggregatePlan | None
-    ) -> StoredAggregateGroup:
-        if plan is None:
-            # Sort the rows, so that equal bags compare equal as tuples.
-            return StoredAggregateGroup(
-                tuple(sorted(projected_rows, key=str)) if len(projected_rows) > 1 else projected_rows
-            )
-        (row,) = rows
-        return plan.build_group_from_results(projected_rows, row[self._first_totals_column_index :])
-
-
-def _order_stored_rows(ordered: Bindings, stored_rows: Counter[Row], keys: Collection[str]) -> Bindings:
-    """Sort `stored_rows` into the order of the freshly evaluated results `ordered`.
-
-    Rows that differ between the two are paired by their values of the GROUP BY columns `keys`.
-    """
-    key_indexes = [index for index, name in enumerate(ordered.vars) if name in keys]
-    differing_rows: dict[Row, list[Row]] = {}
-    for row in (stored_rows - ordered.bag()).elements():
-        differing_rows.setdefault(tuple([row[index] for index in key_indexes]), []).append(row)
-    rows: list[Row] = []
-    remaining = stored_rows.copy()
-    for row in ordered.rows:
-        if remaining[row] > 0:
-            remaining[row] -= 1
-            rows.append(row)
-        elif candidates := differing_rows.get(tuple([row[index] for index in key_indexes])):
-            rows.append(candidates.pop())
-    return Bindings(
-        ordered.vars, (*rows, *(row for candidates in differing_rows.values() for row in candidates))
-    )

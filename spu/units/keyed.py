@@ -4,21 +4,32 @@ A changed quad that matches one of the query's patterns agrees on some variables
 change, or leads to such a variable by lookup. These variables are the keys (`spu/analysis/algebra.py`). The query is
 evaluated with their values substituted, before and after the write, and the two bags are compared. If a matched
 pattern has no keys, or there are so many values that it would be slower, the whole query is evaluated twice instead.
+
+A few keys are usually evaluated by lookups (`spu/lookups/evaluator.py`), and others by the store.
 """
 
 from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache, partial
 
 from pyoxigraph import Variable
 
-from triplewire.broker.model import DatasetView, QuadDelta, Row, Term
+from triplewire.broker.model import (
+    BindingsDelta,
+    DatasetView,
+    QuadDelta,
+    Row,
+    Term,
+    new_row_counter,
+)
 from triplewire.spu.analysis.analysis import QueryAnalysis
+from triplewire.spu.lookups.evaluator import LookupEvaluator
+from triplewire.spu.lookups.neighbors import NeighborCache
+from triplewire.spu.lookups.routes import LookupLimitExceeded, find_affected_key_values
 
-from .key_lookup import LookupLimitExceeded, find_affected_key_values
 from .unit import EvaluationStrategy
 
 KeyVariableBindings = dict[Variable, Term]
@@ -39,7 +50,10 @@ class KeyedChangedRowFinder:
     evaluation_strategy = EvaluationStrategy.KEYED
 
     def __init__(
-        self, analysis: QueryAnalysis, full_cost_in_keys: int = DEFAULT_BREAK_EVEN_KEY_COUNT
+        self,
+        analysis: QueryAnalysis,
+        full_cost_in_keys: int = DEFAULT_BREAK_EVEN_KEY_COUNT,
+        neighbors: NeighborCache | None = None,
     ) -> None:
         keys = dict.fromkeys(
             key for occurrence in analysis.triple_patterns for key in occurrence.all_key_variables
@@ -47,6 +61,9 @@ class KeyedChangedRowFinder:
         self._query_analysis = analysis
         query = analysis.select_with_key_columns(tuple(keys))
         self._unrestricted_query = query
+        self._neighbors = neighbors
+        self._lookups = None if neighbors is None else LookupEvaluator(analysis, query, neighbors)
+        self._columns: tuple[str, ...] = ()
         # Cached by the substituted keys.
         self._get_query_for_key_variables = lru_cache(maxsize=None)(
             partial(analysis.reorder_joins_from_variables, query)
@@ -78,9 +95,9 @@ class KeyedChangedRowFinder:
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:  # noqa: ARG002 - the key values were found before the write
         """Evaluate the rows that `before_write` selected on the new data, and return the added and the removed rows."""
-        old_rows, self._rows_before_write = self._rows_before_write, Counter()
-        new_rows = self._evaluate_affected_rows(dataset)
-        return new_rows - old_rows, old_rows - new_rows
+        old_rows, self._rows_before_write = self._rows_before_write, new_row_counter()
+        change = BindingsDelta.between((), old_rows, self._evaluate_affected_rows(dataset))
+        return change.added, change.removed
 
     def _find_affected_key_bindings(
         self, delta: QuadDelta, dataset: DatasetView
@@ -89,7 +106,7 @@ class KeyedChangedRowFinder:
         distinct_values: dict[tuple[tuple[Variable, Term], ...], KeyVariableBindings] = {}
         try:
             for keys in find_affected_key_values(
-                self._query_analysis, delta, dataset.match_quads, _MAX_KEY_BINDINGS_PER_WRITE
+                self._query_analysis, delta, dataset.match_quads, _MAX_KEY_BINDINGS_PER_WRITE, self._neighbors
             ):
                 if not keys:
                     return None
@@ -116,10 +133,10 @@ class KeyedChangedRowFinder:
 
     def _evaluate_affected_rows(self, dataset: DatasetView) -> Counter[Row]:
         started_at = time.perf_counter()
-        bag: Counter[Row] = Counter()
+        bag = new_row_counter()
         if self._affected_key_bindings is None:
             results = dataset.evaluate(self._unrestricted_query)
-            self.column_indexes = {name: index for index, name in enumerate(results.vars)}
+            self._set_columns(results.vars)
             bag.update(results.rows)
             self._cost_model.record_full_evaluation_duration(time.perf_counter() - started_at)
             return bag
@@ -130,18 +147,30 @@ class KeyedChangedRowFinder:
         # common.
         covered: list[tuple[tuple[int, ...], set[tuple[Term, ...]]]] = []
         for variables, values in values_by_variables.items():
-            query, accepts_values = self._get_query_for_key_variables(variables)
-            results = dataset.evaluate(query, values, accepts_values)
-            self.column_indexes = {name: index for index, name in enumerate(results.vars)}
-            for row in results.rows:
-                if not any(tuple([row[index] for index in indexes]) in terms for indexes, terms in covered):
-                    bag[row] += 1
+            rows = self._evaluate_keys(variables, values, dataset)
+            for indexes, terms in covered:
+                rows = [row for row in rows if tuple([row[index] for index in indexes]) not in terms]
+            bag.update(rows)
             key_indexes = tuple(self.column_indexes[variable.value] for variable in variables)
             covered.append((key_indexes, {tuple(keys.values()) for keys in values}))
         self._cost_model.record_per_key_duration(
             len(self._affected_key_bindings), time.perf_counter() - started_at
         )
         return bag
+
+    def _evaluate_keys(
+        self, variables: tuple[Variable, ...], values: list[KeyVariableBindings], dataset: DatasetView
+    ) -> Sequence[Row]:
+        results = None if self._lookups is None else self._lookups.try_evaluate(values, dataset.match_quads)
+        if results is None:
+            query, accepts_values = self._get_query_for_key_variables(variables)
+            results = dataset.evaluate(query, values, accepts_values)
+        self._set_columns(results.vars)
+        return results.rows
+
+    def _set_columns(self, columns: tuple[str, ...]) -> None:
+        if columns != self._columns:
+            self._columns, self.column_indexes = columns, {name: index for index, name in enumerate(columns)}
 
 
 def _remove_subsumed_key_bindings(key_values: list[KeyVariableBindings]) -> list[KeyVariableBindings]:

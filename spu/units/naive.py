@@ -30,15 +30,19 @@ class NaiveSpu(Spu):
         """The results of the latest evaluation, or None before the first."""
         return self._results
 
+    def delivered_results(self, instance: QueryTemplateInstance) -> Bindings | None:  # noqa: ARG002 - there is one instance
+        """Return the results of the latest evaluation."""
+        return self._results
+
     def current_results(self, dataset: DatasetView) -> Bindings:
         """Return the stored results, evaluating the query only once so that RAND() gives all subscribers the same rows."""
         if self._results is None:
-            self._results = self._evaluate(dataset)
+            self._results = self.evaluate(dataset)
         return self._results
 
     def reevaluate(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:  # noqa: ARG002 - any delta needs a full evaluation
         """Evaluate the query again, store the new results, and return how they differ from the previous ones."""
-        old_results, new_results = self._results, self._evaluate(dataset)
+        old_results, new_results = self._results, self.evaluate(dataset)
         if old_results is not None and new_results.rows == old_results.rows:
             return BindingsDelta(new_results.vars, Counter(), Counter())
         old_bag = self._cached_row_counts or (Counter() if old_results is None else old_results.bag())
@@ -64,7 +68,8 @@ class NaiveSpu(Spu):
         change = self.reevaluate(delta, dataset)
         return {UNPARAMETERIZED_QUERY_INSTANCE: change} if change else {}
 
-    def _evaluate(self, dataset: DatasetView) -> Bindings:
+    def evaluate(self, dataset: DatasetView) -> Bindings:
+        """Return the results of a new evaluation, without storing them."""
         if self._stable_blank_node_construct is not None:
             return self._stable_blank_node_construct.evaluate(dataset)
         return dataset.evaluate(self._query)

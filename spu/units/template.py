@@ -29,6 +29,7 @@ from triplewire.broker.model import (
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.instances import QueryTemplateInstance, TemplateInstanceIndex
 
+from .threshold_filter import ThresholdFilter
 from .unit import ChangedRowFinder, Spu
 
 # The sources of an instance's columns, and their names.
@@ -46,8 +47,16 @@ class QueryTemplateSpu(Spu):
     It is also the base class of the SPUs that store results.
     """
 
-    def __init__(self, row_finder: ChangedRowFinder, parameters: tuple[str, ...], form: QueryForm) -> None:
+    def __init__(
+        self,
+        row_finder: ChangedRowFinder,
+        parameters: tuple[str, ...],
+        form: QueryForm,
+        threshold_filter: ThresholdFilter | None = None,
+    ) -> None:
         self.changed_row_finder = row_finder
+        self._threshold_filter = threshold_filter
+        self._filtered_delta: QuadDelta | None = None  # of the write in progress
         self.evaluation_strategy = row_finder.evaluation_strategy
         self.can_load_results_in_background = form is not QueryForm.ASK
         self._query_form = form
@@ -85,6 +94,8 @@ class QueryTemplateSpu(Spu):
     def add_template_instance(self, instance: QueryTemplateInstance) -> None:
         """Start reporting result changes for the query `instance`."""
         self._template_instance_index.add(instance)
+        if self._threshold_filter is not None:
+            self._threshold_filter.add_instance(instance)
 
     def remove_template_instance(self, instance: QueryTemplateInstance) -> None:
         """Stop reporting result changes for the query `instance`."""
@@ -102,12 +113,16 @@ class QueryTemplateSpu(Spu):
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Read from the dataset, before a write, whatever is needed to find the changed rows afterwards."""
+        if self._threshold_filter is not None:
+            delta = self._filtered_delta = delta and self._threshold_filter.drop_rejected_quads(delta)
         self.changed_row_finder.before_write(delta, dataset)
 
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView
     ) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Find the rows that a write changed, and return the result change of each subscribed query that has any."""
+        if self._threshold_filter is not None:
+            delta, self._filtered_delta = self._filtered_delta, None
         added, removed = self.changed_row_finder.after_write(delta, dataset)
         if not added and not removed:
             return {}

@@ -11,20 +11,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping
 
-from pyoxigraph import Literal, QuerySolutions, Store
+from pyoxigraph import Literal
 
 from triplewire.broker.model import DatasetView, QuadDelta, Row, Term
-from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.spu.analysis.clock import NowComparison
 from triplewire.spu.deadlines import parse_exact_timestamp
-from triplewire.spu.numbers import COMPARISON_OPERATORS
+from triplewire.spu.numbers import COMPARISON_OPERATORS, parse_count
+from triplewire.spu.row_queries import RowQuery
 
 from .joined import ChangedRowJoinFinder
 from .keyed import KeyedChangedRowFinder
 from .unit import EvaluationStrategy
-
-_FILTER_EVALUATION_STORE = Store()
 
 
 class NowFilteredRowFinder:
@@ -103,12 +100,6 @@ def _filter_terms_in_oxigraph(terms: list[Term], condition: NowComparison, now_n
     The query selects the terms' indexes, because Oxigraph may normalize a term.
     """
     name = condition.variable
-    values = " ".join(f"({index} {term})" for index, term in enumerate(terms))
-    query = translate_query_for_oxigraph(
-        f"SELECT ?_{name} {{ FILTER({condition.sparql_text}) }}", Prologue.get_cached()
-    )
-    solutions = _FILTER_EVALUATION_STORE.query(
-        query.build_text(now_ns, f"VALUES (?_{name} ?{name}) {{ {values} }}")
-    )
-    assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
-    return {terms[int(index.value)] for (index,) in solutions}
+    query = RowQuery(f"SELECT ?_{name} {{ FILTER({condition.sparql_text}) }}", (f"_{name}", name))
+    rows = query.evaluate(((Literal(index), term) for index, term in enumerate(terms)), now_ns)
+    return {terms[parse_count(index)] for (index,) in rows}

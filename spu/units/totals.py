@@ -1,60 +1,64 @@
 """Running totals of a group's values, from which aggregates are computed without reading the group again.
 
-Counts, and sums and averages of integers and decimals, are updated from the added and removed solutions with exactly
-Oxigraph's arithmetic. So are the minimum and maximum (`top_values.py`). Other cases raise `StoreEvaluationRequired`,
-and the store evaluates the group: sums of doubles, whose last digit depends on the order, and values of several
-kinds.
+Counts, sums (`sums.py`), and the minimum and maximum (`ranked_window.py`) are updated from the added and removed
+solutions. If that cannot be exact, as for values of several kinds, `StoreEvaluationRequired` is raised, and the store
+evaluates the group.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Row, Term
-from triplewire.spu.analysis.rewriting import AggregateColumn
+from triplewire.spu.analysis.rewriting import COUNT_DISTINCT, AggregateColumn
+from triplewire.spu.numbers import parse_count
+from triplewire.spu.term_order import StoreEvaluationRequired, literal_kind_expression
 
-from .top_values import (
-    DECIMAL_SCALE,
-    MAX_SAFE_SCALED_DECIMAL,
-    XSD_DECIMAL,
-    StoreEvaluationRequired,
-    TopValues,
-    comparable_type_expression,
-    to_scaled_integer,
-)
-
-ExtremeValues: TypeAlias = TopValues[Term]
+from .ranked_window import RankedWindow, WindowSpec
+from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum, is_floating_point
 
 _SUM_FUNCTIONS, _MIN_MAX_FUNCTIONS = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
-_MAX_INT128 = 2**127 - 1
+_EXTREME_WINDOWS = {name: WindowSpec((name == "MAX",), 0, 1, is_distinct=True) for name in _MIN_MAX_FUNCTIONS}
+_MIN_SUCCESSOR_COUNT = 64
 _TOTALS_COLUMN_PREFIX = "size_of_group"
 
 
 class RunningTotals:
     """The count, sum, minimum and maximum of one variable's values in one GROUP BY group.
 
-    An attribute is None if the query does not need it, or if it cannot be maintained exactly.
+    A total is None or missing if the query does not need it, or if it cannot be maintained exactly.
+
+    Attributes:
+        has_long_floating_sum: Whether the store's sum was floating-point, and has enough values to be worth maintaining.
+        value_counts: The number of solutions with each value, for COUNT(DISTINCT).
+        extremes: The least values for MIN, and the greatest for MAX.
     """
 
     __slots__ = (
         "bound_value_count",
-        "decimal_value_count",
-        "fixed_point_sum",
-        "greatest_values",
-        "least_values",
+        "extremes",
+        "functions",
+        "has_long_floating_sum",
+        "running_sum",
+        "value_counts",
     )
 
     def __init__(self, functions: frozenset[str]) -> None:
         """Create the totals of an empty group for these aggregate functions."""
+        self.functions = functions
         self.bound_value_count = 0
-        self.decimal_value_count = 0
-        self.fixed_point_sum = 0 if functions & _SUM_FUNCTIONS else None
-        self.least_values: ExtremeValues | None = TopValues(greatest=False) if "MIN" in functions else None
-        self.greatest_values: ExtremeValues | None = TopValues(greatest=True) if "MAX" in functions else None
+        self.running_sum = RunningSum() if functions & _SUM_FUNCTIONS else None
+        self.has_long_floating_sum = False
+        self.value_counts: Counter[Term] | None = Counter() if COUNT_DISTINCT in functions else None
+        self.extremes: dict[str, RankedWindow[Term]] = {
+            name: RankedWindow(_EXTREME_WINDOWS[name], _MIN_SUCCESSOR_COUNT)
+            for name in functions & _MIN_MAX_FUNCTIONS
+        }
 
     @classmethod
     def from_result_columns(
@@ -62,34 +66,53 @@ class RunningTotals:
     ) -> RunningTotals:
         """Create totals from the values that the store returned for `running_totals_expressions`."""
         totals = cls(functions)
-        values = iter(column_values)
-        totals.bound_value_count = _parse_count(next(values))
+        totals.bound_value_count = count = parse_count(column_values[0])
+        if not count:
+            return totals
+        totals.running_sum, totals.value_counts, totals.extremes = None, None, {}
         if functions & _SUM_FUNCTIONS:
-            totals.fixed_point_sum, totals.decimal_value_count = (
-                _parse_sum(next(values)),
-                _parse_count(next(values)),
+            totals.has_long_floating_sum = count > MAX_FLOATS_SUMMED_BY_STORE and is_floating_point(
+                column_values[1]
             )
-        if functions & _MIN_MAX_FUNCTIONS and totals.bound_value_count:
-            min_kind, max_kind, least, greatest = values
-            kind = min_kind.value if isinstance(min_kind, Literal) and min_kind == max_kind else None
-            totals.least_values = _create_min_or_max_tracker(kind, least, greatest=False)
-            totals.greatest_values = _create_min_or_max_tracker(kind, greatest, greatest=True)
+            with suppress(StoreEvaluationRequired):
+                totals.running_sum = RunningSum.from_columns(column_values[1:3])
+        if functions & _MIN_MAX_FUNCTIONS:
+            kind_count, least, greatest = column_values[-3:]
+            for function, term in (("MIN", least), ("MAX", greatest)):
+                if function in functions and term is not None and parse_count(kind_count) == 1:
+                    totals.set_extreme_values(function, {term: 1})
         return totals
+
+    def set_extreme_values(self, function: str, counts: Mapping[Term, int]) -> None:
+        """Store the first values in the order of MIN or MAX, for a group whose values are all of one kind."""
+        window: RankedWindow[Term] = RankedWindow(
+            _EXTREME_WINDOWS[function], max(len(counts), _MIN_SUCCESSOR_COUNT)
+        )
+        with suppress(StoreEvaluationRequired):
+            for term, count in counts.items():
+                window.update(term, (term,), count)
+            window.mark_incomplete(())
+            self.extremes[function] = window
 
     def add_or_remove_value(self, term: Term | None, count: int) -> None:
         """Add `count` solutions with the value `term`, or remove them if `count` is negative."""
         if term is None:
             return
         self.bound_value_count += count
-        if self.fixed_point_sum is not None:
+        if self.value_counts is not None:
+            self.value_counts[term] += count
+            if not self.value_counts[term]:
+                del self.value_counts[term]
+        if self.running_sum is not None:
             try:
-                self.fixed_point_sum += count * to_scaled_integer(term)
+                self.running_sum.add(term, count)
             except StoreEvaluationRequired:
-                self.fixed_point_sum = None
-            else:
-                self.decimal_value_count += count * (term.datatype == XSD_DECIMAL)  # type: ignore[union-attr]  # a number is a literal
-        self.least_values = _update_min_or_max_tracker(self.least_values, term, count)
-        self.greatest_values = _update_min_or_max_tracker(self.greatest_values, term, count)
+                self.running_sum = None
+        try:
+            for window in self.extremes.values():
+                window.update(term, (term,), count)
+        except StoreEvaluationRequired:
+            self.extremes = {}
 
     def compute_aggregate(self, function: str, group_size: int) -> Term | None:
         """Return the value of the aggregate `function` for a group of `group_size` solutions, or None if unbound.
@@ -98,95 +121,31 @@ class RunningTotals:
         """
         if function == "COUNT":
             return Literal(self.bound_value_count)
-        if self.bound_value_count < group_size:
+        if function == COUNT_DISTINCT:
+            if self.value_counts is not None:
+                return Literal(len(self.value_counts))
+        elif self.bound_value_count < group_size:
             return None  # aggregating an unbound value is an error
-        if function in _MIN_MAX_FUNCTIONS:
-            extreme = self.least_values if function == "MIN" else self.greatest_values
-            if extreme is None:
-                raise StoreEvaluationRequired
-            return next(iter(extreme.best_items(1)), None)
-        if self.fixed_point_sum is None or abs(self.fixed_point_sum) > MAX_SAFE_SCALED_DECIMAL:
-            raise StoreEvaluationRequired
-        if not self.bound_value_count:
-            return Literal(0)
-        if function == "AVG":
-            return _scaled_decimal_to_literal(
-                divide_scaled_decimal(self.fixed_point_sum, self.bound_value_count)
-            )
-        return (
-            _scaled_decimal_to_literal(self.fixed_point_sum)
-            if self.decimal_value_count
-            else Literal(self.fixed_point_sum // DECIMAL_SCALE)
-        )
+        elif function in _SUM_FUNCTIONS and self.running_sum is not None:
+            return self.running_sum.compute(function, self.bound_value_count)
+        elif function in self.extremes and not self.extremes[function].is_exhausted:
+            return next(iter(self.extremes[function].items()), None)
+        raise StoreEvaluationRequired
 
 
 def running_totals_expressions(functions: frozenset[str], name: str) -> list[str]:
     """Return the SPARQL expressions whose values `RunningTotals.from_result_columns` needs for a variable."""
     expressions = [f"COUNT(?{name})"]
     if functions & _SUM_FUNCTIONS:
-        expressions.append(f"SUM(COALESCE(?{name}, 0))")
-        expressions.append(f"SUM(IF(COALESCE(DATATYPE(?{name}) = {XSD_DECIMAL}, false), 1, 0))")
+        expressions += RunningSum.exact_expressions(name)
     if functions & _MIN_MAX_FUNCTIONS:
-        kind = comparable_type_expression(name)
-        expressions += [f"MIN({kind})", f"MAX({kind})", f"MIN(?{name})", f"MAX(?{name})"]
+        expressions += [f"COUNT(DISTINCT {literal_kind_expression(name)})", f"MIN(?{name})", f"MAX(?{name})"]
     return expressions
 
 
-def divide_scaled_decimal(total: int, count: int) -> int:
-    """Divide a fixed-point decimal (scaled by 10^18) by an integer, truncating exactly as Oxigraph does.
-
-    Oxigraph uses as many digits as fit into 128 bits.
-    """
-    dividend, divisor, shift = abs(total), count * DECIMAL_SCALE, -18
-    while dividend and dividend * 10 <= _MAX_INT128:
-        dividend *= 10
-        shift += 1
-    while divisor % 10 == 0:
-        divisor //= 10
-        shift += 1
-    quotient: int = dividend // divisor // 10 ** max(shift, 0)
-    return -quotient if total < 0 else quotient
-
-
-def _scaled_decimal_to_literal(value: int) -> Literal:
-    integer_part, fraction = divmod(abs(value), DECIMAL_SCALE)
-    digits = f"{fraction:018}".rstrip("0")
-    text = f"{integer_part}.{digits}" if digits else str(integer_part)
-    return Literal(f"-{text}" if value < 0 else text, datatype=XSD_DECIMAL)
-
-
-def _parse_count(term: Term | None) -> int:
-    assert isinstance(term, Literal), "a count is always bound"
-    return int(term.value)
-
-
-def _parse_sum(term: Term | None) -> int | None:
-    try:
-        return to_scaled_integer(term)
-    except StoreEvaluationRequired:
-        return None
-
-
-def _create_min_or_max_tracker(
-    kind: str | None, term: Term | None, *, greatest: bool
-) -> ExtremeValues | None:
-    try:
-        if kind is None or term is None:
-            return None
-        extreme: ExtremeValues = TopValues(greatest=greatest, kind=kind, cutoff=term)
-        extreme.update_item_count(term, term, 1)
-    except StoreEvaluationRequired:
-        return None
-    return extreme
-
-
-def _update_min_or_max_tracker(extreme: ExtremeValues | None, term: Term, count: int) -> ExtremeValues | None:
-    if extreme is not None:
-        try:
-            extreme.update_item_count(term, term, count)
-        except StoreEvaluationRequired:
-            return None
-    return extreme
+def name_totals_columns(expressions: Iterable[str]) -> str:
+    """Write expressions as columns of a SELECT."""
+    return " ".join(f"({text} AS ?{_TOTALS_COLUMN_PREFIX}_{index})" for index, text in enumerate(expressions))
 
 
 @dataclass(slots=True, eq=False)
@@ -214,33 +173,27 @@ class AggregatePlan:
             self.aggregated_variables.index(aggregate.argument) if aggregate.argument != "*" else -1
             for aggregate in aggregates
         ]
+        self._expressions_by_variable = list(
+            map(running_totals_expressions, self._functions_by_variable, self.aggregated_variables)
+        )
 
-    def build_projection(self, keys: Iterable[str]) -> str:
-        """Return SELECT columns for the GROUP BY variables `keys`, the aggregates, the group size and running totals."""
-        aggregate_columns = [
-            f"({aggregate.function}({aggregate.argument if aggregate.argument == '*' else f'?{aggregate.argument}'}) AS ?{aggregate.column_name})"
-            for aggregate in self.aggregates
-        ]
-        expressions = [
-            text
-            for name, functions in zip(self.aggregated_variables, self._functions_by_variable, strict=True)
-            for text in running_totals_expressions(functions, name)
-        ]
-        totals_columns = [
-            f"({text} AS ?{_TOTALS_COLUMN_PREFIX}_{index})"
-            for index, text in enumerate(["COUNT(*)", *expressions])
-        ]
-        return " ".join([*(f"?{key}" for key in keys), *aggregate_columns, *totals_columns])
+    def build_projection(self) -> str:
+        """Return SELECT columns for the aggregates, the group size and the running totals."""
+        totals = name_totals_columns(
+            ["COUNT(*)", *(text for texts in self._expressions_by_variable for text in texts)]
+        )
+        return " ".join([*(aggregate.format_column() for aggregate in self.aggregates), totals])
 
-    def build_group_from_results(self, rows: tuple[Row, ...], totals_values: Row) -> StoredAggregateGroup:
-        """Create the stored state of a GROUP BY group from its result rows and its queried size and running totals."""
-        size, *remaining = totals_values
+    def build_group(self, result_row: Row, store_row: Row) -> StoredAggregateGroup:
+        """Create a group from its result row, and from a row that ends with the columns of `build_projection`."""
+        size, *remaining = store_row[-1 - sum(map(len, self._expressions_by_variable)) :]
         totals = []
-        for functions in self._functions_by_variable:
-            width = len(running_totals_expressions(functions, ""))
-            totals.append(RunningTotals.from_result_columns(functions, remaining[:width]))
-            remaining = remaining[width:]
-        return StoredAggregateGroup(rows, _parse_count(size), tuple(totals))
+        for functions, expressions in zip(
+            self._functions_by_variable, self._expressions_by_variable, strict=True
+        ):
+            totals.append(RunningTotals.from_result_columns(functions, remaining[: len(expressions)]))
+            del remaining[: len(expressions)]
+        return StoredAggregateGroup((result_row,), parse_count(size), tuple(totals))
 
     def empty_group(self) -> StoredAggregateGroup:
         """Create the stored state of a GROUP BY group that has no solutions."""

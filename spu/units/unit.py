@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from enum import Enum
 from typing import Any, Protocol
 
@@ -68,7 +68,7 @@ class Spu(ABC):
     ) -> Mapping[QueryTemplateInstance, BindingsDelta]:
         """Return the added and removed rows of each subscribed query whose results the write has changed.
 
-        After an error the SPU is unusable.
+        After an error, all instances must be removed before the SPU is used again.
         """
 
     # --- initial results ----------------------------------------------------------------------------------------
@@ -99,12 +99,12 @@ class Spu(ABC):
         assert isinstance(state, Bindings)
         return state
 
-    @property
-    def stored_results(self) -> Bindings | None:
-        """The complete results that subscribers currently have, or None if this evaluator cannot provide them.
+    def delivered_results(self, instance: QueryTemplateInstance) -> Bindings | None:
+        """Return the rows that the subscribers of a query have, or None if this evaluator does not know them.
 
-        A background evaluation continues from them.
+        A background evaluation continues from them, so they stay valid after `after_write` has raised an error.
         """
+        del instance
         return None
 
     # --- template instances -------------------------------------------------------------------------------------
@@ -151,3 +151,25 @@ class ChangedRowFinder(Protocol):
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:
         """Return the rows that the write added and the rows that it removed. A row in both bags cancels out."""
+
+
+def order_stored_rows(ordered: Bindings, stored_rows: Counter[Row], keys: Collection[str]) -> Bindings:
+    """Sort `stored_rows` into the order of the freshly evaluated results `ordered`.
+
+    Rows that differ between the two are paired by their values of the GROUP BY columns `keys`.
+    """
+    key_indexes = [index for index, name in enumerate(ordered.vars) if name in keys]
+    differing_rows: dict[Row, list[Row]] = {}
+    for row in (stored_rows - ordered.bag()).elements():
+        differing_rows.setdefault(tuple([row[index] for index in key_indexes]), []).append(row)
+    rows: list[Row] = []
+    remaining = stored_rows.copy()
+    for row in ordered.rows:
+        if remaining[row] > 0:
+            remaining[row] -= 1
+            rows.append(row)
+        elif candidates := differing_rows.get(tuple([row[index] for index in key_indexes])):
+            rows.append(candidates.pop())
+    return Bindings(
+        ordered.vars, (*rows, *(row for candidates in differing_rows.values() for row in candidates))
+    )

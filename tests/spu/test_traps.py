@@ -21,6 +21,7 @@ from triplewire.spu.analysis import shape_analysis as templates
 from triplewire.spu.analysis.analysis import KeyRestrictedQuery, QueryAnalysis
 from triplewire.spu.analysis.occurrence import GraphSet
 from triplewire.spu.analysis.reasons import FullEvaluationReason
+from triplewire.spu.lookups.evaluator import LookupEvaluator
 from triplewire.spu.query_index import AffectedQueryIndex
 from triplewire.spu.units import joined, template
 from triplewire.spu.units.grouped import AggregateQuerySpu
@@ -225,7 +226,7 @@ def ignore_empty_graphs(monkeypatch):
     monkeypatch.setattr(
         AffectedQueryIndex,
         "find_affected_queries",
-        lambda self, delta: touched(
+        lambda self, delta, _: touched(
             self, replace(delta, created_graphs=frozenset(), dropped_graphs=frozenset())
         ),
     )
@@ -284,7 +285,7 @@ TRAPS = [
         ("INSERT DATA { :a :p 1 . :b :p 2 ; :q 3 }", "INSERT DATA { :a :q 2 }"),
     ),
     Trap(
-        "hidden_keys_are_not_told",
+        "hidden_keys_are_not_sent",
         leak_key_columns,
         KEYED,
         "SELECT ?n { ?s :p ?v OPTIONAL { ?s :q ?n } }",
@@ -336,21 +337,21 @@ TRAPS = [
         "distinct_with_other_derivations_left",
         ignore_distinct,
         TEMPLATE,
-        "SELECT DISTINCT ?v { ?s :p ?v }",
-        ("INSERT DATA { :a :p 1 . :b :p 1 }", "DELETE DATA { :a :p 1 }", "DELETE DATA { :b :p 1 }"),
+        "SELECT DISTINCT ?s { ?s :p ?v }",
+        ("INSERT DATA { :a :p 1, 2 }", "DELETE DATA { :a :p 1 }", "DELETE DATA { :a :p 2 }"),
     ),
     Trap(
         "group_that_goes",
         ignore_vanished_groups,
         GROUPED,
-        "SELECT ?s (COUNT(DISTINCT ?v) AS ?n) { ?s :p ?v } GROUP BY ?s",
+        "SELECT ?s (SUM(DISTINCT ?v) AS ?n) { ?s :p ?v } GROUP BY ?s",
         ("INSERT DATA { :a :p 1 , 2 . :b :p 3 }", "DELETE DATA { :a :p 1 }", "DELETE WHERE { :a ?p ?o }"),
     ),
     Trap(
         "group_that_having_hides",
         ignore_vanished_groups,
         GROUPED,
-        "SELECT ?s (SUM(?v) AS ?n) { ?s :p ?v } GROUP BY ?s HAVING(COUNT(*) > 1)",
+        "SELECT ?s (SUM(DISTINCT ?v) AS ?n) { ?s :p ?v } GROUP BY ?s HAVING(COUNT(*) > 1)",
         ("INSERT DATA { :a :p 1 , 2 . :b :p 3 }", "DELETE DATA { :a :p 1 }", "INSERT DATA { :a :p 7 }"),
     ),
     Trap(
@@ -397,7 +398,7 @@ def run_trap(trap: Trap, unit: str | None = None) -> None:
     judged = CheckedCore(union=trap.union)
     assert judged.take(Query(PROLOGUE + trap.query))
     if unit is not None:
-        (kind,) = [entry.kind for entry in judged._held.values()]
+        (kind,) = [entry.kind for entry in judged._checked_queries.values()]
         assert kind.unit.startswith(unit), kind
     for text in trap.updates:
         assert judged.take(Update(PROLOGUE + text))
@@ -412,6 +413,8 @@ def test_incremental_evaluation_agrees_with_full_reevaluation_on_known_pitfalls(
 
 @each_trap
 def test_comparison_with_full_reevaluation_detects_each_injected_incremental_bug(trap, monkeypatch):
+    # Lookups have checks of their own, which would hide some mistakes of the analysis.
+    monkeypatch.setattr(LookupEvaluator, "try_evaluate", lambda *_: None)
     trap.mistake(monkeypatch)
     with pytest.raises(NotificationMismatch):
         run_trap(trap, trap.unit)

@@ -39,7 +39,7 @@ class ReceivedResults:
         self.rows = Counter()
         self.last_sequence_number = -1
 
-    def hear(self, message):
+    def receive(self, message):
         assert message.sequence == self.last_sequence_number + 1
         assert message.delta.removed <= self.rows
         self.last_sequence_number, self.spuid = message.sequence, message.spuid
@@ -65,81 +65,83 @@ class InProcessSnapshot:
 class RandomlyDeferringCore:
     """Broker core whose evaluations time out at random, and whose background work finishes at random times."""
 
-    def __init__(self, seed, *, forks, clock=time.time_ns):
+    def __init__(self, seed, *, forks, clock=time.time_ns, work_clock=None):
         self.rng = Random(seed)
-        self.impatience = 0.3  # fraction of evaluations that time out
+        self.timeout_probability = 0.3
         self.store = open_store(Config())
         if not forks:
             self.store.take_snapshot = lambda _, undo=None: InProcessSnapshot(
                 self.store.dataset.store, undo, self.store.now_ns
             )
             self.store.query_evaluator._time_budget.is_query_known_fast = lambda *_: True
-        known = partial(analyze_query, base_iri="http://localhost/", prefixes=SparqlConfig().prefixes)
+        analyze = partial(analyze_query, base_iri="http://localhost/", prefixes=SparqlConfig().prefixes)
         self.subscriptions = SubscriptionRegistry(
-            LimitsConfig(), analyze=known, timetable=QueryDeadlineSchedule(clock)
+            LimitsConfig(), analyze=analyze, timetable=QueryDeadlineSchedule(clock), work_clock=work_clock
         )
-        self.beside = BackgroundQueryCoordinator(self.store, self.subscriptions, 60, max_concurrent=2)
-        self.core = Core(self.store, self.subscriptions, self.beside)
+        self.background = BackgroundQueryCoordinator(self.store, self.subscriptions, 60, max_concurrent=2)
+        self.core = Core(self.store, self.subscriptions, self.background)
         self.tasks = []
-        self.asked = {}
-        self.told = {}
+        self.pending_subscribes = {}
+        self.results_by_spuid = {}
         evaluate = self.store.query_evaluator.evaluate
         here = partial(evaluate_with_variable_values, run_query=self.store._evaluate_on_this_thread)
 
-        def sometimes(question, given, as_values):
-            if self.rng.random() < self.impatience:
+        def sometimes(query, given, as_values):
+            if self.rng.random() < self.timeout_probability:
                 raise TimeBudgetExceeded("the dice say so")
-            return evaluate(question, given, as_values) if forks else here(question, given, as_values)
+            return evaluate(query, given, as_values) if forks else here(query, given, as_values)
 
         self.store.query_evaluator.evaluate = sometimes
 
     def take(self, request):
         try:
-            at_once = isinstance(request, Update) and self.rng.random() < 0.5
-            outcome = (at_once and self.core.try_update_inline(request)) or self.core.execute_request(request)
+            try_inline = isinstance(request, Update) and self.rng.random() < 0.5
+            outcome = (try_inline and self.core.try_update_inline(request)) or self.core.execute_request(
+                request
+            )
         except RequestError:  # some generated texts are invalid SPARQL
-            self.asked.pop(id(request), None)
+            self.pending_subscribes.pop(id(request), None)
             return
         for _, message in outcome.subscriber_messages:
             if isinstance(request, SubscribeRequest):
                 self.answer(request, message)
             elif isinstance(message, Notification):
-                self.told[message.spuid].hear(message)
+                self.results_by_spuid[message.spuid].receive(message)
             else:
                 assert not isinstance(message, Failure), message
         if outcome.background_query_output is not None:
-            for asked, answer in outcome.background_query_output.subscribe_replies:
-                self.answer(asked, answer)
+            for subscribe, answer in outcome.background_query_output.subscribe_replies:
+                self.answer(subscribe, answer)
             for _, message in outcome.background_query_output.subscriber_messages:
-                self.told[message.spuid].hear(message)
+                self.results_by_spuid[message.spuid].receive(message)
             self.tasks += outcome.background_query_output.tasks_to_start
 
     def answer(self, request, answer):
-        told = self.asked.pop(id(request))[1]
+        results = self.pending_subscribes.pop(id(request))[1]
         if isinstance(answer, RequestError):
             return
         assert not isinstance(answer, BrokerError), answer
-        told.hear(answer)
-        self.told[told.spuid] = told
+        results.receive(answer)
+        self.results_by_spuid[results.spuid] = results
         if request.resume_point is not None:
-            self.told.pop(request.resume_point.spuid, None)
+            self.results_by_spuid.pop(request.resume_point.spuid, None)
 
     def subscribe(self, query, resume=None):
         request = SubscribeRequest(query, 1, resume_point=resume)
-        self.asked[id(request)] = request, ReceivedResults(query)
+        self.pending_subscribes[id(request)] = request, ReceivedResults(query)
         self.take(request)
 
     def unsubscribe(self):
-        if self.told:
-            spuid = self.rng.choice(sorted(self.told))
+        if self.results_by_spuid:
+            spuid = self.rng.choice(sorted(self.results_by_spuid))
             self.take(UnsubscribeRequest(spuid, 1))
-            del self.told[spuid]
+            del self.results_by_spuid[spuid]
 
-    def begin_anew(self):
+    def resubscribe(self):
         """Simulate a client that reconnects after its missed notifications were discarded."""
-        if self.told:
-            spuid = self.rng.choice(sorted(self.told))
-            self.subscribe(self.told[spuid].query, SubscriptionResumePoint(spuid, None))
+        if self.results_by_spuid:
+            spuid = self.rng.choice(sorted(self.results_by_spuid))
+            self.subscribe(self.results_by_spuid[spuid].query, SubscriptionResumePoint(spuid, None))
 
     def work(self):
         """Complete some of the background evaluations, in random order."""
@@ -157,9 +159,9 @@ class RandomlyDeferringCore:
     def check(self):
         while self.tasks:
             self.work()
-        assert not self.asked
-        for told in self.told.values():
+        assert not self.pending_subscribes
+        for results in self.results_by_spuid.values():
             copy = self.store.take_snapshot(lambda: None)
-            now = NaiveSpu(told.query).current_results(copy)
+            now = NaiveSpu(results.query).current_results(copy)
             copy.close()
-            assert told.rows == now.bag(), told.query.sparql
+            assert results.rows == now.bag(), results.query.sparql

@@ -56,7 +56,7 @@ class UnitKind(NamedTuple):
 
     form: str
     unit: str
-    words: str
+    explanation: str
 
 
 @dataclass
@@ -66,29 +66,31 @@ class CoverageCounts:
     pairs: Counter[UnitKind] = field(default_factory=Counter)
     touched: Counter[UnitKind] = field(default_factory=Counter)
     changed: Counter[UnitKind] = field(default_factory=Counter)
-    firsts: int = 0  # initial results that were compared
-    beyond: int = 0  # queries that the reference evaluator could no longer evaluate
+    initial_results: int = 0  # initial results that were compared
+    abandoned: int = 0  # queries that the reference evaluator could no longer evaluate
 
     def table(self) -> str:
         """Format one line per kind of processing unit, followed by the totals."""
         lines = [f"{'pairs':>9} {'touched':>9} {'changed':>9}  unit"]
         for kind, pairs in sorted(self.pairs.items()):
-            name = f"{kind.form:9} {kind.unit:24} {kind.words}"
+            name = f"{kind.form:9} {kind.unit:24} {kind.explanation}"
             lines.append(f"{pairs:9} {self.touched[kind]:9} {self.changed[kind]:9}  {name}")
         sums = self.pairs.total(), self.touched.total(), self.changed.total()
         lines.append("{:9} {:9} {:9}  in all".format(*sums))
-        lines.append(f"{self.firsts} first results compared; {self.beyond} queries that Oxigraph gave up")
+        lines.append(
+            f"{self.initial_results} first results compared; {self.abandoned} queries that Oxigraph gave up"
+        )
         return "\n".join(lines)
 
 
 class _AffectedUnitRecorder(SubscriptionRegistry):
     """Recorder of the processing units that the core considered affected."""
 
-    met: frozenset[int] = frozenset()
+    affected_ids: frozenset[int] = frozenset()
 
-    def find_affected_query_groups(self, delta):
-        found = super().find_affected_query_groups(delta)
-        self.met = frozenset(map(id, found))
+    def find_affected_query_groups(self, delta, dataset=None):
+        found = super().find_affected_query_groups(delta, dataset)
+        self.affected_ids = frozenset(map(id, found))
         return found
 
 
@@ -96,7 +98,7 @@ class _AffectedUnitRecorder(SubscriptionRegistry):
 class _CheckedQuery:
     """Subscribed query with its reference evaluator, its processing unit, and each subscription's last sequence number."""
 
-    judge: NaiveSpu
+    reference: NaiveSpu
     unit: int
     kind: UnitKind
     sequences: dict[str, int]
@@ -105,8 +107,11 @@ class _CheckedQuery:
 class CheckedCore:
     """Broker core whose notifications are checked against reference evaluators."""
 
-    def __init__(self, tally: CoverageCounts | None = None, *, union: bool = False) -> None:
-        """Create the core. With `union`, the default graph is the union of all graphs."""
+    def __init__(self, tally: CoverageCounts | None = None, *, union: bool = False, work_clock=None) -> None:
+        """Create the core. With `union`, the default graph is the union of all graphs.
+
+        With a `work_clock`, the SPUs switch to full evaluation and back.
+        """
         self.tally = CoverageCounts() if tally is None else tally
         self.union = union
         self.steps: list[Step] = []
@@ -114,14 +119,14 @@ class CheckedCore:
         self.analyse = partial(
             analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes, union_default_graph=union
         )
-        self._subscriptions = _AffectedUnitRecorder(LIMITS, analyze=self.analyse)
+        self._subscriptions = _AffectedUnitRecorder(LIMITS, analyze=self.analyse, work_clock=work_clock)
         self._core = Core(self.store, self._subscriptions)
-        self._held: dict[Query, _CheckedQuery] = {}
+        self._checked_queries: dict[Query, _CheckedQuery] = {}
 
     @property
     def queries(self) -> list[Query]:
         """Return the subscribed queries."""
-        return list(self._held)
+        return list(self._checked_queries)
 
     def take(self, step: Step) -> bool:
         """Execute one step, and return whether the core accepted it.
@@ -138,77 +143,79 @@ class CheckedCore:
         return self._write(step)
 
     def _subscribe(self, query: Query) -> bool:
-        held = self._held.get(query)
-        judge = NaiveSpu(query) if held is None else held.judge
+        checked = self._checked_queries.get(query)
+        reference = NaiveSpu(query) if checked is None else checked.reference
         try:
-            ((_, told),) = self._core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
+            ((_, received),) = self._core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
         except BrokerError as error:
             with suppress(BrokerError):
                 NaiveSpu(query).current_results(self.store)
                 raise NotificationMismatch(f"{query} was refused: {error}") from error
             return False
-        assert isinstance(told, Notification)
-        self._check_first(query, told.delta)
-        if held is None:
+        assert isinstance(received, Notification)
+        self._check_first(query, received.delta)
+        if checked is None:
             unit, _ = self._subscriptions.find_or_create_query_group(query)
             kind = _classify_unit(self.analyse(query), unit)
-            held = self._held[query] = _CheckedQuery(judge, id(unit), kind, {})
-            judge.current_results(self.store)
-        held.sequences[told.spuid] = told.sequence
+            checked = self._checked_queries[query] = _CheckedQuery(reference, id(unit), kind, {})
+            reference.current_results(self.store)
+        checked.sequences[received.spuid] = received.sequence
         return True
 
-    def _check_first(self, query: Query, told: BindingsDelta) -> None:
+    def _check_first(self, query: Query, received: BindingsDelta) -> None:
         fresh = NaiveSpu(query).current_results(self.store)
-        self.tally.firsts += 1
-        if told.vars != fresh.vars or told.added != fresh.bag() or told.removed:
-            raise NotificationMismatch(f"first results of {query}\ntold {told}\nmust be {fresh}")
-        if _ORDERED.search(query.sparql) and list(told.added) != list(dict.fromkeys(fresh.rows)):
-            raise NotificationMismatch(f"the order of {query}\ntold {told}\nmust be {fresh}")
+        self.tally.initial_results += 1
+        if received.vars != fresh.vars or received.added != fresh.bag() or received.removed:
+            raise NotificationMismatch(f"first results of {query}\nreceived {received}\nmust be {fresh}")
+        if _ORDERED.search(query.sparql) and list(received.added) != list(dict.fromkeys(fresh.rows)):
+            raise NotificationMismatch(f"the order of {query}\nreceived {received}\nmust be {fresh}")
 
     def _leave(self, query: Query) -> bool:
-        held = self._held.get(query)
-        if held is None:
+        checked = self._checked_queries.get(query)
+        if checked is None:
             return False
-        spuid, _ = held.sequences.popitem()
+        spuid, _ = checked.sequences.popitem()
         self._core.execute_request(UnsubscribeRequest(spuid, 1))
-        if not held.sequences:
-            del self._held[query]
+        if not checked.sequences:
+            del self._checked_queries[query]
         return True
 
     def _write(self, change: Update | GraphStoreWrite) -> bool:
-        self._subscriptions.met = frozenset()
+        self._subscriptions.affected_ids = frozenset()
         accepted = True
         try:
             messages = self._core.execute_request(change).subscriber_messages
         except BrokerError:
             accepted, messages = False, ()
-        told = {message.spuid: message for _, message in messages}
-        if len(told) != len(messages):
-            raise NotificationMismatch("somebody was told twice")
-        for query, held in list(self._held.items()):
-            self._judge(query, held, told, counts=accepted)
-        if told:
-            raise NotificationMismatch(f"told to nobody: {told}")
+        received = {message.spuid: message for _, message in messages}
+        if len(received) != len(messages):
+            raise NotificationMismatch("a subscription got two messages")
+        for query, checked in list(self._checked_queries.items()):
+            self._compare(query, checked, received, counts=accepted)
+        if received:
+            raise NotificationMismatch(f"messages for unknown subscriptions: {received}")
         return accepted
 
-    def _judge(self, query: Query, held: _CheckedQuery, told: dict, *, counts: bool) -> None:
-        messages = {spuid: told.pop(spuid, None) for spuid in held.sequences}
+    def _compare(self, query: Query, checked: _CheckedQuery, received: dict, *, counts: bool) -> None:
+        messages = {spuid: received.pop(spuid, None) for spuid in checked.sequences}
         try:
-            expected = held.judge.reevaluate(None, self.store)
+            expected = checked.reference.reevaluate(None, self.store)
         except BrokerError:
             self._drop_failed_query(query, messages)
             return
         for spuid, message in messages.items():
-            held.sequences[spuid] = _check_message(message, expected, held.sequences[spuid], query, held.kind)
+            checked.sequences[spuid] = _check_message(
+                message, expected, checked.sequences[spuid], query, checked.kind
+            )
         if counts:
-            self.tally.pairs[held.kind] += 1
-            self.tally.touched[held.kind] += held.unit in self._subscriptions.met
-            self.tally.changed[held.kind] += bool(expected)
+            self.tally.pairs[checked.kind] += 1
+            self.tally.touched[checked.kind] += checked.unit in self._subscriptions.affected_ids
+            self.tally.changed[checked.kind] += bool(expected)
 
     def _drop_failed_query(self, query: Query, messages: dict) -> None:
         """Stop checking a query that the reference evaluator can no longer evaluate."""
-        self.tally.beyond += 1
-        del self._held[query]
+        self.tally.abandoned += 1
+        del self._checked_queries[query]
         for spuid, message in messages.items():
             if message is None or isinstance(message, Notification):
                 self._core.execute_request(UnsubscribeRequest(spuid, 1))
@@ -219,36 +226,40 @@ def _check_message(message, expected: BindingsDelta, sequence: int, query: Query
     about = f"{query}\nserved by {kind}"
     if message is None:
         if expected:
-            raise NotificationMismatch(f"{about}\ntold nothing\nmust be {expected}")
+            raise NotificationMismatch(f"{about}\nreceived nothing\nmust be {expected}")
         return sequence
     if not isinstance(message, Notification):
         raise NotificationMismatch(f"{about}\nended: {message}\nmust be {expected}")
-    told = message.delta
-    same = (told.vars, told.added, told.removed) == (expected.vars, expected.added, expected.removed)
+    received = message.delta
+    same = (received.vars, received.added, received.removed) == (
+        expected.vars,
+        expected.added,
+        expected.removed,
+    )
     if not expected or not same:
-        raise NotificationMismatch(f"{about}\ntold {told}\nmust be {expected}")
+        raise NotificationMismatch(f"{about}\nreceived {received}\nmust be {expected}")
     if message.sequence != sequence + 1:
         raise NotificationMismatch(f"{about}\nsequence {message.sequence} after {sequence}")
     return message.sequence
 
 
-def _classify_unit(analysis, held) -> UnitKind:
-    unit = held.spu
-    way = getattr(unit, "changed_row_finder", None)
+def _classify_unit(analysis, checked) -> UnitKind:
+    unit = checked.spu
+    finder = getattr(unit, "changed_row_finder", None)
     name = type(unit).__name__.removesuffix("Spu")
-    if way is not None:
-        name += f" of {type(way).__name__}"
-    if held.sharing_key != analysis.query:
+    if finder is not None:
+        name += f" of {type(finder).__name__}"
+    if checked.sharing_key != analysis.query:
         name += ", shared"
     form = "-" if analysis.form is None else analysis.form.value
     return UnitKind(
-        form, name, _generalize_explanation(describe_evaluation_strategy(held.query_analysis, unit))
+        form, name, _generalize_explanation(describe_evaluation_strategy(checked.query_analysis, unit))
     )
 
 
-def _generalize_explanation(words: str) -> str:
+def _generalize_explanation(explanation: str) -> str:
     """Remove variable names, terms and reasons from an explanation."""
-    found = re.sub(r"by group.*? of solutions that are", "by group of solutions", words)
+    found = re.sub(r"by group.*? of solutions that are", "by group of solutions", explanation)
     parts = (re.split(r" \?|: | by |, no", part)[0] for part in found.split("; "))
     return "; ".join(sorted(dict.fromkeys(parts)))
 
@@ -258,14 +269,14 @@ def _generalize_explanation(words: str) -> str:
 
 def replay_steps(steps: list[Step], *, union: bool = False) -> str | None:
     """Replay steps on a new core, and return the description of the mismatch, if any."""
-    judged = CheckedCore(union=union)
+    core = CheckedCore(union=union)
     try:
         for step in steps:
-            judged.take(step)
+            core.take(step)
     except NotificationMismatch as error:
         return str(error)
     finally:
-        judged.store.close()
+        core.store.close()
     return None
 
 

@@ -35,6 +35,13 @@ QUERIES = [
     "SELECT ?t { ?s :seen ?t FILTER(?t > LATE) } ORDER BY DESC(?t) LIMIT 2",
     "SELECT ?s ?t { GRAPH ?g { ?s :seen ?t } FILTER(?t > LATE) }",
     "SELECT ?s { ?o :by/^:by/:by ?s . ?s :seen ?t FILTER(?t < LATE || ?s = :s1) }",
+    "SELECT ?u ?v { ?o :by :s1 ; :at ?u ; :value ?v FILTER(?u > LATE) }",
+    "SELECT (COUNT(DISTINCT ?v) AS ?n) (SUM(?v) * 2 AS ?twice) { ?o :by :s1 ; :at ?u ; :value ?v FILTER(?u > LATE) }",
+    "SELECT ?o ?v { :s1 ^:by ?o . ?o :at ?u ; :value ?v FILTER(?u > LATE) } ORDER BY DESC(?v) ?o LIMIT 2 OFFSET 1",
+    "SELECT ?s (COUNT(*) AS ?n) { ?o :by ?s ; :at ?u FILTER(?u > LATE) } GROUP BY ?s ORDER BY DESC(?n) ?s LIMIT 2",
+    "SELECT ?s { ?s :seen ?t } ORDER BY DESC(?t > LATE) ?s LIMIT 2",
+    "SELECT ?o { ?o :by+ :s1 ; :at ?u ; :value ?v FILTER(?u > LATE) FILTER(?v > 1) }",
+    "SELECT ?o { ?o :by :s1 OPTIONAL { ?o :at ?u FILTER(?u > LATE) } FILTER(!BOUND(?u)) }",
     "ASK { ?s :seen ?t FILTER(?t > LATE) }",
     "CONSTRUCT { ?s :is :late } { ?s :seen ?t FILTER(?t < LATE) }",
     "CONSTRUCT { [] :of ?s } { ?s :seen ?t FILTER(?t < LATE) }",
@@ -74,7 +81,9 @@ def time(rng: Random, now: int) -> str:
 def random_timed_update(rng: Random, now: int) -> str:
     """Generate an update that affects the timed queries."""
     sensor, observation = rng.choice(SENSORS), f":o{rng.randrange(12)}"
-    match rng.randrange(6):
+    match rng.randrange(7):
+        case 6:
+            return f"INSERT DATA {{ {observation} :by {sensor} }}"
         case 0:
             return f"DELETE WHERE {{ {observation} ?p ?o }}"
         case 1:

@@ -81,7 +81,7 @@ def run_scenario(asked_queries, seed, numbers, *, forks=False):
             if broker.rng.random() < 0.2:
                 broker.unsubscribe()
             if broker.rng.random() < 0.2:
-                broker.begin_anew()
+                broker.resubscribe()
             broker.work()
         broker.check()
     finally:
@@ -91,7 +91,7 @@ def run_scenario(asked_queries, seed, numbers, *, forks=False):
 @pytest.fixture
 def broker():
     broker = RandomlyDeferringCore(0, forks=True)
-    broker.impatience = 0.0
+    broker.timeout_probability = 0.0
     yield broker
     broker.close()
 
@@ -107,10 +107,10 @@ def test_subscription_restarted_by_a_failed_resume_still_gets_changes(broker, qu
     apply_updates(broker, "INSERT DATA { :a :p 1 }")
     broker.subscribe(query)
     broker.check()  # on a busy machine the initial results may be evaluated in the background
-    broker.begin_anew()
+    broker.resubscribe()
     broker.check()
     apply_updates(broker, "INSERT DATA { :b :p 5 }", "DELETE DATA { :a :p 1 }", "DELETE DATA { :b :p 5 }")
-    (subscriber,) = broker.told.values()
+    (subscriber,) = broker.results_by_spuid.values()
     assert subscriber.last_sequence_number > 0
     broker.check()
 
@@ -119,15 +119,15 @@ def test_subscription_restarted_by_a_failed_resume_still_gets_changes(broker, qu
 @pytest.mark.parametrize("first", [0.0, 1.0], ids=["on the core", "in the background"])
 def test_subscriber_who_joins_while_initial_results_load_gets_each_change_once(broker, query, first):
     apply_updates(broker, "INSERT DATA { :a :p 1 }")
-    for number, impatience in enumerate((first, 1.0 - first), 2):
-        broker.impatience = impatience
+    for number, timeout_probability in enumerate((first, 1.0 - first), 2):
+        broker.timeout_probability = timeout_probability
         broker.subscribe(query)
-        broker.impatience = 0.0
+        broker.timeout_probability = 0.0
         apply_updates(broker, f"INSERT DATA {{ :b :p {number} }}", f"DELETE DATA {{ :a :p {number - 1} }}")
     broker.check()
     apply_updates(broker, "DELETE DATA { :b :p 2 }")
     broker.check()
-    assert len(broker.told) == 2
+    assert len(broker.results_by_spuid) == 2
 
 
 ASK_QUERY, SELECT_QUERY = INCREMENTAL_QUERIES[:2]
@@ -137,8 +137,8 @@ def test_failed_snapshot_ends_only_the_affected_subscriptions(broker):
     apply_updates(broker, "INSERT DATA { :a :p 1, 2 }")
     broker.subscribe(ASK_QUERY)
     broker.subscribe(SELECT_QUERY)
-    lost, other = broker.told.values()
-    broker.impatience = 1.0  # the ASK needs a query to know whether another row is left
+    lost, other = broker.results_by_spuid.values()
+    broker.timeout_probability = 1.0  # the ASK needs a query to know whether another row is left
     with patch.object(broker.store, "take_snapshot", side_effect=StoreError("no process can be made")):
         outcome = broker.core.execute_request(
             Update("PREFIX : <http://example.org/> DELETE DATA { :a :p 1 }")
@@ -154,7 +154,7 @@ def test_canceled_background_evaluation_sends_no_error_to_established_subscriber
     """At shutdown, an error would tell the clients not to reconnect."""
     apply_updates(broker, "INSERT DATA { :a :p 1, 2 }")
     broker.subscribe(ASK_QUERY)
-    broker.impatience = 1.0
+    broker.timeout_probability = 1.0
     apply_updates(broker, "DELETE DATA { :a :p 1 }")
     (task,) = broker.tasks
     task.abandon()
@@ -164,9 +164,9 @@ def test_canceled_background_evaluation_sends_no_error_to_established_subscriber
 
 
 def test_loading_of_initial_results_is_canceled_when_the_query_moves_to_the_background(broker):
-    broker.impatience = 1.0
+    broker.timeout_probability = 1.0
     apply_updates(broker, "INSERT DATA { :a :p 1, 2 }")
-    broker.subscribe(Query("PREFIX : <http://example.org/> SELECT DISTINCT ?s { ?s :p ?o }"))
+    broker.subscribe(Query("PREFIX : <http://example.org/> SELECT DISTINCT ?s { ?s ?p ?o }"))
     apply_updates(broker, "DELETE DATA { :a :p 1 }")
     first, whole = broker.tasks
     first.run()
@@ -181,7 +181,7 @@ def shared_task(broker):
     apply_updates(broker, "INSERT DATA { :a :p 1, 2 . :b :p 1 . :c :p 1 }")
     for name in "abc":
         broker.subscribe(Query(f"PREFIX : <http://example.org/> ASK {{ :{name} :p ?o }}"))
-    broker.impatience = 1.0
+    broker.timeout_probability = 1.0
     apply_updates(broker, "DELETE DATA { :a :p 1 }")
     (task,) = broker.tasks
     assert len(task.query_groups) == 3
@@ -217,7 +217,7 @@ def test_failure_in_a_background_task_keeps_subscriptions_whose_queries_were_eva
     outcome = broker.core.execute_request(OffloadedTaskDone(shared_task))
     broker.tasks = [*outcome.background_query_output.tasks_to_start]
     ((_, failure),) = outcome.background_query_output.subscriber_messages
-    assert broker.told[failure.spuid].query == asked_queries[-1]
+    assert broker.results_by_spuid[failure.spuid].query == asked_queries[-1]
     assert len(broker.subscriptions) == 2
 
 
@@ -227,7 +227,7 @@ def subscribe_to_60_groups(broker):
     for n in range(60):
         broker.subscribe(Query(f"PREFIX : <http://example.org/> ASK {{ ?s :p{n} ?o{n} }}"))
     broker.check()
-    broker.impatience = 1.0
+    broker.timeout_probability = 1.0
 
 
 def test_60_queries_moved_to_the_background_by_one_update_are_batched_into_10_tasks(broker):
@@ -250,22 +250,22 @@ def test_subscriber_is_told_to_resubscribe_if_too_many_background_evaluations_ar
 
 def test_subscriber_still_gets_an_earlier_pending_change_when_a_later_update_fails(broker):
     """The query is returning to the core, moves to the background again for the update, and then the write fails."""
-    broker.impatience = 1.0
+    broker.timeout_probability = 1.0
     apply_updates(broker, "INSERT DATA { :a :p 1, 2 }")
-    broker.subscribe(Query("PREFIX : <http://example.org/> SELECT DISTINCT ?s { ?s :p ?o }"))
+    broker.subscribe(Query("PREFIX : <http://example.org/> SELECT DISTINCT ?s { ?s ?p ?o }"))
     with patch.object(background, "_FIRST_CORE_RETRY_DELAY_S", 0.0):
         apply_updates(broker, "DELETE DATA { :a :p 1 }")
         while (
-            not broker.told
+            not broker.results_by_spuid
             or len(broker.tasks) != 1
             or not isinstance(broker.tasks[0], background_tasks.InitialResultsTask)
         ):
             task = broker.tasks.pop(0)
             task.run()
             broker.take(OffloadedTaskDone(task))
-    broker.impatience = 0.0
+    broker.timeout_probability = 0.0
     apply_updates(broker, "INSERT DATA { :b :p 1 }")
-    broker.impatience = 1.0
+    broker.timeout_probability = 1.0
     full = patch.object(broker.store.dataset, "write_delta", side_effect=StoreError("the disk is full"))
     with full, pytest.raises(StoreError):
         apply_updates(broker, "INSERT DATA { :c :p 1 }")

@@ -12,6 +12,7 @@ from support.examples import examples
 from support.timed_queries import random_timed_query, random_timed_update
 
 from triplewire.broker.engine import background
+from triplewire.broker.engine.result_cache import InitialResultCache
 from triplewire.broker.errors import TimeBudgetExceeded
 from triplewire.broker.model import ClockTick, Query, Update
 
@@ -53,10 +54,10 @@ def test_now_queries_stay_correct_as_time_passes_and_they_move_to_the_background
             for _ in range(10):
                 broker.take(Update(PROLOGUE + random_timed_update(rng, broker.now)))
             for _ in range(15):
-                if len(broker.told) + len(broker.asked) < 5:
+                if len(broker.results_by_spuid) + len(broker.pending_subscribes) < 5:
                     broker.subscribe(Query(PROLOGUE + random_timed_query(rng)))
                 if rng.random() < 0.1:
-                    broker.begin_anew()
+                    broker.resubscribe()
                 broker.take(Update(PROLOGUE + random_timed_update(rng, broker.now)))
                 broker.pass_to(broker.now + rng.randrange(60 * SECOND))
                 broker.work()
@@ -71,15 +72,15 @@ def test_now_queries_stay_correct_as_time_passes_and_they_move_to_the_background
 def test_background_query_on_the_current_hour_changes_at_the_full_hour_without_a_write():
     broker = CoreWithFakeClock(0)
     try:
-        broker.impatience = 1.0
+        broker.timeout_probability = 1.0
         broker.take(Update(PROLOGUE + "INSERT DATA { :s1 :seen 1 }"))
         broker.subscribe(Query(PROLOGUE + "SELECT ?s { ?s :seen ?t FILTER(HOURS(NOW()) < 9) }"))
         broker.check()
-        assert [subscriber.rows.total() for subscriber in broker.told.values()] == [1]
+        assert [subscriber.rows.total() for subscriber in broker.results_by_spuid.values()] == [1]
         broker.now = START + 3600 * SECOND
         broker.run_until_idle()
         broker.check()
-        assert [subscriber.rows.total() for subscriber in broker.told.values()] == [0]
+        assert [subscriber.rows.total() for subscriber in broker.results_by_spuid.values()] == [0]
     finally:
         broker.close()
 
@@ -87,12 +88,12 @@ def test_background_query_on_the_current_hour_changes_at_the_full_hour_without_a
 def test_change_is_not_lost_if_reading_timestamps_is_too_slow_after_a_clock_setback():
     broker = CoreWithFakeClock(0)
     try:
-        broker.impatience = 0
+        broker.timeout_probability = 0
         broker.now = START + 100 * SECOND
         broker.take(Update(f"{PROLOGUE} INSERT DATA {{ :a :seen {time_literal(50)} }}"))
         query = Query(PROLOGUE + "SELECT REDUCED ?s { ?s :seen ?t FILTER(?t < NOW()) }")
         broker.subscribe(query)
-        (subscriber,) = broker.told.values()
+        (subscriber,) = broker.results_by_spuid.values()
         assert len(subscriber.rows) == 1
         group, _ = broker.subscriptions.find_or_create_query_group(query)
         group.query_clock.load_deadlines_from_dataset = Mock(side_effect=TimeBudgetExceeded("too slow"))
@@ -107,25 +108,26 @@ def test_change_is_not_lost_if_reading_timestamps_is_too_slow_after_a_clock_setb
 def test_existing_subscriber_gets_time_driven_changes_while_a_new_subscription_loads():
     broker = CoreWithFakeClock(1)
     try:
-        broker.impatience = 0
+        broker.timeout_probability = 0
         broker.take(
             Update(f"{PROLOGUE} INSERT DATA {{ :a :seen {time_literal(0)} . :b :seen {time_literal(10)} }}")
         )
         query = Query(PROLOGUE + "SELECT ?s { ?s :seen ?t FILTER(?t < NOW() - 'PT5M'^^xsd:duration) }")
+        broker.subscriptions.result_cache = InitialResultCache(max_bytes=0)
         broker.subscribe(query)
-        (first_subscriber,) = broker.told.values()
-        broker.impatience = 1
+        (first_subscriber,) = broker.results_by_spuid.values()
+        broker.timeout_probability = 1
         broker.subscribe(query)
         assert broker.tasks
         broker.now = START + 301 * SECOND
         broker.tick()
         assert len(first_subscriber.rows) == 1
-        broker.impatience = 0
+        broker.timeout_probability = 0
         broker.check()
-        assert [len(subscriber.rows) for subscriber in broker.told.values()] == [1, 1]
+        assert [len(subscriber.rows) for subscriber in broker.results_by_spuid.values()] == [1, 1]
         broker.now = START + 311 * SECOND
         broker.tick()
         broker.check()
-        assert [len(subscriber.rows) for subscriber in broker.told.values()] == [2, 2]
+        assert [len(subscriber.rows) for subscriber in broker.results_by_spuid.values()] == [2, 2]
     finally:
         broker.close()

@@ -53,7 +53,7 @@ def apply_update(group, store, text):
     """Apply an update, and return the numbers of added and removed rows by spuid."""
     delta = store.apply_update(Update(PROLOGUE + text), lambda change: group.spu.before_write(change, store))
     row_counts = {}
-    for change, subscriptions in group.after_write(delta, store):
+    for _, change, subscriptions in group.after_write(delta, store):
         for subscription in subscriptions:
             assert subscription.spuid not in row_counts
             row_counts[subscription.spuid] = (change.added.total(), change.removed.total())
@@ -68,7 +68,7 @@ def test_all_subscriptions_of_a_single_query_get_the_same_change():
     assert not group.subscriptions_by_instance
     for spuid in ("one", "two", "three"):
         group.add_subscription(make_subscription(spuid), instance)
-    ((change, notified),) = group.after_write(None, store)
+    ((_, change, notified),) = group.after_write(None, store)
     assert change.added == Counter([(Literal(2),)])
     assert [subscription.spuid for subscription in notified] == ["one", "two", "three"]
     for spuid in ("two", "one", "three"):

@@ -233,9 +233,9 @@ def test_projected_constant_is_kept_out_of_the_shared_template_but_remains_a_res
     [
         "SELECT ?m { OPTIONAL { ?m :to <urn:a> } }",
         "SELECT ?m { ?m :p ?o MINUS { ?m :to <urn:a> } }",
-        "SELECT ?m { <urn:a> :p* ?m }",
-        "SELECT ?m { <urn:a> (:p|:q) ?m }",
-        "SELECT (COUNT(*) AS ?n) { ?m :to <urn:a> }",
+        "SELECT ?m { ?m a/:p* <urn:a> }",
+        "SELECT ?m { <urn:a> !(:p|:q) ?m }",
+        "SELECT (SAMPLE(?m) AS ?n) { ?m :to <urn:a> }",
         "SELECT ?m { ?m :to <urn:a> } LIMIT 1",
         "SELECT ?m { { ?m :to <urn:a> } UNION { ?m :p ?o } }",
         "SELECT ?m { ?m a :Message }",

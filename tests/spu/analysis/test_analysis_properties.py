@@ -46,9 +46,9 @@ from triplewire.broker.model import Bindings, QuadDelta, Query, QueryForm
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.spu.analysis import analyze_query
+from triplewire.spu.lookups.routes import find_affected_key_values
 from triplewire.spu.numbers import compare_in_oxigraph
 from triplewire.spu.units.construct_template import StableBlankNodeConstruct
-from triplewire.spu.units.key_lookup import find_affected_key_values
 
 EX = "http://example.org/"
 XSD = "http://www.w3.org/2001/XMLSchema#"

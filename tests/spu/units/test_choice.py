@@ -50,9 +50,9 @@ EXPECTED_CHOICES = [
     ("SELECT ?s { ?s :p ?o MINUS { ?s :q ?o } }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
     ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?s :q ?x } }", QueryTemplateSpu, KeyedChangedRowFinder, SHARED),
     ("ASK { ?s :p :a FILTER NOT EXISTS { ?s :q ?x } }", QueryTemplateSpu, KeyedChangedRowFinder, SHARED),
-    # keys for only some patterns, which is not enough for a shared template
     ("SELECT ?s ?x { ?s :p ?o . ?o :q+ ?x }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
-    ("SELECT ?s ?x { ?s :p :a . ?s :q+ ?x }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
+    ("SELECT ?s ?x { ?s :p :a . ?s :q+ ?x }", QueryTemplateSpu, KeyedChangedRowFinder, SHARED),
+    # keys for only some patterns, which is not enough for a shared template
     ("SELECT ?s ?x { ?s :p :a OPTIONAL { ?x :q ?y } }", QueryTemplateSpu, KeyedChangedRowFinder, UNSHARED),
     # aggregates
     (
@@ -73,7 +73,7 @@ EXPECTED_CHOICES = [
         "SELECT (COUNT(*) AS ?n) { ?s :p :a OPTIONAL { ?s :q ?x } }",
         AggregateQuerySpu,
         KeyedChangedRowFinder,
-        UNSHARED,
+        SHARED,
     ),
     (
         "SELECT ?s (COUNT(*) AS ?n) { ?s :p :a ; :q ?x } GROUP BY ?s",
@@ -114,7 +114,7 @@ EXPECTED_CHOICES = [
 FULLY_EVALUATED_QUERIES = [
     "SELECT ?s { ?s :p ?o } LIMIT 3",
     "SELECT ?s { ?s :p :a } LIMIT 3",
-    "SELECT (SUM(?o) + 1 AS ?n) { ?s :p ?o }",
+    "SELECT (SUM(DISTINCT ?o) AS ?n) { ?s :p ?o }",
     "SELECT (COUNT(*) AS ?n) { ?s :p ?o OPTIONAL { ?x :q ?y } }",
     "SELECT DISTINCT (SUM(?o) AS ?n) { ?s :p ?o } GROUP BY ?s",
     "SELECT DISTINCT (COUNT(*) AS ?n) { ?s :p ?o } GROUP BY ?s",
@@ -128,7 +128,6 @@ FULLY_EVALUATED_QUERIES = [
     "CONSTRUCT { << ?s :p ?o >> :q ?x } { ?s :p ?o ; :q ?x }",
     "SELECT * { VALUES ?s { :a :b } }",
     "ASK {}",
-    "DESCRIBE :a",
     "DESCRIBE ?s { ?s :p ?o }",
     "CONSTRUCT { ?s :made ?o } { ?s :p ?o } LIMIT 3",
     "CONSTRUCT { ?s :made ?o } { ?s :p* ?o }",

@@ -20,7 +20,8 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.model import Bindings, Query, SubscribeRequest, Update
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.choice import choose_spu
-from triplewire.spu.units.grouped import AggregateQuerySpu, _order_stored_rows
+from triplewire.spu.units.grouped import AggregateQuerySpu
+from triplewire.spu.units.unit import order_stored_rows
 
 SPARQL = SparqlConfig()
 ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
@@ -185,21 +186,20 @@ def test_order_dependent_aggregates_remove_only_rows_that_were_sent(data, update
 def test_stored_aggregate_rows_are_sorted_like_their_groups_in_a_new_evaluation():
     fresh = Bindings(("x", "s"), ((1, "c"), (2, "a"), (3, "b"), (4, "d")))
     stored_rows = Counter([(2.5, "a"), (3.5, "b"), (1, "c"), (9, "e")])
-    assert _order_stored_rows(fresh, stored_rows, {"s"}).rows == ((1, "c"), (2.5, "a"), (3.5, "b"), (9, "e"))
+    assert order_stored_rows(fresh, stored_rows, {"s"}).rows == ((1, "c"), (2.5, "a"), (3.5, "b"), (9, "e"))
 
 
 @pytest.mark.parametrize("shape", SHAPES)
 def test_supported_aggregate_queries_are_maintained_incrementally_per_group(shape):
     choice = choose_spu(ANALYSE(Query(PROLOGUE + shape.format(room="<urn:hall>"))), ANALYSE, 1000)
-    assert isinstance(choice.spu, AggregateQuerySpu)
+    assert isinstance(getattr(choice.spu, "source", choice.spu), AggregateQuerySpu)
 
 
 @pytest.mark.parametrize(
     "text",
     [
         "SELECT DISTINCT (COUNT(*) AS ?n) { ?s :p ?o } GROUP BY ?s",
-        "SELECT ?s (COUNT(DISTINCT ?o) AS ?n) { ?o :q ?x OPTIONAL { ?s :p ?o } } GROUP BY ?s",
-        "SELECT (SUM(?o) AS ?n) { ?s :p ?o } HAVING(COUNT(*) > 1)",
+        "SELECT ?s (SUM(DISTINCT ?o) AS ?n) { ?o :q ?x OPTIONAL { ?s :p ?o } } GROUP BY ?s",
         "SELECT ?s (SAMPLE(?o) AS ?n) { ?s :p ?o } GROUP BY ?s",
         "SELECT ?s (COUNT(*) AS ?n) { ?s :p* ?o } GROUP BY ?s",
     ],

@@ -114,13 +114,12 @@ def test_typical_queries_that_differ_only_in_constants_share_one_evaluator(shape
     "text",
     [
         f"SELECT ?s {{ ?s :p {A} }} LIMIT 3",
-        f"SELECT (COUNT(*) AS ?n) {{ ?s :p {A} }}",
         f"SELECT ?s (NOW() AS ?t) {{ ?s :p {A} }}",
         f"SELECT ?s {{ ?s :p* {A} }}",
         "SELECT ?s { ?s ?p ?o }",
     ],
 )
-def test_query_with_limit_total_count_now_star_path_or_no_constants_gets_no_shared_evaluator(text):
+def test_query_with_bare_limit_now_lone_star_path_or_no_constants_gets_no_shared_evaluator(text):
     assert not is_shared(text)
 
 

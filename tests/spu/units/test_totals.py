@@ -11,7 +11,7 @@ from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.examples import examples
 
 from triplewire.broker.namespaces import XSD
-from triplewire.spu.units.top_values import StoreEvaluationRequired, to_order_key
+from triplewire.spu.term_order import StoreEvaluationRequired, to_order_key
 from triplewire.spu.units.totals import _MIN_MAX_FUNCTIONS, RunningTotals, running_totals_expressions
 
 FUNCTIONS = ("COUNT", "SUM", "AVG", "MIN", "MAX")

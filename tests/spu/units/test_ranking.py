@@ -16,10 +16,9 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.model import Query, SubscribeRequest, Update
-from triplewire.broker.sparql.parser import parse_query
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.choice import choose_spu
-from triplewire.spu.units.sliced import OrderedLimit, OrderedLimitSpu, split_off_order_by_and_limit
+from triplewire.spu.units.ranking import RankingSpu
 
 SPARQL = SparqlConfig()
 ANALYSE = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes)
@@ -66,7 +65,7 @@ def assert_valid_top_rows(bag, text, order, limit, store):
     blocks,
     st.sampled_from(PATTERNS),
     st.sampled_from(ORDERS),
-    st.integers(0, 6),
+    st.builds("{} OFFSET {}".format, st.integers(0, 6), st.sampled_from([0, 0, 1, 5])),
     st.lists(changes, min_size=1, max_size=8),
 )
 def test_notifications_add_up_to_valid_top_rows_after_every_update(data, pattern, order, limit, updates):
@@ -123,26 +122,7 @@ def test_new_row_that_ties_at_the_limit_does_not_displace_a_row_already_in_the_r
     assert (notification.delta.added.total(), notification.delta.removed.total()) == (1, 1)
 
 
-@pytest.mark.parametrize(
-    ("text", "part"),
-    [
-        ("SELECT * { ?s :p ?v } ORDER BY DESC(?v) LIMIT 3", OrderedLimit("v", True, 3)),
-        (
-            "SELECT * { ?s :p ?v }\norder by ?v\nlimit 10 # } ORDER BY ?s LIMIT 1",
-            OrderedLimit("v", False, 10),
-        ),
-        ("SELECT * { ?s :p ?v } ORDER BY ?v ?s LIMIT 3", None),
-        ("SELECT * { ?s :p ?v } ORDER BY DESC(?v + 1) LIMIT 3", None),
-        ("SELECT * { ?s :p ?v } ORDER BY ?v LIMIT 3 OFFSET 1", None),
-        ("SELECT * { ?s :p ?v } LIMIT 3", None),
-    ],
-)
-def test_order_by_and_limit_are_split_from_a_query_only_for_one_sort_variable_and_no_offset(text, part):
-    parts = split_off_order_by_and_limit(parse_query(text))
-    assert (parts and parts[1]) == part
-
-
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_query_with_order_by_and_limit_is_assigned_the_incremental_top_rows_evaluator(pattern):
     text = f"{PROLOGUE} SELECT ?s {{ {pattern} }} ORDER BY ?v LIMIT 2"
-    assert isinstance(choose_spu(ANALYSE(Query(text)), ANALYSE, 1000).spu, OrderedLimitSpu)
+    assert isinstance(choose_spu(ANALYSE(Query(text)), ANALYSE, 1000).spu, RankingSpu)

@@ -1,0 +1,73 @@
+"""Lets Oxigraph compute expressions over rows that are in memory, without reading the dataset."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from pyoxigraph import BlankNode, QuerySolutions, Store, Triple
+
+from triplewire.broker.model import Row, Term
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, Exists, Expression, FunctionCall
+
+_EMPTY_STORE = Store()
+_ROWS_PER_QUERY = 1000
+# A row query runs on the core thread and cannot be stopped. With these functions, time or memory can grow exponentially.
+_UNBOUNDED_FUNCTIONS = frozenset({"REGEX", "REPLACE", "CONCAT", "ENCODE_FOR_URI", "TRIPLE"})
+_CONTEXT_DEPENDENT_FUNCTIONS = VOLATILE_FUNCTIONS | {"NOW", "IRI", "URI"}
+
+
+def is_cheap_function_of_row(expression: Expression) -> bool:
+    """Check that an expression depends only on the values of its variables, and is certain to be cheap."""
+    for part in expression.subexpressions():
+        if isinstance(part, Exists):
+            return False
+        if isinstance(part, FunctionCall) and (
+            part.is_extension_function or part.name in _UNBOUNDED_FUNCTIONS | _CONTEXT_DEPENDENT_FUNCTIONS
+        ):
+            return False
+    return True
+
+
+class RowQuery:
+    """A SELECT without triple patterns, whose solutions the caller provides.
+
+    Args:
+        sparql: The query, with full IRIs. Its WHERE clause may have FILTERs.
+        variables: The variables that the rows bind.
+    """
+
+    def __init__(self, sparql: str, variables: Sequence[str]) -> None:
+        self._query = translate_query_for_oxigraph(sparql, Prologue.get_cached())
+        self._variables = [f"?{name}" for name in variables]
+
+    def evaluate(self, rows: Iterable[Row], now_ns: int = 0) -> list[Row]:
+        """Return the query's results for these solutions, in any order."""
+        patterns, plain_rows = [], []
+        for row in rows:
+            if row and not any(isinstance(term, BlankNode | Triple) for term in row):
+                plain_rows.append(f"({' '.join(['UNDEF' if term is None else str(term) for term in row])})")
+            else:  # VALUES cannot hold blank nodes
+                pairs = zip(self._variables, row, strict=True)
+                patterns.append(
+                    " ".join(
+                        f"BIND({_to_expression(term)} AS {name})" for name, term in pairs if term is not None
+                    )
+                )
+        for start in range(0, len(plain_rows), _ROWS_PER_QUERY):
+            batch = " ".join(plain_rows[start : start + _ROWS_PER_QUERY])
+            patterns.append(f"VALUES ({' '.join(self._variables)}) {{ {batch} }}")
+        results: list[Row] = []
+        for pattern in patterns:
+            solutions = _EMPTY_STORE.query(self._query.build_text(now_ns, pattern))
+            assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
+            results += map(tuple, solutions)
+        return results
+
+
+def _to_expression(term: Term) -> str:
+    if isinstance(term, Triple):
+        return f"TRIPLE({_to_expression(term.subject)}, {term.predicate}, {_to_expression(term.object)})"
+    # Oxigraph uses the argument of BNODE as the label.
+    return f'BNODE("{term.value}")' if isinstance(term, BlankNode) else str(term)

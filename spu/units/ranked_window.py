@@ -1,0 +1,158 @@
+"""The items at a range of positions in a sorted bag that changes, for ORDER BY with LIMIT and for MIN and MAX.
+
+Only the start of the order is stored: the items up to the end of the window, and a reserve of their successors, so
+that a removed item can be replaced. The *cutoff* is the sort key at which the stored items end. All items before the
+cutoff are stored, some of those that tie with it, and none after it. When the reserve is used up, the owner reads the start
+of the order from the store again.
+
+Items that tie are ordered by age, so a new item never displaces an equal one that subscribers already have.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Hashable, Iterable, Sequence
+from dataclasses import dataclass
+from operator import attrgetter
+from typing import Any, Generic, NamedTuple, TypeVar
+
+from triplewire.broker.model import Row
+from triplewire.spu.term_order import StoreEvaluationRequired, to_order_key
+
+ItemT = TypeVar("ItemT", bound=Hashable)
+
+_BY_POSITION = attrgetter("sort_key", "age")
+
+
+class WindowSpec(NamedTuple):
+    """The direction of each sort key, the window's positions as a slice, and whether equal items count once."""
+
+    descending: tuple[bool, ...]
+    start: int
+    end: int
+    is_distinct: bool
+
+
+@dataclass(slots=True)
+class _Descending:
+    """A sort value with the opposite order."""
+
+    value: tuple[Any, ...]
+
+    def __lt__(self, other: _Descending) -> bool:
+        return other.value < self.value
+
+
+@dataclass(slots=True, eq=False)
+class _Entry(Generic[ItemT]):
+    item: ItemT
+    sort_terms: Row
+    sort_key: tuple[Any, ...]
+    age: int
+    count: int = 0  # a lower bound if the entry ties with the cutoff
+
+
+class RankedWindow(Generic[ItemT]):
+    """A window into a sorted bag, which is empty at first.
+
+    Args:
+        spec: The order and the positions.
+        reserve: The number of items to store after the window. Up to twice as many are stored.
+    """
+
+    __slots__ = ("_cutoff", "_entries", "_literal_kinds", "_next_age", "_positions", "_reserve", "_spec")
+
+    def __init__(self, spec: WindowSpec, reserve: int) -> None:
+        self._spec = spec
+        self._reserve = reserve
+        self._literal_kinds = [""] * len(spec.descending)
+        self._entries: dict[tuple[ItemT, Row], _Entry[ItemT]] = {}
+        self._positions: list[_Entry[ItemT]] = []  # an entry is repeated for each copy that takes a position
+        self._cutoff: tuple[Any, ...] | None = None  # None while the whole bag is stored
+        self._next_age = 0
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether items that are not stored may belong in the window."""
+        return self._cutoff is not None and len(self._positions) < self._spec.end
+
+    def items(self) -> list[ItemT]:
+        """Return the stored items in the window, in order."""
+        return [entry.item for entry in self._positions[self._spec.start : self._spec.end]]
+
+    def mark_incomplete(self, literal_kinds: Iterable[Sequence[str]]) -> None:
+        """Record that the bag has further items, none of which sorts before the last stored one.
+
+        `literal_kinds` are the combinations of kinds that the sort values of all items have.
+
+        Raises:
+            StoreEvaluationRequired: The items cannot all be compared with each other.
+        """
+        for kinds in literal_kinds:
+            for index, kind in enumerate(kinds):
+                self._check_kind(index, kind)
+        self._cutoff = self._positions[-1].sort_key
+
+    def update(self, item: ItemT, sort_terms: Row, count: int, changes: Counter[ItemT] | None = None) -> None:
+        """Add `count` copies of an item, or remove them if `count` is negative.
+
+        Items that enter the window are added to `changes`, and items that leave it are subtracted.
+
+        Raises:
+            StoreEvaluationRequired: The item cannot be compared with the others. Nothing has changed.
+        """
+        entry = self._entries.get((item, sort_terms))
+        if entry is None:
+            if count <= 0:
+                return
+            sort_key = self._make_sort_key(sort_terms)
+            if self._cutoff is not None and self._cutoff < sort_key:
+                return
+            self._next_age += 1
+            entry = self._entries[item, sort_terms] = _Entry(item, sort_terms, sort_key, self._next_age)
+        old_count, entry.count = entry.count, max(entry.count + count, 0)
+        if not entry.count:
+            del self._entries[item, sort_terms]
+        growth = bool(entry.count) - bool(old_count) if self._spec.is_distinct else entry.count - old_count
+        index = bisect_left(self._positions, _BY_POSITION(entry), key=_BY_POSITION)
+        if growth > 0:
+            self._positions[index:index] = [entry] * growth
+            self._record_shift(index, growth, changes)
+            if len(self._positions) > self._spec.end + 2 * self._reserve:
+                self._drop_surplus()
+        elif growth:
+            self._record_shift(index, growth, changes)
+            del self._positions[index : index - growth]
+
+    def _record_shift(self, index: int, growth: int, changes: Counter[ItemT] | None) -> None:
+        """Record the effect on the window of adding or removing positions at `index`, while they are in the list."""
+        first, end = max(index, self._spec.start), self._spec.end
+        if changes is not None and first < end:
+            sign = 1 if growth > 0 else -1
+            for entry in self._positions[first : first + abs(growth)]:
+                changes[entry.item] += sign
+            for entry in self._positions[end : end + abs(growth)]:
+                changes[entry.item] -= sign
+
+    def _drop_surplus(self) -> None:
+        while len(self._positions) > self._spec.end + self._reserve:
+            entry = self._positions.pop()
+            entry.count -= 1
+            if self._spec.is_distinct or not entry.count:
+                del self._entries[entry.item, entry.sort_terms]
+        self._cutoff = self._positions[-1].sort_key
+
+    def _make_sort_key(self, sort_terms: Row) -> tuple[Any, ...]:
+        sort_key: list[Any] = []
+        for index, term in enumerate(sort_terms):
+            kind, value = to_order_key(term)
+            self._check_kind(index, kind)
+            sort_key.append(_Descending(value) if self._spec.descending[index] else value)
+        return tuple(sort_key)
+
+    def _check_kind(self, index: int, kind: str) -> None:
+        if kind and kind != self._literal_kinds[index]:
+            if self._literal_kinds[index]:
+                raise StoreEvaluationRequired
+            self._literal_kinds[index] = kind

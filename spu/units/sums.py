@@ -1,0 +1,183 @@
+"""Running sums for SUM and AVG.
+
+Integers and decimals are added with exactly Oxigraph's arithmetic. A sum of doubles or floats has no single right
+value, because its last digits depend on the order of the additions. A running sum adds them without rounding, so errors do
+not accumulate, and rounds only the result. The store still computes short sums, in which a different last digit is
+conspicuous and which cost little.
+"""
+
+from __future__ import annotations
+
+import math
+import struct
+from collections.abc import Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from fractions import Fraction
+
+from pyoxigraph import Literal, NamedNode
+
+from triplewire.broker.model import Term
+from triplewire.broker.namespaces import XSD
+from triplewire.spu.numbers import parse_count, parse_number
+from triplewire.spu.term_order import StoreEvaluationRequired
+
+MAX_FLOATS_SUMMED_BY_STORE = 32
+_DECIMAL, _DOUBLE, _FLOAT = (NamedNode(f"{XSD}{name}") for name in ("decimal", "double", "float"))
+# Oxigraph stores a decimal as a 128-bit multiple of 10^-18. Values anywhere near that limit are left to Oxigraph.
+DECIMAL_SCALE = 10**18
+_MAX_SAFE_SCALED_DECIMAL = 10**15 * DECIMAL_SCALE
+_MAX_INT128 = 2**127 - 1
+# A sum that was read from the store has a rounding error in proportion to the magnitudes of its values. It is read again
+# when those have shrunk by this factor, as they do when a huge outlier is removed.
+_MAX_MAGNITUDE_LOSS = 16
+_ZERO = Fraction()
+
+
+@dataclass(slots=True)
+class RunningSum:
+    """The sum of a changing bag of numbers. Its methods raise StoreEvaluationRequired if they cannot be exact."""
+
+    scaled_exact_sum: int = 0  # of the integers and decimals
+    decimal_count: int = 0
+    double_count: int = 0
+    float_count: int = 0
+    floating_sum: Fraction = _ZERO
+    floating_magnitude: Fraction = _ZERO  # the sum of the absolute values
+    loaded_magnitude: Fraction = _ZERO
+
+    @staticmethod
+    def exact_expressions(name: str) -> list[str]:
+        """Return the aggregates from which `from_columns` creates the sum of a variable's integers and decimals."""
+        return [f"SUM(COALESCE(?{name}, 0))", _count_datatype(name, _DECIMAL)]
+
+    @staticmethod
+    def floating_expressions(name: str) -> list[str]:
+        """Return the aggregates from which `from_columns` creates a sum that includes doubles or floats."""
+        is_floating = f"COALESCE(DATATYPE(?{name}) IN ({_DOUBLE}, {_FLOAT}), false)"
+        floating_value = f"IF({is_floating}, {_DOUBLE}(?{name}), 0e0)"
+        return [
+            f"SUM(IF({is_floating}, 0, COALESCE(?{name}, 0)))",
+            *(_count_datatype(name, datatype) for datatype in (_DECIMAL, _DOUBLE, _FLOAT)),
+            f"SUM({floating_value})",
+            f"SUM(ABS({floating_value}))",
+        ]
+
+    @classmethod
+    def from_columns(cls, values: Sequence[Term | None]) -> RunningSum:
+        """Create a sum from the store's values for `exact_expressions` or `floating_expressions`."""
+        exact_sum, decimal_count, *floating_values = values
+        total = cls(_to_scaled_integer(exact_sum), parse_count(decimal_count))
+        if floating_values:
+            total.double_count, total.float_count = map(parse_count, floating_values[:2])
+            total.floating_sum, total.floating_magnitude = map(_to_fraction, floating_values[2:])
+            total.loaded_magnitude = total.floating_magnitude
+        return total
+
+    def add(self, term: Term, count: int) -> None:
+        """Add `count` copies of a number, or remove them if `count` is negative."""
+        datatype = term.datatype if isinstance(term, Literal) else None
+        if datatype in (_DOUBLE, _FLOAT):
+            value = _to_fraction(term)
+            self.floating_sum += count * value
+            self.floating_magnitude += count * abs(value)
+            self.double_count += count * (datatype == _DOUBLE)
+            self.float_count += count * (datatype == _FLOAT)
+        else:
+            self.scaled_exact_sum += count * _to_scaled_integer(term)
+            self.decimal_count += count * (datatype == _DECIMAL)
+
+    def compute(self, function: str, count: int) -> Literal:
+        """Return the SUM or the AVG of the bag, which has `count` numbers."""
+        if abs(self.scaled_exact_sum) > _MAX_SAFE_SCALED_DECIMAL:
+            raise StoreEvaluationRequired
+        if self.double_count or self.float_count:
+            if (
+                count <= MAX_FLOATS_SUMMED_BY_STORE
+                or self.floating_magnitude * _MAX_MAGNITUDE_LOSS < self.loaded_magnitude
+            ):
+                raise StoreEvaluationRequired
+            total = self.floating_sum + Fraction(self.scaled_exact_sum, DECIMAL_SCALE)
+            return _round_to_literal(
+                total / count if function == "AVG" else total, _DOUBLE if self.double_count else _FLOAT
+            )
+        if function == "AVG" and count:
+            return _scaled_decimal_to_literal(divide_scaled_decimal(self.scaled_exact_sum, count))
+        if self.decimal_count:
+            return _scaled_decimal_to_literal(self.scaled_exact_sum)
+        return Literal(self.scaled_exact_sum // DECIMAL_SCALE)
+
+
+def is_floating_point(term: Term | None) -> bool:
+    """Check whether a term is a double or a float."""
+    return isinstance(term, Literal) and term.datatype in (_DOUBLE, _FLOAT)
+
+
+def _count_datatype(name: str, datatype: NamedNode) -> str:
+    return f"SUM(IF(COALESCE(DATATYPE(?{name}) = {datatype}, false), 1, 0))"
+
+
+def _to_fraction(term: Term | None) -> Fraction:
+    number = parse_number(term)
+    if not isinstance(term, Literal) or number is None or not math.isfinite(number.float_value):
+        raise StoreEvaluationRequired
+    return Fraction(
+        _to_single_precision(number.float_value) if term.datatype == _FLOAT else number.float_value
+    )
+
+
+def _to_single_precision(value: float) -> float:
+    return float(struct.unpack("<f", struct.pack("<f", value))[0])
+
+
+def _round_to_literal(value: Fraction, datatype: NamedNode) -> Literal:
+    """Write a double or a float as Oxigraph does: with the fewest digits that identify it, and without an exponent."""
+    try:
+        text = repr(float(value))
+        if datatype == _FLOAT:
+            single = _to_single_precision(float(value))
+            candidates = (f"{single:.{digits}g}" for digits in range(1, 10))
+            text = next(
+                candidate for candidate in candidates if _to_single_precision(float(candidate)) == single
+            )
+    except OverflowError as error:
+        raise StoreEvaluationRequired from error
+    return Literal(f"{Decimal(text).normalize():f}", datatype=datatype)
+
+
+def _to_scaled_integer(term: Term | None) -> int:
+    """Return an integer or decimal literal's value times 10^18."""
+    try:
+        number = parse_number(term)
+    except ValueError:
+        number = None
+    if not isinstance(term, Literal) or number is None or number.exact_value is None:
+        raise StoreEvaluationRequired
+    digits, _, fraction = term.value.partition(".")
+    value = int(f"{digits}{fraction:0<18}")
+    if abs(value) > _MAX_SAFE_SCALED_DECIMAL:
+        raise StoreEvaluationRequired
+    return value
+
+
+def divide_scaled_decimal(total: int, count: int) -> int:
+    """Divide a fixed-point decimal (scaled by 10^18) by an integer, truncating exactly as Oxigraph does.
+
+    Oxigraph uses as many digits as fit into 128 bits.
+    """
+    dividend, divisor, shift = abs(total), count * DECIMAL_SCALE, -18
+    while dividend and dividend * 10 <= _MAX_INT128:
+        dividend *= 10
+        shift += 1
+    while divisor % 10 == 0:
+        divisor //= 10
+        shift += 1
+    quotient: int = dividend // divisor // 10 ** max(shift, 0)
+    return -quotient if total < 0 else quotient
+
+
+def _scaled_decimal_to_literal(value: int) -> Literal:
+    integer_part, fraction = divmod(abs(value), DECIMAL_SCALE)
+    digits = f"{fraction:018}".rstrip("0")
+    text = f"{integer_part}.{digits}" if digits else str(integer_part)
+    return Literal(f"-{text}" if value < 0 else text, datatype=_DECIMAL)

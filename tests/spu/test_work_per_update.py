@@ -1,0 +1,142 @@
+"""The number of evaluations and lookups that an update costs depends on neither the data nor the number of queries."""
+
+from __future__ import annotations
+
+from datetime import date, timedelta
+
+import pytest
+from support.counting_core import CountingCore
+
+BUILDING = [
+    ":Thermometer :sub :Sensor",
+    *(
+        f":ahu{n} :feeds :vav{n} . :vav{n} :feeds :room{n} . :s{n} a :Thermometer ; :in :room{n} ; :v 20"
+        for n in range(30)
+    ),
+]
+
+
+def replace_reading(value):
+    return f"DELETE WHERE {{ :s7 :v ?old }} ; INSERT DATA {{ :s7 :v {value} }}"
+
+
+def observation(n):
+    return (
+        f":o{n} :by :s{n % 50} ; :v {n} ; :f {n}.5e0 ; :day '{date(2020, 1, 1) + timedelta(n)}'^^xsd:date ;"
+        f" :at '2026-05-04T10:00:00.{n:09}Z'^^xsd:dateTime ; :name 'n{n:05}'@en"
+    )
+
+
+@pytest.mark.parametrize(
+    ("text", "evaluations"),
+    [
+        ("SELECT ?v { :ahu# :feeds+ ?r . ?s :in ?r ; a/:sub* :Sensor ; :v ?v }", 0),
+        ("SELECT ?v { :ahu# :feeds* ?r . ?s :in ?r ; :v ?v }", 0),
+        ("SELECT ?v { ?s :in :room# ; :v ?v } ORDER BY DESC(?v) LIMIT 1", 0),
+        ("SELECT (SUM(?v) / 2 AS ?half) { ?s :in :room# ; :v ?v }", 0),
+        ("SELECT ?v { ?s :in :room# { SELECT DISTINCT ?s ?v { ?s :v ?v } } }", 2),
+        ("DESCRIBE :s#", 1),
+    ],
+)
+def test_queries_that_differ_in_constants_share_one_spu(text, evaluations):
+    core = CountingCore(BUILDING)
+    for number in range(30):
+        core.subscribe(text.replace("#", str(number)))
+    assert len(core.update(replace_reading(21))) == 1
+    assert (core.registry.query_group_count, core.store.evaluations) == (1, evaluations)
+    core.assert_results_are_current()
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT ?s ?v { { SELECT (MAX(?x) AS ?v) { ?y :in :room# ; :v ?x } } ?s :in :room# ; :v ?v }",
+        "SELECT ?v { ?s :in :room# { SELECT ?s (MAX(?x) AS ?v) { ?s :v ?x } GROUP BY ?s } }",
+        "SELECT (GROUP_CONCAT(STR(?v)) AS ?all) { :ahu# :feeds+/^:in/:v ?v }",
+        "DESCRIBE ?s { ?s :in :room# }",
+    ],
+)
+def test_update_evaluates_only_the_query_whose_constant_it_is_linked_to(text):
+    core = CountingCore(BUILDING)
+    for number in range(30):
+        core.subscribe(text.replace("#", str(number)))
+    assert len(core.update(replace_reading(21))) == 1
+    assert core.store.evaluations == 1
+    assert core.store.lookups <= 4
+    core.assert_results_are_current()
+
+
+def test_class_hierarchy_is_read_again_only_after_it_has_changed():
+    core = CountingCore(BUILDING)
+    core.subscribe("SELECT ?v { :ahu7 :feeds+ ?r . ?s :in ?r ; a/:sub* :Sensor ; :v ?v }")
+    core.update(replace_reading(21))
+    first_lookups = core.store.lookups
+    core.update(replace_reading(22))
+    assert core.store.lookups == 1 < first_lookups
+    assert core.update("DELETE DATA { :Thermometer :sub :Sensor }")
+    assert not core.update(replace_reading(23))
+
+
+@pytest.mark.parametrize("condition", ["?v > 30", "?v > 30 || ?v < 10"])
+def test_value_that_fails_the_filter_before_and_after_is_not_joined(condition):
+    core = CountingCore(BUILDING)
+    core.subscribe(f"SELECT ?r {{ ?s :in ?r ; :v ?v FILTER({condition}) }}")
+    assert not core.update(replace_reading(21))
+    assert (core.store.evaluations, core.store.lookups) == (0, 0)
+    assert core.update(replace_reading(31))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT ?o { ?o :v ?v } ORDER BY DESC(?v) LIMIT 200",
+        "SELECT ?o { ?o :v ?v ; :by ?s } ORDER BY ?s DESC(?v) LIMIT 10 OFFSET 20",
+        "SELECT DISTINCT ?day { ?o :day ?day } ORDER BY DESC(?day) LIMIT 10",
+        "SELECT ?o { ?o :at ?t } ORDER BY DESC(?t) LIMIT 10",
+        "SELECT ?o { ?o :name ?name } ORDER BY ?name LIMIT 10",
+        "SELECT ?s (SUM(?v) AS ?n) { ?o :by ?s ; :v ?v } GROUP BY ?s ORDER BY DESC(?n) LIMIT 3",
+        "SELECT DISTINCT ?s { ?o :by ?s ; :at ?t } ORDER BY DESC(?t) LIMIT 3",
+        "SELECT (COUNT(DISTINCT ?v) AS ?n) { ?o :v ?v }",
+        "SELECT (SUM(?f) AS ?sum) (AVG(?f) AS ?mean) { ?o :f ?f }",
+        "SELECT (MIN(?day) AS ?first) (MAX(?day) AS ?last) { ?o :day ?day }",
+    ],
+)
+def test_rankings_and_aggregates_follow_a_sliding_window_without_evaluation(text):
+    core = CountingCore(map(observation, range(300)))
+    core.subscribe(text)
+    notifications = []
+    for number in range(10):
+        for update in (
+            f"INSERT DATA {{ {observation(300 + number)} }}",
+            f"DELETE DATA {{ {observation(number)} }}",
+        ):
+            notifications += core.update(update)
+            assert core.store.evaluations == 0
+    assert notifications
+    core.assert_results_are_current()
+
+
+def test_sum_of_doubles_is_right_after_a_huge_outlier_is_removed():
+    core = CountingCore([*map(observation, range(50)), ":outlier :f 1e30"])
+    core.subscribe("SELECT (SUM(?f) AS ?sum) { ?o :f ?f }")
+    for verb in ("DELETE", "INSERT", "DELETE"):
+        core.update(f"{verb} DATA {{ :outlier :f 1e30 }}")
+        core.assert_results_are_current()
+
+
+def test_ranking_over_mixed_types_is_evaluated_once_per_update_and_explained_as_such():
+    core = CountingCore([*map(observation, range(9)), ":broken :v 'n/a'"])
+    core.subscribe("SELECT ?o { ?o :v ?v } ORDER BY ?v LIMIT 2")
+    for number in range(3):
+        core.update(f"DELETE DATA {{ {observation(number)} }}")
+    assert core.store.evaluations == 1
+    assert core.registry.describe_largest_query_groups(1)[0]["followed"].startswith("full:")
+    core.update("DELETE DATA { :broken :v 'n/a' }")
+    assert not core.registry.describe_largest_query_groups(1)[0]["followed"].startswith("full:")
+    core.assert_results_are_current()
+
+
+def test_subscription_to_one_sensor_reads_only_the_timestamps_of_that_sensor():
+    core = CountingCore(map(observation, range(500)))
+    first = core.subscribe("SELECT ?t { ?o :by :s1 ; :at ?t FILTER(?t > NOW() - 'P18000D'^^xsd:duration) }")
+    assert (first.delta.added.total(), core.store.rows_read) == (10, 20)
