@@ -8,7 +8,8 @@ text and evaluated in batches, and the union of the batches' solutions equals th
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import cache, partial
 from typing import NamedTuple
 
 from . import placeholders
@@ -24,9 +25,9 @@ _VALUES_KEYWORD = re.compile("(?ai:VALUES)")
 _VALUES_HEADER_PATTERN = re.compile(
     rf"{_WHITESPACE_REGEX}(?:\([^(){{}}]*+\)|[?$]\w++){_WHITESPACE_REGEX}\{{{_WHITESPACE_REGEX}"
 )
-_SEVERAL_ROWS_PATTERN = re.compile(rf"(?:{_VALUES_ROW_REGEX}){{1,200}}", re.DOTALL)
-_SINGLE_ROW_PATTERN = re.compile(_VALUES_ROW_REGEX, re.DOTALL)
-_CONSTANT_TERM_PATTERN = re.compile(CONSTANT_TERM_REGEX, re.DOTALL)
+_SEVERAL_ROWS_REGEX = rf"(?:{_VALUES_ROW_REGEX}){{1,200}}"
+# The expressions for rows are compiled on first use, because that would take a tenth of the broker's start.
+_compile: Callable[[str], re.Pattern[str]] = cache(partial(re.compile, flags=re.DOTALL))
 _ROWS_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}rows>"
 # NOW and SELECT apply to all rows at once. A later declaration would change the meaning of names in the rows.
 _KEYWORDS_PREVENTING_BATCHING = ("NOW", "SELECT", "BASE", "PREFIX")
@@ -48,7 +49,7 @@ class LargeValuesBlock(NamedTuple):
             return
         before, _, after = where.partition(self.placeholder_row)
         start, count = 0, 0
-        for row in _SINGLE_ROW_PATTERN.finditer(self.rows_text):
+        for row in _compile(_VALUES_ROW_REGEX).finditer(self.rows_text):
             count += 1
             if count == _ROWS_PER_BATCH:
                 yield f"{before}{self.rows_text[start : row.end()]}{after}"
@@ -71,11 +72,11 @@ def extract_large_values_block(sparql: str) -> tuple[str, LargeValuesBlock] | No
     )
     if not end:
         return None
-    first_row = _SINGLE_ROW_PATTERN.match(sparql, start)
+    first_row = _compile(_VALUES_ROW_REGEX).match(sparql, start)
     assert first_row is not None, "there are rows"
     placeholder = _ROWS_PLACEHOLDER
     if first_row.group().startswith("("):
-        placeholder = f"( {_ROWS_PLACEHOLDER}{' UNDEF' * (len(_CONSTANT_TERM_PATTERN.findall(first_row.group())) - 1)} )"  # in normal spelling
+        placeholder = f"( {_ROWS_PLACEHOLDER}{' UNDEF' * (len(_compile(CONSTANT_TERM_REGEX).findall(first_row.group())) - 1)} )"  # in normal spelling
     text = f"{sparql[:start]}{placeholder}{sparql[end:]}"
     return (
         (text, LargeValuesBlock(sparql[start:end], placeholder)) if _can_evaluate_in_batches(text) else None
@@ -91,7 +92,7 @@ def _find_row_spans(sparql: str) -> Iterator[tuple[int, int]]:
         ):
             if keyword.start() >= end and (header := _VALUES_HEADER_PATTERN.match(sparql, keyword.end())):
                 end = header.end()
-                while rows := _SEVERAL_ROWS_PATTERN.match(sparql, end):
+                while rows := _compile(_SEVERAL_ROWS_REGEX).match(sparql, end):
                     end = rows.end()
                 if sparql.startswith("}", end):
                     yield header.end(), end
