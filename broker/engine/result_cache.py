@@ -59,15 +59,15 @@ class InitialResultCache:
         order: ResultOrder,
     ) -> None:
         """Store the current results of a query that has a subscription in `group`, if they can be cached."""
-        if (
-            order is ResultOrder.BY_HIDDEN_VALUES
-            or len(results.added) * len(results.vars) * _BYTES_PER_TERM > self._max_bytes
-        ):
+        min_size = len(results.added) * len(results.vars) * _BYTES_PER_TERM
+        if order is ResultOrder.BY_HIDDEN_VALUES or min_size > self._max_bytes:
+            return
+        size = _BYTES_PER_ENTRY + _estimate_bytes(results)
+        if size > self._max_bytes:  # it would evict all other entries, and then itself
             return
         self.discard(group, instance)
         if (previous := self._entries_by_query.get(query)) is not None:
             self.discard(previous.group, previous.instance)
-        size = _BYTES_PER_ENTRY + _estimate_bytes(results)
         entry = CachedResults(query, group, instance, order is ResultOrder.BY_COLUMNS, results, size)
         self._entries_by_query[query] = self._entries_by_instance[group, instance] = entry
         self._grow(size)

@@ -22,6 +22,13 @@ from triplewire.spu.row_queries import RowQuery
 from .unit import Spu, order_stored_rows
 
 
+class LoadedSource(NamedTuple):
+    """The state that a source SPU has loaded, and a preview of its rows."""
+
+    state: Any
+    rows: Counter[Row]
+
+
 class DerivedSpu(Spu):
     """Base class of evaluators that apply a last step, such as sorting, to the rows of another evaluator."""
 
@@ -49,6 +56,19 @@ class DerivedSpu(Spu):
         """Let the evaluator of the source query read the dataset before a write."""
         self.source.before_write(delta, dataset)
 
+    def _load_source(
+        self, source: SourceQuery, instance: QueryTemplateInstance, dataset: DatasetView
+    ) -> LoadedSource:
+        state = self.source.load_initial_state(source.build(), instance, dataset)
+        return LoadedSource(state, self.source.preview_rows(instance, state))
+
+    def _install_source(
+        self, loaded: LoadedSource, instance: QueryTemplateInstance, dataset: DatasetView
+    ) -> Mapping[Row, int]:
+        """Install the source's state, and return by how much the count of each row now differs from the preview."""
+        results = self.source.install_initial_state(instance, loaded.state, dataset)
+        return BindingsDelta.between(results.vars, loaded.rows, results.bag()).signed_counts()
+
     def _find_source_query(self, query: Query) -> SourceQuery:
         step = split_last_step(self._analyze_query(query))
         assert step is not None, "the SPU was chosen for this query"
@@ -57,7 +77,8 @@ class DerivedSpu(Spu):
 
 class _MappedState(NamedTuple):
     ordered_results: Bindings
-    source_state: Any
+    source: LoadedSource
+    mapped_rows: Counter[Row]
 
 
 class RowMappingSpu(DerivedSpu):
@@ -76,17 +97,19 @@ class RowMappingSpu(DerivedSpu):
     ) -> _MappedState:
         """Load the groups. Also evaluate the client's own query, which validates it and gives the order of its rows."""
         results = dataset.evaluate(query)
-        source_query = self._find_source_query(query).build()
-        return _MappedState(results, self.source.load_initial_state(source_query, instance, dataset))
+        source = self._load_source(self._find_source_query(query), instance, dataset)
+        return _MappedState(results, source, self._map_rows(source.rows))
+
+    def preview_rows(self, instance: QueryTemplateInstance, state: _MappedState) -> Counter[Row]:  # noqa: ARG002 - the state has the rows
+        """Return the query's rows for the loaded groups."""
+        return state.mapped_rows
 
     def install_initial_state(
         self, instance: QueryTemplateInstance, state: _MappedState, dataset: DatasetView
     ) -> Bindings:
         """Store the groups, and return the query's current results."""
-        groups = self.source.install_initial_state(instance, state.source_state, dataset)
-        return order_stored_rows(
-            state.ordered_results, self._map_rows(groups.bag()), self._mapping.source_columns
-        )
+        rows = state.mapped_rows + self._map_rows(self._install_source(state.source, instance, dataset))
+        return order_stored_rows(state.ordered_results, rows, self._mapping.source_columns)
 
     def after_write(
         self, delta: QuadDelta | None, dataset: DatasetView

@@ -127,6 +127,11 @@ class AggregateQuerySpu(QueryTemplateSpu):
             {key.value for key in self._reader.group_variables},
         )
 
+    def preview_rows(self, instance: QueryTemplateInstance, state: AggregateQueryState) -> Counter[Row]:
+        """Return the rows of the stored or the loaded groups. The core thread may be changing the stored ones."""
+        groups = self._groups_by_template_instance.get(instance, state.groups_by_key).copy()
+        return Counter(row for group in groups.values() for row in group.result_rows)
+
     def _load_all_groups(self, instance: QueryTemplateInstance, dataset: DatasetView) -> Groups:
         """Evaluate all GROUP BY groups of the query `instance` in the store.
 

@@ -15,7 +15,6 @@ from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
 
 from pyoxigraph import Literal
 
@@ -27,7 +26,7 @@ from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.numbers import parse_count
 from triplewire.spu.term_order import StoreEvaluationRequired, literal_kind_expression
 
-from .derived import DerivedSpu
+from .derived import DerivedSpu, LoadedSource
 from .ranked_window import RankedWindow, WindowSpec
 from .unit import EvaluationStrategy, Spu
 
@@ -71,26 +70,34 @@ class RankingSpu(DerivedSpu):
 
     def load_initial_state(
         self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> tuple[_RankedQuery, Any]:
+    ) -> tuple[_RankedQuery, LoadedSource | None]:
         """Evaluate the query, and load its top rows or the state of its source, unless they are already stored."""
         if (ranked := self._queries.get(instance)) is not None:
             return ranked, None
         ranked = _RankedQuery(self._find_source_query(query), dataset.evaluate(query).rows)
         if self.source.stores_current_results:
-            return ranked, self.source.load_initial_state(ranked.source.build(), instance, dataset)
+            ranked.reserve = _MAX_RESERVE  # the rows are in memory anyway
+            source = self._load_source(ranked.source, instance, dataset)
+            self._fill_window(ranked, source.rows, dataset, has_all_rows=True)
+            return ranked, source
         self._load_window(instance, ranked, dataset)
         return ranked, None
 
     def install_initial_state(
-        self, instance: QueryTemplateInstance, state: tuple[_RankedQuery, Any], dataset: DatasetView
+        self,
+        instance: QueryTemplateInstance,
+        state: tuple[_RankedQuery, LoadedSource | None],
+        dataset: DatasetView,
     ) -> Bindings:
         """Store the rows from `load_initial_state`, apply the writes since then, and return the current results."""
         if instance not in self._queries:
-            ranked, source_state = state
-            if self.source.stores_current_results:
-                self.source.install_initial_state(instance, source_state, dataset)
-                self._reload(instance, ranked, dataset)
-            elif deferred_changes := self._changes_while_loading.pop(instance, None):
+            ranked, source = state
+            deferred_changes = (
+                self._changes_while_loading.pop(instance, None)
+                if source is None
+                else self._install_source(source, instance, dataset)
+            )
+            if deferred_changes:
                 self._apply_source_changes(instance, ranked, deferred_changes, dataset)
             self._queries[instance] = ranked
         return Bindings(self._ranking.columns, self._queries[instance].rows)
@@ -164,12 +171,15 @@ class RankingSpu(DerivedSpu):
     ) -> None:
         """Give a query a new window with the current top rows, or no window if Python cannot compare its rows."""
         if self.source.stores_current_results:
-            counts, has_all_rows = (
-                self.source.initial_results(ranked.source.build(), instance, dataset).bag(),
-                True,
-            )
+            results = self.source.initial_results(ranked.source.build(), instance, dataset)
+            counts, has_all_rows = results.bag(), True
         else:
             counts, has_all_rows = self._query_top_rows(ranked, dataset)
+        self._fill_window(ranked, counts, dataset, has_all_rows=has_all_rows)
+
+    def _fill_window(
+        self, ranked: _RankedQuery, counts: Counter[Row], dataset: DatasetView, *, has_all_rows: bool
+    ) -> None:
         # Rows that tie keep the order in which they are added, so start with those that are already in the results.
         positions, width = {row: index for index, row in enumerate(ranked.rows)}, len(self._ranking.columns)
         ordered_counts = dict(

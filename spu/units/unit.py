@@ -99,6 +99,15 @@ class Spu(ABC):
         assert isinstance(state, Bindings)
         return state
 
+    def preview_rows(self, instance: QueryTemplateInstance, state: Any) -> Counter[Row]:
+        """Return as many as are known of the rows that `install_initial_state` will return for `state`.
+
+        Any thread may call this method. A derived SPU processes these rows while it loads, so that only the difference
+        is left for the core thread.
+        """
+        del instance, state
+        return Counter()
+
     def delivered_results(self, instance: QueryTemplateInstance) -> Bindings | None:
         """Return the rows that the subscribers of a query have, or None if this evaluator does not know them.
 

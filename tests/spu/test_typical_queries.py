@@ -56,7 +56,7 @@ def erratic_clock(seed):
 
 
 def test_notifications_agree_with_full_reevaluation():
-    tally, count = CoverageCounts(), examples(750)
+    tally, count = CoverageCounts(), examples(1500)
     for seed in range(count):
         rng = Random(seed)
         scenario, core = (
