@@ -86,6 +86,9 @@ nav:
       - use/subscriptions.md
       - use/state-or-events.md
       - use/time.md
+      - use/inference.md
+      - use/triggers.md
+      - use/retention.md
       - use/geofences.md
       - use/rdf-1.2.md
       - use/query-cost.md

@@ -41,6 +41,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
     RemoteWritePending                     internal: a remote write continues while the core goes on
     ProtocolError                    malformed bytes; a gate turns this into MalformedRequest
     ConfigError                      an invalid setting
+      InvalidSetting                 one whose line in the settings file can be found
     ProfileError                     an invalid JSAP file
     JournalDamaged                   a corrupt journal file
     ClientError                      raised by the clients
@@ -337,6 +338,15 @@ class ProtocolError(ValueError):
 
 class ConfigError(Exception):
     """A setting is unknown or has an invalid value. The message starts with the name of the setting."""
+
+
+class InvalidSetting(ConfigError):
+    """The value of `setting` is invalid. The attributes let a command find the line in the settings file."""
+
+    def __init__(self, setting: str, reason: str, line_in_value: int = 1) -> None:
+        super().__init__(f"{setting}: {reason}")
+        self.setting = setting
+        self.line_in_value = line_in_value
 
 
 class ProfileError(Exception):

@@ -30,6 +30,9 @@ Row: TypeAlias = tuple[Term | None, ...]
 SubscriberId: TypeAlias = int
 GraphName: TypeAlias = NamedNode | BlankNode | DefaultGraph
 
+# With inference, this graph repeats the triples of the default graph that are inferred and not asserted.
+INFERRED_GRAPH = NamedNode("urn:triplewire:inferred")
+
 # Creates an empty bag of rows ten times faster than `Counter()`.
 new_row_counter: Callable[[], Counter[Row]] = partial(Counter.__new__, Counter)
 
@@ -464,7 +467,10 @@ class UpdateResult:
 
 @dataclass(frozen=True, slots=True)
 class BackgroundQueryOutput:
-    """The results of background work: messages for subscribers, replies to earlier subscribe requests, and new tasks."""
+    """The results of background work: messages for subscribers, replies to earlier subscribe requests, and new tasks.
+
+    The notifications that triggers and retention cause are delivered this way too.
+    """
 
     subscriber_messages: tuple[tuple[SubscriberId, CoreOutputMessage], ...] = ()
     subscribe_replies: tuple[tuple[SubscribeRequest, Notification | BrokerError], ...] = ()

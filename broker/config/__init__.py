@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .checks import check_config
 from .connectors import InputConfig, OutputConfig
 from .jpar import read_endpoint_jpar, read_engine_jpar
@@ -49,6 +50,7 @@ __all__ = [
     "FollowConfig",
     "HttpConfig",
     "IdempotencyConfig",
+    "InferenceConfig",
     "InputConfig",
     "JournalConfig",
     "LimitsConfig",
@@ -56,6 +58,7 @@ __all__ = [
     "OutputConfig",
     "PathsConfig",
     "RelayConfig",
+    "RetentionConfig",
     "SchedulerConfig",
     "SecurityConfig",
     "SparqlConfig",
@@ -65,6 +68,7 @@ __all__ = [
     "TlsConfig",
     "TracingConfig",
     "TrackerConfig",
+    "TriggerConfig",
     "WebSocketConfig",
     "build_section",
     "load",

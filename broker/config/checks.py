@@ -6,7 +6,7 @@ import re
 from dataclasses import fields
 from ipaddress import ip_network
 
-from triplewire.broker.errors import ConfigError
+from triplewire.broker.errors import ConfigError, InvalidSetting
 
 from .connector_checks import check_connectors, check_server_login_settings
 from .overlay import RelayConfig, TrackerConfig
@@ -39,9 +39,35 @@ def check_config(config: Config) -> None:
     _check_kafka_journal_settings(config)
     check_streams(config)
     check_connectors(config)
+    _check_automation(config)
     if config.follow.url and (config.store.data or config.store.query_endpoint):
         raise ConfigError(
             "follow.url excludes store.data and store.query_endpoint: a follower copies its leader's dataset"
+        )
+
+
+def _check_automation(config: Config) -> None:
+    """Check that inference, triggers and retention have complete settings and a store that supports them."""
+    triggers = {
+        f"triggers.{name}": trigger for name, trigger in config.triggers.items() if trigger.is_enabled
+    }
+    policies = {f"retention.{name}": policy for name, policy in config.retention.items() if policy.is_enabled}
+    for path, trigger in triggers.items():
+        if (
+            (trigger.jsap or trigger.id or trigger.bindings)
+            if trigger.update
+            else not (trigger.jsap and trigger.id)
+        ):
+            raise InvalidSetting(path, "set either update, or jsap and id with optional bindings")
+    for path, policy in policies.items():
+        if not (policy.time_property and policy.max_age):
+            raise InvalidSetting(path, "set both time_property and max_age")
+    paths = [*triggers, *policies, *(["inference.rules"] if config.inference.rules else [])]
+    if paths and config.store.query_endpoint:
+        raise InvalidSetting(paths[0], "this needs the embedded store; remove it, or store.query_endpoint")
+    if config.inference.rules and config.sparql.union_default_graph:
+        raise InvalidSetting(
+            "inference.rules", "inference covers only the default graph; turn off sparql.union_default_graph"
         )
 
 

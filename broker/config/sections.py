@@ -5,6 +5,7 @@ from typing import Annotated
 
 from triplewire.broker.namespaces import STANDARD_PREFIXES
 
+from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .connectors import InputConfig, OutputConfig, ServerLogin
 from .overlay import RelayConfig, TrackerConfig
 from .schema import HttpUrl, PositiveInt, UrlPath, between, one_of
@@ -363,6 +364,9 @@ class Config:
     streams: dict[str, StreamConfig] = field(default_factory=lambda: {"events": StreamConfig()})
     outputs: dict[str, OutputConfig] = field(default_factory=lambda: {"changes": OutputConfig()})
     inputs: dict[str, InputConfig] = field(default_factory=lambda: {"updates": InputConfig()})
+    inference: InferenceConfig = field(default_factory=InferenceConfig)
+    triggers: dict[str, TriggerConfig] = field(default_factory=lambda: {"alarm": TriggerConfig()})
+    retention: dict[str, RetentionConfig] = field(default_factory=lambda: {"observations": RetentionConfig()})
     tracker: TrackerConfig = field(default_factory=TrackerConfig)
     relay: RelayConfig = field(default_factory=RelayConfig)
     log: LogConfig = field(default_factory=LogConfig)

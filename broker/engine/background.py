@@ -122,6 +122,12 @@ class BackgroundQueryCoordinator:
         """Turn the results or the error of a finished background evaluation into messages for its subscribers."""
         self._result_handlers_by_task.pop(task)()
 
+    def is_lagging(self, spuid: str) -> bool:
+        """Check whether the results that a subscription has received can be older than the dataset."""
+        return spuid in self._loading_task_by_subscription or isinstance(
+            self._subscriptions.find_query_group(spuid), BackgroundQueryGroup
+        )
+
     def _take_current_snapshot(self, check: Callable[[], None]) -> DatasetSnapshot:
         self._store.now_ns = self._subscriptions.query_deadline_schedule.clock()
         return self._store.take_snapshot(check)

@@ -153,6 +153,11 @@ class SubscriptionRegistry:
             group.query_clock.advance_unless_deadline_passed(self.query_deadline_schedule.clock())
         return group, instance
 
+    def find_query_group(self, spuid: str) -> QueryGroup | None:
+        """Return the group that serves a subscription, or None if there is no such subscription."""
+        entry = self._groups_by_subscription_id.get(spuid)
+        return None if entry is None else entry[0]
+
     def find_background_query_group(self, query: Query) -> BackgroundQueryGroup | None:
         """Return the group that already evaluates `query` in the background, for new subscribers to join, or None."""
         return self._background_groups_by_query.get(query)

@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING
 from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import InvalidSetting, RequestTooLarge, StoreError
 from triplewire.broker.journal.repair import repair as repair_journal
+from triplewire.broker.model import INFERRED_GRAPH
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -45,6 +46,7 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
     """Open the embedded or remote store that the settings specify.
 
     Raises:
+        ConfigError: The rules of inference are invalid.
         StoreError: The store cannot be opened.
     """
     if config.store.query_endpoint:
@@ -59,7 +61,34 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
         # One process is for the core. Background evaluations reserve their own.
         pool = _create_query_process_pool(dataset, 1, scheduler, limits)
         evaluators = TimeLimitedQueryEvaluator(dataset, pool, limits, scheduler.evaluation_s)
-    return EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
+    store = EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
+    if config.inference.rules or dataset.store.contains_named_graph(INFERRED_GRAPH):
+        try:
+            _start_inference(store, config)
+        except BaseException:
+            store.close()
+            raise
+    return store
+
+
+def _start_inference(store: EmbeddedStore, config: Config) -> None:
+    """Make the stored inferred triples agree with the rules, which removes them all if there are no rules any more."""
+    from triplewire.broker.inference.reasoner import RuleReasoner  # noqa: PLC0415 - needed only with inference
+    from triplewire.broker.inference.rules import load_rules  # noqa: PLC0415 - needed only with inference
+
+    rules = load_rules(config.inference.rules, config.sparql, config.limits)
+    if config.follow.url:  # the leader's records include the inferred triples
+        return
+    store.reasoner = RuleReasoner(rules, store.dataset, config, store.query_evaluator)
+    if config.journal.kafka:  # the core recomputes them whenever this broker becomes the writer
+        return
+    try:
+        with store.store_lock:
+            store.recompute_inferred_triples()
+    except RequestTooLarge as error:
+        raise InvalidSetting("inference.rules", f"{error}; correct the rule, or raise the limit") from error
+    if not config.inference.rules:
+        store.reasoner = None
 
 
 def open_query_process_pool(
@@ -131,6 +160,7 @@ async def serve_broker(config: Config) -> AsyncIterator[RunningServer]:
 
         async with (
             broker.follow_leader(),  # first, so that no port opens before the dataset is loaded
+            broker.run_automation(),
             open_websocket_ports(config, websocket_gate, tls) as websockets,
             broker.streams.serve(tls) as stream_addresses,
             open_http_ports(config, broker.create_router(), websockets, tls, broker.quotas) as http_addresses,

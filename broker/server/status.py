@@ -20,6 +20,7 @@ from .ports import ListeningAddresses
 from .streams import BrokerEventStreams
 
 if TYPE_CHECKING:
+    from triplewire.broker.automation.core import AutomatedCore
     from triplewire.broker.remote_store.store import EndpointStore
     from triplewire.broker.replication.follower import Follower
     from triplewire.broker.replication.replica import KafkaReplica
@@ -40,6 +41,7 @@ class BrokerParts(Protocol):
     subscriptions: SubscriptionRegistry
     streams: BrokerEventStreams
     connectors: Connectors
+    automated_core: AutomatedCore | None
     journal_replication_gate: JournalReplicationGate | None
     follower: Follower | KafkaReplica | None
 
@@ -77,6 +79,8 @@ class BrokerStatus:
             "failed": statistics.failed_request_count,
         }
         health |= broker.store.health() | broker.connectors.health()
+        if broker.automated_core is not None:
+            health |= broker.automated_core.health()
         if broker.journal_replication_gate is not None and "journal" in health:
             health["journal"]["followers"] = broker.journal_replication_gate.follower_count
             health["journal"]["followers_behind"] = broker.journal_replication_gate.max_follower_lag_records
@@ -134,6 +138,8 @@ class BrokerStatus:
         if (relay_health := broker.streams.relay_health()) is not None:
             problems["trackers"] = relay_health["tracker_trouble"]
         problems |= broker.connectors.describe_failing_connectors()
+        if broker.automated_core is not None:
+            problems |= broker.automated_core.health_problems()
         return {part: reason for part, reason in problems.items() if reason}
 
 

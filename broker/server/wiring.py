@@ -16,7 +16,7 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.model import Query
+from triplewire.broker.model import ClockTick, Query
 from triplewire.broker.replication import restricted_writes
 from triplewire.broker.replication.writer_role import WriterRole
 from triplewire.broker.rights import Scope
@@ -42,6 +42,7 @@ from .status import BrokerStatus
 from .streams import BrokerEventStreams
 
 if TYPE_CHECKING:
+    from triplewire.broker.automation.core import AutomatedCore
     from triplewire.broker.remote_store.store import EndpointStore
     from triplewire.broker.replication.follower import Follower
     from triplewire.broker.replication.forwarder import UpdateForwarder
@@ -109,7 +110,12 @@ class Broker:
             background = BackgroundQueryCoordinator(
                 store, self.subscriptions, _MAX_REMOTE_ENDPOINT_OUTAGE_S, max_concurrent
             )
-        core = Core(store, self.subscriptions, background)
+        self.automated_core: AutomatedCore | None = None
+        if isinstance(store, EmbeddedStore) and _needs_automation(config):
+            from triplewire.broker.automation.core import AutomatedCore  # noqa: PLC0415 - needed only for triggers and retention
+
+            self.automated_core = AutomatedCore(store, self.subscriptions, background, config)
+        core = self.automated_core or Core(store, self.subscriptions, background)
         self.scheduler = Scheduler(core, store, config.scheduler, config.limits)
         self.status_reporter = BrokerStatus(self)
         self.operations_monitor = OperationsMonitor(self.status_reporter.create_metrics)
@@ -252,6 +258,21 @@ class Broker:
     def _wrap_with_tracing(self, gate: HttpPathHandler) -> HttpPathHandler:
         return gate if self.tracer is None else TracedGate(gate, self.tracer)
 
+    def run_automation(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return a context in which triggers and retention run whenever this broker is the writer."""
+        if self.automated_core is None:
+            return contextlib.nullcontext()
+        return self.writer_role.run_while_writer(partial(self._run_automation_term, self.automated_core))
+
+    @contextlib.asynccontextmanager
+    async def _run_automation_term(self, core: AutomatedCore) -> AsyncIterator[None]:
+        core.start_term()
+        try:
+            await self.scheduler.submit(ClockTick())
+            yield
+        finally:
+            core.end_term()
+
     @contextlib.asynccontextmanager
     async def follow_leader(self) -> AsyncIterator[None]:
         """Copy the dataset of the broker that this one replicates, then apply its updates while the block runs.
@@ -275,6 +296,14 @@ class Broker:
         finally:
             await self.update_forwarder.close()
             await self.follower.close()
+
+
+def _needs_automation(config: Config) -> bool:
+    return (
+        any(trigger.is_enabled for trigger in config.triggers.values())
+        or any(policy.is_enabled for policy in config.retention.values())
+        or bool(config.inference.rules and config.journal.kafka)
+    )
 
 
 def _create_kafka_replica(config: Config, store: EmbeddedStore, scheduler: Scheduler) -> KafkaReplica:

@@ -15,24 +15,27 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict, replace
 from functools import lru_cache, partial
 from typing import Any
 
-from pyoxigraph import DefaultGraph, NamedNode
+import pyoxigraph
+from pyoxigraph import DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import Forbidden, StoreError
 from triplewire.broker.model import (
+    INFERRED_GRAPH,
     Bindings,
     GraphStoreWrite,
     JournalReplayRequest,
     QuadDelta,
     QuadMatcher,
     Query,
+    Row,
     Update,
     VariableValues,
 )
@@ -50,12 +53,13 @@ from triplewire.broker.sparql.texts import read_dataset_clauses
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.planners import build_update_planners
+from triplewire.broker.update.staged import PendingQuadChanges
 from triplewire.broker.update.validation import parse_absolute_iri
 
 from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator
 from .idempotency import IdempotencyTracker
 from .prepared_queries import PreparedQueryCache
-from .protocol import BeforeWriteCallback, CancelableResultSink, ignore_before_write, never_cancel
+from .protocol import BeforeWriteCallback, CancelableResultSink, Reasoner, ignore_before_write, never_cancel
 from .rows import collect_bindings, evaluate_with_variable_values
 
 _MAX_CACHED_QUERY_CHARS = 4096
@@ -89,6 +93,7 @@ class EmbeddedStore:
         self.dataset = dataset
         self.reader_pool = readers
         self.query_evaluator = evaluators
+        self.reasoner: Reasoner | None = None  # set before the first update, if inference is on
         self.now_ns = 0
         self._sparql_config = sparql
         self._limits = limits
@@ -131,6 +136,14 @@ class EmbeddedStore:
         if self.query_evaluator is not None:
             return self.query_evaluator.evaluate(validated, given, as_values)
         return evaluate_with_variable_values(validated, given, as_values, self._evaluate_on_this_thread)
+
+    def evaluate_within_update_limits(self, query: Query) -> list[Row]:
+        """Evaluate a SELECT for the core, with the limits of an update's WHERE clause. Raise `BrokerError` if it fails."""
+        assert self.query_evaluator is not None
+        validated = self._validate_query(query)
+        solve = self.query_evaluator.make_where_clause_solver(validated.text)
+        with translate_query_errors(validated):
+            return [tuple(row) for row in solve(validated.text, validated.build_oxigraph_options())]
 
     def _evaluate_on_this_thread(self, validated: ValidatedQuery) -> Bindings:
         with translate_query_errors(validated):
@@ -230,12 +243,36 @@ class EmbeddedStore:
         return delta
 
     def _compute_update_delta(self, update: Update) -> QuadDelta:
-        store = self.dataset.store
+        reasoner = self.reasoner
+        store = self.dataset.store if reasoner is None else reasoner.view_asserted_quads()
         for planner in self._update_planners:
             delta = planner.compute_delta(store, update)
             if delta is not None:
-                return delta
+                return delta if reasoner is None else reasoner.add_consequences(delta)
         raise AssertionError("the last planner handles every update")
+
+    def view_asserted_quads(self) -> pyoxigraph.Store:
+        """Return the Oxigraph store, or with inference a view of it for which `in` is false of inferred quads."""
+        return self.dataset.store if self.reasoner is None else self.reasoner.view_asserted_quads()
+
+    def write_quads(
+        self, deleted: Iterable[Quad], inserted: Iterable[Quad], before_write: BeforeWriteCallback
+    ) -> None:
+        """Delete and then insert quads, as one update of the broker itself. After a `BrokerError`, nothing has changed."""
+        self.dataset.ensure_writable()
+        staged = PendingQuadChanges(self.view_asserted_quads())
+        staged.delete(deleted)
+        staged.insert(inserted)
+        delta = staged.build_delta()
+        self._write_delta(
+            delta if self.reasoner is None else self.reasoner.add_consequences(delta), before_write
+        )
+
+    def recompute_inferred_triples(self, before_write: BeforeWriteCallback = ignore_before_write) -> None:
+        """Make the inferred triples agree with the rules, as one update. After a `BrokerError`, nothing has changed."""
+        assert self.reasoner is not None
+        self.dataset.ensure_writable()
+        self._write_delta(self.reasoner.recompute(), before_write)
 
     def write_graph(
         self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write
@@ -256,7 +293,11 @@ class EmbeddedStore:
             and not self._contains_named_graph(write.graph)
         )
         pause = None if self.query_evaluator is None else self.query_evaluator.release_store_lock_briefly
-        delta = compute_graph_write_delta(self.dataset.store, write, self._sparql_config.base_iri, pause)
+        delta = compute_graph_write_delta(
+            self.view_asserted_quads(), write, self._sparql_config.base_iri, pause
+        )
+        if self.reasoner is not None:
+            delta = self.reasoner.add_consequences(delta, is_dataset_import=write.is_whole_dataset)
         self._write_delta(delta, before_write, write, write.graph if creates_graph else None)
         return creates_graph
 
@@ -296,9 +337,16 @@ class EmbeddedStore:
         self,
         delta: QuadDelta,
         before_write: BeforeWriteCallback,
-        request: Update | GraphStoreWrite,
+        request: Update | GraphStoreWrite | None = None,
         created_graph: str | None = None,
     ) -> None:
+        # The next start would take the content of that graph for outdated inferences, and delete it.
+        if (
+            (delta.created_graphs or delta.implicitly_created_graphs)
+            and self.reasoner is None
+            and INFERRED_GRAPH in delta.created_graphs | delta.implicitly_created_graphs
+        ):
+            raise Forbidden(f"the graph {INFERRED_GRAPH} is reserved; leave it out, or set inference.rules")
         self._call_before_write_hook(delta, before_write)
         if (
             self.reader_pool is not None
@@ -306,7 +354,7 @@ class EmbeddedStore:
         ):
             with contextlib.suppress(StoreError):
                 self.reader_pool.ensure_one_process()
-        if request.idempotency_key:
+        if request is not None and request.idempotency_key:
             self.idempotency_tracker.write_with_receipt(delta, request, created_graph)
         elif delta:
             self.dataset.write_delta(delta)
@@ -332,6 +380,8 @@ class EmbeddedStore:
         report = self.dataset.health()
         if self.reader_pool is not None:
             report["readers"] = asdict(self.reader_pool.statistics())
+        if self.reasoner is not None:
+            report["inference"] = self.reasoner.health()
         return report
 
     @property

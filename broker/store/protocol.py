@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Protocol, TypeAlias
+from typing import Any, Protocol, TypeAlias
+
+import pyoxigraph
 
 from triplewire.broker.model import (
     Bindings,
@@ -37,6 +39,22 @@ def never_cancel() -> None:
 
 def ignore_before_write(_: QuadDelta | PossibleDatasetChanges | None) -> None:
     """Do nothing. This is the default for the callback that precedes a write."""
+
+
+class Reasoner(Protocol):
+    """The part of an embedded store that maintains inferred triples. `broker.inference` implements it."""
+
+    def view_asserted_quads(self) -> pyoxigraph.Store:
+        """Return a view of the store for which `in` is false of inferred quads."""
+
+    def add_consequences(self, delta: QuadDelta, *, is_dataset_import: bool = False) -> QuadDelta:
+        """Turn a change of the asserted quads into the change of the store."""
+
+    def recompute(self) -> QuadDelta:
+        """Return the delta that makes the inferred triples agree with the rules."""
+
+    def health(self) -> dict[str, Any]:
+        """Return the `inference` section of the health report."""
 
 
 class Store(Protocol):

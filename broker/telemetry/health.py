@@ -33,6 +33,9 @@ HEALTH_COMPONENTS = (
     "trackers",
     "outputs",
     "inputs",
+    "inference",
+    "triggers",
+    "retention",
 )
 # Only restarting the process recovers from a failure of this component.
 _COMPONENT_REQUIRING_RESTART = "core"

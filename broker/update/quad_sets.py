@@ -114,3 +114,34 @@ class CompressedQuadSet(_LargeQuadSet):
 
 def _hash_nquads_line(line: bytes) -> bytes:
     return blake2b(line, digest_size=15).digest()  # the longest digest that fits into a 48-byte object
+
+
+class _AmendedQuadSet(_LargeQuadSet):
+    """A view of a large set without some of its quads, and with some others."""
+
+    def __init__(self, base: AbstractSet[Quad], removed: AbstractSet[Quad], added: AbstractSet[Quad]) -> None:
+        self._base, self._removed, self._added = base, removed, added
+
+    def __contains__(self, quad: object) -> bool:
+        return quad in self._added or (quad not in self._removed and quad in self._base)
+
+    def __iter__(self) -> Iterator[Quad]:
+        yield from (quad for quad in self._base if quad not in self._removed)
+        yield from self._added
+
+    def __len__(self) -> int:
+        return len(self._base) - len(self._removed) + len(self._added)
+
+
+def amend_quad_set(
+    base: AbstractSet[Quad], removed: AbstractSet[Quad], added: AbstractSet[Quad]
+) -> AbstractSet[Quad]:
+    """Return `(base - removed) | added`, without copying a large set.
+
+    `removed` must be a subset of `base`, and `added` must have no quad of `base - removed`.
+    """
+    if not (removed or added):
+        return base
+    if isinstance(base, _LargeQuadSet) or isinstance(added, _LargeQuadSet):
+        return _AmendedQuadSet(base, removed, added)
+    return (base - removed) | added

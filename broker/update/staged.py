@@ -131,11 +131,12 @@ class PendingQuadChanges:
         if self._inserted_quads:
             if isinstance(object_, Literal):
                 ((_, _, object_, _),) = canonicalize_quads([Quad(subject, predicate or _DUMMY_IRI, object_)])
-            pattern = (subject, predicate, object_, graph)
+            pattern, stored_matches = (subject, predicate, object_, graph), set(matches)
             matches += [
                 quad
                 for quad in self._inserted_quads
-                if all(
+                if quad not in stored_matches  # an inferred quad can be both stored and inserted
+                and all(
                     pattern_term is None or pattern_term == quad_term
                     for pattern_term, quad_term in zip(pattern, quad, strict=True)
                 )

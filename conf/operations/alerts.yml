@@ -51,7 +51,7 @@ groups:
           description: "The disk is full or failing. Updates are rejected until it recovers; /health shows the cause."
 
       - alert: TriplewirePartFailing
-        expr: triplewire_problem{part=~"queries|endpoint|files|trackers|outputs|inputs"} == 1
+        expr: triplewire_problem{part=~"queries|endpoint|files|trackers|outputs|inputs|inference|triggers|retention"} == 1
         for: 1m
         labels: {severity: page}
         annotations:

@@ -39,8 +39,10 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     # From SPARQL text to results or a delta
     "broker.update": ("broker.journal", "broker.readers"),
     "broker.store": ("broker.dataset", "broker.journal", "broker.readers", "broker.update"),
+    "broker.inference": ("broker.dataset", "broker.journal", "broker.readers", "broker.update"),
     "broker.remote_store": ("broker.readers", "broker.store", "broker.update", "spu"),
     "broker.engine": ("broker.readers", "broker.store", "spu"),
+    "broker.automation": ("broker.engine", "broker.store", "broker.update", "jsap", "spu"),
     # Protocols and clients
     "gates": ("broker.engine", "broker.security", "clients", "jsap"),
     "gates.journal_feed": ("broker.dataset", "broker.journal", "broker.security", "gates"),

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 ROOT = Path(__file__).parents[2]
-LANGUAGES = {"sh", "python", "sparql", "json", "toml", "html", "text"}
+LANGUAGES = {"sh", "python", "sparql", "json", "toml", "turtle", "html", "text"}
 _PORTS = {
     "--http-port": 8000,
     "--ws-port": 9000,
@@ -125,7 +125,13 @@ class PageRun:
         if "file" not in block.classes:
             self._start([sys.executable, "-P", "-u", str(program)], follows="follows" in block.classes)
 
+    def _turtle(self, block: FencedBlock) -> None:
+        (self.directory / block.title).write_text(block.text, encoding="utf-8")
+
     def _sparql(self, block: FencedBlock) -> None:
+        if "file" in block.classes:
+            (self.directory / block.title).write_text(block.text, encoding="utf-8")
+            return
         kind = "update" if _UPDATE.search(block.text) else "query"
         answer = httpx.post(f"{self._main().http}/{kind}", data={kind: block.text}, timeout=_WAIT_S)
         assert answer.status_code == 200, (block.text, answer.text)

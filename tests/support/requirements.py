@@ -19,8 +19,10 @@ DATA_VARIABLE = "TRIPLEWIRE_TEST_DATA"
 _DATA_ROOT = Path(os.environ.get(DATA_VARIABLE) or os.devnull).resolve()
 W3C_DATA = _DATA_ROOT / "w3c"
 JSAP_DATA = _DATA_ROOT / "jsap"
+BRICK_DATA = _DATA_ROOT / "brick"
 
 _DATA_SETS = {
+    "brick": (BRICK_DATA / "soda_brick.ttl", f"the building Soda Hall (${DATA_VARIABLE}/brick)"),
     "w3c": (W3C_DATA / "sparql11" / "manifest-all.ttl", f"the W3C SPARQL suites (${DATA_VARIABLE}/w3c)"),
     "jsap": (JSAP_DATA / "chat.jsap", f"SEPA's JSAP files (${DATA_VARIABLE}/jsap)"),
 }

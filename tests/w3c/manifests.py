@@ -160,7 +160,7 @@ def path_of(iri: str) -> Path:
 
 @cache
 def manifests(pattern: str = "*/*/manifest.ttl") -> list[Manifest]:
-    """Load the matching manifests, except those for entailment, which the broker does not support."""
+    """Load the matching manifests, except those for entailment, which need a broker with inference."""
     matches = sorted(ROOT.glob(pattern)) if ROOT.is_dir() else []
     return [Manifest(path) for path in matches if path.parent.name != "entailment"]
 

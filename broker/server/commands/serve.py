@@ -102,14 +102,16 @@ def serve(  # noqa: PLR0913 - one for each option
         "follow.url": follow,
     }
     from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
+    from triplewire.broker.config.locations import locate_invalid_setting  # noqa: PLC0415 - the help loads no server
     from triplewire.broker.server import app  # noqa: PLC0415 - the help loads no server
 
-    loaded = config.load(
-        path=config_path,
-        overrides=build_config_overrides(option_values, settings),
-        engine_jpar=engine_jpar,
-        endpoint_jpar=endpoint_jpar,
-    )
+    with locate_invalid_setting(config_path):
+        loaded = config.load(
+            path=config_path,
+            overrides=build_config_overrides(option_values, settings),
+            engine_jpar=engine_jpar,
+            endpoint_jpar=endpoint_jpar,
+        )
     ports = {
         "--http-port": (loaded.http.host, loaded.http.port),
         "--ws-port": (loaded.websocket.host, loaded.websocket.port),
@@ -119,7 +121,7 @@ def serve(  # noqa: PLR0913 - one for each option
         ports["--https-port"] = (loaded.tls.host, loaded.tls.https_port)
         ports["--wss-port"] = (loaded.tls.host, loaded.tls.wss_port)
         ports["--tls-stream-port"] = (loaded.tls.host, loaded.tls.stream_port)
-    with explain_ports_in_use(ports):
+    with explain_ports_in_use(ports), locate_invalid_setting(config_path):
         app.run(loaded, repair=repair)
 
 

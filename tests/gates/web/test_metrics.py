@@ -66,8 +66,10 @@ def update(broker, text):
 
 
 @pytest.fixture
-def persistent_broker(tmp_path):
-    broker = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
+def persistent_broker(request, tmp_path):
+    broker = RunningBroker.start(
+        "--data", str(tmp_path / "data"), *getattr(request, "param", ()), memory=False
+    )
     yield broker
     broker.stop()
 
@@ -107,6 +109,15 @@ def test_leader_and_follower_export_replication_metrics(persistent_broker):
         follower.stop()
 
 
+OPTIONAL_FEATURES = (
+    "--set=inference.rules=rdfs-plus",
+    "--set=triggers.t.update=DELETE WHERE { ?s <urn:p> ?o }",
+    "--set=retention.r.time_property=urn:at",
+    "--set=retention.r.max_age=P1D",
+)
+
+
+@pytest.mark.parametrize("persistent_broker", [OPTIONAL_FEATURES], indirect=True)
 def test_every_declared_metric_is_exported_by_a_leader_or_follower(persistent_broker):
     follower = RunningBroker.start("--follow", persistent_broker.http, memory=False)
     try:

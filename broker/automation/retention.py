@@ -1,0 +1,245 @@
+"""Retention: deleting the subjects whose time is older than a maximum age.
+
+Oxigraph has no index by value, so a query for old times reads all times. A policy therefore reads them once, and keeps its own
+queue current from the deltas. Finding out that nothing has expired then costs nothing, and a batch costs only its own quads.
+The size of a batch adapts to how long the last one took, which depends mostly on the subscriptions.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, TypeAlias
+
+from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
+
+from triplewire.broker.config import RetentionConfig
+from triplewire.broker.errors import BrokerError, InvalidSetting, MalformedRequest
+from triplewire.broker.model import INFERRED_GRAPH, GraphName, QuadDelta, Term
+from triplewire.broker.namespaces import XSD
+from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
+from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.update.validation import parse_absolute_iri
+from triplewire.spu.analysis.clock import parse_duration_ns
+from triplewire.spu.deadlines import NS_PER_SECOND, now_comparison_deadlines
+
+from .expiry_queue import ExpiryQueue
+from .retry import RetrySchedule
+
+_SubjectInGraph: TypeAlias = tuple[Any, GraphName]
+
+_TARGET_BATCH_DURATION_S = 0.01
+_MIN_BATCH_SIZE, _MAX_BATCH_SIZE = 10, 500
+_QUADS_PER_PAUSE = 1024
+# The length of the period that a literal of each datatype stands for.
+_PERIOD_NS_BY_DATATYPE = {
+    NamedNode(f"{XSD}dateTime"): 0,
+    NamedNode(f"{XSD}dateTimeStamp"): 0,
+    NamedNode(f"{XSD}date"): 86_400 * NS_PER_SECOND,
+}
+
+
+class RetentionPolicy:
+    """One section `[retention.NAME]`, with the queue of the times that it watches. Only the core changes it.
+
+    Raises:
+        InvalidSetting: An IRI or the duration is invalid.
+    """
+
+    def __init__(self, name: str, config: RetentionConfig, prologue: Prologue, store: EmbeddedStore) -> None:
+        self.name, path = name, f"retention.{name}"
+        self._store = store
+        self._time_property = _parse_iri(f"{path}.time_property", config.time_property, prologue)
+        self._graphs = {
+            DefaultGraph() if graph == "default" else _parse_iri(f"{path}.graphs", graph, prologue)
+            for graph in config.graphs
+        }
+        self._max_age_ns = parse_duration_ns(config.max_age) or 0
+        if self._max_age_ns <= 0:
+            raise InvalidSetting(
+                f"{path}.max_age",
+                f"{config.max_age!r:.80} is not a positive duration in days, hours, minutes and seconds; "
+                'write it like "P30D", "PT12H" or "PT5M", and a year as "P365D"',
+            )
+        self._retry = RetrySchedule(f"the retention policy {name}")
+        self._queue = ExpiryQueue()
+        self._is_loaded = False
+        # Subjects whose old times have left the queue, because they also have a recent time.
+        self._spared_subjects: set[_SubjectInGraph] = set()
+        self._batch_size = _MIN_BATCH_SIZE
+        self._expired_count = self._deleted_quad_count = self._invalid_time_count = 0
+        self._earliest_expiry_s: int | None = None
+        store.dataset.add_change_listener(self._record_write)
+
+    @property
+    def next_work_at_ns(self) -> int | None:
+        """The time at which `expire_batch` has something to do, or None if there are no times."""
+        due_at_s = self._earliest_expiry_s if self._is_loaded else 0
+        return None if due_at_s is None else max(due_at_s * NS_PER_SECOND, self._retry.retry_at_ns)
+
+    def reset(self) -> None:
+        """Forget all times until the next `expire_batch`, which reads them again."""
+        self._queue, self._is_loaded, self._earliest_expiry_s = ExpiryQueue(), False, None
+        self._invalid_time_count = 0
+        self._spared_subjects.clear()
+
+    def expire_batch(self, now_ns: int, delete: Callable[[set[Quad]], None]) -> None:
+        """Call `delete` with the quads of some expired subjects. The caller holds the store lock.
+
+        Raises:
+            BrokerError: The store failed. The subjects remain in the queue.
+        """
+        if not self._is_loaded:
+            self._load_times()
+        started_at, now_s = time.perf_counter(), now_ns // NS_PER_SECOND
+        times = self._queue.pop_due(now_s, self._batch_size)
+        try:
+            candidates = {(quad.subject, quad.graph_name) for quad in times}
+            spared = {subject for subject in candidates if self._has_recent_time(subject, now_s)}
+            self._spared_subjects |= spared
+            if quads := self._collect_quads(candidates - spared):
+                delete(quads)
+        except BaseException:
+            for quad in times:
+                self._enqueue(quad)
+            raise
+        self._retry.reset()
+        self._earliest_expiry_s = self._queue.find_earliest_second()
+        self._expired_count += len(candidates) - len(spared)
+        self._deleted_quad_count += len(quads)
+        if times:
+            fitting_size = int(len(times) * _TARGET_BATCH_DURATION_S / (time.perf_counter() - started_at))
+            self._batch_size = max(_MIN_BATCH_SIZE, min(fitting_size, 2 * self._batch_size, _MAX_BATCH_SIZE))
+
+    def record_failure(self, error: BrokerError, now_ns: int) -> None:
+        """Postpone the next batch, because the last one has failed."""
+        self._retry.record_failure(error, now_ns)
+
+    def health(self, now_ns: int) -> dict[str, Any]:
+        """Return the policy's counters and its current problem. Any thread may call this."""
+        earliest_s = self._earliest_expiry_s
+        return {
+            "watched": len(self._queue),
+            "expired": self._expired_count,
+            "quads": self._deleted_quad_count,
+            "invalid": self._invalid_time_count,
+            "lag_s": 0 if earliest_s is None else max(0, now_ns // NS_PER_SECOND - earliest_s),
+            "failures": self._retry.failure_count,
+            "trouble": self._retry.error,
+        }
+
+    # --- the queue of times -------------------------------------------------------------------------------------
+
+    def _load_times(self) -> None:
+        self.reset()
+        for number, quad in enumerate(self._store.match_quads(None, self._time_property, None, None), 1):
+            if self._covers_graph(quad.graph_name) and not self._enqueue(quad):
+                self._invalid_time_count += 1
+            if not number % _QUADS_PER_PAUSE and self._store.query_evaluator is not None:
+                self._store.query_evaluator.release_store_lock_briefly()
+        self._is_loaded = True
+
+    def _covers_graph(self, graph: GraphName) -> bool:
+        return graph in self._graphs if self._graphs else graph != INFERRED_GRAPH
+
+    def _enqueue(self, quad: Quad) -> bool:
+        """Queue a quad of the time property, and return whether its object is a valid time."""
+        second = _find_expiry_second(quad.object, self._max_age_ns)
+        if second is not None:
+            self._queue.add(second, quad)
+        return second is not None
+
+    def _record_write(self, delta: QuadDelta) -> None:
+        if not self._is_loaded:
+            return
+        for quad in delta.inserted:
+            if quad.predicate == self._time_property and self._covers_graph(quad.graph_name):
+                self._invalid_time_count += not self._enqueue(quad)
+        for quad in delta.deleted:
+            if quad.predicate == self._time_property and self._covers_graph(quad.graph_name):
+                self._record_deleted_time(quad)
+        self._earliest_expiry_s = self._queue.find_earliest_second()
+
+    def _record_deleted_time(self, quad: Quad) -> None:
+        second = _find_expiry_second(quad.object, self._max_age_ns)
+        if second is None:
+            self._invalid_time_count -= 1
+            return
+        self._queue.discard(second, quad)
+        if (subject := (quad.subject, quad.graph_name)) in self._spared_subjects:
+            self._spared_subjects.remove(subject)
+            for remaining in self._find_times(subject):
+                self._enqueue(remaining)
+
+    def _find_times(self, subject: _SubjectInGraph) -> list[Quad]:
+        return list(self._store.match_quads(subject[0], self._time_property, None, subject[1]))
+
+    def _has_recent_time(self, subject: _SubjectInGraph, now_s: int) -> bool:
+        return any(
+            (_find_expiry_second(quad.object, self._max_age_ns) or 0) > now_s
+            for quad in self._find_times(subject)
+        )
+
+    # --- what is deleted with a subject -------------------------------------------------------------------------
+
+    def _collect_quads(self, subjects: set[_SubjectInGraph]) -> set[Quad]:
+        """Return the asserted quads of the subjects, and of the blank nodes that can be reached only through them."""
+        store = self._store.view_asserted_quads()
+        quads_by_node: dict[_SubjectInGraph, list[Quad]] = {}
+        unvisited = list(subjects)
+        while unvisited:
+            node = unvisited.pop()
+            # A blank node with a time of its own expires by itself.
+            if node not in quads_by_node and (node in subjects or not self._find_times(node)):
+                quads = [
+                    quad for quad in store.quads_for_pattern(node[0], None, None, node[1]) if quad in store
+                ]
+                quads_by_node[node] = quads
+                unvisited += _find_blank_objects(quads)
+        shared = [
+            node
+            for node in quads_by_node.keys() - subjects
+            if any(
+                (quad.subject, quad.graph_name) not in quads_by_node and quad in store
+                for quad in store.quads_for_pattern(None, None, node[0], None)
+            )
+        ]
+        while shared:
+            if (node := shared.pop()) not in subjects:
+                shared += _find_blank_objects(quads_by_node.pop(node, []))
+        return {quad for quads in quads_by_node.values() for quad in quads}
+
+
+def _find_blank_objects(quads: list[Quad]) -> Iterator[_SubjectInGraph]:
+    return ((quad.object, quad.graph_name) for quad in quads if isinstance(quad.object, BlankNode))
+
+
+def _find_expiry_second(term: Term, max_age_ns: int) -> int | None:
+    """Return the first whole second at which a time is older than `max_age_ns`, or None if the term is no time.
+
+    A time without a zone must be that old in every zone.
+    """
+    period_ns = _PERIOD_NS_BY_DATATYPE.get(term.datatype) if isinstance(term, Literal) else None
+    if period_ns is None:
+        return None
+    expiry_ns = max(now_comparison_deadlines(term, (period_ns + max_age_ns,)), default=None)
+    return None if expiry_ns is None else -(-expiry_ns // NS_PER_SECOND)
+
+
+def _parse_iri(setting: str, text: str, prologue: Prologue) -> NamedNode:
+    """Read an IRI in full, or with a prefix from `sparql.prefixes`."""
+    prefix, colon, rest = text.partition(":")
+    if colon and not rest.startswith("//"):
+        if (expanded := prologue.expand_prefixed_name(text)) is not None:
+            text = expanded[1:-1]
+        elif prefix not in {"urn", "tag"} and ":" not in rest:
+            example = (
+                f' as {prefix} = "{WELL_KNOWN_PREFIXES[prefix]}"' if prefix in WELL_KNOWN_PREFIXES else ""
+            )
+            raise InvalidSetting(
+                setting, f"write {text!r:.200} in full, or declare its prefix in [sparql.prefixes]{example}"
+            )
+    try:
+        return parse_absolute_iri(text)
+    except MalformedRequest as error:
+        raise InvalidSetting(setting, f"{error}; write it in full, without angle brackets") from error

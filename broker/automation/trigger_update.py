@@ -1,0 +1,248 @@
+"""The update of a trigger, split into a query to subscribe to, and the quads that each of its solutions changes.
+
+A subscription needs results that stay the same while nothing happens. BINDs of values such as `UUID()` and `NOW()`
+are therefore *deferred*: they are cut from the end of the WHERE clause, and evaluated only when the trigger runs.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import takewhile
+from typing import Any
+
+import pyoxigraph
+from pyoxigraph import DefaultGraph, NamedNode, Quad
+
+from triplewire.broker.config import Config, TriggerConfig
+from triplewire.broker.errors import InvalidSetting, ProfileError, RequestError, SparqlSyntaxError
+from triplewire.broker.model import Query, Update
+from triplewire.broker.sparql import placeholders, tree
+from triplewire.broker.sparql.diagnosis import syntax_error
+from triplewire.broker.sparql.parser import (
+    ParsedSparql,
+    SparqlTextRewriter,
+    parse_update,
+    unused_variable_names,
+)
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
+from triplewire.broker.sparql.validation import check_syntax
+from triplewire.broker.update.canonical import check_term_lengths
+from triplewire.broker.update.operations import ModifyOperation, parse_operations
+from triplewire.broker.update.plan import Solution, evaluate_select_query
+from triplewire.broker.update.templates import QuadTemplate, reject_quads_with_placeholders
+from triplewire.broker.update.validation import validate_update
+
+_GET_VALUE_FUNCTION = NamedNode(f"{placeholders.IRI_NAMESPACE}solution-value")
+_DEFERRED_FUNCTIONS = tree.VOLATILE_FUNCTIONS | {"NOW"}
+
+
+def load_trigger_update(name: str, trigger: TriggerConfig, config: Config) -> TriggerUpdate:
+    """Read a trigger's update from its settings or its JSAP file. Raise `InvalidSetting` if it cannot be a trigger."""
+    try:
+        if not trigger.jsap:
+            return TriggerUpdate(Update(trigger.update), config)
+        from triplewire.jsap.profile import Profile  # noqa: PLC0415 - most triggers do not come from a JSAP file
+
+        return TriggerUpdate(Profile.load(trigger.jsap).update(trigger.id, trigger.bindings), config)
+    except ProfileError as error:
+        raise InvalidSetting(f"triggers.{name}.jsap", str(error)) from error
+    except (RequestError, SyntaxError) as error:
+        reason, line = str(error), 1
+        if isinstance(error, SparqlSyntaxError):
+            reason, line = error.reason or reason, error.line or 1
+        if trigger.jsap:
+            raise InvalidSetting(
+                f"triggers.{name}.id", f"{trigger.id} in {trigger.jsap}: {reason}"
+            ) from error
+        raise InvalidSetting(f"triggers.{name}.update", reason, line) from error
+
+
+class TriggerUpdate:
+    """One DELETE/INSERT operation that can be applied for chosen solutions of its WHERE clause.
+
+    Attributes:
+        query: The query whose rows are those solutions.
+        creates_new_values: Whether two runs for the same solution insert different quads.
+
+    Raises:
+        RequestError: The update is invalid, or cannot be a trigger.
+    """
+
+    def __init__(self, update: Update, config: Config) -> None:
+        text, self._base_iri = update.sparql, config.sparql.base_iri
+        prologue = Prologue.get_cached(self._base_iri, config.sparql.prefixes)
+        validate_update(text, update, config.limits)
+        check_syntax(text, prologue, update=True)
+        parsed = parse_update(text, prologue)
+        match parsed.syntax_tree, parse_operations(text, config.sparql.prefixes, self._base_iri):
+            case [tree.ModifyUpdate(where=where)], [ModifyOperation() as operation]:
+                self._operation = operation
+            case _:
+                raise syntax_error(
+                    text,
+                    0,
+                    "write one DELETE or INSERT with a WHERE clause, and another trigger for each further one",
+                )
+        for name in sorted(set(operation.template_variables) - tree.variables_in_scope(where)):
+            raise syntax_error(text, where.start_offset, f"?{name} has no value; bind it in the WHERE clause")
+        deferred = _find_deferred_binds(where)
+        _check_where_clause(parsed, where, deferred)
+        rewriter = SparqlTextRewriter(parsed)
+        self._deferred_text = " ".join(_cut_bind(parsed, rewriter, bind) for bind in deferred)
+        self._deferred_outputs = [bind.variable for bind in deferred]
+        inputs = {name for bind in deferred for name in bind.expression.variables}
+        self._deferred_inputs = sorted(inputs.difference(self._deferred_outputs))
+        self._row_variable = next(unused_variable_names("row", parsed.variable_names()))
+        self._leading_variables = _find_leading_variables(where)
+        self._pattern = rewriter.text_between(where.start_offset + 1, where.end_offset - 1)
+        default_graphs = update.using_graphs or tuple(graph.value for graph in operation.using_graphs)
+        named_graphs = update.using_named_graphs or tuple(
+            graph.value for graph in operation.using_named_graphs
+        )
+        if operation.with_graph is not None and not (default_graphs or named_graphs):
+            # Unlike a dataset clause, WITH leaves the named graphs visible.
+            if any(isinstance(node, tree.NamedGraphPattern) for node in tree.walk(where)):
+                self._pattern = f"GRAPH {operation.with_graph} {{ {self._pattern} }}"
+            else:
+                default_graphs = (operation.with_graph.value,)
+        self.query = Query(self._format_select("*"), default_graphs, named_graphs)
+        self.creates_new_values = bool(deferred) or any(
+            template.blank_node_variables for template in operation.templates
+        )
+
+    def _format_select(self, columns: str, values_block: str = "") -> str:
+        return f"{self._operation.base_declaration} SELECT {columns} WHERE {{ {values_block}{self._pattern} }}".lstrip()
+
+    def narrow_query(self, solutions: Sequence[Solution], variables: Sequence[str]) -> Query:
+        """Return a cheaper version of `query` with these columns, whose results include those `solutions` that hold."""
+        columns = " ".join(f"?{name}" for name in variables) or "*"
+        names = [
+            name
+            for name in self._leading_variables
+            if all(isinstance(solution.get(name), NamedNode) for solution in solutions)
+        ]
+        if not names:
+            return replace(self.query, sparql=self._format_select(columns))
+        header = " ".join(f"?{name}" for name in names)
+        rows = {f"({' '.join(str(solution[name]) for name in names)})" for solution in solutions}
+        return replace(
+            self.query, sparql=self._format_select(columns, f"VALUES ({header}) {{ {' '.join(rows)} }} ")
+        )
+
+    def build_quads(self, solutions: Sequence[Solution]) -> tuple[list[Quad], list[Quad]]:
+        """Return the quads to delete and to insert for these solutions. Raise `RequestError` for an illegal term."""
+        operation = self._operation
+        graph = operation.with_graph or DefaultGraph()
+        complete_solutions = self._evaluate_deferred_binds(solutions) if self._deferred_text else solutions
+        for solution in complete_solutions:
+            check_term_lengths(solution.values())
+
+        def fill(template: QuadTemplate | None) -> list[Quad]:
+            if template is None:
+                return []
+            return [
+                quad for values in complete_solutions for quad in template.instantiate_quads(values, graph)
+            ]
+
+        inserted = reject_quads_with_placeholders(fill(operation.insert_template))
+        return fill(operation.delete_template), list(inserted)
+
+    def _evaluate_deferred_binds(self, solutions: Sequence[Solution]) -> list[Solution]:
+        """Extend each solution. Its values reach Oxigraph through a function, since text cannot name blank nodes."""
+        row, outputs = f"?{self._row_variable}", self._deferred_outputs
+        numbers = " ".join(map(str, range(len(solutions))))
+        inputs = " ".join(
+            f'BIND({_GET_VALUE_FUNCTION}({row}, "{name}") AS ?{name})' for name in self._deferred_inputs
+        )
+        binds = translate_pattern_for_oxigraph(f"{{ {self._deferred_text} }}").strip().removeprefix("{")
+        columns = " ".join(f"?{name}" for name in outputs)
+        options: Mapping[str, Any] = {
+            "base_iri": self._base_iri,
+            "custom_functions": {
+                _GET_VALUE_FUNCTION: lambda number, name: solutions[int(number.value)].get(name.value)
+            },
+        }
+        rows: Any = evaluate_select_query(
+            pyoxigraph.Store(),
+            f"{self._operation.base_declaration} SELECT {row} {columns} {{ VALUES {row} {{ {numbers} }} {inputs} {binds}",
+            options,
+        )
+        return [
+            {**solutions[int(number.value)], **dict(zip(outputs, values, strict=True))}
+            for number, *values in rows
+        ]
+
+
+def _find_deferred_binds(where: tree.GroupGraphPattern) -> list[tree.Bind]:
+    """Return the BINDs after the last pattern whose values differ from one evaluation to the next."""
+    tail = list(
+        takewhile(lambda element: isinstance(element, tree.Bind | tree.Filter), reversed(where.elements))
+    )
+    deferred: list[tree.Bind] = []
+    for element in reversed(tail):
+        if (
+            isinstance(element, tree.Bind)
+            and not element.expression.exists_patterns
+            and (
+                element.expression.called_function_names & _DEFERRED_FUNCTIONS
+                or element.expression.variables & {bind.variable for bind in deferred}
+            )
+        ):
+            deferred.append(element)
+    return deferred
+
+
+def _check_where_clause(
+    parsed: ParsedSparql[object], where: tree.GroupGraphPattern, deferred: list[tree.Bind]
+) -> None:
+    """Raise `SparqlSyntaxError` if the solutions without the `deferred` BINDs can change for no visible reason."""
+    subscribed = tree.GroupGraphPattern([element for element in where.elements if element not in deferred])
+    for node in tree.walk(subscribed):
+        if isinstance(node, tree.Service):
+            reason = "a trigger cannot see changes behind SERVICE; copy that data into the broker"
+            raise syntax_error(parsed.text, node.group_pattern.start_offset, reason)
+        if isinstance(node, tree.FunctionCall) and node.name in tree.VOLATILE_FUNCTIONS:
+            reason = f"move {node.name}() into a BIND without EXISTS at the end of the WHERE clause"
+            raise syntax_error(parsed.text, node.start_offset, reason)
+        for expression in _list_assigned_expressions(node):
+            if "NOW" in expression.called_function_names:
+                reason = (
+                    "move NOW() into a FILTER, or into a BIND without EXISTS at the end of the WHERE clause"
+                )
+                raise syntax_error(parsed.text, expression.start_offset, reason)
+        if isinstance(node, tree.Filter | tree.Bind):
+            start, end = node.expression.start_offset, node.expression.end_offset
+            for name in {bind.variable for bind in deferred}.intersection(parsed.variable_names(start, end)):
+                reason = (
+                    f"?{name} gets its value only when the trigger runs; write its expression here instead"
+                )
+                raise syntax_error(parsed.text, start, reason)
+
+
+def _list_assigned_expressions(node: tree.TreeNode) -> list[tree.Expression]:
+    if isinstance(node, tree.Select):
+        return [column.expression for column in node.columns_and_named_group_keys if column.expression]
+    return [node.expression] if isinstance(node, tree.Bind) else []
+
+
+def _cut_bind(parsed: ParsedSparql[object], rewriter: SparqlTextRewriter, bind: tree.Bind) -> str:
+    """Remove the tokens `BIND ( expression AS ?variable )` and the optional dot after them, and return their text."""
+    offsets = parsed.token_start_offsets
+    start = offsets[bisect_left(offsets, bind.expression.start_offset) - 2]
+    end = offsets[bisect_left(offsets, bind.expression.end_offset) + 3]
+    text = rewriter.text_between(start, end)
+    rewriter.replace(start, end + 1 if parsed.text[end] == "." else end, "")
+    return text
+
+
+def _find_leading_variables(group: tree.GroupGraphPattern) -> list[str]:
+    """Return the variables of the first triple patterns. Only these can be restricted without changing the meaning."""
+    match group.elements:
+        case [tree.TriplesBlock() as block, *_]:
+            return sorted(tree.variables_in_scope(block))
+        case [tree.NamedGraphPattern(_, inner), *_]:
+            return _find_leading_variables(inner)
+    return []

@@ -1,0 +1,43 @@
+"""The settings of inference, triggers and retention. Their rules, updates and durations are checked where they are read."""
+
+from dataclasses import dataclass, field
+
+from .schema import PositiveInt
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InferenceConfig:
+    """Settings of inference. Without `rules`, nothing is inferred."""
+
+    rules: tuple[str, ...] = ()
+    max_triples: PositiveInt = 250_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TriggerConfig:
+    """Settings of a trigger: an update that the broker applies whenever its WHERE clause has new solutions."""
+
+    update: str = ""
+    jsap: str = ""
+    id: str = ""
+    bindings: dict[str, str] = field(default_factory=dict)
+    max_depth: PositiveInt = 100
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether the section is meant to name an update."""
+        return bool(self.update or self.jsap or self.id or self.bindings)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RetentionConfig:
+    """Settings of a retention policy, which deletes the subjects whose `time_property` is older than `max_age`."""
+
+    time_property: str = ""
+    max_age: str = ""
+    graphs: tuple[str, ...] = ()
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether any of the section's settings is given."""
+        return bool(self.time_property or self.max_age or self.graphs)

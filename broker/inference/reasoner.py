@@ -1,0 +1,193 @@
+"""The reasoner, which extends the delta of each update by its consequences before the delta is written.
+
+Inferred triples are stored in the default graph, so queries, subscriptions, the journal and followers need to know nothing
+about rules. The graph `urn:triplewire:inferred` repeats those that are not also asserted.
+
+The planners see the store through `AssertedQuads`, so their delta is the change of the *asserted* quads. The reasoner turns
+that into the change of the store.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import chain
+from typing import Any, cast
+
+import pyoxigraph
+from pyoxigraph import Quad
+
+from triplewire.broker.config import Config
+from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.errors import DeadlineExceeded, Forbidden, RequestTooLarge
+from triplewire.broker.model import INFERRED_GRAPH, QuadDelta
+from triplewire.broker.update.general_planner import WhereClauseEvaluator
+from triplewire.broker.update.quad_sets import amend_quad_set
+from triplewire.broker.update.staged import PendingQuadChanges
+
+from .closure import ClosureComputation, DeltaCorrection
+from .graphs import DEFAULT_GRAPH, to_fact
+from .joins import RuleIndex
+from .rules import Rule
+from .runner import Computation, ComputationRunner
+
+_QUADS_PER_PAUSE = 1024
+_ONLY_INFERRED_GRAPH = frozenset({INFERRED_GRAPH})
+
+
+class AssertedQuads:
+    """A proxy of a store for which `in` is true only of asserted quads. Patterns and queries still match all quads."""
+
+    def __init__(self, store: pyoxigraph.Store, index: RuleIndex) -> None:
+        self._store = store
+        self._index = index
+        self.quads_for_pattern = store.quads_for_pattern  # nearly every update needs it
+
+    def __contains__(self, quad: Quad) -> bool:
+        if quad not in self._store:
+            return False
+        graph, index = quad.graph_name, self._index
+        if graph != DEFAULT_GRAPH:
+            return graph != INFERRED_GRAPH
+        return not (
+            index.find_joins(quad.predicate).backward and index.stored_graph.is_inferred(to_fact(quad))
+        )
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._store, name)
+
+
+class RuleReasoner:
+    """The `Reasoner` for a list of rules. Only the core uses it, with the store lock held."""
+
+    def __init__(
+        self, rules: Sequence[Rule], dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None
+    ) -> None:
+        self._dataset = dataset
+        self._rule_count = len(rules)
+        self._max_triples = config.inference.max_triples
+        self._timeout_s = config.limits.update_s
+        self._index = RuleIndex(rules, lambda: dataset.store)
+        self._runner = ComputationRunner(dataset, evaluator)
+        self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
+        self._triple_count = self._refused_count = 0
+        self._busy_s = 0.0
+        self._unwritten_growth = (
+            0  # by how much the last computed delta changes the count, once it is written
+        )
+        if config.inference.rules:
+            dataset.add_change_listener(self._record_write)
+
+    def view_asserted_quads(self) -> pyoxigraph.Store:
+        """Return the store as the planners must see it."""
+        return cast("pyoxigraph.Store", AssertedQuads(self._dataset.store, self._index))
+
+    def add_consequences(self, delta: QuadDelta, *, is_dataset_import: bool = False) -> QuadDelta:
+        """Turn a change of the asserted quads into the change of the store.
+
+        Raises:
+            Forbidden: The change inserts into the graph of inferred triples, and is no import of a whole dataset.
+            BrokerError, CannotRunInline: As `ComputationRunner.run` does.
+        """
+        self._unwritten_growth = 0
+        if not self._concerns_rules(delta, is_dataset_import=is_dataset_import):
+            return delta
+        if DEFAULT_GRAPH in delta.emptied_graphs and not delta.inserted:
+            return self._delete_all_inferred(delta)
+        correction = self._run(
+            lambda check: ClosureComputation(self._index, self._max_triples, check).apply_change(delta),
+            self._timeout_s,
+        )
+        return self._apply_correction(delta, correction)
+
+    def recompute(self) -> QuadDelta:
+        """Return the delta that makes the inferred triples agree with the rules, whichever rules have produced them.
+
+        Raises:
+            BrokerError: As `ComputationRunner.run` does. There is no time limit.
+        """
+        correction = self._run(
+            lambda check: ClosureComputation(self._index, self._max_triples, check).recompute(), math.inf
+        )
+        store = self._dataset.store
+        self._triple_count = sum(1 for _ in store.quads_for_pattern(None, None, None, INFERRED_GRAPH))
+        delta = self._apply_correction(QuadDelta(frozenset(), frozenset()), correction)
+        if not self._rule_count and store.contains_named_graph(INFERRED_GRAPH):
+            return replace(delta, dropped_graphs=_ONLY_INFERRED_GRAPH)
+        return delta
+
+    def health(self) -> dict[str, Any]:
+        """Return the `inference` section of the health report."""
+        return {
+            "rules": self._rule_count,
+            "triples": self._triple_count,
+            "busy_s": round(self._busy_s, 3),
+            "background": self._runner.fork_count,
+            "refused": self._refused_count,
+        }
+
+    def _concerns_rules(self, delta: QuadDelta, *, is_dataset_import: bool) -> bool:
+        """Return whether a rule can use or produce a changed quad, or the graph of inferred triples is changed."""
+        is_concerned, inserted_count = False, len(delta.inserted)
+        for number, quad in enumerate(chain(delta.inserted, delta.deleted), 1):
+            graph = quad.graph_name
+            if graph == DEFAULT_GRAPH:
+                is_concerned = is_concerned or any(self._index.find_joins(quad.predicate))
+            elif graph == INFERRED_GRAPH:
+                if number <= inserted_count and not is_dataset_import:
+                    raise Forbidden(
+                        f"only the broker writes the graph {INFERRED_GRAPH}; insert into the default graph"
+                    )
+                is_concerned = True
+            if not number % _QUADS_PER_PAUSE and self._pause is not None:
+                self._pause()
+        return is_concerned
+
+    def _run(self, compute: Computation, timeout_s: float) -> DeltaCorrection:
+        started_at = time.perf_counter()
+        try:
+            return self._runner.run(compute, timeout_s)
+        except (RequestTooLarge, DeadlineExceeded):
+            self._refused_count += 1
+            raise
+        finally:
+            self._busy_s += time.perf_counter() - started_at
+
+    def _delete_all_inferred(self, delta: QuadDelta) -> QuadDelta:
+        """Complete a delta that empties the default graph. Nothing follows from an empty graph."""
+        if INFERRED_GRAPH not in delta.emptied_graphs:
+            staged = PendingQuadChanges(self._dataset.store, pause=self._pause)
+            staged.clear_graph(INFERRED_GRAPH)
+            delta = replace(
+                delta,
+                deleted=amend_quad_set(delta.deleted, frozenset(), staged.build_delta().deleted),
+                emptied_graphs=delta.emptied_graphs | _ONLY_INFERRED_GRAPH,
+            )
+        self._unwritten_growth = -self._triple_count
+        return delta
+
+    def _apply_correction(self, delta: QuadDelta, correction: DeltaCorrection) -> QuadDelta:
+        added_count, removed_count = (
+            sum(quad.graph_name == INFERRED_GRAPH for quad in quads)
+            for quads in (correction.also_inserted, correction.also_deleted)
+        )
+        new_graphs = delta.implicitly_created_graphs - _ONLY_INFERRED_GRAPH
+        if added_count and not self._dataset.store.contains_named_graph(INFERRED_GRAPH):
+            new_graphs |= _ONLY_INFERRED_GRAPH
+        result = QuadDelta(
+            amend_quad_set(delta.inserted, correction.not_inserted, correction.also_inserted),
+            amend_quad_set(delta.deleted, correction.not_deleted, correction.also_deleted),
+            delta.created_graphs - _ONLY_INFERRED_GRAPH,
+            delta.dropped_graphs - _ONLY_INFERRED_GRAPH,
+            delta.emptied_graphs - _ONLY_INFERRED_GRAPH,
+            new_graphs,
+        )
+        self._unwritten_growth = added_count - removed_count
+        return result
+
+    def _record_write(self, delta: QuadDelta) -> None:
+        self._index.invalidate(delta)
+        self._triple_count += self._unwritten_growth
+        self._unwritten_growth = 0

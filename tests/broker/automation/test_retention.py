@@ -1,0 +1,125 @@
+"""Retention on a core with a manual clock."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+from pyoxigraph import Store
+from support.automation import PREFIXES, AutomatedBroker
+from support.clocked import time_literal
+from support.examples import examples
+
+from triplewire.broker.errors import InvalidSetting
+
+OLD, NEW = time_literal(-100), time_literal(0)
+
+
+def retention(**settings):
+    return {"old": {"time_property": "http://example.org/at", "max_age": "PT10S", **settings}}
+
+
+@pytest.mark.parametrize("seed", range(examples(10)))
+def test_dataset_equals_a_naive_sweep_after_each_update(seed):
+    rng, expected, now_s = Random(seed), Store(), 0
+    with AutomatedBroker(retention=retention()) as broker:
+        broker.subscribe("SELECT * { GRAPH ?g { ?s :at ?t ; :value ?v } }")
+        for number in range(50):
+            graph, subject = f":{rng.choice('gh')}", f":{rng.choice('abc')}"
+            at = time_literal(now_s + rng.randint(-15, 15))
+            update = rng.choice(
+                [
+                    *[f"INSERT DATA {{ GRAPH {graph} {{ {subject} :at {at} ; :value {number} }} }}"] * 2,
+                    f"WITH {graph} DELETE {{ ?s :at ?t }} WHERE {{ ?s :at ?t FILTER(?t > {at}) }}",
+                ]
+            )
+            broker.update(update)
+            broker.advance(step_s := rng.randrange(4))
+            now_s += step_s
+            sweep = f"""DELETE {{ GRAPH ?g {{ ?s ?p ?o }} }} WHERE {{ GRAPH ?g {{ ?s :at [] ; ?p ?o }}
+                FILTER NOT EXISTS {{ GRAPH ?g {{ ?s :at ?t }} FILTER(?t >= {time_literal(now_s - 10)}) }} }}"""
+            expected.update(f"{update} ; {sweep}", prefixes=PREFIXES)
+            assert broker.quads == set(expected)
+            broker.check_subscriptions()
+
+
+@pytest.mark.parametrize(
+    ("data", "remaining"),
+    [
+        (f":o :at {OLD} ; :has [ :v 1 ; :has [ :v 2 ] ], :named . :named :v 3", ["3"]),
+        (f":o :at {OLD} ; :has _:a . _:a :v 1 ; :has [ :v 2 ; :has _:a ]", []),
+        (f":o :at {OLD} ; :v 0 ; :has _:a . :other :has _:a . _:a :v 1 ; :has [ :v 2 ]", ["1", "2"]),
+        (f":o :at {OLD} ; :has _:a . :p :at {OLD} ; :has _:a . _:a :v 1", []),
+        (f":o :at {OLD} ; :has _:a . _:a :v 1 GRAPH :g {{ :other :has _:a }}", ["1"]),
+        (f":sensor :made [ :at {OLD} ; :v 1 ; :next [ :at {NEW} ; :v 2 ] ]", ["2"]),
+        (f":of owl:inverseOf :has . :o :at {OLD} ; :has [ :v 1 ; :of :unit ]", []),
+        (f":seen rdfs:subPropertyOf :at . :o :seen {OLD} ; :v 1", []),
+        (
+            ':o :at "2027-01-14T17:00:00"^^xsd:dateTime ; :v 1 . :p :at "2027-01-14T19:00:00"^^xsd:dateTime ; :v 2',
+            ["2"],
+        ),
+        (':o :at "2027-01-14Z"^^xsd:date ; :v 1 . :p :at "2027-01-15Z"^^xsd:date ; :v 2', ["2"]),
+        (':o :at "2020-01-01T00:00:00Z"^^xsd:dateTimeStamp ; :v 1', []),
+    ],
+)
+def test_subject_is_deleted_with_the_blank_nodes_that_only_it_refers_to(data, remaining):
+    with AutomatedBroker(retention=retention(), inference={"rules": ["rdfs-plus"]}) as broker:
+        broker.update(f"INSERT DATA {{ {data} }}")
+        broker.advance()
+        assert broker.select("SELECT ?v { ?s :v ?v }") == remaining
+
+
+def test_values_that_are_not_times_are_counted_and_kept():
+    with AutomatedBroker(retention=retention()) as broker:
+        broker.update(
+            'INSERT DATA { :o :at 5, :x, "2020-01-01T00:00:00Z", "2020-02-31T00:00:00Z"^^xsd:dateTime }'
+        )
+        broker.advance(100)
+        assert len(broker.quads) == broker.core.health()["retention"]["invalid"] == 4
+
+
+def test_only_the_listed_graphs_expire():
+    with AutomatedBroker(retention=retention(graphs=["default", ":g"])) as broker:
+        broker.update(
+            f"INSERT DATA {{ :o :at {OLD} GRAPH :g {{ :o :at {OLD} }} GRAPH :h {{ :o :at {OLD} }} }}"
+        )
+        broker.advance()
+        assert [quad.graph_name.value for quad in broker.quads] == ["http://example.org/h"]
+
+
+def test_backlog_is_deleted_in_batches_and_after_failed_writes(tmp_path):
+    store = {"data": str(tmp_path)}
+    with AutomatedBroker(store=store) as broker:
+        broker.update(f"INSERT DATA {{ {f'[] :at {OLD} . ' * 1500} }}")
+    with AutomatedBroker(store=store, retention=retention()) as broker:
+        subscription = broker.subscribe("SELECT * { ?o :at ?t }")
+        with broker.failing_writes():
+            broker.advance()
+        assert "old" in broker.core.health_problems()["retention"]
+        assert broker.core.health()["retention"]["lag_s"] == 89
+        broker.advance(1)
+        assert not subscription.bag
+        assert max(len(notification.delta.removed) for notification in subscription.told) <= 500
+        health = broker.core.health()["retention"]
+        assert (health["expired"], health["watched"], health["lag_s"]) == (1500, 0, 0)
+        assert not broker.core.health_problems()["retention"]
+
+
+def test_replaced_times_are_no_longer_watched():
+    with AutomatedBroker(retention=retention()) as broker:
+        for second in range(20):
+            broker.update(f"DELETE WHERE {{ :o :at ?t }} ; INSERT DATA {{ :o :at {time_literal(second)} }}")
+        assert broker.core.health()["retention"]["watched"] == 1
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        *(("max_age", text) for text in ("30d", "P1M", "P1Y", "PT0S", "-P1D", "P", "")),
+        *(("time_property", text) for text in ("resultTime", "sosa:resultTime", "<http://example.org/at>")),
+        ("graphs", ["a graph"]),
+    ],
+)
+def test_invalid_setting_is_named(name, value):
+    with pytest.raises(InvalidSetting, match=rf"retention\.old.*{name}"):
+        AutomatedBroker(retention=retention(**{name: value}))

@@ -1,0 +1,202 @@
+"""Triggers on a core with a manual clock: when they run, and what happens if they fail or never settle."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+from support.automation import READER_PROCESSES, AutomatedBroker
+from support.clocked import SECOND, START, time_literal
+from support.examples import examples
+
+from triplewire.broker.model import ClockTick, OffloadedTaskDone
+
+OPEN = """INSERT { ?s :open ?alarm . ?alarm :of ?s }
+    WHERE { ?s :value ?v FILTER(?v > 5) FILTER NOT EXISTS { ?s :open ?any } BIND(UUID() AS ?alarm) }"""
+CLOSE = "DELETE { ?s :open ?alarm } WHERE { ?s :open ?alarm ; :value ?v FILTER(?v <= 5) }"
+TIMEOUT = """INSERT { [] :of ?s } WHERE {
+    ?s :since ?t FILTER(?t <= NOW() - "PT10S"^^xsd:duration) FILTER NOT EXISTS { ?a :of ?s } }"""
+COUNT_UP = "DELETE { ?s :n ?n } INSERT { ?s :n ?m } WHERE { ?s :n ?n BIND(?n + 1 AS ?m) }"
+ALARMS = "SELECT ?s { ?alarm :of ?s }"
+
+
+def triggers(**updates):
+    return {name: {"update": update} for name, update in updates.items()}
+
+
+def set_value(broker, sensor, value):
+    broker.update(f"DELETE WHERE {{ :{sensor} :value ?v }} ; INSERT DATA {{ :{sensor} :value {value} }}")
+
+
+def move_triggers_to_background(broker):
+    broker.finish_background_tasks()
+    with broker.store.store_lock:
+        for group in broker.subscriptions.find_affected_query_groups(None):
+            broker.background.move_group_to_background(group)
+    broker.execute(ClockTick())
+    broker.finish_background_tasks()
+
+
+@pytest.fixture(autouse=True)
+def _unlimited_time_for_triggers(monkeypatch):
+    monkeypatch.setattr("triplewire.broker.automation.core._MAX_TRIGGER_CPU_S", 1000)
+
+
+@pytest.mark.parametrize("seed", range(examples(5)))
+def test_each_crossing_raises_one_alarm_across_restarts(seed, tmp_path):
+    rng, values, expected = Random(seed), dict.fromkeys("abc", 0), []
+    for _ in range(4):
+        with AutomatedBroker(
+            triggers=triggers(open=OPEN, close=CLOSE), store={"data": str(tmp_path)}
+        ) as broker:
+            broker.subscribe(ALARMS)
+            for remaining in reversed(range(15)):
+                assert broker.select(ALARMS) == sorted(expected)
+                if not remaining:  # the journal ends between an update and its triggers, as after a crash
+                    broker.core.end_term()
+                sensor, value = rng.choice("abc"), rng.randrange(12)
+                expected += [sensor] * (values[sensor] <= 5 < value)
+                values[sensor] = value
+                set_value(broker, sensor, value)
+                broker.check_subscriptions()
+
+
+def test_trigger_runs_when_time_passes_also_while_the_broker_is_down(tmp_path):
+    settings = {"triggers": triggers(timeout=TIMEOUT), "store": {"data": str(tmp_path)}}
+    with AutomatedBroker(**settings) as broker:
+        broker.update(f"INSERT DATA {{ :a :since {time_literal(0)} . :b :since {time_literal(5)} }}")
+        broker.advance(9.9)
+        assert broker.select(ALARMS) == []
+        broker.advance(0.1)
+        assert broker.select(ALARMS) == ["a"]
+    with AutomatedBroker(START + 60 * SECOND, **settings) as broker:
+        assert broker.select(ALARMS) == ["a", "b"]
+
+
+def test_earlier_trigger_can_remove_the_solution_of_a_later_one():
+    take = "DELETE { ?job a :Job } INSERT { ?job :by :%s } WHERE { ?job a :Job }"
+    with AutomatedBroker(triggers=triggers(first=take % "first", second=take % "second")) as broker:
+        broker.update("INSERT DATA { [] a :Job }")
+        assert broker.select("SELECT ?who { ?job :by ?who }") == ["first"]
+
+
+def test_solution_that_remains_is_not_run_again_but_reported(caplog):
+    with AutomatedBroker(triggers=triggers(log="INSERT { [] :of ?s } WHERE { ?s :value ?v }")) as broker:
+        set_value(broker, "a", 1)
+        set_value(broker, "b", 1)
+        broker.advance(100)
+        assert broker.select(ALARMS) == ["a", "b"]
+        assert broker.core.health()["triggers"]["of"]["log"]["remaining"] == 2
+        assert [record.levelname for record in caplog.records] == ["WARNING"]
+
+
+@pytest.mark.parametrize("update", [COUNT_UP, "INSERT { [] :n 1 . [] :n 2 } WHERE { ?s :n ?n }"])
+def test_trigger_that_never_settles_is_stopped_while_others_continue(update):
+    with AutomatedBroker(
+        triggers={"loop": {"update": update, "max_depth": 20}} | triggers(open=OPEN)
+    ) as broker:
+        broker.update("INSERT DATA { :a :n 0 }")
+        set_value(broker, "a", 9)
+        assert broker.core.health()["triggers"]["of"]["loop"]["runs"] == 20
+        assert "triggers.loop.max_depth" in broker.core.health_problems()["triggers"]
+        assert broker.select(ALARMS) == ["a"]
+        assert broker.core.next_clock_tick_at_ns is None
+
+
+def test_trigger_that_only_observes_a_loop_of_two_others_is_not_stopped():
+    move = "DELETE { ?s a :%s } INSERT { ?s a :%s } WHERE { ?s a :%s }"
+    log = "INSERT { [] :of ?s } WHERE { ?s a :A }"
+    with AutomatedBroker(
+        triggers=triggers(log=log, there=move % tuple("ABA"), back=move % tuple("BAB"))
+    ) as broker:
+        broker.update("INSERT DATA { :a a :A }")
+        assert [state["stopped"] for state in broker.core.health()["triggers"]["of"].values()] == [
+            False,
+            True,
+            False,
+        ]
+
+
+def test_backlog_runs_in_batches_behind_new_solutions(monkeypatch):
+    monkeypatch.setattr("triplewire.broker.automation.core._MAX_TRIGGER_CPU_S", -1)
+    with AutomatedBroker(triggers={"open": {"update": OPEN, "max_depth": 2}}) as broker:
+        broker.update(f"INSERT DATA {{ {' '.join(f':s{number} :value 9 .' for number in range(400))} }}")
+        set_value(broker, "a", 9)
+        assert "a" in broker.select(ALARMS)
+        assert broker.core.health()["triggers"]["waiting"] == 300
+        assert broker.advance() == 3
+        assert len(broker.select(ALARMS)) == 401
+
+
+def test_failed_run_is_reported_and_retried():
+    with AutomatedBroker(triggers=triggers(timeout=TIMEOUT)) as broker:
+        broker.update(f"INSERT DATA {{ :a :since {time_literal(0)} }}")
+        with broker.failing_writes():
+            broker.advance(10)
+        assert "timeout" in broker.core.health_problems()["triggers"]
+        broker.advance(1)
+        assert broker.select(ALARMS) == ["a"]
+        assert not any(broker.core.health_problems().values())
+
+
+def test_solution_that_always_fails_does_not_block_the_others():
+    copy = "INSERT { GRAPH ?g { :a :b :c } } WHERE { :copy :to ?g }"
+    with AutomatedBroker(triggers=triggers(copy=copy), inference={"rules": ["rdfs-plus"]}) as broker:
+        broker.update("INSERT DATA { :copy :to :g, <urn:triplewire:inferred>, :h }")
+        broker.advance(1)
+        assert broker.select("SELECT ?g { GRAPH ?g { :a :b :c } }") == ["g", "h"]
+        assert broker.core.health_problems()["triggers"]
+        broker.update("DELETE DATA { :copy :to <urn:triplewire:inferred> }")
+        assert not broker.core.health_problems()["triggers"]
+
+
+def test_failed_subscription_is_renewed_without_repeating_solutions():
+    log = "INSERT { [] :of ?s } WHERE { { SELECT ?s { ?s :value ?v } LIMIT 9 } }"
+    with AutomatedBroker(triggers=triggers(log=log), limits={"answer_rows": 2}) as broker:
+        set_value(broker, "a", 1)
+        broker.update("INSERT DATA { :b :value 1 . :c :value 1 }")
+        assert "limits.answer_rows" in broker.core.health_problems()["triggers"]
+        broker.update("DELETE DATA { :c :value 1 }")
+        broker.advance(1)
+        assert broker.select(ALARMS) == ["a", "b"]
+
+
+def test_trigger_in_the_background_runs_only_for_solutions_that_hold():
+    with AutomatedBroker(triggers=triggers(open=OPEN), scheduler=READER_PROCESSES) as broker:
+        move_triggers_to_background(broker)
+        broker.update("INSERT DATA { :a :value 9 . :b :value 9 }")
+        set_value(broker, "a", 1)
+        assert broker.select(ALARMS) == []
+        broker.finish_background_tasks()
+        assert broker.select(ALARMS) == ["b"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(examples(3)))
+def test_triggers_in_the_background_leave_no_solution_unhandled(seed):
+    rng = Random(seed)
+    with AutomatedBroker(triggers=triggers(open=OPEN, close=CLOSE), scheduler=READER_PROCESSES) as broker:
+        move_triggers_to_background(broker)
+        for _ in range(25):
+            if broker.tasks and rng.random() < 0.5:
+                task = broker.tasks.pop(rng.randrange(len(broker.tasks)))
+                task.run()
+                broker.execute(OffloadedTaskDone(task))
+            elif rng.random() < 0.3:
+                broker.update("DELETE WHERE { ?s :open ?alarm }")
+            else:
+                set_value(broker, rng.choice("ab"), rng.choice([1, 9]))
+        while broker.advance(1) or broker.tasks:
+            broker.finish_background_tasks()
+        assert broker.select("SELECT ?s { ?s :open ?alarm }") == broker.select("SELECT ?s { ?s :value 9 }")
+        assert not broker.core.health()["triggers"]["failures"]
+
+
+def test_trigger_in_the_background_is_stopped_if_it_never_settles():
+    settings = {"loop": {"update": COUNT_UP, "max_depth": 3}}
+    with AutomatedBroker(triggers=settings, scheduler=READER_PROCESSES) as broker:
+        move_triggers_to_background(broker)
+        broker.update("INSERT DATA { :a :n 0 }")
+        broker.finish_background_tasks()
+        assert broker.select("SELECT ?n { :a :n ?n }") == ["3"]
+        assert broker.core.health()["triggers"]["stopped"] == 1

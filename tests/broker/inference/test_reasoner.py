@@ -1,0 +1,120 @@
+"""Inference as part of an update: notifications, the graph of inferred triples, limits and large changes."""
+
+from __future__ import annotations
+
+import pytest
+from support.automation import READER_PROCESSES, AutomatedBroker, compute_naive_closure
+
+from triplewire.broker.errors import ConfigError, DeadlineExceeded, Forbidden, RequestTooLarge
+from triplewire.broker.model import INFERRED_GRAPH, GraphStoreOperation, GraphStoreWrite, Update
+
+RULES = {"rules": ["rdfs-plus"]}
+SCHEMA = "INSERT DATA { :C rdfs:subClassOf :D . :D rdfs:subClassOf :E }"
+INFERRED_TYPES = f"SELECT ?c {{ GRAPH {INFERRED_GRAPH} {{ :a a ?c }} }}"
+
+
+def insert_instances(count):
+    return f"INSERT DATA {{ {'[] a :C . ' * count} }}"
+
+
+@pytest.fixture
+def broker():
+    with AutomatedBroker(inference=RULES) as running:
+        running.update(SCHEMA)
+        yield running
+
+
+def test_triple_and_its_consequences_are_one_notification(broker):
+    types = broker.subscribe("SELECT ?c { :a a ?c }")
+    broker.update("INSERT DATA { :a a :C }")
+    assert [len(notification.delta.added) for notification in types.told] == [3]
+    assert broker.select(INFERRED_TYPES) == ["D", "E"]
+
+
+def test_inferred_triple_stays_without_its_derivation_once_it_is_asserted(broker):
+    broker.update("INSERT DATA { :a a :C }")
+    broker.update("INSERT DATA { :a a :D }")
+    broker.update("DELETE DATA { :a a :C, :E }")
+    assert broker.select("SELECT ?c { :a a ?c }") == ["D", "E"]
+    assert broker.select(INFERRED_TYPES) == ["E"]
+
+
+@pytest.mark.parametrize("triple", [":a :b :c", ":C rdfs:subClassOf :E"])
+def test_inserting_into_the_graph_of_inferred_triples_is_forbidden(broker, triple):
+    before = broker.quads
+    with pytest.raises(Forbidden):
+        broker.update(f"INSERT DATA {{ :a a :C GRAPH {INFERRED_GRAPH} {{ {triple} }} }}")
+    assert broker.quads == before
+
+
+@pytest.mark.parametrize("update", ["CREATE GRAPH %s", "INSERT DATA { GRAPH %s { :a :b :c } }"])
+def test_graph_of_inferred_triples_is_reserved_without_inference_too(update):
+    with AutomatedBroker() as broker, pytest.raises(Forbidden):
+        broker.update(update % INFERRED_GRAPH)
+
+
+def test_import_of_an_exported_dataset_does_not_assert_its_inferred_triples(broker):
+    broker.update("INSERT DATA { :a a :C }")
+    exported = broker.quads
+    text = "".join(f"{quad} .\n" for quad in exported)
+    with AutomatedBroker(inference=RULES) as empty:
+        for target in (broker, empty):
+            target.execute(GraphStoreWrite(GraphStoreOperation.REPLACE, None, text, is_whole_dataset=True))
+            assert target.quads == exported
+
+
+@pytest.mark.parametrize(
+    ("engine", "fork_count"), [("memory", 2), pytest.param("disk", 0, marks=pytest.mark.slow)]
+)
+def test_large_changes_equal_the_naive_fixpoint(engine, fork_count, tmp_path, monkeypatch):
+    monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 100)
+    store = {"data": str(tmp_path), "engine": engine}
+    with AutomatedBroker(inference=RULES, scheduler=READER_PROCESSES, store=store) as broker:
+        broker.update(SCHEMA)
+        for update, count in (
+            (insert_instances(1500), 1502),
+            ("DELETE DATA { :C rdfs:subClassOf :D }", 1501),
+        ):
+            broker.update(update)
+            asserted = set(filter(broker.store.view_asserted_quads().__contains__, broker.quads))
+            assert len(asserted) == count
+            assert broker.quads == compute_naive_closure(asserted)
+        assert broker.store.health()["inference"]["background"] == fork_count
+
+
+def test_short_update_with_many_consequences_leaves_the_event_loop():
+    with AutomatedBroker(inference=RULES, scheduler=READER_PROCESSES) as broker:
+        broker.update(insert_instances(600))
+        assert broker.core.try_update_inline(Update("INSERT DATA { :X rdfs:subClassOf :Y }")) is not None
+        assert broker.core.try_update_inline(Update(SCHEMA)) is None
+        assert len(broker.quads) == 601
+
+
+@pytest.mark.parametrize(
+    ("settings", "error"),
+    [
+        ({"inference": RULES | {"max_triples": 10}}, RequestTooLarge),
+        ({"inference": RULES | {"max_triples": 5999}}, RequestTooLarge),  # reached in the fork
+        ({"inference": RULES, "limits": {"update_s": 0.0}}, DeadlineExceeded),
+    ],
+)
+def test_update_that_exceeds_a_limit_is_refused_whole_and_names_the_rule(settings, error):
+    with AutomatedBroker(scheduler=READER_PROCESSES, **settings) as broker:
+        for _ in range(30):
+            broker.update(insert_instances(100))
+        with pytest.raises(error, match=r"rdfs-plus, line \d+"):
+            broker.update(SCHEMA)
+        assert len(broker.quads) == 3000
+        assert broker.store.health()["inference"]["refused"] == 1
+
+
+def test_start_that_would_infer_too_much_fails_and_changes_nothing(tmp_path):
+    store = {"data": str(tmp_path)}
+    with AutomatedBroker(store=store) as broker:
+        broker.update(f"{SCHEMA} ; {insert_instances(10)}")
+    with pytest.raises(ConfigError, match=r"inference\.max_triples"):
+        AutomatedBroker(store=store, inference=RULES | {"max_triples": 20})
+    with AutomatedBroker(store=store, inference=RULES | {"max_triples": 21}) as broker:
+        assert broker.store.last_sequence_number == 2
+    with AutomatedBroker(store=store, inference=RULES | {"max_triples": 1}) as broker:
+        assert broker.store.last_sequence_number == 2

@@ -1,0 +1,152 @@
+"""A core with inference, triggers and retention and a manual clock, and a naive reasoner to compare it with."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from importlib.resources import files
+from unittest import mock
+
+from pyoxigraph import DefaultGraph, Quad, Store
+
+from triplewire.broker.automation.core import AutomatedCore
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.config.checks import check_config
+from triplewire.broker.engine.background import BackgroundQueryCoordinator
+from triplewire.broker.engine.subscriptions import SubscriptionRegistry
+from triplewire.broker.engine.timetable import QueryDeadlineSchedule
+from triplewire.broker.errors import StoreError
+from triplewire.broker.model import INFERRED_GRAPH, ClockTick, OffloadedTaskDone
+from triplewire.broker.namespaces import STANDARD_PREFIXES
+from triplewire.broker.server.app import open_store
+
+from .clocked import ANALYSE, SECOND, START, ManualClockCore
+from .stores import EX
+
+PREFIXES = {**STANDARD_PREFIXES, "": EX}
+RDFS_PLUS = files("triplewire.broker.inference").joinpath("rdfs-plus.rq").read_text(encoding="utf-8")
+READER_PROCESSES = {"reader_isolation": "process", "evaluation_s": 100.0}
+
+
+class AutomatedBroker(ManualClockCore):
+    """The store and the core for some sections of settings. Use it as a context manager."""
+
+    def __init__(self, now=START, **sections):
+        defaults = {"sparql": {"prefixes": PREFIXES}, "scheduler": {"reader_isolation": "thread"}}
+        config = build_section(Config, defaults | sections)
+        check_config(config)
+        self.now, self.held, self.tasks = now, {}, []
+        self.store = open_store(config)
+        self.subscriptions = SubscriptionRegistry(
+            config.limits, analyze=ANALYSE, timetable=QueryDeadlineSchedule(lambda: self.now)
+        )
+        self.background = self.store.query_evaluator and BackgroundQueryCoordinator(
+            self.store, self.subscriptions, 60, 2
+        )
+        self.core = AutomatedCore(self.store, self.subscriptions, self.background, config)
+        self.core.start_term()
+        self.execute(ClockTick())
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.store.close()
+
+    def execute(self, request):
+        self._hear(self.core.execute_request(request))
+
+    def _hear(self, outcome):
+        super()._hear(outcome)
+        if outcome.background_query_output is not None:
+            super()._hear(outcome.background_query_output)
+            self.tasks += outcome.background_query_output.tasks_to_start
+
+    def advance(self, seconds=0):
+        """Let time pass, do all work that is due, and return the number of ticks."""
+        return self.pass_to(self.now + round(seconds * SECOND))
+
+    def finish_background_tasks(self):
+        while self.tasks:
+            task = self.tasks.pop(0)
+            task.run()
+            self.execute(OffloadedTaskDone(task))
+
+    def select(self, query):
+        """Return the rows of a query as sorted strings, without the namespace of the examples."""
+        rows = self.store.dataset.store.query(query, prefixes=PREFIXES)
+        return sorted(" ".join(term.value.removeprefix(EX) for term in row) for row in rows)
+
+    @property
+    def quads(self):
+        return set(self.store.dataset.store)
+
+    @contextlib.contextmanager
+    def failing_writes(self):
+        with mock.patch.object(self.store.dataset, "write_delta", side_effect=StoreError("the disk is full")):
+            yield
+
+    def check_subscriptions(self):
+        with self.store.store_lock:
+            for subscription in self.held.values():
+                assert subscription.bag == self.fresh(subscription.query), subscription.query
+
+
+def compute_naive_closure(asserted, rules=RDFS_PLUS):
+    """Return the dataset that a broker must have, by running all rules in Oxigraph until nothing changes."""
+    asserted, store, size = set(asserted), Store(), None
+    store.extend(asserted)
+    update = " ; ".join(f"INSERT {rule}" for rule in re.findall(r"^CONSTRUCT (.*)", rules, re.MULTILINE))
+    while size != (size := len(store)):
+        store.update(update, prefixes=PREFIXES)
+    inferred = set(store.quads_for_pattern(None, None, None, DefaultGraph())) - asserted
+    return asserted | inferred | {Quad(*quad.triple, INFERRED_GRAPH) for quad in inferred}
+
+
+def random_triple(rng):
+    """Return a triple over so few terms that cycles and several derivations of one triple are common."""
+    (x, y), (c, d), (p, q) = (rng.choices(names, k=2) for names in ("abc", "CDE", "pqr"))
+    return rng.choice(
+        [
+            *[f":{x} :{p} :{y}"] * 5,
+            *[f":{x} a :{c}", f":{c} rdfs:subClassOf :{d}"] * 2,
+            f":{x} :{p} {rng.choice(['1', '01', '2'])}",
+            f":{c} owl:equivalentClass :{d}",
+            f":{p} {rng.choice(['rdfs:subPropertyOf', 'owl:equivalentProperty'])} :{q}",
+            f":{p} owl:inverseOf :{q}",
+            f":{p} a owl:{rng.choice(['Symmetric', 'Transitive'])}Property",
+            f":{p} rdfs:{rng.choice(['domain', 'range'])} :{c}",
+            rng.choice(
+                [
+                    f":{p} rdfs:subPropertyOf {rng.choice(['rdf:type', 'rdfs:subClassOf', 'rdfs:domain'])}",
+                    f":{c} rdfs:subClassOf owl:TransitiveProperty",
+                    f":{p} a :{c}",
+                    f":{p} :{q} :{c}",
+                ]
+            ),
+        ]
+    )
+
+
+def random_update(rng, asserted):
+    """Return an update whose effect on the asserted quads does not depend on the inferred ones."""
+    new, other = (" . ".join(random_triple(rng) for _ in range(rng.randint(1, 4))) for _ in range(2))
+    stored = sorted(str(quad.triple) for quad in asserted)
+    old = " . ".join(rng.sample(stored, min(len(stored), rng.randint(1, 3))))
+    subject, predicate, value = (f"<{EX}{rng.choice(names)}>" for names in ("abc", "pqr", "abc"))
+    rare = ["DROP ALL", "CLEAR DEFAULT", "DROP NAMED", "DELETE WHERE { GRAPH ?g { ?s ?p ?o } }"]
+    rare += [f"DROP ALL ; INSERT DATA {{ {old} }}", f"INSERT DATA {{ GRAPH :g {{ {new} }} }}"]
+    return rng.choice(
+        [
+            *[f"INSERT DATA {{ {new} }}"] * 4,
+            *[f"DELETE DATA {{ {old} }}"] * 2,
+            f"DELETE DATA {{ {new} }}",
+            f"DELETE DATA {{ {old} }} ; INSERT DATA {{ {new} }} ; DELETE DATA {{ {other} }}",
+            f"DELETE WHERE {{ ?s {predicate} ?o }}",
+            (
+                f"DELETE {{ {subject} {predicate} ?old }} INSERT {{ {subject} {predicate} {value} }} "
+                f"WHERE {{ OPTIONAL {{ {subject} {predicate} ?old }} }}"
+            ),
+            rng.choice(rare),
+        ]
+    )
