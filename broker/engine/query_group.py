@@ -39,6 +39,7 @@ class QueryGroup:
         subscriptions_by_instance: The subscriptions of each template instance, by spuid. Most instances have one subscription, which is
             stored directly: with a million instances, a dictionary for each would take half of the memory.
         counted_strategy: The strategy under which the registry counts the group. It follows the SPU's after each write.
+        indexed_analysis: The analysis whose patterns are in the registry's index.
     """
 
     sharing_key: Hashable
@@ -50,6 +51,7 @@ class QueryGroup:
         default_factory=dict
     )
     counted_strategy: EvaluationStrategy = EvaluationStrategy.FULL
+    indexed_analysis: QueryAnalysis | None = None
 
     # --- evaluation ---------------------------------------------------------------------------------------------
 

@@ -310,19 +310,36 @@ class SubscriptionRegistry:
         if is_new_group:
             self._query_groups_by_key[group.sharing_key] = group
             self._query_group_counts_by_labels[group.metric_labels] += 1
-            if group.query_analysis is not None:
-                # A clock must see all timestamps, and a join costs no more than the search for an anchor.
-                use_anchors = (
-                    self._store_reports_exact_deltas
-                    and group.query_clock is None
-                    and group.evaluation_strategy is not EvaluationStrategy.JOINED
-                )
-                self._query_index.add(group, group.query_analysis, use_anchors=use_anchors)
+            self._index_query_group(group, self._narrowest_analysis(group, subscription.query))
+        elif instance not in group.subscriptions_by_instance:
+            self._index_query_group(group, group.query_analysis)
         group.add_subscription(subscription, instance)
         if is_new_group and group.query_clock is not None:
             group.query_clock.schedule_next_deadline(force=True)
         self._subscription_counts_by_labels[group.metric_labels] += 1
         self._groups_by_subscription_id[subscription.spuid] = group, instance
+
+    def _narrowest_analysis(self, group: QueryGroup, only_query: Query) -> QueryAnalysis | None:
+        """Return the analysis by which to index a group of one query. Fewer writes affect a query than its template."""
+        if self._analyze_query is None or group.query_clock is not None or group.sharing_key == only_query:
+            return group.query_analysis
+        return self._analyze_query(only_query)
+
+    def _index_query_group(self, group: QueryGroup, analysis: QueryAnalysis | None) -> None:
+        """Let the writes that affect `analysis` find the group, or no writes if it is None."""
+        if analysis is group.indexed_analysis:
+            return
+        if group.indexed_analysis is not None:
+            self._query_index.remove(group, group.indexed_analysis)
+        group.indexed_analysis = analysis
+        if analysis is not None:
+            # A clock must see all timestamps, and a join costs no more than the search for an anchor.
+            use_anchors = (
+                self._store_reports_exact_deltas
+                and group.query_clock is None
+                and group.evaluation_strategy is not EvaluationStrategy.JOINED
+            )
+            self._query_index.add(group, analysis, use_anchors=use_anchors)
 
     # --- ending subscriptions -----------------------------------------------------------------------------------
 
@@ -375,8 +392,7 @@ class SubscriptionRegistry:
         self.query_deadline_schedule.unschedule(group)
         if self._background_groups_by_query.get(query) is group:
             del self._background_groups_by_query[query]
-        if group.query_analysis is not None:
-            self._query_index.remove(group, group.query_analysis)
+        self._index_query_group(group, None)
 
     def _remove_from_subscriber(self, spuid: str, subscriber: SubscriberId) -> None:
         spuids = self._subscription_ids_by_subscriber[subscriber]

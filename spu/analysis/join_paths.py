@@ -25,7 +25,7 @@ import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import heappop, heappush
-from itertools import count
+from itertools import chain, count, pairwise
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -38,6 +38,7 @@ from triplewire.broker.sparql.tree import (
     PredicatePath,
     PropertyPath,
     RepeatedPath,
+    SequencePath,
 )
 
 # Pairs of a predicate (None for any) and whether it is followed from object to subject.
@@ -47,6 +48,7 @@ DirectedPredicates = tuple[tuple[Constant | None, bool], ...]
 _SUBJECT_TO_OBJECT_COST, _OBJECT_TO_SUBJECT_COST, _REPEATED_PATH_COST = 1, 3, 3
 # A class is a poor anchor, because many subjects have it.
 _CLASS_ANCHOR_COST = 20
+_inner_node_numbers = count()
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,8 +77,7 @@ class JoinEdge(NamedTuple):
 
     def reverse(self) -> JoinEdge:
         """Return the same edge in the opposite direction."""
-        predicates = tuple((predicate, not backwards) for predicate, backwards in self.predicates)
-        return self._replace(source=self.target, target=self.source, predicates=predicates)
+        return self._replace(source=self.target, target=self.source, predicates=_reverse(self.predicates))
 
     @property
     def follows_rdf_type(self) -> bool:
@@ -114,34 +115,46 @@ class JoinPath(NamedTuple):
 def property_path_to_join_edges(
     source: object, path: PropertyPath, target: object, context: GraphContext
 ) -> list[JoinEdge]:
-    """Return a list with the edge by which a property path links two variables or constants.
+    """Return the chain of edges by which a property path links two variables or constants.
 
-    The list is empty if an end is a triple term or the path is too complex.
+    The chain may link more terms than the path does. It is empty if an end is a triple term or the path is too complex.
     """
-    steps = _path_predicates(path)
-    if not isinstance(source, str | Constant) or not isinstance(target, str | Constant) or steps is None:
+    steps = _approximate_steps(path)
+    if not isinstance(source, str | Constant) or not isinstance(target, str | Constant) or not steps:
         return []
-    return [JoinEdge(source, target, *steps, context)]
+    nodes = [source, *(f"_:|{next(_inner_node_numbers)}" for _ in steps[1:]), target]
+    return [JoinEdge(*ends, *step, context) for ends, step in zip(pairwise(nodes), steps, strict=True)]
 
 
-def _path_predicates(path: PropertyPath) -> tuple[DirectedPredicates, bool] | None:
-    """Return the predicates that a path follows and whether it repeats, or None if one edge cannot express it."""
+def _approximate_steps(path: PropertyPath) -> list[tuple[DirectedPredicates, bool]]:
+    """Return the predicates of each step that a path takes, and whether the step repeats. Return [] if that varies."""
     match path:
         case PredicatePath(predicate):
-            return ((None if isinstance(predicate, str) else predicate, False),), False
+            return [(((None if isinstance(predicate, str) else predicate, False),), False)]
         case NegatedPropertySet(forward, backward):
-            return ((None, False),) * forward + ((None, True),) * backward, False
+            return [(((None, False),) * forward + ((None, True),) * backward, False)]
         case InversePath(inner):
-            steps = _path_predicates(inner)
-            return steps and (tuple((item, not backwards) for item, backwards in steps[0]), steps[1])
+            return [
+                (_reverse(predicates), repeats) for predicates, repeats in reversed(_approximate_steps(inner))
+            ]
         case RepeatedPath(inner):
-            steps = _path_predicates(inner)
-            return steps and (steps[0], True)
-        case AlternativePath(paths):
-            parts = [_path_predicates(item) for item in paths]
-            if all(part is not None and not part[1] for part in parts):
-                return tuple(item for part in parts if part is not None for item in part[0]), False
-    return None
+            steps = _approximate_steps(inner)
+            return [(steps[0][0], True)] if len(steps) == 1 else []
+        case SequencePath(paths):
+            parts = list(map(_approximate_steps, paths))
+            return list(chain(*parts)) if all(parts) else []
+        case AlternativePath(paths):  # `a/b|c/d` becomes `(a|c)/(b|d)`
+            parts = list(map(_approximate_steps, paths))
+            if len(set(map(len, parts))) > 1 or any(repeats for _, repeats in chain(*parts)):
+                return []
+            return [
+                (tuple(chain(*(predicates for predicates, _ in step))), False)
+                for step in zip(*parts, strict=True)
+            ]
+
+
+def _reverse(predicates: DirectedPredicates) -> DirectedPredicates:
+    return tuple((predicate, not backwards) for predicate, backwards in predicates)
 
 
 def find_join_path(

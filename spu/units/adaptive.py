@@ -31,7 +31,7 @@ from .unit import EvaluationStrategy, Spu, order_stored_rows
 _MAX_FULLY_EVALUATED_QUERIES = 32  # an SPU with more instances stays incremental
 _MAX_SMALL_RESULT_ROWS = 256
 _ASSUMED_BACKGROUND_LOAD_S = 0.25
-_MAX_MEASUREMENT_S = 0.03  # a slower query would soon exceed the core's time budget
+_MAX_FULL_EVALUATION_S = 0.03  # a slower query would soon exceed the core's time budget
 
 
 @dataclass(slots=True)
@@ -268,12 +268,14 @@ class AdaptiveSpu(Spu):
     # --- switching ----------------------------------------------------------------------------------------------
 
     def _switch_if_full_evaluation_is_cheaper(self, dataset: DatasetView) -> None:
-        # The first evaluation of a query runs in a reader process, and so takes longer than later ones.
-        seconds, results = self._measure_full_evaluation(dataset)
-        if results and not self._rule.is_full_evaluation_cheaper(seconds):
+        # The first evaluation can take longer than later ones, because a reader process must start or catch up.
+        for _ in range(2):
             seconds, results = self._measure_full_evaluation(dataset)
+            is_cheaper = seconds < _MAX_FULL_EVALUATION_S and self._rule.is_full_evaluation_cheaper(seconds)
+            if is_cheaper or not results:
+                break
         self._is_switch_due = False
-        if not results or not self._rule.is_full_evaluation_cheaper(seconds):
+        if not is_cheaper:
             self._rule.record_slow_measurement(seconds, self._instance_count)
             return
         for tracked, bindings in zip(self._tracked.values(), results, strict=True):
@@ -282,17 +284,17 @@ class AdaptiveSpu(Spu):
         self._switch_to_full_evaluation()
 
     def _measure_full_evaluation(self, dataset: DatasetView) -> tuple[float, list[Bindings]]:
-        """Evaluate all queries, and return the time and the results. There are no results if that exceeds a limit."""
+        """Evaluate all queries, and return the time and the results. Stop early, and guess the time, if that is slow."""
         evaluators = [_create_full_evaluator(tracked.query) for tracked in self._tracked.values()]
         started_at, results = self._clock(), []
         with suppress(TimeBudgetExceeded, RequestTooLarge):
             for evaluator in evaluators:
-                results.append(evaluator.evaluate(dataset))
-                if self._clock() - started_at > _MAX_MEASUREMENT_S:
+                if self._clock() - started_at > _MAX_FULL_EVALUATION_S:
                     break
+                results.append(evaluator.evaluate(dataset))
             else:
                 return self._clock() - started_at, results
-        return 2 * max(self._clock() - started_at, _MAX_MEASUREMENT_S), []  # a guess
+        return 2 * max(self._clock() - started_at, _MAX_FULL_EVALUATION_S), results
 
     def _try_recover(self, error: Exception, wasted_s: float) -> bool:
         """Switch to full evaluation after the incremental SPU has exceeded a limit. Return False if that cannot help."""

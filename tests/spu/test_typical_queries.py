@@ -64,7 +64,9 @@ def test_notifications_agree_with_full_reevaluation():
             CheckedCore(tally, work_clock=None if seed % 3 else erratic_clock(seed)),
         )
         try:
-            assert all(map(core.take, [scenario.initial_data(), *scenario.queries[:2]])), core.steps[-1]
+            assert all(
+                map(core.take, [scenario.initial_data(), *scenario.queries[: rng.choice([1, 2, 2])]])
+            ), core.steps[-1]
             for _ in range(15):
                 assert core.take(scenario.random_update())
                 if rng.random() < 0.25:

@@ -66,6 +66,16 @@ def test_update_evaluates_only_the_query_whose_constant_it_is_linked_to(text):
     core.assert_results_are_current()
 
 
+def test_only_instance_of_a_template_ignores_changes_for_other_constants():
+    core, text = CountingCore(BUILDING), "SELECT ?v { ?s :in :room# ; :v ?v FILTER(REGEX(STR(?v), '2')) }"
+    core.subscribe(text.replace("#", "1"))
+    core.update(replace_reading(21))
+    assert core.store.evaluations == 0
+    core.subscribe(text.replace("#", "7"))
+    assert core.update(replace_reading(22))
+    assert core.registry.query_group_count == 1
+
+
 def test_class_hierarchy_is_read_again_only_after_it_has_changed():
     core = CountingCore(BUILDING)
     core.subscribe("SELECT ?v { :ahu7 :feeds+ ?r . ?s :in ?r ; a/:sub* :Sensor ; :v ?v }")

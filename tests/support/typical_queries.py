@@ -30,7 +30,7 @@ _RULES = {
     " | { ?s :in ?r, PLACE } UNION { ?s :in ?r . ?r :near PLACE } | GRAPH :g { ?s :in ?r }"
     " | ?s :in|(:in/(:near|^:partOf)) ?r | ?s :in ?r . ?r (:near/:partOf|^:near)$MOD PLACE"
     " | { SELECT DISTINCT ?s ?r { ?s :in ?r . ?r :near ?v . ?v :partOf? PLACE } }"
-    " | ?s :in ?r FILTER(?r IN (PLACE, $R)) | VALUES (?r ?c) { (PLACE UNDEF) ($R $C) } ?s :in ?r ; a ?c",
+    " | ?s :in ?r ; (:in/:near)|^(:partOf/^:in) PLACE | ?s :in ?r FILTER(?r IN (PLACE, $R)) | VALUES (?r ?c) { (PLACE UNDEF) ($R $C) } ?s :in ?r ; a ?c",
     "MORE": " |  |  | FILTER(?v $OP BOUND_AT) | FILTER(?v > 1 && ?v $OP BOUND_AT) | FILTER(?v $OP 3 || ?r != PLACE)"
     " | FILTER NOT EXISTS { ?s :off true } | MINUS { ?s :off ?x } | OPTIONAL { ?s :w ?w } | ?s :w ?w"
     " | OPTIONAL { ?r :near ?x . ?y :in ?x ; :v ?w FILTER(?w $OP ?v) } | BIND(?v * 2 AS ?w)"
