@@ -4,6 +4,7 @@ Every query of a workload starts from the same data and gets the same updates. E
 idle, so background evaluation cannot hide its cost by covering several updates at once.
 
 `TRIPLEWIRE_BENCH_QUERIES` selects queries by comma-separated patterns, such as `music.*,*.latest_reviews`.
+`TRIPLEWIRE_BENCH_UPDATES` is the number of updates in the warm-up, and in the measurement.
 `TRIPLEWIRE_BENCH_PHASE_S` is the CPU time after which the warm-up, and then the measurement, of a slow query ends early.
 """
 
@@ -22,7 +23,7 @@ from bench.measured_broker import TIMEOUT_S, MeasuredBroker
 from bench.result_rows import count_notified_rows, count_rows
 from bench.workloads.workload import Workload
 
-UPDATES_PER_PHASE = 60
+UPDATES_PER_PHASE = int(os.environ.get("TRIPLEWIRE_BENCH_UPDATES", "60"))
 MAX_PHASE_CPU_MS = float(os.environ.get("TRIPLEWIRE_BENCH_PHASE_S", "3")) * 1000
 QUERY_PATTERNS = os.environ.get("TRIPLEWIRE_BENCH_QUERIES", "*").split(",")
 
