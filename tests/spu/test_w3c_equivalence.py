@@ -192,7 +192,7 @@ def test_injected_evaluation_bug_is_detected_and_shrunk_to_at_most_four_steps(mo
     monkeypatch.setattr(ChangedRowJoinFinder, "after_write", forgetful)
     steps = _find_first_failure()
     assert len(steps) <= 4
-    assert "told nothing" in format_reproduction(steps)
+    assert "received nothing" in format_reproduction(steps)
 
 
 def _find_first_failure() -> list[Step]:
