@@ -8,8 +8,8 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: run test test-all interop soak check lint types typing-links bench reference docs lock clean
 
-run: $(VENV)/run.ok           ## start the broker on its defaults
-	$(BIN)/triplewire serve
+run: $(VENV)/run.ok           ## start a broker that other sites' web pages cannot use
+	$(BIN)/triplewire serve --allow-origin local
 
 PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 

@@ -93,6 +93,7 @@ nav:
       - use/rdf-1.2.md
       - use/query-cost.md
       - use/python.md
+      - use/fastapi.md
       - use/javascript.md
       - use/rdflib.md
       - use/notebooks.md

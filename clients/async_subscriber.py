@@ -16,7 +16,7 @@ from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin
 from triplewire.clients.protocol.session import SubscriberSession
 from triplewire.clients.protocol.session_runner import Callback, SubscriberSessionRunner
-from triplewire.clients.protocol.websocket import ClientWebSocket
+from triplewire.clients.protocol.websocket import ClientWebSocket, MessageSocket
 
 from .callbacks import CallbackOptions, Callbacks
 from .live_query import LiveQuery, SubscriptionState
@@ -219,7 +219,7 @@ class AsyncSubscriber(AsyncCloseOnExitMixin):
             # Something that the callback awaited was cancelled, which must not end the reader task.
             raise RuntimeError(f"{callback!r} was cancelled") from error
 
-    async def _open_websocket(self) -> ClientWebSocket:
+    async def _open_websocket(self) -> MessageSocket:
         """Connect to the broker that was used last or, if that fails, to one of the others."""
         for url in self._broker_failover:
             try:

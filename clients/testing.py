@@ -4,19 +4,17 @@
         with triplewire.connect("building.jsap") as app:
 
 Each test gets an empty broker, which starts in a few hundredths of a second and listens on free local ports.
-The module is a pytest plugin, so the fixture needs no import.
+The module is a pytest plugin, so the fixture needs no import. `embedded_broker` also works without pytest.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Unpack
 
-import pytest
-
-from triplewire.clients.connections.asynchronous import ConnectionOptions
+from triplewire.clients.connections.asynchronous import ConnectionOptions, load_profile_for_local_broker
 from triplewire.clients.connections.blocking import connect
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.loop_thread import EventLoopThread
@@ -40,31 +38,7 @@ class EmbeddedBroker:
 
     def profile(self, path: str | Path) -> Profile:
         """Load an application profile, with this broker in place of the one that the file names."""
-        from triplewire.jsap.profile import Profile  # noqa: PLC0415 - pytest imports this file for every project
-
-        port = int(self.url.rpartition(":")[2])
-        local_endpoints = {
-            "host": "127.0.0.1",
-            "sparql11protocol": {
-                "protocol": "http",
-                "host": "127.0.0.1",
-                "port": port,
-                "query": {"path": "/query"},
-                "update": {"path": "/update"},
-            },
-            "sparql11seprotocol": {
-                "protocol": "ws",
-                "host": "127.0.0.1",
-                "availableProtocols": {"ws": {"port": port, "path": "/subscribe"}},
-            },
-        }
-        original = Profile.load(path)
-        # An operation can have its own endpoint, which a test must not reach either.
-        entries = {
-            "queries": dict.fromkeys(original.queries, local_endpoints),
-            "updates": dict.fromkeys(original.updates, local_endpoints),
-        }
-        return Profile.load(path, overrides={**local_endpoints, **entries, "oauth.enable": False})
+        return load_profile_for_local_broker(path, int(self.url.rpartition(":")[2]))
 
     def connect(self, profile: str | Path | None = None, **options: Unpack[ConnectionOptions]) -> connect:
         """Return a `connect` context manager for this broker, with the queries and updates of the JSAP file `profile`.
@@ -94,22 +68,22 @@ async def _run_broker(settings: dict[str, object]) -> AsyncIterator[EmbeddedBrok
     from triplewire.broker import config  # noqa: PLC0415 - importing the engine takes two seconds
     from triplewire.broker.server import app  # noqa: PLC0415 - importing the engine takes two seconds
 
-    user_overrides = [f"{name.replace('__', '.')}={value}" for name, value in settings.items()]
-    test_defaults = (
-        "http.port=0",
-        "websocket.port=0",
-        "stream.port=0",
-        "store.data=",
-        "scheduler.reader_isolation=thread",
-    )
-    async with app.serve_broker(
-        config.load(path=None, overrides=[*test_defaults, *user_overrides])
-    ) as broker:
+    test_defaults = {
+        "http__port": 0,
+        "websocket__port": 0,
+        "stream__port": 0,
+        "store__data": "",
+        "scheduler__reader_isolation": "thread",
+    }
+    async with app.serve_broker(config.load_with_keywords(None, test_defaults | settings)) as broker:
         yield EmbeddedBroker(f"http://{broker.addresses.http}")
 
 
-@pytest.fixture(name="triplewire")
-def _embedded_broker_fixture() -> Iterator[EmbeddedBroker]:
-    """Provide an empty broker for one test."""
-    with embedded_broker() as broker:
-        yield broker
+with suppress(ModuleNotFoundError):  # only the fixture needs pytest
+    import pytest
+
+    @pytest.fixture(name="triplewire")
+    def _embedded_broker_fixture() -> Iterator[EmbeddedBroker]:
+        """Provide an empty broker for one test."""
+        with embedded_broker() as broker:
+            yield broker

@@ -72,6 +72,7 @@ __all__ = [
     "WebSocketConfig",
     "build_section",
     "load",
+    "load_with_keywords",
 ]
 
 
@@ -100,3 +101,14 @@ def load(
     config = build_section(Config, merge_settings_sources(layers, Config()))
     check_config(config)
     return config
+
+
+def load_with_keywords(path: Path | None, settings: Mapping[str, object]) -> Config:
+    """Load the settings like `load`, overridden by keyword arguments such as `limits__update_s=1`."""
+    overrides = []
+    for name, value in settings.items():
+        if value is None:
+            continue
+        text = ",".join(map(str, value)) if isinstance(value, list | tuple) else value
+        overrides.append(f"{name.replace('__', '.')}={text}")
+    return load(path, overrides=overrides)

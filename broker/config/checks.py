@@ -9,6 +9,7 @@ from ipaddress import ip_network
 from triplewire.broker.errors import ConfigError, InvalidSetting
 
 from .connector_checks import check_connectors, check_server_login_settings
+from .origins import check_allowed_origins
 from .overlay import RelayConfig, TrackerConfig
 from .schema import check_setting_constraints
 from .sections import Config, StoreConfig
@@ -33,6 +34,7 @@ def check_config(config: Config) -> None:
     _check_network_exposure(config)
     _check_security(config)
     _check_proxies(config)
+    check_allowed_origins(config.http.allowed_origins)
     _check_tracker(config.tracker)
     _check_relay(config.relay)
     _check_advertised_addresses(config)

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.dataset import Dataset
@@ -23,10 +23,9 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.evaluator import TimeLimitedQueryEvaluator
 from triplewire.broker.store.protocol import Store
 from triplewire.gates.tls import ServerCertificate
-from triplewire.gates.websocket.server import WebSocketGate
 
 from . import programs
-from .ports import ListeningAddresses, open_http_ports, open_websocket_ports
+from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_websocket_ports
 from .status import format_startup_banner
 from .wiring import Broker, open_access_control
 
@@ -40,6 +39,10 @@ _MAX_REMOTE_ENDPOINT_WAIT_S = 0.5  # after this time, a subscription is evaluate
 
 _STORE_MAINTENANCE_INTERVAL_S = 0.25  # how often to check whether a snapshot or a compaction is due
 _HEALTH_CHECK_INTERVAL_S = 1.0
+
+GateOpener: TypeAlias = Callable[
+    [Broker, ServerCertificate | None], contextlib.AbstractAsyncContextManager[ListeningAddresses]
+]
 
 
 def open_store(config: Config) -> EmbeddedStore | EndpointStore:
@@ -128,8 +131,33 @@ class RunningServer:
 
 
 @contextlib.asynccontextmanager
-async def serve_broker(config: Config) -> AsyncIterator[RunningServer]:
+async def _open_ports(broker: Broker, tls: ServerCertificate | None) -> AsyncIterator[ListeningAddresses]:
+    """Serve the broker's gates on its own ports for the duration of the block."""
+    config, policy = broker.config, broker.origin_policy
+    async with bind_http_sockets(config, tls) as sockets:
+        if policy is not None:  # before the stream port's workers get their copies of the policy
+            policy.web_interface_ports.update(listener.getsockname()[1] for listener in sockets)
+        async with (
+            open_websocket_ports(config, broker.create_websocket_gate(), tls, policy) as websockets,
+            broker.streams.serve(tls) as stream_addresses,
+            open_http_ports(
+                config,
+                broker.create_router(),
+                websockets,
+                tls,
+                broker.quotas,
+                sockets=sockets,
+                origin_policy=policy,
+            ) as http_addresses,
+        ):
+            yield replace(http_addresses, **stream_addresses._asdict())
+
+
+@contextlib.asynccontextmanager
+async def serve_broker(config: Config, open_gates: GateOpener = _open_ports) -> AsyncIterator[RunningServer]:
     """Run a broker for the duration of the block. Then finish the accepted requests, flush the store, and close it.
+
+    `open_gates` makes the broker reachable, by default on its own ports.
 
     Raises:
         ConfigError: The certificate or a security setting is invalid.
@@ -142,16 +170,6 @@ async def serve_broker(config: Config) -> AsyncIterator[RunningServer]:
         store = open_store(config)
         stack.callback(store.close)
         broker = Broker(config, store, access_control)
-        websocket_gate = WebSocketGate(
-            broker.scheduler,
-            config.paths,
-            config.limits,
-            access_control.token_authority,
-            broker.quotas,
-            config.security.renew_s,
-            config.security.stranger_s,
-            broker.operations_monitor.subscriber_connections,
-        )
 
         def reload() -> None:
             if tls is not None:
@@ -161,11 +179,8 @@ async def serve_broker(config: Config) -> AsyncIterator[RunningServer]:
         async with (
             broker.follow_leader(),  # first, so that no port opens before the dataset is loaded
             broker.run_automation(),
-            open_websocket_ports(config, websocket_gate, tls) as websockets,
-            broker.streams.serve(tls) as stream_addresses,
-            open_http_ports(config, broker.create_router(), websockets, tls, broker.quotas) as http_addresses,
+            open_gates(broker, tls) as addresses,
         ):
-            addresses = replace(http_addresses, **stream_addresses._asdict())
             if broker.kafka_replica is not None:
                 own_url = f"https://{addresses.https}" if addresses.https else f"http://{addresses.http}"
                 broker.kafka_replica.join_writer_election(config.journal.url or own_url)

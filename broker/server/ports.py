@@ -22,14 +22,17 @@ from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection, HttpServer
 from triplewire.gates.http.fast_path import FastPathConnection, HttpFastPathState
 from triplewire.gates.http.forwarded import ProxyHeadersMiddleware
+from triplewire.gates.http.origin_check import OriginCheckMiddleware
 from triplewire.gates.http.prepared import FastPathApplication
 from triplewire.gates.http.router import Router
+from triplewire.gates.origins import OriginPolicy, create_origin_policy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.port.protocol import StreamPortConnection
 from triplewire.gates.stream.port.server import StreamServer
 from triplewire.gates.stream.workers.workers import StreamWorkerPool
 from triplewire.gates.tls import ServerCertificate
-from triplewire.gates.websocket.server import WebSocketGate, create_upgraded_connection, listen
+from triplewire.gates.websocket.gate import WebSocketGate
+from triplewire.gates.websocket.server import create_upgraded_connection, listen
 
 _LISTEN_BACKLOG = 1024
 
@@ -52,7 +55,10 @@ class ListeningAddresses:
 
 @contextlib.asynccontextmanager
 async def open_websocket_ports(
-    config: Config, gate: WebSocketGate, tls: ServerCertificate | None
+    config: Config,
+    gate: WebSocketGate,
+    tls: ServerCertificate | None,
+    origin_policy: OriginPolicy | None = None,
 ) -> AsyncIterator[list[Server]]:
     """Open the WebSocket port, and the secure WebSocket port if `tls` is given, for the duration of the block.
 
@@ -63,7 +69,11 @@ async def open_websocket_ports(
         servers: list[Server] = []
         for certificate in (None,) if tls is None else (None, tls):
             server = await listen(
-                gate.serve_connection, config.websocket, config.limits.message_bytes, certificate
+                gate.serve_connection,
+                config.websocket,
+                config.limits.message_bytes,
+                certificate,
+                origin_policy,
             )
             stack.push_async_callback(_close_websocket_server, server, config.websocket.close_timeout_s)
             servers += [server]
@@ -79,30 +89,44 @@ async def _close_websocket_server(server: Server, timeout_s: float) -> None:
 
 
 @contextlib.asynccontextmanager
-async def open_http_ports(
-    config: Config, router: Router, websockets: list[Server], tls: ServerCertificate | None, quotas: Quotas
-) -> AsyncIterator[ListeningAddresses]:
-    """Open the HTTP port, and the HTTPS port if `tls` is given, and yield the addresses of the HTTP and WebSocket ports.
+async def bind_http_sockets(
+    config: Config, tls: ServerCertificate | None
+) -> AsyncIterator[list[socket.socket]]:
+    """Bind the HTTP port, and the HTTPS port if `tls` is given, for the duration of the block.
 
     Raises:
         OSError: A port cannot be opened.
     """
+    with contextlib.ExitStack() as stack:
+        sockets = [stack.enter_context(_bind_socket(config.http.host, config.http.port))]
+        if tls is not None:
+            sockets.append(stack.enter_context(_bind_socket(tls.config.host, tls.config.https_port)))
+        yield sockets
+
+
+@contextlib.asynccontextmanager
+async def open_http_ports(  # noqa: PLR0913 - one argument for each dependency
+    config: Config,
+    router: Router,
+    websockets: list[Server],
+    tls: ServerCertificate | None,
+    quotas: Quotas,
+    *,
+    sockets: list[socket.socket],
+    origin_policy: OriginPolicy | None = None,
+) -> AsyncIterator[ListeningAddresses]:
+    """Serve HTTP on the `sockets` from `bind_http_sockets`, and yield the addresses of the HTTP and WebSocket ports."""
 
     def create_websocket(**_: Any) -> Any:
         return create_upgraded_connection(websockets[0], config.websocket, config.limits.message_bytes)
 
     trusted_proxies = config.http.trusted_proxies
-    application = ProxyHeadersMiddleware(router, trusted_proxies) if trusted_proxies else router
-    with contextlib.ExitStack() as stack:
-        plain_socket = stack.enter_context(_bind_socket(config.http.host, config.http.port))
-        tls_socket = (
-            stack.enter_context(_bind_socket(tls.config.host, tls.config.https_port)) if tls else None
-        )
-        settings = _build_uvicorn_config(config, application, quotas, application, create_websocket)
-        async with _create_http_server(settings, tls, tls_socket).running([plain_socket]):
-            yield _collect_listening_addresses(
-                config, [plain_socket, *([tls_socket] if tls_socket else [])], websockets
-            )
+    application: Any = ProxyHeadersMiddleware(router, trusted_proxies) if trusted_proxies else router
+    if origin_policy is not None:
+        application = OriginCheckMiddleware(application, origin_policy)
+    settings = _build_uvicorn_config(config, application, quotas, application, create_websocket)
+    async with _create_http_server(settings, tls, sockets[1] if tls else None).running(sockets[:1]):
+        yield _collect_listening_addresses(config, sockets, websockets)
 
 
 @contextlib.asynccontextmanager
@@ -115,6 +139,8 @@ async def open_tracker_port(
         OSError: The port cannot be opened.
     """
     host = config.tracker.host
+    if (origin_policy := create_origin_policy(config)) is not None:
+        application = OriginCheckMiddleware(application, origin_policy)
     with contextlib.closing(_bind_socket(host, config.tracker.port)) as listener:
         settings = _build_uvicorn_config(config, application, quotas)
         async with _create_http_server(settings, tls, listener).running([] if tls else [listener]):

@@ -15,6 +15,7 @@ from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.health import HealthMonitor, check_file_descriptors
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.journal_feed import JournalReplicationGate
+from triplewire.gates.origins import describe_exposure_to_web_pages
 
 from .ports import ListeningAddresses
 from .streams import BrokerEventStreams
@@ -166,6 +167,8 @@ def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list
     if not config.security.enabled:
         url_option = "" if http.endswith(":8000") else f" --url http://{http}"
         lines.append(f"try        triplewire subscribe{url_option} 'SELECT * {{ ?s ?p ?o }}'")
+    if warning := describe_exposure_to_web_pages(config):
+        lines.append(f"warning    {warning} (--allow-origin local)")
     return [*lines, "ready"]
 
 

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from triplewire.broker.config import Config
 from triplewire.broker.rights import Access
 from triplewire.broker.security.authority import Authority
+from triplewire.gates.origins import OriginPolicy, create_origin_policy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import LocalQuotaAccounts
 from triplewire.gates.stream.directory import StreamListRenderer
@@ -32,9 +33,15 @@ class EventStreamPort:
     """
 
     def __init__(
-        self, config: Config, feeds: Mapping[str, Feed], authority: Authority, quotas: Quotas
+        self,
+        config: Config,
+        feeds: Mapping[str, Feed],
+        authority: Authority,
+        quotas: Quotas,
+        origin_policy: OriginPolicy | None = None,
     ) -> None:
         self._config = config
+        origin_policy = origin_policy or create_origin_policy(config)
         self.stream_directory = StreamListRenderer(feeds, trackers=config.relay.trackers)
         self._filtered_feed_cache = FilteredFeedCache(config.stream, config.limits)
         self._non_tls_address = self._tls_address = ""
@@ -48,12 +55,21 @@ class EventStreamPort:
             prepare=self._filtered_feed_cache.create_and_backfill_feed,
             directory=self._render_stream_listing,
             accounts=LocalQuotaAccounts(quotas, limits),
+            origin_policy=origin_policy,
         )
         self._worker_process_pool: StreamWorkerPool | None = None
         if settings.workers:
             log = config.log
             self._worker_process_pool = StreamWorkerPool(
-                feeds, authority, limits, settings, log.level, quotas, log.format, config.relay.trackers
+                feeds,
+                authority,
+                limits,
+                settings,
+                log.level,
+                quotas,
+                log.format,
+                config.relay.trackers,
+                origin_policy,
             )
 
     @contextlib.asynccontextmanager
@@ -91,9 +107,12 @@ class EventStreamPort:
         """Return the origin of the stream port, such as `http://localhost:8001`, for a client that used `hostname`.
 
         A client that used `https` gets the TLS port, because browsers block plain requests from secure pages.
+        The result is empty if the port is not open.
         """
         if self._config.stream.url:
             return self._config.stream.url.rstrip("/")
+        if not self._non_tls_address:
+            return ""
         uses_tls = scheme == "https" and self._tls_address != ""
         host, _, port = (self._tls_address if uses_tls else self._non_tls_address).rpartition(":")
         if host in _WILDCARD_HOSTS and hostname:

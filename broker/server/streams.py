@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.security.authority import Authority
+from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.directory import STREAM_LIST_URL_PATH
@@ -27,13 +28,15 @@ class BrokerEventStreams:
 
     STREAM_LISTING_URL_PATH: Final = STREAM_LIST_URL_PATH  # the directory checks the client's rights itself
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - one argument for each dependency
         self,
         config: Config,
         scheduler: Scheduler,
         writes: WriteExecutor,
         authority: Authority,
         quotas: Quotas | None = None,
+        *,
+        origin_policy: OriginPolicy | None = None,
     ) -> None:
         """Set up the event streams and their port. `writes` applies the updates that save events in the RDF store.
 
@@ -43,14 +46,22 @@ class BrokerEventStreams:
         self._token_authority = authority
         self._stream_hub = StreamHub(config, scheduler, writes)
         self._stream_port_server = EventStreamPort(
-            config, self._stream_hub.feeds_by_stream_name, authority, quotas or Quotas(config.limits)
+            config,
+            self._stream_hub.feeds_by_stream_name,
+            authority,
+            quotas or Quotas(config.limits),
+            origin_policy,
         )
         self._stream_hub.add_change_listener(self._stream_port_server.sync_stream_list_to_workers)
         self._overlay_node: MonitoredRelayNode | None = None
 
     @contextlib.asynccontextmanager
-    async def serve(self, tls: ServerCertificate | None) -> AsyncIterator[StreamPortAddresses]:
+    async def serve(
+        self, tls: ServerCertificate | None, *, open_port: bool = True
+    ) -> AsyncIterator[StreamPortAddresses]:
         """Open the streams and their ports, and yield the addresses of the ports.
+
+        Without `open_port`, the streams run but have no port.
 
         Raises:
             ConfigError: A stream's query, filter or URL, or a setting for the trackers, is invalid.
@@ -66,6 +77,9 @@ class BrokerEventStreams:
             self._stream_hub.open_configured_streams(
                 self._overlay_node.relay_node if self._overlay_node is not None else None
             )
+            if not open_port:
+                yield StreamPortAddresses("", "", "")
+                return
             async with self._stream_port_server.serve(tls) as (plain_address, tls_address):
                 links_url = (
                     ""

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from triplewire.broker.config import Config, TracingConfig
+from triplewire.broker.config import Config, PathsConfig, TracingConfig
 from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.scheduler import Scheduler
@@ -21,18 +21,22 @@ from triplewire.broker.replication import restricted_writes
 from triplewire.broker.replication.writer_role import WriterRole
 from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.extras import describe_missing_extra
+from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates import journal_feed
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.http import echo
 from triplewire.gates.http.asgi import AsgiApplication
+from triplewire.gates.http.hosted import HostedGates
 from triplewire.gates.http.router import HttpPathHandler, LazyApplication, Router, TracedGate
 from triplewire.gates.journal_feed import JournalReplicationGate
+from triplewire.gates.origins import create_origin_policy, describe_exposure_to_web_pages
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.sparql import endpoint, explain, graph_store, query, update
 from triplewire.gates.sse import gate as sse
 from triplewire.gates.web.assets import public_paths
 from triplewire.gates.web.monitor import OperationsMonitor
+from triplewire.gates.websocket.gate import WebSocketGate
 from triplewire.spu.analysis.analysis import QueryAnalysis, analyze_query
 from triplewire.spu.analysis.remote import analyze_query_for_remote_store
 
@@ -81,6 +85,7 @@ class Broker:
         self.store = store
         self.access_control = access_control
         self.quotas = Quotas(config.limits)
+        self.origin_policy = create_origin_policy(config)
         timetable = QueryDeadlineSchedule(poll_interval_s=config.scheduler.revisit_s)
         background, max_concurrent = None, config.scheduler.evaluators
         if isinstance(store, EmbeddedStore):
@@ -138,7 +143,12 @@ class Broker:
             self.update_forwarder = self.kafka_replica.write_router
             self.writer_role = self.kafka_replica.writer_role
         self.streams = BrokerEventStreams(
-            config, self.scheduler, self.write_executor, access_control.token_authority, self.quotas
+            config,
+            self.scheduler,
+            self.write_executor,
+            access_control.token_authority,
+            self.quotas,
+            origin_policy=self.origin_policy,
         )
         self.connectors = Connectors(config, self.scheduler, self.write_executor)
 
@@ -166,6 +176,38 @@ class Broker:
         await self.scheduler.close()
         if self.tracer is not None:
             await asyncio.to_thread(self.tracer.close)
+
+    def create_websocket_gate(self) -> WebSocketGate:
+        """Create the handler of WebSocket connections."""
+        config = self.config
+        return WebSocketGate(
+            self.scheduler,
+            config.paths,
+            config.limits,
+            self.access_control.token_authority,
+            self.quotas,
+            config.security.renew_s,
+            config.security.stranger_s,
+            self.operations_monitor.subscriber_connections,
+        )
+
+    def create_in_process_gates(self) -> HostedGates:
+        """Create the query, update and subscribe gates for code in this process, at the default paths and without tokens."""
+        config, paths, authority = self.config, PathsConfig(), AllowAllAuthority()
+        router = Router(config.http, config.limits, authority, LazyApplication(self._create_web_application))
+        router.add_route(paths.query, query.QueryGate(self.scheduler, config.limits), query.METHODS, None)
+        update_gate = self._wrap_with_tracing(update.UpdateGate(self.write_executor))
+        router.add_route(paths.update, update_gate, update.METHODS, None)
+        websocket_gate = WebSocketGate(
+            self.scheduler,
+            paths,
+            config.limits,
+            authority,
+            self.quotas,
+            config.security.renew_s,
+            connections=self.operations_monitor.subscriber_connections,
+        )
+        return HostedGates(router, websocket_gate.serve_asgi, config.limits)
 
     def create_router(self) -> Router:
         """Create the ASGI application of the HTTP port."""
@@ -252,6 +294,7 @@ class Broker:
             self.status_reporter.create_metrics(),
             units=partial(self.subscriptions.describe_largest_query_groups, _MAX_QUERIES_IN_WEB_INTERFACE),
             streams=self.streams.get_stream_port_url_origin,
+            warning=describe_exposure_to_web_pages(self.config),
             routers=(*self.access_control.oauth_routes, self.streams.create_routes(), operations),
         )
 

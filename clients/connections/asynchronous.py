@@ -7,8 +7,10 @@ import os
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from os import PathLike
-from typing import Self, TypedDict
+from pathlib import Path
+from typing import Any, Self, TypedDict
 from urllib.parse import urlsplit
 
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
@@ -22,6 +24,8 @@ from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin
 from triplewire.clients.protocol.flows import QueryResults, SparqlRequestFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
+from triplewire.clients.protocol.in_process import InProcessTransport
+from triplewire.clients.protocol.websocket import MessageSocket
 from triplewire.clients.rows import Row, results_to_rows
 from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
 from triplewire.jsap.profile import Profile
@@ -76,6 +80,23 @@ class ConnectionOptions(TypedDict, total=False):
     on_disconnect: Callable[[ConnectionLost], object]
     on_reconnect: Callable[[None], object]
     on_refused: Callable[[Update, ClientError], object]
+    in_process: InProcessTransport | None
+
+
+class _InProcessSubscriber(AsyncSubscriber):
+    """A subscriber to a broker in the same process."""
+
+    def __init__(self, transport: InProcessTransport, url: str, **options: Any) -> None:
+        super().__init__(url, **options)
+        self._transport = transport
+
+    async def _open_websocket(self) -> MessageSocket:
+        if self._transport.is_broker_stopped:  # it will not return, so end the subscriptions
+            error = ClientError("the broker has stopped")
+            await self._session_runner.deliver_events_to_callbacks(
+                self._protocol_session.fail_all_subscriptions(error)
+            )
+        return await self._transport.open_websocket(self.url)
 
 
 class AsyncConnection(AsyncCloseOnExitMixin):
@@ -95,6 +116,7 @@ class AsyncConnection(AsyncCloseOnExitMixin):
         on_disconnect: Callable[[ConnectionLost], object] = lambda _: None,
         on_reconnect: Callable[[None], object] = lambda _: None,
         on_refused: Callable[[Update, ClientError], object] | None = None,
+        in_process: InProcessTransport | None = None,
     ) -> None:
         self._owner_pid = os.getpid()
         self._broker_failover = BrokerFailover("")
@@ -109,7 +131,10 @@ class AsyncConnection(AsyncCloseOnExitMixin):
             authorization, identity, self._settings
         )
         self._request_flows = SparqlRequestFlows(self._settings, self._authorization)
-        self._http_driver = AsyncHttpDriver(self._settings)
+        self._http_driver = AsyncHttpDriver(self._settings, transport=in_process)
+        self._create_subscriber: Callable[..., AsyncSubscriber] = (
+            AsyncSubscriber if in_process is None else partial(_InProcessSubscriber, in_process)
+        )
         self._update_sender = UpdateOutboxSender(
             self._open_update_outbox(outbox),
             self._http_driver,
@@ -262,7 +287,7 @@ class AsyncConnection(AsyncCloseOnExitMixin):
         self, request: OperationWithEndpoint[Query], key: tuple[str, ...]
     ) -> AsyncGenerator[Change]:
         if request.url not in self._subscribers_by_url:
-            self._subscribers_by_url[request.url] = AsyncSubscriber(
+            self._subscribers_by_url[request.url] = self._create_subscriber(
                 self._broker_failover.urls_at_all_brokers(request.url),
                 settings=self._settings,
                 authorization=self._authorization,
@@ -311,3 +336,29 @@ def create_profile_for_url(url: str) -> Profile:
             },
         }
     )
+
+
+def load_profile_for_local_broker(path: str | Path, port: int) -> Profile:
+    """Load an application profile, with a broker on this machine in place of the one that the file names."""
+    local_endpoints = {
+        "host": "127.0.0.1",
+        "sparql11protocol": {
+            "protocol": "http",
+            "host": "127.0.0.1",
+            "port": port,
+            "query": {"path": "/query"},
+            "update": {"path": "/update"},
+        },
+        "sparql11seprotocol": {
+            "protocol": "ws",
+            "host": "127.0.0.1",
+            "availableProtocols": {"ws": {"port": port, "path": "/subscribe"}},
+        },
+    }
+    original = Profile.load(path)
+    # An operation can have its own endpoint, which must be replaced too.
+    entries = {
+        "queries": dict.fromkeys(original.queries, local_endpoints),
+        "updates": dict.fromkeys(original.updates, local_endpoints),
+    }
+    return Profile.load(path, overrides={**local_endpoints, **entries, "oauth.enable": False})

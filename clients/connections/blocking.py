@@ -35,6 +35,8 @@ class Connection(CloseOnExitMixin):
         broker: Profile | str | PathLike[str] = "http://localhost:8000",
         **options: Unpack[ConnectionOptions],
     ) -> None:
+        if (transport := options.get("in_process")) is not None:
+            transport.check_may_block()
         async_options: dict[str, Any] = {
             name: option for name, option in options.items() if option is not None
         }
@@ -211,6 +213,7 @@ class connect:  # noqa: N801 - used like a function; its result depends on the k
         on_disconnect (Callable): Called with the error when the connection for subscriptions is lost.
         on_reconnect (Callable): Called with `None` when that connection is restored.
         on_refused (Callable): Called with the update and the error when the broker refuses an update from `send`.
+        in_process (InProcessTransport): Replaces the network. `BrokerApplication.connect` sets it.
 
     Raises:
         ProfileError: The profile is invalid.

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import os
 import signal
 import socket
 from collections.abc import Callable, Generator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import uvicorn
 from mcp.server.stdio import stdio_server
 from mcp.server.transport_security import TransportSecuritySettings
+
+from triplewire.broker.runtime.loopback import is_loopback
 
 from .server import BrokerMcpServer
 
@@ -73,15 +74,6 @@ class _GracefulUvicornServer(uvicorn.Server):
         self._on_shutdown()
         self.force_exit = self.should_exit  # a second signal forces the exit
         self.should_exit = True
-
-
-def is_loopback(host: str) -> bool:
-    """Return whether a host is reachable only from this machine."""
-    if host == "localhost":
-        return True
-    with suppress(ValueError):
-        return ipaddress.ip_address(host).is_loopback
-    return False
 
 
 def serve_stdio(mcp_server: BrokerMcpServer) -> None:

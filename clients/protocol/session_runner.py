@@ -29,7 +29,7 @@ from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.callbacks import Callbacks, SubscriptionEvent, SubscriptionFailed
 
 from .session import SubscriberSession
-from .websocket import ClientWebSocket
+from .websocket import MessageSocket
 
 logger = logging.getLogger("triplewire.clients")
 
@@ -70,14 +70,14 @@ class SubscriberSessionRunner:
         session: SubscriberSession,
         backoff: Backoff,
         *,
-        open_socket: Callable[[], Awaitable[ClientWebSocket]],
+        open_socket: Callable[[], Awaitable[MessageSocket]],
         call: Callable[[Callback, Any], Awaitable[None]],
         on_disconnect: Callable[[ConnectionLost], object],
         on_reconnect: Callable[[None], object],
         sleep: Callable[[float], Awaitable[object]] = asyncio.sleep,
         now: Callable[[], float] = time.monotonic,
     ) -> None:
-        self.socket: ClientWebSocket | None = None
+        self.socket: MessageSocket | None = None
         self.is_closed = False  # once this is set, no callback starts, and `run` returns as soon as it can
         self._session = session
         self._retry_backoff = backoff
@@ -189,7 +189,7 @@ class SubscriberSessionRunner:
             except ConnectionLost as error:
                 logger.info("still not connected: %s", error)
 
-    async def _exchange_messages_until_closed(self, socket: ClientWebSocket) -> ConnectionLost:
+    async def _exchange_messages_until_closed(self, socket: MessageSocket) -> ConnectionLost:
         """Exchange messages with the broker until the connection ends, and return a `ConnectionLost` that says why."""
         self._deadlines_by_timer.clear()
         try:
@@ -211,7 +211,7 @@ class SubscriberSessionRunner:
             return lost
         return ConnectionLost("the subscriber was closed")
 
-    async def _handle_next_message_or_timer(self, socket: ClientWebSocket) -> None:
+    async def _handle_next_message_or_timer(self, socket: MessageSocket) -> None:
         """Wait for a broker message or the earliest timer, then run the message's callbacks or the timer's action."""
         self._update_timer_deadlines()
         timer = min(self._deadlines_by_timer, key=self._deadlines_by_timer.__getitem__)

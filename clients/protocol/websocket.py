@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import Any
+from typing import Any, Protocol
 
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, WebSocketException
@@ -16,6 +16,19 @@ from triplewire.clients.settings import ClientSettings
 # At debug level, websockets logs every frame, including tokens. `session_runner.py` logs the messages without them.
 _websockets_logger = logging.getLogger("triplewire.clients.sockets")
 _websockets_logger.setLevel(logging.INFO)
+
+
+class MessageSocket(Protocol):
+    """An open connection on which a subscriber exchanges messages with a broker."""
+
+    async def send(self, text: str) -> None:
+        """Send one text message, or raise `ConnectionLost`."""
+
+    async def receive(self, timeout_s: float | None) -> str | bytes | None:
+        """Return the next message, or None after `timeout_s` seconds. Raise `ConnectionLost` if the connection ends."""
+
+    async def close(self) -> None:
+        """Close the connection."""
 
 
 class ClientWebSocket:

@@ -66,6 +66,7 @@ NAMES_BY_SECTION = {
         "clients.rdflib.graph",
         "clients.rdflib.LiveGraph",
     ),
+    "ASGI": ("broker.asgi.create_app", "broker.asgi.BrokerApplication"),
     "Testing": ("clients.testing.EmbeddedBroker", "clients.testing.embedded_broker"),
     "Errors": (
         "clients.ClientError",

@@ -8,6 +8,7 @@ import re
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
+from urllib.parse import quote
 
 from pyoxigraph import NamedNode
 
@@ -246,7 +247,7 @@ class HttpRequest:
         if _HOST_AND_PORT.fullmatch(host) is None:
             raise MalformedRequest(f"the Host header {host!r:.100} is not a host and port")
         raw_path = self.scope.get("raw_path") or self.path.encode()
-        path = f"{self.scope.get('root_path', '')}{raw_path.decode('ascii', 'replace')}"
+        path = f"{quote(self.scope.get('root_path', ''))}{raw_path.decode('ascii', 'replace')}"
         url = f"{self.scope.get('scheme', 'http')}://{host}{path}"
         try:
             return NamedNode(url).value

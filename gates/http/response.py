@@ -172,7 +172,7 @@ def build_error_headers(error: BrokerError) -> list[tuple[str, str]]:
 
 
 def build_cors_headers(origin: str | None) -> list[tuple[str, str]]:
-    """Return the CORS headers that let a page from `origin` read the response. Every origin is allowed."""
+    """Return the CORS headers that let a page from `origin` read the response. `origin_check.py` refuses others earlier."""
     if origin is None:
         return []
     return [
@@ -183,7 +183,7 @@ def build_cors_headers(origin: str | None) -> list[tuple[str, str]]:
 
 
 async def respond_to_options(request: HttpRequest, allowed_methods: tuple[str, ...]) -> None:
-    """Respond to OPTIONS with the allowed methods. A CORS preflight is granted for any origin, method and header."""
+    """Respond to OPTIONS with the allowed methods. A CORS preflight is granted for any method and header."""
     headers = [("Allow", ", ".join(allowed_methods))]
     method = request.header("access-control-request-method")
     if request.header("origin") is not None and method is not None:

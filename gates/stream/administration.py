@@ -79,7 +79,9 @@ class StreamAdministration:
         """List the streams, as an HTML page for browsers and otherwise as JSON-LD (DCAT)."""
         access = require_token_scope(request.scope, Scope.SUBSCRIBE)
         body, media_type = self._stream_list_renderer.render(
-            self._build_stream_port_url(request.url.hostname, request.url.scheme),
+            # Without a stream port, the links lead to this port, whose 404 explains that.
+            self._build_stream_port_url(request.url.hostname, request.url.scheme)
+            or str(request.url.replace(query="")).removesuffix(STREAM_LIST_URL_PATH),
             request.headers.get("accept", ""),
             access,
         )

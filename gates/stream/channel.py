@@ -30,6 +30,7 @@ from typing import Any, NamedTuple, TypeAlias, cast
 from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import BrokerError, EngineError
 from triplewire.broker.wire.items import Item
+from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import QuotaResource as Countable
 
 from .entry import StreamEntry
@@ -46,6 +47,7 @@ class StartWorker:
     listen_addresses: tuple[tuple[int, tuple[Any, ...]], ...]  # family and address
     is_auth_disabled: bool
     tracker_urls: tuple[str, ...] = ()
+    origin_policy: OriginPolicy | None = None
 
 
 class StreamOpened(NamedTuple):

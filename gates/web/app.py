@@ -46,6 +46,7 @@ def create_application(  # noqa: PLR0913 - one argument for each source of data
     units: Callable[[], list[dict[str, Any]]],
     streams: Callable[[str | None, str], str],
     routers: Iterable[APIRouter] = (),
+    warning: str = "",
 ) -> FastAPI:
     """Create the FastAPI application for the HTTP port.
 
@@ -59,10 +60,11 @@ def create_application(  # noqa: PLR0913 - one argument for each source of data
         units: Returns the subscribed queries with their evaluation strategies.
         streams: Returns the stream port's URL for the host name and scheme of a request.
         routers: Additional routes.
+        warning: A warning to show at the top of the web interface.
     """
     # FastAPI's interactive documentation loads from a CDN, which a broker without internet access cannot use.
     app = FastAPI(title="Triplewire", version=version("triplewire"), docs_url=None, redoc_url=None)
-    _add_page_routes(app, paths, streams)
+    _add_page_routes(app, paths, streams, warning)
 
     @app.api_route("/health", methods=["GET", "HEAD"])
     async def get_health(request: Request) -> JSONResponse:
@@ -117,14 +119,13 @@ def _explain_unknown_path(
     request: Request, paths: PathsConfig, streams: Callable[[str | None, str], str]
 ) -> str:
     """Return advice for a client that got status 404."""
-    path = request.url.path
+    path = request.url.path.removeprefix(request.scope.get("root_path", ""))
     if path in {paths.register, paths.token, paths.revoke}:
         return "this broker has no authentication: connect without an identity (leave out --identity)"
     stream_name, _, endpoint = path.removeprefix("/").partition("/")
     if stream_name and endpoint in ALLOWED_METHODS_BY_ENDPOINT:
-        return (
-            f"this is the HTTP port, and streams are at {streams(request.url.hostname, request.url.scheme)}"
-        )
+        url = streams(request.url.hostname, request.url.scheme)
+        return f"this is the HTTP port, and streams are at {url}" if url else "the stream port is not open"
     return (
         f"the available paths are {paths.query}, {paths.update}, {paths.sparql}, {paths.graph_store},"
         f" {paths.subscribe}, /explain, /health, /subscriptions, /metrics and /"
@@ -169,17 +170,17 @@ def create_monitoring_routes(
 
 
 def _add_page_routes(
-    app: FastAPI, paths: PathsConfig, get_stream_url: Callable[[str | None, str], str]
+    app: FastAPI, paths: PathsConfig, get_stream_url: Callable[[str | None, str], str], warning: str
 ) -> None:
     def policy(request: Request) -> str:
         return _build_page_security_policy(get_stream_url(request.url.hostname, request.url.scheme))
 
-    add_html_page_routes(app.router, _render_index(paths), load_page_assets(), policy)
+    add_html_page_routes(app.router, _render_index(paths, warning), load_page_assets(), policy)
     add_static_file_route(app.router, JS_CLIENT_URL_PATH, load_javascript_client_asset())
 
 
-def _render_index(paths: PathsConfig) -> str:
-    """Fill in the endpoint paths and the module preload links in index.html."""
+def _render_index(paths: PathsConfig, warning: str) -> str:
+    """Fill in the endpoint paths, the warning and the module preload links in index.html."""
     page = files(__package__).joinpath("index.html").read_text(encoding="utf-8")
     placeholders = {
         "QUERY": paths.query,
@@ -191,6 +192,8 @@ def _render_index(paths: PathsConfig) -> str:
     }
     for name, path in placeholders.items():
         page = page.replace(f"__{name}__", escape(path))
+    notice = f'<aside id="warning" aria-label="Warning"><b>Warning:</b> {escape(warning)}</aside>\n'
+    page = page.replace("<!-- warning -->\n", notice if warning else "")
     # Without preloading, a browser discovers each module only from its importer, one round trip after another.
     modules = [
         path

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import lru_cache
+from urllib.parse import quote
 
 from fastapi import APIRouter, Request, Response
 from fastapi.responses import HTMLResponse
@@ -33,7 +34,7 @@ def add_html_page_routes(
     @router.api_route("/", methods=["GET", "HEAD"], response_class=HTMLResponse)
     async def index(request: Request) -> Response:
         """Serve the page's HTML."""
-        page, tag = render_page(request.scope.get("root_path", ""))
+        page, tag = render_page(quote(request.scope.get("root_path", "")))
         headers = {
             "Content-Security-Policy": policy(request),
             "X-Frame-Options": "DENY",

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import httpx
 import pytest
 from browser.actions import result_cells, select_tab, subscribe
 from foreign.test_proxies import ProxiedBroker
 from playwright.sync_api import expect
+from support.mounted import mounted_broker
 from support.pages import open_page
 
 pytestmark = pytest.mark.interop
@@ -27,3 +29,12 @@ def test_page_shows_live_results_and_stream_events_behind_a_proxy_with_a_path_pr
             )
     finally:
         site.close()
+
+
+@pytest.mark.slow
+def test_page_of_a_mounted_broker_shows_live_results_and_the_origin_warning(browser, tmp_path):
+    with mounted_broker(tmp_path) as url, open_page(browser, url, "query") as page:
+        subscribe(page, "SELECT ?o { <urn:a> <urn:p> ?o }")
+        httpx.post(f"{url}/update", data={"update": "INSERT DATA { <urn:a> <urn:p> 7 }"}, timeout=30)
+        expect(result_cells(page).first).to_have_text("7")
+        expect(page.locator("#warning")).to_be_visible()

@@ -24,6 +24,7 @@ import yaml
 from click.testing import CliRunner
 from packaging.metadata import Metadata
 from support.licences import APART, is_compatible, licence, render_third_party_page, runtime_dependencies
+from support.mounted import mounted_broker
 
 from triplewire.broker.server import app
 from triplewire.broker.server.commands.serve import serve
@@ -186,6 +187,17 @@ def test_wheel_runs_broker_and_clients_in_an_empty_environment(wheel, tmp_path):
     assert steps.stdout == "42 42\n"
     assert "<title>" in page.text
     assert not list(folder.iterdir()), "the broker left files in its working directory"
+
+    with mounted_broker(folder, python, clean) as url:
+        assert (
+            run([python, "-c", FIRST_STEPS, f"{url}/", f"ws{url.removeprefix('http')}/subscribe"]).stdout
+            == "42 42\n"
+        )
+        assert "<title>" in httpx.get(f"{url}/", timeout=30).text
+    # This environment has no pytest.
+    run(
+        [python, "-c", "from triplewire.clients.testing import embedded_broker\nwith embedded_broker(): pass"]
+    )
 
 
 def test_version_is_semantic_and_defined_only_in_pyproject():

@@ -61,6 +61,7 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     "clients.historic": ("broker.dataset", "broker.journal", "clients"),
     # Programs: only the code that starts a broker imports `broker.server`
     "broker.server": ("broker", "gates", "spu"),
+    "broker.asgi": ("broker.server", "clients", "gates"),
     "broker.server.commands": ("broker", "clients.commands"),
     "clients.testing": ("broker.server", "clients", "jsap"),
     "clients.commands": ("broker.dataset", "broker.journal", "broker.server", "clients", "jsap", "spu"),

@@ -6,11 +6,12 @@ A block's language and classes (```{ .sh .follows }) determine how it is handled
   (default or given as options) are replaced by free ports throughout the page. The same applies to `triplewire tracker`
   and `triplewire relay`. `.follows` runs in the background. `.elsewhere` cannot run here (systemctl, a cluster), so
   only its syntax and its `triplewire` options are checked. `mosquitto` starts an MQTT broker on a free port.
+  `uvicorn` and `python3 -m http.server` run in the background, with a free port in place of their last argument.
 - `python` runs as a separate program, in the background with `.follows`. `.file` is only saved under its title.
 - `sparql` is sent to the broker as a query or an update.
 - `json` and `toml` are parsed and saved under their title; the broker must accept `.settings`.
   JSON with `.sent` is sent on the page's WebSocket, and `.received` is the expected message.
-- `html` is saved under its title and opened in Chromium; the displayed text counts as output.
+- `html` is saved under its title and opened in Chromium, from the last such server if there is one; the displayed text counts as output.
 - `text` with `.output` lists the lines that the programs started so far must have printed.
 
 In expected output, `…` matches anything.
@@ -40,8 +41,9 @@ from triplewire.broker.config import load
 
 from .applications import MOSQUITTO, Mosquitto
 from .book_blocks import FencedBlock, assert_json_matches, check_shell_block, find_triplewire_commands
+from .faults import until
 from .requirements import missing
-from .running import RunningBroker, free_port
+from .running import RunningBroker, free_port, is_listening
 from .spark import SMALL_JOBS
 
 if TYPE_CHECKING:
@@ -76,6 +78,7 @@ class PageRun:
     ports: dict[int, int] = field(default_factory=lambda: {port: free_port() for port in _PORTS_OF_OTHERS})
     relays: list[str] = field(default_factory=list)  # URLs of the relays' status pages
     socket: ClientConnection | None = None
+    site_url: str = ""
     spuid: str = ""
     shown: Any = None
     problems: list[str] = field(default_factory=list)
@@ -105,6 +108,12 @@ class PageRun:
         elif block.text.startswith("triplewire serve"):
             for command in find_triplewire_commands(block.text):
                 self._serve(command[2:])
+        elif block.text.startswith(("uvicorn", "python3 -m http.server")):
+            *command, documented_port = block.text.split()
+            port = self.ports[int(documented_port)] = free_port()
+            self._start([*command, str(port)], follows=False, ends=False)
+            until(lambda: is_listening(port))
+            self.site_url = f"http://localhost:{port}"
         elif block.text.startswith("mosquitto -p"):
             if MOSQUITTO is None:
                 missing("the program mosquitto")
@@ -156,10 +165,11 @@ class PageRun:
 
     def _html(self, block: FencedBlock) -> None:
         path = self.directory / block.title
+        path.parent.mkdir(exist_ok=True)
         path.write_text(self._substitute_addresses(block.text), encoding="utf-8")
         self.shown = self._open.enter_context(headless_chromium()).new_page()
         self.shown.on("pageerror", lambda error: self.problems.append(str(error)))
-        self.shown.goto(path.as_uri())
+        self.shown.goto(f"{self.site_url}/{path.name}" if self.site_url else path.as_uri())
 
     def _text(self, block: FencedBlock) -> None:
         if "output" not in block.classes:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
+from support.mounted import mounted_broker
 
 from w3c.endpoints import BareEngine, HttpEndpoint
 
@@ -18,6 +20,16 @@ def gate(broker) -> Iterator[HttpEndpoint]:
     gate = HttpEndpoint(broker.http)
     yield gate
     gate.close()
+
+
+@pytest.fixture(scope="module", params=["standalone", pytest.param("mounted", marks=pytest.mark.slow)])
+def endpoint(request, tmp_path_factory) -> Iterator[HttpEndpoint]:
+    """Connection to `triplewire serve`, and to a broker that is mounted in a FastAPI application."""
+    if request.param == "standalone":
+        yield request.getfixturevalue("gate")
+        return
+    with mounted_broker(tmp_path_factory.mktemp("host")) as url, closing(HttpEndpoint(url)) as mounted:
+        yield mounted
 
 
 @pytest.fixture(scope="session")

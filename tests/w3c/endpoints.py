@@ -76,10 +76,12 @@ class RequestRefused(Exception):
 class HttpEndpoint:
     """Client of a broker's SPARQL endpoint, on one keep-alive connection."""
 
-    query_path, update_path, both_path, store_path = "/query", "/update", "/sparql", "/rdf-graph-store"
-
     def __init__(self, url: str) -> None:
-        self.url = url
+        mount_path = urlsplit(url).path
+        self.url = url.removesuffix(mount_path)
+        self.query_path, self.update_path, self.both_path, self.store_path = (
+            mount_path + path for path in ("/query", "/update", "/sparql", "/rdf-graph-store")
+        )
         self._connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=30)
         self._loaded_data: DatasetFiles | None = None
 

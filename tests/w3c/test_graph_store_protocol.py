@@ -14,8 +14,8 @@ PROSE = "sparql11/http-rdf-update/manifest.ttl"
 @pytest.mark.parametrize(
     "dialogue", dialogues("sparql11/graph-store-protocol/manifest-*.ttl"), ids=lambda dialogue: dialogue.name
 )
-def test_graph_store_requests_get_the_expected_responses(gate, dialogue):
-    dialogue.play(gate, lambda exchange: gate.store_path + exchange.target.removeprefix("/gsp"), {})
+def test_graph_store_requests_get_the_expected_responses(endpoint, dialogue):
+    dialogue.play(endpoint, lambda exchange: endpoint.store_path + exchange.target.removeprefix("/gsp"), {})
 
 
 # Each prose test continues where an earlier one ended. Here each starts from an empty store and repeats the steps
@@ -101,13 +101,15 @@ PROSE_TESTS: dict[str, tuple[Exchange, ...]] = {
 
 
 @pytest.mark.parametrize("name", PROSE_TESTS)
-def test_requests_of_the_older_w3c_graph_store_suite_get_the_expected_responses(gate, name):
+def test_requests_of_the_older_w3c_graph_store_suite_get_the_expected_responses(endpoint, name):
 
     def target(exchange: Exchange) -> str:
-        return exchange.target if exchange.target.startswith("$NEW") else gate.store_path + exchange.target
+        return (
+            exchange.target if exchange.target.startswith("$NEW") else endpoint.store_path + exchange.target
+        )
 
     dialogue = Dialogue(name, DatasetFiles(), PROSE_TESTS[name])
-    dialogue.play(gate, target, {"$STORE$": gate.url + gate.store_path})
+    dialogue.play(endpoint, target, {"$STORE$": endpoint.url + endpoint.store_path})
 
 
 @pytest.mark.needs_data("w3c")

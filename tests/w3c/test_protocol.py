@@ -21,16 +21,16 @@ PREFIX = "/sparql/"  # the manifest's path prefix, which is replaced by the endp
     "dialogue", dialogues("sparql11/protocol/manifest.ttl"), ids=lambda dialogue: dialogue.name
 )
 @pytest.mark.parametrize("paths", ["one-path", "two-paths"])
-def test_protocol_requests_get_the_expected_responses(gate, dialogue, paths):
+def test_protocol_requests_get_the_expected_responses(endpoint, dialogue, paths):
 
     def target(exchange: Exchange) -> str:
         if paths == "one-path":
-            path = gate.both_path
+            path = endpoint.both_path
         else:
-            path = gate.update_path if is_update(dialogue, exchange) else gate.query_path
+            path = endpoint.update_path if is_update(dialogue, exchange) else endpoint.query_path
         return path + exchange.target.removeprefix(PREFIX)
 
-    dialogue.play(gate, target, {})
+    dialogue.play(endpoint, target, {})
 
 
 def is_update(dialogue: Dialogue, exchange: Exchange) -> bool:

@@ -38,6 +38,13 @@ config_override_option = click.option(
 @click.option("--memory", is_flag=True, help="Keep the dataset in memory only.")
 @click.option("--secure", is_flag=True, help="Require a token for everything.")
 @click.option(
+    "--allow-origin",
+    "allowed_origins",
+    metavar="ORIGIN",
+    multiple=True,
+    help="Allow only web pages from this origin; `local` means this machine. Can be repeated.  [any]",
+)
+@click.option(
     "--host",
     metavar="ADDRESS",
     help="Listen at this address; with --secure, on the TLS ports only.  [127.0.0.1]",
@@ -69,6 +76,7 @@ def serve(  # noqa: PLR0913 - one for each option
     *,
     memory: bool,
     secure: bool,
+    allowed_origins: tuple[str, ...],
     host: str | None,
     http_port: int | None,
     ws_port: int | None,
@@ -95,6 +103,7 @@ def serve(  # noqa: PLR0913 - one for each option
         "tls.stream_port": tls_stream_port,
         "security.enabled": "true" if secure else None,
         "http.port": http_port,
+        "http.allowed_origins": ",".join(allowed_origins) if allowed_origins else None,
         "websocket.port": ws_port,
         "stream.port": stream_port,
         "stream.workers": stream_workers,

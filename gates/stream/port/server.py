@@ -27,6 +27,7 @@ from triplewire.broker.security.authority import Authenticator, authenticate
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 from triplewire.gates.http.request import ClientDisconnected
+from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import LocalQuotaAccounts, QuotaAccounts, StreamQuotaReservation
 from triplewire.gates.stream.feed import Feed
@@ -77,11 +78,13 @@ class StreamServer:
         prepare: FilteredFeedPreloader | None = None,
         directory: RenderStreamListCallback | None = None,
         accounts: QuotaAccounts | None = None,
+        origin_policy: OriginPolicy | None = None,
     ) -> None:
         """Create the server. Without `accounts`, it enforces the quotas of `limits` for this port alone."""
         self.config = config
         self._feeds_by_stream_name = feeds
         self._authenticator = authority
+        self._origin_policy = origin_policy
         self._get_filtered_feed = select
         self._preload_filtered_feed = prepare
         self._render_stream_list = directory
@@ -187,6 +190,7 @@ class StreamServer:
     ) -> None:
         """Send the response or error response to one request, or start streaming events over its connection."""
         try:
+            self._check_origin(connection, request)
             response = await self._route_request(connection, request, body)
         except ClientDisconnected:
             connection.abort()
@@ -200,6 +204,15 @@ class StreamServer:
             )
         if response is not None:
             connection.send_response(response)
+
+    def _check_origin(self, connection: StreamPortConnection, request: StreamRequest) -> None:
+        if self._origin_policy is None:
+            return
+        headers, local_address = request.headers, connection.transport.get_extra_info("sockname")
+        if error := self._origin_policy.find_refusal(
+            headers.get("origin"), headers.get("host"), local_address
+        ):
+            raise error
 
     def _build_error_response(
         self, connection: StreamPortConnection, request: StreamRequest, error: BrokerError

@@ -251,6 +251,7 @@ class StreamWorker:
                 url or f"{scheme}://{host}", *arguments
             ),
             accounts=RemoteQuotaAccounts(self.main_process_channel, self._main_process_calls, message.limits),
+            origin_policy=message.origin_policy,
         )
         sockets = [bind_socket(family, address, shared=True) for family, address in message.listen_addresses]
         await self._server.start(sockets=sockets)

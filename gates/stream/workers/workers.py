@@ -19,6 +19,7 @@ from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import NotFound
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.security.authority import AllowAllAuthority, Authority
+from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import WorkerQuotaLedger
 from triplewire.gates.stream.channel import (
@@ -71,6 +72,7 @@ class StreamWorkerPool:
         quotas: Quotas | None = None,
         log_format: str = "text",
         trackers: Sequence[str] = (),
+        origin_policy: OriginPolicy | None = None,
     ) -> None:
         self._feeds_by_stream_name = feeds
         self._authenticator = authority
@@ -82,6 +84,7 @@ class StreamWorkerPool:
         self._log_level = level.upper()
         self._log_format = log_format
         self._tracker_urls = tuple(trackers)
+        self._origin_policy = origin_policy
         self._port_reserving_sockets: list[socket.socket] = []
         self._workers: dict[int, WorkerProcess] = {}
         self._feeds_forwarded_to_workers: dict[str, tuple[Feed, list[Callable[[], None]]]] = {}
@@ -250,7 +253,14 @@ class StreamWorkerPool:
             worker.channel.send(build_stream_opened_message(name, feed))
         worker.channel.send(CutOffStreamsMessage(self._streams_cut_off_from_relays))
         worker.channel.send(
-            StartWorker(self._worker_config, self._limits, addresses, is_auth_disabled, self._tracker_urls)
+            StartWorker(
+                self._worker_config,
+                self._limits,
+                addresses,
+                is_auth_disabled,
+                self._tracker_urls,
+                self._origin_policy,
+            )
         )
 
     def _forward_feed_to_workers(self, name: str, feed: Feed) -> None:

@@ -11,7 +11,12 @@ from support.certificates import LocalAuthority
 
 from triplewire.broker.config import Config, HttpConfig, StreamGateConfig, TlsConfig, WebSocketConfig
 from triplewire.broker.security.authority import AllowAllAuthority
-from triplewire.broker.server.ports import open_http_ports, open_stream_ports, open_websocket_ports
+from triplewire.broker.server.ports import (
+    bind_http_sockets,
+    open_http_ports,
+    open_stream_ports,
+    open_websocket_ports,
+)
 from triplewire.gates.http.router import Router
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.port.server import StreamServer
@@ -49,7 +54,10 @@ async def test_http_and_websocket_ports_listen_at_their_reported_addresses_until
     tls = ServerCertificate(config.tls) if secure else None
     async with (
         open_websocket_ports(config, ClosingGate(), tls) as websockets,
-        open_http_ports(config, make_router(config), websockets, tls, Quotas(config.limits)) as listening,
+        bind_http_sockets(config, tls) as sockets,
+        open_http_ports(
+            config, make_router(config), websockets, tls, Quotas(config.limits), sockets=sockets
+        ) as listening,
     ):
         addresses = [listening.http, listening.websocket, listening.https, listening.wss]
         assert listening.websocket.startswith("[::1]:")
@@ -91,8 +99,14 @@ async def test_port_in_use_fails_the_start_and_closes_the_other_ports(config):
         with pytest.raises(OSError, match="in use"):
             async with (
                 open_websocket_ports(conflicting, ClosingGate(), None) as websockets,
+                bind_http_sockets(conflicting, None) as sockets,
                 open_http_ports(
-                    conflicting, make_router(conflicting), websockets, None, Quotas(conflicting.limits)
+                    conflicting,
+                    make_router(conflicting),
+                    websockets,
+                    None,
+                    Quotas(conflicting.limits),
+                    sockets=sockets,
                 ),
             ):
                 pytest.fail("it listens")

@@ -14,15 +14,16 @@ from websockets.asyncio.client import connect
 from triplewire.broker.config import LimitsConfig, PathsConfig, WebSocketConfig
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.gates.quotas import Quotas
+from triplewire.gates.websocket import gate as gate_module
 from triplewire.gates.websocket import server
 
 
 @pytest.fixture
 async def crowded_scheduler(monkeypatch):
     """A scheduler whose core is blocked, and a client that has sent more subscribe requests than fit into its queue."""
-    monkeypatch.setattr(server, "_MAX_PREVIOUS_MESSAGE_WAIT_S", 0.01)
+    monkeypatch.setattr(gate_module, "_MAX_PREVIOUS_MESSAGE_WAIT_S", 0.01)
     running, limits = SchedulerHarness(queue_size=6), LimitsConfig()
-    gate = server.WebSocketGate(
+    gate = gate_module.WebSocketGate(
         running.scheduler, PathsConfig(), limits, AllowAllAuthority(), Quotas(limits), 0
     )
     port = await server.listen(gate.serve_connection, WebSocketConfig(host="127.0.0.1", port=0), 2**20)

@@ -1,0 +1,198 @@
+"""The broker as an ASGI application, to mount in another application or to run under an ASGI server.
+
+    broker = create_app()
+    app = FastAPI(lifespan=broker.lifespan)
+    app.mount("/tw", broker)
+
+The broker runs on the server's event loop. Unlike `triplewire serve`, it leaves the process's logging, signal handlers
+and resource limits alone.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections.abc import AsyncIterator
+from ipaddress import ip_address
+from os import PathLike
+from pathlib import Path
+from typing import Unpack
+
+from triplewire.broker.config import Config, load_with_keywords
+from triplewire.broker.errors import (
+    BrokerError,
+    ClientError,
+    ConfigError,
+    Forbidden,
+    ShuttingDown,
+    StoreError,
+)
+from triplewire.broker.runtime.loopback import is_loopback
+from triplewire.broker.server.app import serve_broker
+from triplewire.broker.server.ports import ListeningAddresses
+from triplewire.broker.server.wiring import Broker
+from triplewire.clients.connections.asynchronous import ConnectionOptions, load_profile_for_local_broker
+from triplewire.clients.connections.blocking import connect
+from triplewire.clients.protocol.in_process import InProcessTransport
+from triplewire.gates.http.asgi import AsgiApplication, AsgiScope, Receive, Send
+from triplewire.gates.http.hosted import HostedGates
+from triplewire.gates.http.origin_check import OriginCheckMiddleware, refuse_request
+from triplewire.gates.origins import describe_exposure_to_web_pages
+from triplewire.gates.tls import ServerCertificate
+
+__all__ = ["BrokerApplication", "create_app"]
+
+log = logging.getLogger("triplewire.broker.app")
+
+_NOT_RUNNING = "the broker is not running: it needs its lifespan, as in FastAPI(lifespan=broker.lifespan)"
+
+
+def create_app(
+    config: str | PathLike[str] | None = None, *, open_stream_port: bool = False, **settings: object
+) -> BrokerApplication:
+    """Create a broker as an ASGI application. The broker starts and stops with the application's lifespan.
+
+    Args:
+        config: The path of a settings file. `TRIPLEWIRE_` environment variables override the file.
+        open_stream_port: Whether to listen on the stream port, which does not run over ASGI.
+        **settings: Settings that override both, with `__` in place of the dot, such as `store__data="data"`.
+
+    Raises:
+        ConfigError: The file cannot be read, or a setting is invalid.
+    """
+    path = None if config is None else Path(config)
+    return BrokerApplication(load_with_keywords(path, settings), open_stream_port=open_stream_port)
+
+
+class BrokerApplication:
+    """An ASGI application that serves everything on a broker's HTTP port, as returned by `create_app`."""
+
+    def __init__(self, config: Config, *, open_stream_port: bool = False) -> None:
+        if config.journal.kafka and not config.journal.url:
+            raise ConfigError(
+                "journal.url must say where the other brokers reach this one, with its mount path"
+            )
+        if config.relay.trackers and not open_stream_port:
+            raise ConfigError("relay.trackers needs the stream port: pass open_stream_port=True")
+        self._config = config
+        self._opens_stream_port = open_stream_port
+        self._gates: AsgiApplication | None = None
+        self._transport: InProcessTransport | None = None
+
+    @contextlib.asynccontextmanager
+    async def lifespan(self, _app: object = None, /) -> AsyncIterator[None]:
+        """Run the broker for the duration of an `async with` block. Pass this method to FastAPI as `lifespan`.
+
+        Raises:
+            StoreError: The store cannot be opened, for example because another worker process has opened it.
+            RuntimeError: The broker is already running.
+        """
+        if self._gates is not None:
+            raise RuntimeError("the broker is already running")
+        async with contextlib.AsyncExitStack() as stack:
+            try:
+                await stack.enter_async_context(serve_broker(self._config, self._open_gates))
+            except StoreError as error:
+                if isinstance(error.__cause__, BlockingIOError):  # the lock on the data directory
+                    raise StoreError(
+                        f"{error.description}: only one process can open a data directory, so run the server with"
+                        " one worker, or run `triplewire serve` and connect the workers to it"
+                    ) from None
+                raise
+            if warning := describe_exposure_to_web_pages(self._config):
+                log.warning("Triplewire: %s", warning)
+            try:
+                yield
+            finally:
+                await (
+                    stack.aclose()
+                )  # an exception of the host application must not skip the graceful shutdown
+
+    def connect(self, profile: str | Path | None = None, **options: Unpack[ConnectionOptions]) -> connect:
+        """Return a `connect` context manager that reaches this broker without a socket, and has all rights.
+
+        Use `async with` on the server's event loop, and `with` in other threads.
+
+        Args:
+            profile: A JSAP file with named queries and updates. Its addresses are ignored.
+            **options: The options of `connect`.
+
+        Raises:
+            ClientError: The broker is not running.
+        """
+        if self._transport is None:
+            raise ClientError(_NOT_RUNNING)
+        options["in_process"] = self._transport
+        # The transport uses only the path of each URL.
+        return connect(
+            "http://127.0.0.1" if profile is None else load_profile_for_local_broker(profile, 80), **options
+        )
+
+    async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
+        """Serve an HTTP request, a WebSocket connection or the lifespan protocol."""
+        if scope["type"] == "lifespan":
+            await self._serve_lifespan(receive, send)
+        elif self._gates is None:
+            await refuse_request(scope, send, ShuttingDown(_NOT_RUNNING))
+        elif error := self._find_network_refusal(scope):
+            await refuse_request(scope, send, error)
+        else:
+            await self._gates(scope, receive, send)
+
+    @contextlib.asynccontextmanager
+    async def _open_gates(
+        self, broker: Broker, tls: ServerCertificate | None
+    ) -> AsyncIterator[ListeningAddresses]:
+        public = HostedGates(
+            broker.create_router(), broker.create_websocket_gate().serve_asgi, self._config.limits
+        )
+        private = broker.create_in_process_gates()
+        policy = broker.origin_policy
+        async with broker.streams.serve(tls, open_port=self._opens_stream_port) as stream_addresses:
+            self._gates = public if policy is None else OriginCheckMiddleware(public, policy)
+            self._transport = InProcessTransport(private)
+            try:
+                yield ListeningAddresses("", "", **stream_addresses._asdict())
+            finally:
+                self._transport.is_broker_stopped = True
+                self._gates = self._transport = None
+                public.abort_all()
+                private.abort_all()
+
+    async def _serve_lifespan(self, receive: Receive, send: Send) -> None:
+        phase = (await receive())["type"]
+        try:
+            async with self.lifespan():
+                await send({"type": f"{phase}.complete"})
+                phase = (await receive())["type"]
+        except Exception as error:
+            # Without this event, a server assumes that lifespan is unsupported, and keeps running.
+            await send({"type": f"{phase}.failed", "message": f"Triplewire: {error}"})
+            raise
+        await send({"type": f"{phase}.complete"})
+
+    def _find_network_refusal(self, scope: AsgiScope) -> BrokerError | None:
+        """Return an error if the request arrived at an address on which `triplewire serve` would refuse to listen."""
+        host = (scope.get("server") or ("localhost",))[0]
+        if is_loopback(host):
+            return None
+        try:
+            ip_address(host)
+        except ValueError:  # a Unix socket, or a test client
+            return None
+        security = self._config.security
+        if not security.enabled and not security.open_to_network:
+            return Forbidden(
+                "the broker has no authentication, so it serves only this machine: set security.enabled, or"
+                " security.open_to_network if the application or a firewall protects it"
+            )
+        if (
+            security.enabled
+            and not security.tokens_without_tls
+            and scope.get("scheme") not in {"https", "wss"}
+        ):
+            return Forbidden(
+                "tokens must not cross the network in plain text: use TLS, or set security.tokens_without_tls if a"
+                " proxy in front speaks TLS"
+            )
+        return None

@@ -1,0 +1,77 @@
+"""Enforcement of the origin policy for ASGI requests and on the fast path. It is absent if every origin is allowed."""
+
+from __future__ import annotations
+
+import logging
+from typing import Any
+
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.runtime.loopback import is_loopback
+from triplewire.broker.telemetry import metrics
+from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
+from triplewire.gates.origins import OriginPolicy
+
+from .asgi import AsgiScope, Receive, Send
+from .prepared import FastPathRefusal, FastPathRequestHandler
+from .request import RequestHead
+from .response import JSON_CONTENT_TYPE, build_error_reply
+
+log = logging.getLogger("triplewire.gates.http")
+
+
+class OriginCheckMiddleware:
+    """ASGI middleware that refuses requests from web pages that are not allowed. It must be the outermost layer."""
+
+    def __init__(self, application: Any, policy: OriginPolicy) -> None:
+        self._application = application
+        self._policy = policy
+
+    async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
+        """Respond with 403 if the policy refuses the request, and otherwise call the application."""
+        headers = RequestHead(scope).headers
+        error = self._policy.find_refusal(headers.get("origin"), headers.get("host"), scope.get("server"))
+        if error is None:
+            await self._application(scope, receive, send)
+        else:
+            await refuse_request(scope, send, error)
+
+    def create_fast_path_handler(self, scope: AsgiScope) -> FastPathRequestHandler | None:
+        """Return the application's handler for a request head, or None if the head's origin is not allowed.
+
+        A handler serves only identical heads, so the headers are checked once and not for each request.
+        """
+        headers = RequestHead(scope).headers
+        if not self._policy.allows_origin(headers.get("origin"), headers.get("host")):
+            return None
+        handler: FastPathRequestHandler | None = self._application.create_fast_path_handler(scope)
+        if handler is None or self._policy.knows_host(headers.get("host")):
+            return handler
+        # All connections share the handler, and only those from other machines may use an unknown host name.
+        return lambda body, address, may_wait: (
+            FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
+            if address is None or is_loopback(address)
+            else handler(body, address, may_wait)
+        )
+
+
+def report_refusal(protocol: str, error: BrokerError) -> None:
+    """Log and count a request that was refused before it reached a gate."""
+    log.info("refused a request: %d %s", error.status, error.description, extra=FAILED_REQUEST_LOG_EXTRA)
+    metrics.count_error_response(protocol, error.status)
+
+
+async def refuse_request(scope: AsgiScope, send: Send, error: BrokerError) -> None:
+    """Respond to an HTTP request or a WebSocket handshake with an error, without CORS headers."""
+    report_refusal(scope["type"], error)
+    event_type = "http.response"
+    if scope["type"] == "websocket":
+        event_type = "websocket.http.response"
+        if event_type not in (scope.get("extensions") or {}):
+            await send({"type": "websocket.close"})  # the server responds with a plain 403
+            return
+    body = build_error_reply(error).body
+    headers = [(b"content-type", JSON_CONTENT_TYPE.encode()), (b"x-content-type-options", b"nosniff")]
+    if scope["type"] == "http":  # for a handshake, some servers would add a second length
+        headers.append((b"content-length", b"%d" % len(body)))
+    await send({"type": f"{event_type}.start", "status": error.status, "headers": headers})
+    await send({"type": f"{event_type}.body", "body": body})

@@ -1,0 +1,40 @@
+"""A FastAPI application with a broker mounted at /tw, under plain uvicorn in its own process."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from contextlib import contextmanager
+
+from .faults import until
+from .running import free_port, is_listening
+
+EXAMPLE = """
+from fastapi import FastAPI
+from triplewire.broker.asgi import create_app
+
+broker = create_app()
+app = FastAPI(lifespan=broker.lifespan)
+app.mount("/tw", broker)
+"""
+
+
+@contextmanager
+def mounted_broker(folder, python=sys.executable, environment=os.environ):
+    """Run the application in `folder`, and yield the broker's URL. Check afterwards that it shut down cleanly."""
+    (folder / "main.py").write_text(EXAMPLE, encoding="utf-8")
+    log, port = folder / "uvicorn.log", free_port()
+    command = [python, "-m", "uvicorn", "main:app", "--port", str(port), "--timeout-graceful-shutdown", "3"]
+    with (
+        log.open("wb") as output,
+        subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output) as server,
+    ):
+        try:
+            until(lambda: server.poll() is not None or is_listening(port))
+            assert server.poll() is None, log.read_text()
+            yield f"http://127.0.0.1:{port}/tw"
+        finally:
+            server.terminate()
+    assert "Application shutdown complete" in log.read_text()
+    assert "Traceback" not in log.read_text(), log.read_text()
