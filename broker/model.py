@@ -33,6 +33,8 @@ GraphName: TypeAlias = NamedNode | BlankNode | DefaultGraph
 # With inference, this graph repeats the triples of the default graph that are inferred and not asserted.
 INFERRED_GRAPH = NamedNode("urn:triplewire:inferred")
 
+_MAX_SMALL_DELTA_QUADS = 5000
+
 # Creates an empty bag of rows ten times faster than `Counter()`.
 new_row_counter: Callable[[], Counter[Row]] = partial(Counter.__new__, Counter)
 
@@ -314,14 +316,21 @@ class QuadDelta:
     def __bool__(self) -> bool:
         return bool(self.inserted or self.deleted or self.created_graphs or self.dropped_graphs)
 
-    def quads_by_predicate(self) -> Mapping[NamedNode, Sequence[Quad]]:
-        """Return the inserted and the deleted quads of each predicate. They are grouped once for all queries."""
+    @property
+    def is_large(self) -> bool:
+        """Whether the quads are so many that they should only be iterated. Their sets may be compressed."""
+        return len(self.inserted) + len(self.deleted) > _MAX_SMALL_DELTA_QUADS
+
+    def quads_with_predicate(self, predicate: NamedNode) -> Iterable[Quad]:
+        """Return the inserted and deleted quads that have a predicate. A small delta is grouped once for all callers."""
         if self._quads_by_predicate is None:
+            if self.is_large:
+                return (quad for quad in chain(self.inserted, self.deleted) if quad.predicate == predicate)
             groups: dict[NamedNode, list[Quad]] = {}
             for quad in chain(self.inserted, self.deleted):
                 groups.setdefault(quad.predicate, []).append(quad)
             self._quads_by_predicate = groups
-        return self._quads_by_predicate
+        return self._quads_by_predicate.get(predicate, ())
 
     def inverse(self) -> QuadDelta:
         """Return the delta that undoes this one."""

@@ -226,14 +226,14 @@ class QueryClock:
         self.schedule_next_deadline()
 
     def _find_newly_linked_timestamps(self, delta: QuadDelta, dataset: DatasetView) -> Iterator[Term]:
-        """Yield the timestamps that were stored before the write which has linked their subjects to a constant."""
+        """Yield the timestamps of the subjects that a write has linked to a constant. They may be older than the write."""
         for predicate, is_backwards in self._watched_links:
-            for link in delta.quads_by_predicate().get(predicate, ()):
+            for link in delta.inserted:
                 subject = link.object if is_backwards else link.subject
-                if link in delta.inserted and isinstance(subject, NamedNode | BlankNode):
+                if link.predicate == predicate and isinstance(subject, NamedNode | BlankNode):
                     for source in self.time_dependence.timestamp_sources:
                         quads = dataset.match_quads(subject, source.predicate, None, None)  # type: ignore[arg-type]  # the predicate comes from a valid pattern
-                        yield from (quad.object for quad in quads if quad not in delta.inserted)
+                        yield from (quad.object for quad in quads)
 
     def _is_timestamp_quad(self, quad: Quad) -> bool:
         return any(

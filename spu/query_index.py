@@ -26,7 +26,6 @@ KeyT = TypeVar("KeyT", bound="Hashable")
 
 # The terms that one route may visit in one write. Beyond that, all its queries count as affected.
 _BASE_VISITS_PER_ROUTE, _VISITS_PER_CONSTANT, _MAX_VISITS_PER_ROUTE = 50, 50, 10_000
-_MAX_QUADS_FOR_ROUTES = 5000
 
 
 class _AnchoredQueries(Generic[KeyT]):
@@ -152,7 +151,7 @@ class AffectedQueryIndex(Generic[KeyT]):
 
     def _find_by_anchors(self, delta: QuadDelta, dataset: DatasetView | None) -> Iterator[dict[KeyT, None]]:
         changed_quads = chain(delta.inserted, delta.deleted)
-        if dataset is None or len(delta.inserted) + len(delta.deleted) > _MAX_QUADS_FOR_ROUTES:
+        if dataset is None or delta.is_large:
             for queries in self._route_index.find_keys_matching_quads(
                 changed_quads, len(self._queries_by_route)
             ):

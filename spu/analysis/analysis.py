@@ -176,7 +176,7 @@ class QueryAnalysis:
         for occurrence in self.triple_patterns:
             predicate = occurrence.predicate
             quads = (
-                delta.quads_by_predicate().get(predicate, ())
+                delta.quads_with_predicate(predicate)
                 if isinstance(predicate, NamedNode)
                 else chain(delta.inserted, delta.deleted)
             )

@@ -82,7 +82,7 @@ class NeighborCache:
         """Drop the entries that a write has made stale. Call this after each write, before the next lookup."""
         if not self._term_count:
             return
-        if len(delta.inserted) + len(delta.deleted) > self._term_count:
+        if delta.is_large:
             self.clear()
             return
         for quad in chain(delta.inserted, delta.deleted):

@@ -78,9 +78,9 @@ class RouteWalker:
 
     def _find_cached_path(self, hop: GraphTraversalStep) -> Link | LinkPath | None:
         """Return the path by which the neighbor cache knows a step, unless the write changes where the step leads."""
-        changed_predicates = self._quad_delta.quads_by_predicate()
+        delta = self._quad_delta
         for predicate, _ in hop.predicates:
-            if predicate in changed_predicates:
+            if predicate is None or delta.is_large or any(delta.quads_with_predicate(predicate)):
                 return None
         return _to_link_path(hop)
 

@@ -48,10 +48,12 @@ class ThresholdFilter:
 
     def drop_rejected_quads(self, delta: QuadDelta) -> QuadDelta:
         """Return the delta without the quads whose objects are numbers outside their range."""
+        if delta.is_large:
+            return delta
         rejected = {
             quad
             for (predicate, _), (low, high) in self._ranges.items()
-            for quad in delta.quads_by_predicate().get(predicate, ())
+            for quad in delta.quads_with_predicate(predicate)
             if (value := _to_finite_float(quad.object)) is not None and not low <= value <= high
         }
         return (

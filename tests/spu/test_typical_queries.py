@@ -23,6 +23,7 @@ from support.equivalence import (
 from support.examples import examples
 from support.typical_queries import TypicalScenario
 
+from triplewire.broker import model
 from triplewire.spu.lookups import neighbors
 from triplewire.spu.units import group_reader, grouped, ranking, sums, switching, totals
 
@@ -41,6 +42,7 @@ def _tiny_limits(monkeypatch):
         (group_reader, "_MIN_GROUP_SIZE_FOR_SUCCESSORS", 4),
         (group_reader, "_VALUES_PER_SUCCESSOR", 2),
         (grouped, "_MAX_GROUPS_TO_PRELOAD_TOTALS", 2),
+        (model, "_MAX_SMALL_DELTA_QUADS", 4),
         (neighbors, "MAX_NEIGHBORS", 4),
         (neighbors, "_MAX_CACHED_TERMS", 100),
         (switching, "_MIN_EXPENSIVE_WRITES", 1),
