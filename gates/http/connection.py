@@ -48,6 +48,8 @@ MAX_REQUEST_HEAD_BYTES = 256 * 1024
 _MAX_URL_BYTES = 0xFFFF  # the limit of httptools' URL parser
 # Linger for 0 s: closing drops unsent data and resets the connection.
 _SO_LINGER_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+_HALF_CLOSE_CHECK_INTERVAL_S = 0.05
+_HALF_CLOSED_HTTP_1_0_WAIT_S = 1.0
 
 # Opens a listening socket whose connections are served by the given protocol factory.
 ListenerOpener: TypeAlias = Callable[[Callable[[], asyncio.Protocol]], Awaitable[asyncio.Server]]
@@ -70,6 +72,10 @@ class ConnectionLimits:
     quotas: Quotas | None = None
 
 
+class _MissingHostError(Exception):
+    """An HTTP/1.1 request has no Host header (RFC 9112, 3.2)."""
+
+
 class HttpConnection(HttpToolsProtocol):
     """An HTTP connection that passes every request to the ASGI application.
 
@@ -89,6 +95,11 @@ class HttpConnection(HttpToolsProtocol):
         self._holds_socket_quota = False
         self._has_sent_rejection = False
         self._is_connection_lost = False
+        self._is_shutting_down = False
+        self._is_half_closed = False
+        self._keeps_alive_if_body_arrives = False
+        # An error response that waits for the responses to earlier requests.
+        self._queued_rejection: bytes | None = None
 
     # Opening and closing
 
@@ -118,6 +129,48 @@ class HttpConnection(HttpToolsProtocol):
         self._release_socket_quota()
         super().connection_lost(exc)
 
+    def eof_received(self) -> bool:  # type: ignore[override]
+        """Return whether to keep the connection open for a response, now that the client has stopped sending.
+
+        A client that stops in the middle of its request or of the response is taken to have left.
+        """
+        if not self._is_half_closed and self._owes_response() and self.transport.can_write_eof():
+            self._is_half_closed = True
+            self.loop.call_later(_HALF_CLOSE_CHECK_INTERVAL_S, self._probe_half_closed_client)
+        return self._is_half_closed
+
+    def _owes_response(self) -> bool:
+        """Return whether the last request is complete, and its response has not started."""
+        return self.cycle is not None and not (self.cycle.more_body or self.cycle.response_started)
+
+    def _probe_half_closed_client(self) -> None:
+        """Find out whether the client has left, in which case its query must be canceled.
+
+        That looks like a half-close until something is written: a closed socket then resets the connection, and a
+        waiting client skips an interim response (RFC 9110, 15.2). HTTP/1.0 has none, so its clients get a time limit.
+        """
+        if self._owes_response() and not self.pipeline and not self.transport.is_closing():
+            if self.cycle is not None and self.cycle.scope["http_version"] == "1.0":
+                self.loop.call_later(_HALF_CLOSED_HTTP_1_0_WAIT_S, self._reset_unless_responding)
+            else:
+                self.transport.write(STATUS_LINE[100] + b"\r\n")
+        self._close_when_reset_or_answered()
+
+    def _reset_unless_responding(self) -> None:
+        if self._owes_response() and not self.transport.is_closing():
+            self._reset_connection()
+
+    def _close_when_reset_or_answered(self) -> None:
+        """Poll a half-closed connection, because the event loop no longer reads from its socket."""
+        if self.transport.is_closing():
+            return
+        if self.transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self.transport.abort()
+        elif self._owes_response() or self._is_still_responding():
+            self.loop.call_later(_HALF_CLOSE_CHECK_INTERVAL_S, self._close_when_reset_or_answered)
+        else:
+            self.transport.close()
+
     def _acquire_socket_quota(self) -> None:
         if self._limits.quotas is not None:
             self._limits.quotas.acquire_resource("sockets", "", self._client_address)
@@ -138,8 +191,12 @@ class HttpConnection(HttpToolsProtocol):
             self.parser.feed_data(data)
         except httptools.HttpParserUpgrade as upgrade:
             self._handle_upgrade(data[upgrade.args[0] :])
-        except httptools.HttpParserCallbackError:
-            if len(self.url) > _MAX_URL_BYTES:
+        except httptools.HttpParserCallbackError as error:
+            if isinstance(error.__context__, _MissingHostError):
+                self._reject_with_error_response(
+                    400, "bad_request", "an HTTP/1.1 request needs a Host header"
+                )
+            elif len(self.url) > _MAX_URL_BYTES:
                 description = f"the URL is over {_MAX_URL_BYTES} bytes; send a long query by POST"
                 self._reject_with_error_response(414, "too_large", description)
             else:
@@ -159,6 +216,12 @@ class HttpConnection(HttpToolsProtocol):
 
     def on_headers_complete(self) -> None:
         """Start serving the request once its request line and headers are parsed."""
+        for name, _ in self.headers:
+            if name == b"host":
+                break
+        else:
+            if self.parser.get_http_version() == "1.1":
+                raise _MissingHostError
         is_upgrade = self.parser.should_upgrade()
         if is_upgrade and not self._should_upgrade():
             return  # `_handle_upgrade` parses the request again
@@ -167,10 +230,22 @@ class HttpConnection(HttpToolsProtocol):
         self._cancel_header_timer()
         self._dispatch_request()
 
+    def on_body(self, body: bytes) -> None:
+        """Pass a chunk of the request body to the application."""
+        if self._keeps_alive_if_body_arrives:
+            self._restore_keep_alive()
+        super().on_body(body)
+
+    def _restore_keep_alive(self) -> None:
+        self._keeps_alive_if_body_arrives = False
+        self.cycle.keep_alive = not (self.cycle.response_started or self._is_shutting_down)
+
     def on_message_complete(self) -> None:
         """Tell the application that the request body is complete."""
         if not self.parser.should_upgrade():
             self._is_reading_body = False
+            if self._keeps_alive_if_body_arrives:
+                self._restore_keep_alive()
             super().on_message_complete()
 
     def _limit_incomplete_headers(self, received_bytes: int) -> None:
@@ -224,7 +299,20 @@ class HttpConnection(HttpToolsProtocol):
         body = encode_failure(Failure(code, status, description)).encode()
         head = "Content-Type: application/json\r\nConnection: close\r\n"
         head += f"Content-Length: {len(body)}\r\n" + ("Retry-After: 1\r\n" if status in {429, 503} else "")
-        self.transport.write(STATUS_LINE[status] + head.encode() + b"\r\n" + body)
+        rejection = STATUS_LINE[status] + head.encode() + b"\r\n" + body
+        # Responses keep the order of their requests (RFC 9112, 9.3.2).
+        if self.pipeline or (
+            self.cycle is not None and not (self.cycle.more_body or self.cycle.response_complete)
+        ):
+            if self.cycle.more_body:
+                self.pipeline.popleft()  # the rejected request itself, whose body is malformed
+            self._cancel_header_timer()
+            self._queued_rejection = rejection
+        else:
+            self._write_rejection(rejection)
+
+    def _write_rejection(self, rejection: bytes) -> None:
+        self.transport.write(rejection)
         self._start_header_timer()
         if self.transport.can_write_eof():
             self.transport.write_eof()
@@ -257,7 +345,12 @@ class HttpConnection(HttpToolsProtocol):
     def _start_asgi_application(self, *, is_counted: bool = False) -> None:
         """Pass the current request to the ASGI application, with the extensions of `asgi.py` in its scope."""
         self._cancel_keep_alive_timer()
+        if self.expect_100_continue and self.parser.get_http_version() == "1.0":
+            self.expect_100_continue = False  # RFC 9110, 10.1.1
         super().on_headers_complete()
+        if self.expect_100_continue and self._is_reading_body:
+            # After an early response, it would be unknown whether the body or the next request follows.
+            self._keeps_alive_if_body_arrives, self.cycle.keep_alive = self.cycle.keep_alive, False
         extensions = {
             asgi.ABORT_CONNECTION_EXTENSION: self._reset_connection,
             asgi.RESERVE_BODY_BYTES_EXTENSION: self._reserve_body_bytes,
@@ -273,6 +366,8 @@ class HttpConnection(HttpToolsProtocol):
     def on_response_complete(self) -> None:
         """Stop counting the request body against the memory budget, now that the response has been sent."""
         self._release_body_bytes()
+        if self._queued_rejection is not None and not self.pipeline and not self.transport.is_closing():
+            self._write_rejection(self._queued_rejection)
         super().on_response_complete()
 
     def _reserve_body_bytes(self, size: int) -> None:
@@ -356,6 +451,7 @@ class HttpConnection(HttpToolsProtocol):
 
     def shutdown(self) -> None:
         """Close the connection gracefully, because the server is stopping."""
+        self._is_shutting_down = True
         self._close_after_response()
 
     def _close_after_response(self) -> None:

@@ -95,7 +95,6 @@ class FastPathConnection(HttpConnection):
         self._deferred_response: EncodedResponse | None = None
         # Input that arrived while a response is pending. None unless a response is pending.
         self._input_buffered_until_response: bytes | None = None
-        self._is_shutting_down = False
 
     def data_received(self, data: bytes) -> None:
         """Serve a request without parsing it if its exact headers have a cached handler, or else parse the bytes."""
@@ -277,9 +276,13 @@ class FastPathConnection(HttpConnection):
 
     # Closing: a response that is due is written first
 
-    def eof_received(self) -> None:
+    def eof_received(self) -> bool:  # type: ignore[override]
         """Write any response that is ready but not yet sent, because the client has closed its side of the connection."""
         self._write_deferred_response()
+        return super().eof_received()
+
+    def _owes_response(self) -> bool:
+        return self._input_buffered_until_response is not None or super()._owes_response()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Discard the request headers that were still waiting for their body when the connection closed."""
@@ -297,4 +300,3 @@ class FastPathConnection(HttpConnection):
         self._parse_headers_without_body()
         if self._input_buffered_until_response is None:
             super()._close_after_response()
-        self._is_shutting_down = True

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import socket
 import zlib
 
 import pytest
@@ -349,3 +350,62 @@ def test_body_larger_than_the_total_memory_budget_is_admitted_if_it_is_the_only_
     with pytest.raises(TooManyRequests, match=r"limits\.bodies_bytes"):
         bodies.reserve(1)
     assert bodies.reserved_bytes == 15
+
+
+def send_and_half_close(raw, request):
+    raw.socket.sendall(request.encode(), socket.MSG_MORE)  # the request and its end arrive together
+    raw.socket.shutdown(socket.SHUT_WR)
+
+
+def test_half_closed_client_gets_the_results_of_a_long_query(broker):
+    numbers = " ".join(map(str, range(250)))
+    query = f"SELECT * {{ VALUES ?a {{ {numbers} }} VALUES ?b {{ {numbers} }} }} ORDER BY ?b"
+    with RawHttpConnection(broker.http) as raw:
+        send_and_half_close(raw, f"{POST}Accept: text/csv\r\nContent-Length: {len(query)}\r\n\r\n{query}")
+        assert len(raw.response()[2].splitlines()) == 1 + 250 * 250
+        assert raw.rest() == b""
+
+
+def test_half_closed_client_gets_the_response_to_a_persistent_update(broker_with, tmp_path):
+    persistent = broker_with(f"store.data={tmp_path}")
+    for number in range(3):  # a repeated head takes the fast path
+        update = f"INSERT DATA {{ <urn:s> <urn:p> {number} }}"
+        with RawHttpConnection(persistent.http) as raw:
+            send_and_half_close(
+                raw, f"{POST.replace('query', 'update')}Content-Length: {len(update)}\r\n\r\n{update}"
+            )
+            assert raw.response()[0] == 200
+            assert raw.rest() == b""
+
+
+@pytest.mark.parametrize(
+    "malformed",
+    ["no HTTP\r\n\r\n", "GET /health HTTP/1.1\r\n\r\n", f"{POST}Transfer-Encoding: chunked\r\n\r\nzz\r\n"],
+)
+@pytest.mark.parametrize("valid_count", [0, 1, 2])
+def test_malformed_request_gets_400_after_the_responses_to_earlier_requests(broker, valid_count, malformed):
+    with RawHttpConnection(broker.http) as raw:
+        raw.send(HEALTH * valid_count, malformed)
+        assert [raw.response()[0] for _ in range(valid_count + 1)] == [200] * valid_count + [400]
+        assert raw.rest() == b""
+
+
+def test_only_http_1_1_needs_a_host_header(broker):
+    assert b"Host" in exchange(broker.http, "GET /health HTTP/1.1\r\n\r\n")[2]
+    assert exchange(broker.http, "GET /health HTTP/1.0\r\n\r\n")[0] == 200
+
+
+def test_http_1_0_request_gets_no_interim_response(broker):
+    with RawHttpConnection(broker.http) as raw:
+        raw.send(POST.replace("1.1", "1.0"), "Expect: 100-continue\r\nContent-Length: 6\r\n\r\nASK {}")
+        assert raw.line().split()[1] == b"200"
+
+
+def test_connection_closes_only_if_the_response_precedes_an_expected_body(broker):
+    head = f"{POST}Expect: 100-continue\r\nContent-Length: 6\r\n\r\n"
+    with RawHttpConnection(broker.http) as raw:
+        raw.send(head, "ASK {}")
+        assert raw.response()[0] == 200
+        raw.send(head.replace("application/sparql-query", "image/png"))
+        status, headers, _ = raw.response()
+        assert (status, headers["Connection"], raw.rest()) == (415, "close", b"")

@@ -16,12 +16,12 @@ ATTRIBUTES = {
     "protocol": """
         _should_upgrade _unset_keepalive_if_required client connections cycle expect_100_continue flow
         handle_websocket_upgrade headers loop on_body on_headers_complete on_message_begin on_message_complete
-        on_response_complete parser scope server_state shutdown timeout_keep_alive timeout_keep_alive_handler
+        on_response_complete parser pipeline scope server_state shutdown timeout_keep_alive timeout_keep_alive_handler
         timeout_keep_alive_task transport url
     """,
     "cycle": """
         access_log chunked_encoding default_headers disconnected expected_content_length flow keep_alive message_event
-        more_body on_response response_complete response_started transport waiting_for_100_continue
+        more_body on_response response_complete response_started scope transport waiting_for_100_continue
     """,
     "flow": "pause_reading resume_reading write_paused",
     "server_state": "default_headers",
