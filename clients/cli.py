@@ -26,6 +26,8 @@ from triplewire.clients.commands.help import LazyCommand, LazyGroup
 EXIT_REFUSED, EXIT_USAGE, EXIT_UNREACHABLE, EXIT_INTERRUPTED = 1, 2, 3, 130
 HTTP_UNAUTHORIZED = 401
 _LOGIN_HINT = "; give --identity NAME, which `triplewire login` registers, or --token-file FILE"
+_POSIX_ONLY_MODULES = ("fcntl", "resource")
+_WINDOWS_HINT = "Windows can neither run a server nor open its data directory: use WSL or the container"
 _SERVER_COMMANDS_PACKAGE = "triplewire.broker.server.commands"
 
 COMMANDS_BY_HELP_SECTION = {
@@ -107,9 +109,7 @@ def run(arguments: list[str]) -> int:
         # The commands report errors themselves. The library's warnings would repeat them.
         logging.getLogger("triplewire.clients").addHandler(logging.NullHandler())
     try:
-        # cli.main() would turn every closed pipe into exit code 1.
-        with cli.make_context("triplewire", arguments) as context:
-            result = cli.invoke(context)
+        result = _invoke_command(arguments)
         sys.stdout.flush()
     except click.exceptions.Exit as exit_request:
         return exit_request.exit_code
@@ -131,6 +131,17 @@ def run(arguments: list[str]) -> int:
     except (BrokerError, ClientError, JournalDamaged, ProfileError, click.ClickException, OSError) as error:
         return _report_error(error, EXIT_REFUSED)
     return result if isinstance(result, int) else 0
+
+
+def _invoke_command(arguments: list[str]) -> object:
+    try:
+        # cli.main() would turn every closed pipe into exit code 1.
+        with cli.make_context("triplewire", arguments) as context:
+            return cli.invoke(context)
+    except ModuleNotFoundError as error:
+        if error.name in _POSIX_ONLY_MODULES:
+            raise ConfigError(_WINDOWS_HINT) from error
+        raise
 
 
 def _describe_refusal(error: BrokerRefused) -> str:

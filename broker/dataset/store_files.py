@@ -20,6 +20,9 @@ import pyoxigraph
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.runtime.files import write_atomically
+from triplewire.broker.runtime.system import (
+    read_boot_time,
+)
 
 from .delta_writer import write_delta
 
@@ -93,7 +96,7 @@ def read_boot_id() -> str:
     try:
         return _BOOT_ID_PATH.read_text(encoding="ascii").strip()
     except OSError:
-        return ""
+        return read_boot_time()
 
 
 def read_journal_position(directory: Path) -> StoreJournalPosition | None:

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.files import fsync_folder
+from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder
 
 from .quad_lines import OXIGRAPH_VERSION
 from .record import RECORD_HEADER, RECORD_MAGIC, RecordFrame
@@ -232,7 +232,7 @@ class SegmentWriter:
         writer = cls(path, fd, 0)
         try:
             writer.append(encode_segment_header(first, time_ms))
-            os.fsync(fd)
+            fsync_descriptor(fd)
             fsync_folder(path.parent)
         except (StoreError, OSError) as error:
             os.close(fd)
@@ -296,7 +296,7 @@ class SegmentWriter:
         """
         self.discard_tail(self.size - size)
         try:
-            os.fsync(self._fd)
+            fsync_descriptor(self._fd)
         except OSError as error:
             raise _make_write_error(self.path, error) from error
 
@@ -308,7 +308,7 @@ class SegmentWriter:
         """
         with self._sync_lock:
             if self._fd >= 0:  # a closed segment was synced before closing
-                os.fsync(self._fd)
+                fsync_descriptor(self._fd)
 
     def close(self) -> None:
         """Close the segment file."""

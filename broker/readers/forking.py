@@ -6,6 +6,7 @@ takes no lock that they could have held, and it exits with `os._exit`.
 
 from __future__ import annotations
 
+import _thread
 import contextlib
 import ctypes
 import faulthandler
@@ -15,10 +16,12 @@ import os
 import resource
 import signal
 import socket
+import sys
 import threading
 import time
 import warnings
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import NoReturn, Protocol
 
 from triplewire.broker.errors import StoreError
@@ -32,6 +35,7 @@ _PR_SET_PDEATHSIG = 1
 _IGNORED_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _ALL_SIGNALS = tuple(signal.valid_signals())
 _CHILD_NICENESS = 10  # updates and notifications come before queries
+_PARENT_CHECK_INTERVAL_S = 0.5
 _NULL_DEVICE = "/dev/null"
 INHERITED_FILE_FD = 4
 # Resolved at import, because after a fork the dynamic loader's lock may be held forever.
@@ -204,20 +208,32 @@ def detach_child_from_parent(socket_fd: int, parent_pid: int, file_fd: int | Non
 
 
 def bind_lifetime_to_parent(parent_pid: int) -> None:
-    """Lower this process's priority, and have the kernel kill it when the thread that forked it ends, if the system can.
+    """Lower this process's priority, and have the kernel kill it when the thread that forked it ends.
 
-    Exit immediately if the parent has already ended.
+    Only Linux can do that. Elsewhere, a thread watches the parent process. Exit immediately if the parent has already ended.
     """
     os.nice(_CHILD_NICENESS)
     if _prctl is not None:
         _prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
+    else:
+        _thread.start_new_thread(_exit_when_orphaned, (parent_pid,))  # `threading` would take locks
     if os.getppid() != parent_pid:
         os._exit(0)
 
 
+def _exit_when_orphaned(parent_pid: int) -> None:
+    """Exit the process when its parent has ended. This also works during a query, for which Oxigraph releases the GIL."""
+    while os.getppid() == parent_pid:
+        time.sleep(_PARENT_CHECK_INTERVAL_S)
+    os._exit(0)
+
+
 def _get_max_file_descriptor() -> int:
+    """Return a number above all open descriptors. macOS has no hard limit, and closes a range one number at a time."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return 1 << 30 if hard == resource.RLIM_INFINITY else hard
+    if hard != resource.RLIM_INFINITY and sys.platform != "darwin":
+        return hard
+    return max(int(path.name) for path in Path("/dev/fd").iterdir()) + 1
 
 
 def _disable_core_dumps() -> None:

@@ -4,6 +4,9 @@ A forked process shares the broker's memory until it writes to it. Oxigraph upda
 everything that it reads, so a query over the whole dataset copies most of it, which a cap on the address
 space can't detect. One query may always do that, because it could not be evaluated otherwise. Several queries
 may do it only while their total fits.
+
+Without /proc, as on macOS, there is no such cap, and the pages that a process shares are unknown. The broker then
+watches how far the process's resident memory exceeds its own.
 """
 
 from __future__ import annotations
@@ -14,12 +17,17 @@ import resource
 import threading
 import time
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
-from triplewire.broker.errors import Overloaded
+from triplewire.broker.errors import Overloaded, RequestError
+from triplewire.broker.runtime.system import (
+    measure_resident_bytes,
+)
 
 from .query import CancelCheck
 
+_PROC = Path("/proc")
 _PAGE_BYTES = resource.getpagesize()
 _FIRST_MEMORY_CHECK_DELAY_S, _MIN_MEMORY_CHECK_INTERVAL_S = 0.1, 0.1
 # Measuring a large process is slow, so the next check waits this many times as long as the last one took.
@@ -33,7 +41,7 @@ class AddressSpaceLimit:
     """
 
     def __init__(self, allowed_bytes: int) -> None:
-        self._allowed_growth_bytes = allowed_bytes
+        self._allowed_growth_bytes = allowed_bytes if _has_proc() else 0
         self._store_memory_bytes = 0
         self._statm_fd = -1
 
@@ -60,7 +68,7 @@ class AddressSpaceLimit:
     def _measure_address_space(self) -> int:
         try:
             if self._statm_fd < 0:
-                self._statm_fd = os.open("/proc/self/statm", os.O_RDONLY | os.O_CLOEXEC)
+                self._statm_fd = os.open(_PROC / "self/statm", os.O_RDONLY | os.O_CLOEXEC)
             return int(os.pread(self._statm_fd, 64, 0).split()[0]) * _PAGE_BYTES
         except OSError:
             return 0
@@ -122,8 +130,10 @@ class ReaderProcessMemoryMonitor:
 
 def estimate_private_bytes(pid: int) -> int:
     """Estimate the private memory of a process cheaply, from the number of pages that it has ever touched."""
+    if not _has_proc():
+        return _measure_excess_over_broker(pid)
     try:
-        fields = Path(f"/proc/{pid}/stat").read_text("ascii").rpartition(")")[2].split()
+        fields = (_PROC / f"{pid}/stat").read_text("ascii").rpartition(")")[2].split()
     except OSError:
         return 0
     return int(fields[7]) * _PAGE_BYTES  # the number of minor page faults
@@ -131,8 +141,35 @@ def estimate_private_bytes(pid: int) -> int:
 
 def measure_private_bytes(pid: int) -> int:
     """Return the memory that a process shares with no other process, or 0 if the system does not report it."""
+    if not _has_proc():
+        return _measure_excess_over_broker(pid)
     try:
-        lines = [line.split() for line in Path(f"/proc/{pid}/smaps_rollup").read_text("ascii").splitlines()]
+        lines = [line.split() for line in (_PROC / f"{pid}/smaps_rollup").read_text("ascii").splitlines()]
     except OSError:
         return 0
     return next((int(line[1]) * 1024 for line in lines if line[0] == "Private_Dirty:"), 0)
+
+
+def wrap_with_resident_limit(pid: int, max_bytes: int, check_canceled: CancelCheck) -> CancelCheck:
+    """Wrap a cancellation check so that it enforces `max_bytes` on a system where `AddressSpaceLimit` cannot."""
+    if not max_bytes or _has_proc():
+        return check_canceled
+
+    def check_canceled_and_memory() -> None:
+        check_canceled()
+        if _measure_excess_over_broker(pid) > max_bytes:
+            raise RequestError(
+                f"the query used more than {max_bytes} bytes of memory (limits.query_bytes)",
+                code="query_failed",
+            )
+
+    return check_canceled_and_memory
+
+
+def _measure_excess_over_broker(pid: int) -> int:
+    return max(0, measure_resident_bytes(pid) - measure_resident_bytes(os.getpid()))
+
+
+@cache
+def _has_proc() -> bool:
+    return (_PROC / "self/statm").exists()

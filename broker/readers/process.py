@@ -27,6 +27,7 @@ from . import wire
 from .backlog import UnsentDeltaBacklog, encode_deltas
 from .child import ERRORS_FORWARDED_TO_PARENT, encode_result_format
 from .forking import ChildProcess, describe_exit_status, wait_for_exit
+from .memory import wrap_with_resident_limit
 from .query import AskResultSink, CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
 from .wire import Frame
 
@@ -112,6 +113,7 @@ class ReaderProcess:
             EngineError: Oxigraph panicked.
         """
         self.is_idle = self._has_responded_to_query = False
+        check_canceled = wrap_with_resident_limit(self.pid, self._max_query_memory_bytes, check_canceled)
         needs_safe_sort = (
             bool(_QUERIES_THAT_CRASHED_SORTING)
             and query_fingerprint(query.text) in _QUERIES_THAT_CRASHED_SORTING

@@ -2,12 +2,33 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
+
+try:
+    import fcntl
+except ImportError:  # Windows
+    fcntl = None  # type: ignore[assignment]
+
+_UNSUPPORTED_ERRNOS = frozenset({errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL})
+
+
+def fsync_descriptor(descriptor: int) -> None:
+    """Make an open file durable. On macOS, `os.fsync` alone would leave the data in the drive's cache."""
+    if (full_fsync := getattr(fcntl, "F_FULLFSYNC", None)) is not None:
+        try:
+            fcntl.fcntl(descriptor, full_fsync)
+        except OSError as error:
+            if error.errno not in _UNSUPPORTED_ERRNOS:  # network file systems may not support it
+                raise
+        else:
+            return
+    os.fsync(descriptor)
 
 
 def fsync_folder(folder: Path) -> None:
@@ -24,7 +45,7 @@ def fsync_folder_recursively(folder: Path) -> None:
 def _fsync_path(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
-        os.fsync(descriptor)
+        fsync_descriptor(descriptor)
     finally:
         os.close(descriptor)
 
@@ -34,7 +55,7 @@ def write_and_fsync(path: Path, data: bytes) -> None:
     with path.open("wb") as file:
         file.write(data)
         file.flush()
-        os.fsync(file.fileno())
+        fsync_descriptor(file.fileno())
 
 
 @contextmanager
@@ -62,7 +83,7 @@ def atomic_writer(path: Path, *, private: bool = False, sync: bool = True) -> It
             yield file
             if sync:
                 file.flush()
-                os.fsync(file.fileno())
+                fsync_descriptor(file.fileno())
         draft.replace(path)
     except BaseException:
         with suppress(OSError):

@@ -22,6 +22,7 @@ def connect_exclusively(path: str, owner: object) -> sqlite3.Connection:
     weakref.finalize(owner, connection.close).atexit = False  # A thread may still use it at exit.
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
     connection.execute("PRAGMA journal_mode = WAL")
+    connection.execute("PRAGMA fullfsync = ON")  # affects only macOS
     return connection
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import resource
 import signal
 import sys
 from collections.abc import Callable, Iterable
@@ -14,6 +13,9 @@ from typing import Any, Protocol, TypeVar
 
 from triplewire.broker.config import LogConfig
 from triplewire.broker.runtime.gc import tune_allocator, tune_garbage_collector
+from triplewire.broker.runtime.system import (
+    raise_open_file_limit,
+)
 from triplewire.broker.telemetry.logs import configure_logging
 
 log = logging.getLogger("triplewire.broker.programs")
@@ -41,9 +43,7 @@ def configure_server_process(log: LogConfig) -> None:
     for name in _NOISY_LIBRARY_LOGGERS:
         logging.getLogger(name).setLevel(logging.WARNING)
     sys.setswitchinterval(_GIL_SWITCH_INTERVAL_S)
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft < hard:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    raise_open_file_limit()
 
 
 def run(

@@ -19,8 +19,10 @@ from typing import Any
 from triplewire.broker.errors import ClientError
 from triplewire.broker.runtime.files import write_atomically
 
-if sys.platform != "win32":
+try:
     import fcntl
+except ImportError:  # Windows
+    fcntl = None  # type: ignore[assignment]
 
 # Enough for thousands of identities. A larger file is not a credentials file.
 _MAX_CREDENTIALS_FILE_BYTES = 4 * 1024 * 1024
@@ -136,7 +138,7 @@ class CredentialsFile:
 @contextmanager
 def _lock_folder(folder: Path) -> Iterator[None]:
     """Hold an exclusive lock on a folder, to keep out other writers."""
-    if sys.platform == "win32":  # Windows cannot lock folders
+    if fcntl is None:  # Windows cannot lock folders
         yield
         return
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)

@@ -7,7 +7,6 @@ import functools
 import os
 import re
 import shlex
-import signal
 import sys
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
@@ -17,6 +16,7 @@ from typing import IO, Any, TypeVar
 
 import click
 
+from triplewire.broker.runtime.tasks import call_on_stop_signal
 from triplewire.broker.text_files import decode_text
 from triplewire.clients.client_credentials import ClientCredentials
 from triplewire.clients.protocol.addresses import EndpointUrls
@@ -249,8 +249,7 @@ def run_until_signal(work: Coroutine[Any, Any, None]) -> None:
     async def cancelable() -> None:
         main = asyncio.current_task()
         assert main is not None
-        for signal_number in (signal.SIGINT, signal.SIGTERM):
-            asyncio.get_running_loop().add_signal_handler(signal_number, main.cancel)
+        call_on_stop_signal(main.cancel)
         with suppress(asyncio.CancelledError):
             await work
 

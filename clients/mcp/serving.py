@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import signal
 import socket
 from collections.abc import Callable, Generator
 from contextlib import contextmanager
@@ -15,6 +14,7 @@ from mcp.server.stdio import stdio_server
 from mcp.server.transport_security import TransportSecuritySettings
 
 from triplewire.broker.runtime.loopback import is_loopback
+from triplewire.broker.runtime.tasks import call_on_stop_signal
 
 from .server import BrokerMcpServer
 
@@ -65,9 +65,7 @@ class _GracefulUvicornServer(uvicorn.Server):
     @contextmanager
     def capture_signals(self) -> Generator[None]:
         """Install the signal handlers. Unlike the base class, do not raise the signal again after the shutdown."""
-        loop = asyncio.get_running_loop()
-        for signal_number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(signal_number, self._handle_signal)
+        call_on_stop_signal(self._handle_signal)
         yield
 
     def _handle_signal(self) -> None:
@@ -81,12 +79,7 @@ def serve_stdio(mcp_server: BrokerMcpServer) -> None:
     shutdown_tasks: set[asyncio.Task[None]] = set()
 
     async def serve() -> None:
-        loop = asyncio.get_running_loop()
-        for signal_number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(
-                signal_number,
-                lambda: shutdown_tasks.add(asyncio.create_task(_shut_down_and_exit(mcp_server))),
-            )
+        call_on_stop_signal(lambda: shutdown_tasks.add(asyncio.create_task(_shut_down_and_exit(mcp_server))))
         async with stdio_server() as (read_stream, write_stream):
             await mcp_server.sdk_server.run(
                 read_stream, write_stream, mcp_server.sdk_server.create_initialization_options()

@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from triplewire.broker.errors import ProtocolError, StoreError
-from triplewire.broker.runtime.files import atomic_writer, fsync_folder
+from triplewire.broker.runtime.files import atomic_writer, fsync_descriptor, fsync_folder
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import EventSizeLimits, encode_event
 from triplewire.gates.stream.entry import StreamEntry
@@ -112,7 +112,7 @@ class HistoryFile:
             with self._lock:
                 fd = os.dup(self._fd)  # Appends must continue during the slow sync.
             try:
-                os.fsync(fd)
+                fsync_descriptor(fd)
             finally:
                 os.close(fd)
         except OSError as error:
@@ -130,7 +130,7 @@ class HistoryFile:
             with draft.open("wb") as file:
                 _write_records(file, *contents)
                 file.flush()
-                os.fsync(file.fileno())
+                fsync_descriptor(file.fileno())
             with self._lock:
                 fd = os.open(draft, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC)
                 try:
@@ -141,7 +141,7 @@ class HistoryFile:
                     raise
                 os.close(self._fd)
                 self._fd, self.size_bytes, self._has_partial_record = fd, os.fstat(fd).st_size, False
-            os.fsync(fd)
+            fsync_descriptor(fd)
             fsync_folder(self.path.parent)
         except OSError as error:
             draft.unlink(missing_ok=True)
@@ -247,7 +247,7 @@ def _truncate_damaged_file(path: Path, size: int) -> None:
     fd = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     try:
         os.ftruncate(fd, size)
-        os.fsync(fd)
+        fsync_descriptor(fd)
     finally:
         os.close(fd)
 

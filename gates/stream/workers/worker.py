@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
-import resource
 import signal
 import socket
 import sys
@@ -22,6 +21,9 @@ import uvloop
 
 from triplewire.broker.rights import Access, hash_token
 from triplewire.broker.runtime.gc import tune_allocator
+from triplewire.broker.runtime.system import (
+    raise_open_file_limit,
+)
 from triplewire.broker.security.authority import AllowAllAuthority, Authenticator
 from triplewire.broker.telemetry.logs import configure_logging
 from triplewire.broker.wire.items import Item
@@ -298,8 +300,7 @@ async def _run_worker(descriptor: int) -> None:
 
 def main() -> None:
     """Run a worker until the main process stops it or exits."""
-    max_open_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max_open_files, max_open_files))
+    raise_open_file_limit()
     configure_logging(sys.argv[2], sys.argv[3])
     tune_allocator()
     uvloop.run(_run_worker(int(sys.argv[1])))

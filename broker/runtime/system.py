@@ -1,0 +1,46 @@
+"""Facilities of the operating system that differ between Linux and macOS."""
+
+from __future__ import annotations
+
+import contextlib
+import resource
+from functools import cache
+from typing import Any
+
+# Tried if the hard limit is infinite or refused. The last is OPEN_MAX, which every version of macOS accepts.
+_FALLBACK_FILE_LIMITS = (1 << 20, 1 << 16, 10_240)
+
+
+def raise_open_file_limit() -> None:
+    """Raise this process's limit on open files as far as the system allows."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for limit in (hard, *_FALLBACK_FILE_LIMITS):
+        if resource.RLIM_INFINITY not in {soft, limit} and limit > soft:
+            with contextlib.suppress(OSError, ValueError):
+                resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+                return
+
+
+def measure_resident_bytes(pid: int) -> int:
+    """Return the physical memory of a process on a system without /proc, or 0 if it is unknown."""
+    if psutil := _import_psutil():
+        with contextlib.suppress(psutil.Error, OSError):
+            return int(psutil.Process(pid).memory_info().rss)
+    return 0
+
+
+def read_boot_time() -> str:
+    """Return the time of the machine's last boot on a system without /proc, or "" if it is unknown."""
+    if psutil := _import_psutil():
+        with contextlib.suppress(psutil.Error, OSError):
+            return str(psutil.boot_time())
+    return ""
+
+
+@cache
+def _import_psutil() -> Any:
+    try:
+        import psutil  # noqa: PLC0415 - not a dependency on Linux
+    except ImportError:
+        return None
+    return psutil
