@@ -2,7 +2,9 @@
 
 Oxigraph has no index by value, so a query for old times reads all times. A policy therefore reads them once, and keeps its own
 queue current from the deltas. Finding out that nothing has expired then costs nothing, and a batch costs only its own quads.
-The size of a batch adapts to how long the last one took, which depends mostly on the subscriptions.
+The size of a batch adapts to how long the last one took, which depends mostly on the subscriptions. On a busy broker,
+such batches alone would delete less than the clients insert. So during a backlog, each batch grows by the number of times that were
+inserted since the last one.
 """
 
 from __future__ import annotations
@@ -30,6 +32,7 @@ _SubjectInGraph: TypeAlias = tuple[Any, GraphName]
 
 _TARGET_BATCH_DURATION_S = 0.01
 _MIN_BATCH_SIZE, _MAX_BATCH_SIZE = 10, 500
+_MAX_CATCH_UP_SIZE = 1000
 _QUADS_PER_PAUSE = 1024
 # The length of the period that a literal of each datatype stands for.
 _PERIOD_NS_BY_DATATYPE = {
@@ -67,6 +70,8 @@ class RetentionPolicy:
         # Subjects whose old times have left the queue, because they also have a recent time.
         self._spared_subjects: set[_SubjectInGraph] = set()
         self._batch_size = _MIN_BATCH_SIZE
+        self._has_backlog = False
+        self._inserted_since_batch = 0
         self._expired_count = self._deleted_quad_count = self._invalid_time_count = 0
         self._earliest_expiry_s: int | None = None
         store.dataset.add_change_listener(self._record_write)
@@ -92,7 +97,10 @@ class RetentionPolicy:
         if not self._is_loaded:
             self._load_times()
         started_at, now_s = time.perf_counter(), now_ns // NS_PER_SECOND
-        times = self._queue.pop_due(now_s, self._batch_size)
+        catch_up_size = min(self._inserted_since_batch, _MAX_CATCH_UP_SIZE) if self._has_backlog else 0
+        size = self._batch_size + catch_up_size
+        times = self._queue.pop_due(now_s, size)
+        self._has_backlog, self._inserted_since_batch = len(times) == size, 0
         try:
             candidates = {(quad.subject, quad.graph_name) for quad in times}
             spared = {subject for subject in candidates if self._has_recent_time(subject, now_s)}
@@ -155,6 +163,7 @@ class RetentionPolicy:
         for quad in delta.inserted:
             if quad.predicate == self._time_property and self._covers_graph(quad.graph_name):
                 self._invalid_time_count += not self._enqueue(quad)
+                self._inserted_since_batch += 1
         for quad in delta.deleted:
             if quad.predicate == self._time_property and self._covers_graph(quad.graph_name):
                 self._record_deleted_time(quad)

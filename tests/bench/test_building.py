@@ -196,8 +196,8 @@ def test_latency_while_25000_observations_expire(tmp_path):
 def test_memory_and_disk_under_steady_readings(tmp_path):
     """1,000 observations a second are kept for 5 s. The journal's limits are small, so that it reaches them."""
     limits = [
-        f"--set=journal.{name}_bytes={mb * 2**20}"
-        for name, mb in (("segment", 1), ("snapshot", 4), ("keep", 8))
+        f"--set=journal.{name}_bytes={kb * 1024}"
+        for name, kb in (("segment", 256), ("snapshot", 512), ("keep", 2048))
     ]
     table = BenchmarkTable("Maximum in each period of 20 s", "observations", "quads", "memory MB", "disk MB")
     with (
@@ -206,7 +206,7 @@ def test_memory_and_disk_under_steady_readings(tmp_path):
         connect(broker) as send,
     ):
         started_at, firsts = time.time(), count(0, 50)
-        for _ in range(8):
+        for _ in range(6):
             samples = []
             for _ in range(400):
                 first = next(firsts)

@@ -11,6 +11,7 @@ from support.clocked import time_literal
 from support.examples import examples
 
 from triplewire.broker.errors import InvalidSetting
+from triplewire.broker.model import ClockTick
 
 OLD, NEW = time_literal(-100), time_literal(0)
 
@@ -103,6 +104,15 @@ def test_backlog_is_deleted_in_batches_and_after_failed_writes(tmp_path):
         health = broker.core.health()["retention"]
         assert (health["expired"], health["watched"], health["lag_s"]) == (1500, 0, 0)
         assert not broker.core.health_problems()["retention"]
+
+
+def test_retention_keeps_pace_with_clients_although_every_batch_is_slow(monkeypatch):
+    monkeypatch.setattr("triplewire.broker.automation.retention._TARGET_BATCH_DURATION_S", 0)
+    with AutomatedBroker(retention=retention()) as broker:
+        for _ in range(10):
+            broker.update(f"INSERT DATA {{ {f'[] :at {OLD} . ' * 50} }}")
+            broker.execute(ClockTick())
+            assert len(broker.quads) < 50
 
 
 def test_replaced_times_are_no_longer_watched():
