@@ -90,6 +90,7 @@ class BrokerApplication:
         if self._gates is not None:
             raise RuntimeError("the broker is already running")
         async with contextlib.AsyncExitStack() as stack:
+            _keep_warnings_visible(stack)
             try:
                 await stack.enter_async_context(serve_broker(self._config, self._open_gates))
             except StoreError as error:
@@ -196,3 +197,14 @@ class BrokerApplication:
                 " proxy in front speaks TLS"
             )
         return None
+
+
+def _keep_warnings_visible(stack: contextlib.AsyncExitStack) -> None:
+    """Print warnings to standard error until `stack` closes, if the application has not configured logging.
+
+    Python would do that itself, but stops once the broker adds the handler that collects its recent errors.
+    """
+    logger = logging.getLogger("triplewire")
+    if not logger.hasHandlers() and logging.lastResort is not None:
+        logger.addHandler(logging.lastResort)
+        stack.callback(logger.removeHandler, logging.lastResort)

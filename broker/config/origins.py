@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import NamedTuple
 
 from triplewire.broker.errors import ConfigError
@@ -23,6 +24,7 @@ class WebOrigin(NamedTuple):
     port: int | None
 
 
+@lru_cache(maxsize=64)
 def parse_origin(text: str) -> WebOrigin | None:
     """Parse `scheme://host[:port]`. Return None for anything else, including the origin `null`."""
     match = _ORIGIN_PATTERN.fullmatch(text.strip().lower())

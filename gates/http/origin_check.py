@@ -13,7 +13,6 @@ from triplewire.gates.origins import OriginPolicy
 
 from .asgi import AsgiScope, Receive, Send
 from .prepared import FastPathRefusal, FastPathRequestHandler
-from .request import RequestHead
 from .response import JSON_CONTENT_TYPE, build_error_reply
 
 log = logging.getLogger("triplewire.gates.http")
@@ -28,8 +27,8 @@ class OriginCheckMiddleware:
 
     async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
         """Respond with 403 if the policy refuses the request, and otherwise call the application."""
-        headers = RequestHead(scope).headers
-        error = self._policy.find_refusal(headers.get("origin"), headers.get("host"), scope.get("server"))
+        origin, host = _read_origin_and_host(scope)
+        error = self._policy.find_refusal(origin, host, scope.get("server"))
         if error is None:
             await self._application(scope, receive, send)
         else:
@@ -40,11 +39,11 @@ class OriginCheckMiddleware:
 
         A handler serves only identical heads, so the headers are checked once and not for each request.
         """
-        headers = RequestHead(scope).headers
-        if not self._policy.allows_origin(headers.get("origin"), headers.get("host")):
+        origin, host = _read_origin_and_host(scope)
+        if not self._policy.allows_origin(origin, host):
             return None
         handler: FastPathRequestHandler | None = self._application.create_fast_path_handler(scope)
-        if handler is None or self._policy.knows_host(headers.get("host")):
+        if handler is None or self._policy.knows_host(host):
             return handler
         # All connections share the handler, and only those from other machines may use an unknown host name.
         return lambda body, address, may_wait: (
@@ -52,6 +51,16 @@ class OriginCheckMiddleware:
             if address is None or is_loopback(address)
             else handler(body, address, may_wait)
         )
+
+
+def _read_origin_and_host(scope: AsgiScope) -> tuple[str | None, str | None]:
+    """Return the Origin and Host headers. A repeated header is joined, so it matches nothing that is allowed."""
+    values: dict[bytes, str] = {}
+    for name, value in scope["headers"]:
+        if name in {b"origin", b"host"}:
+            text = value.decode("latin-1")
+            values[name] = f"{values[name]}, {text}" if name in values else text
+    return values.get(b"origin"), values.get(b"host")
 
 
 def report_refusal(protocol: str, error: BrokerError) -> None:

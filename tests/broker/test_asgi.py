@@ -173,3 +173,13 @@ async def test_stream_port_opens_only_on_request(is_open):
         assert is_listening(port) == is_open
         for accept in ("application/json", "text/turtle"):
             assert (await get(app, "http://127.0.0.1/streams", accept=accept)).status_code == 200
+
+
+async def test_profile_uses_the_mounted_broker_instead_of_its_own_host(tmp_path):
+    profile = tmp_path / "app.jsap"
+    profile.write_text(json.dumps({"host": "localhost", "queries": {"VALUES": {"sparql": VALUES}}}))
+    app = create_app()
+    async with app.lifespan(), app.connect(profile) as connection:
+        connection.send(INSERT, o=1)
+        await connection.sent()
+        assert [row.o for row in await connection.query("VALUES")] == [1]
