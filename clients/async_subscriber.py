@@ -13,7 +13,7 @@ from triplewire.broker.errors import ClientError, ConnectionLost
 from triplewire.broker.model import Query
 from triplewire.clients.protocol.addresses import BrokerFailover, to_websocket_url
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.session import SubscriberSession
 from triplewire.clients.protocol.session_runner import Callback, SubscriberSessionRunner
 from triplewire.clients.protocol.websocket import ClientWebSocket, MessageSocket
@@ -26,7 +26,7 @@ from .sparql import as_query
 logger = logging.getLogger("triplewire.clients")
 
 
-class AsyncSubscriber(AsyncCloseOnExitMixin):
+class AsyncSubscriber(AsyncClosing):
     """The asyncio version of `Subscriber`.
 
     A callback may be a coroutine function. One task reads the WebSocket, and awaits each callback before the next.

@@ -7,7 +7,7 @@ from os import PathLike
 from typing import Any, Generic, TypeVar
 
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.jsap.profile import Profile
 
 from .application import JsapRequestBuilder
@@ -44,7 +44,7 @@ class _ConsumerBase(Callbacks, Generic[SubscriberT]):
         self.live: LiveQuery | None = None
 
 
-class Consumer(_ConsumerBase[Subscriber], CloseOnExitMixin):
+class Consumer(_ConsumerBase[Subscriber], Closing):
     """A blocking client that subscribes to one query of an application profile.
 
     A consumer has its own WebSocket and callback thread. Pass callbacks as keyword arguments
@@ -107,7 +107,7 @@ class Consumer(_ConsumerBase[Subscriber], CloseOnExitMixin):
             self._subscriber.close()
 
 
-class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncCloseOnExitMixin):
+class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncClosing):
     """The asyncio version of `Consumer`. Callbacks may be coroutine functions."""
 
     async def subscribe(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveQuery:

@@ -8,7 +8,7 @@ from typing import Any, Generic, TypeVar
 
 from triplewire.broker.model import Query
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.flows import QueryResults
 from triplewire.jsap.profile import Profile
 
@@ -58,7 +58,7 @@ class _GenericClientBase(Generic[SparqlClientT, SubscriberT]):
         return self._subscribers_by_url[request.url], request.operation, Callbacks(**callbacks)
 
 
-class GenericClient(_GenericClientBase[SparqlClient, Subscriber], CloseOnExitMixin):
+class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
     """A blocking client for any query or update of an application profile.
 
     Threads can share a client. Subscriptions at the same URL share a WebSocket.
@@ -145,7 +145,7 @@ class GenericClient(_GenericClientBase[SparqlClient, Subscriber], CloseOnExitMix
         self._sparql_client.close()
 
 
-class AsyncGenericClient(_GenericClientBase[AsyncSparqlClient, AsyncSubscriber], AsyncCloseOnExitMixin):
+class AsyncGenericClient(_GenericClientBase[AsyncSparqlClient, AsyncSubscriber], AsyncClosing):
     """The asyncio version of `GenericClient`. Callbacks may be coroutine functions."""
 
     _sparql_client_class = AsyncSparqlClient

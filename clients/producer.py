@@ -7,7 +7,7 @@ from os import PathLike
 from typing import Generic, TypeVar
 
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.jsap.profile import Profile
 
 from .application import JsapRequestBuilder
@@ -37,7 +37,7 @@ class _ProducerBase(Generic[SparqlClientT]):
         self._sparql_client: SparqlClientT = self._sparql_client_class(**options)
 
 
-class Producer(_ProducerBase[SparqlClient], CloseOnExitMixin):
+class Producer(_ProducerBase[SparqlClient], Closing):
     """A blocking client that sends one update of an application profile. Threads can share a producer.
 
     Args:
@@ -78,7 +78,7 @@ class Producer(_ProducerBase[SparqlClient], CloseOnExitMixin):
         self._sparql_client.close()
 
 
-class AsyncProducer(_ProducerBase[AsyncSparqlClient], AsyncCloseOnExitMixin):
+class AsyncProducer(_ProducerBase[AsyncSparqlClient], AsyncClosing):
     """An asyncio client that sends one SPARQL update of an application profile. See `Producer`."""
 
     _sparql_client_class = AsyncSparqlClient

@@ -26,7 +26,7 @@ from triplewire.clients.callbacks import CallbackOptions
 from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import CloseOnExitMixin
+from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.solutions import Solution
 from triplewire.clients.sparql import as_query
@@ -78,7 +78,7 @@ def graph(triples: Iterable[Triple]) -> rdflib.Graph:
     return result
 
 
-class LiveGraph(CloseOnExitMixin, rdflib.Graph):
+class LiveGraph(Closing, rdflib.Graph):
     """A read-only `rdflib.Graph` that holds the current results of a CONSTRUCT or DESCRIBE query.
 
     ::

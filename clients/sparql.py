@@ -14,7 +14,7 @@ from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.broker.model import Bindings, Query, Update
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.flows import Method, QueryResults, SparqlRequestFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
 from triplewire.jsap.forced_bindings import bind, check_variable_names
@@ -27,7 +27,7 @@ from .solutions import Solution, solutions_of
 VariableValues: TypeAlias = Mapping[str, object]
 
 
-class SparqlClient(CloseOnExitMixin):
+class SparqlClient(Closing):
     """A blocking client that queries and updates a broker or any SPARQL 1.1 endpoint.
 
     Threads can share a client, which pools its connections.
@@ -158,7 +158,7 @@ class SparqlClient(CloseOnExitMixin):
         self._http_driver.close()
 
 
-class AsyncSparqlClient(AsyncCloseOnExitMixin):
+class AsyncSparqlClient(AsyncClosing):
     """The asyncio version of `SparqlClient`."""
 
     def __init__(

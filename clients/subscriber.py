@@ -27,7 +27,7 @@ from typing import Any, Self, TypeVar, Unpack
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Query
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import CloseOnExitMixin
+from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
 from triplewire.clients.protocol.session_runner import Callback
 
@@ -40,7 +40,7 @@ from .sparql import as_query
 T = TypeVar("T")
 
 
-class Subscriber(CloseOnExitMixin):
+class Subscriber(Closing):
     """A blocking client that subscribes to queries over one WebSocket. Threads can share a subscriber.
 
     The first `subscribe` opens the connection, as do `open` and `with`. A lost connection is opened again.

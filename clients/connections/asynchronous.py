@@ -21,7 +21,7 @@ from triplewire.clients.changes import Change, SubscriptionChangeQueue
 from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.protocol.addresses import BrokerFailover, EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.flows import QueryResults, SparqlRequestFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.protocol.in_process import InProcessTransport
@@ -99,7 +99,7 @@ class _InProcessSubscriber(AsyncSubscriber):
         return await self._transport.open_websocket(self.url)
 
 
-class AsyncConnection(AsyncCloseOnExitMixin):
+class AsyncConnection(AsyncClosing):
     """The asyncio version of `Connection`, as returned by `async with connect(...)`.
 
     The arguments and the exceptions are those of `connect`.

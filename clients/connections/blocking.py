@@ -9,7 +9,7 @@ from os import PathLike
 from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
 from triplewire.clients.changes import Change
-from triplewire.clients.protocol.closing import CloseOnExitMixin
+from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
 from triplewire.clients.rows import Row
 from triplewire.jsap.profile import Profile
@@ -20,7 +20,7 @@ from .asynchronous import AsyncConnection, Batch, ConnectionOptions
 _CALLBACK_OPTION_NAMES = {"on_disconnect", "on_reconnect", "on_refused"}
 
 
-class Connection(CloseOnExitMixin):
+class Connection(Closing):
     """An application's blocking connection to its broker, as returned by `with connect(...)`. Threads can share it.
 
     A query or update is given by its name in the profile, or as SPARQL text. Values for its variables are

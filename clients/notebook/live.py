@@ -14,7 +14,7 @@ from triplewire.broker.model import Query
 from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import CloseOnExitMixin
+from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.subscriber import Subscriber
 
@@ -24,7 +24,7 @@ from .live_state import NotebookSubscriptionState, changes_to_frame
 _MAX_DISPLAYED_ROWS = 20  # when a notebook displays a `Live`
 
 
-class Live(CloseOnExitMixin):
+class Live(Closing):
     """A subscription to a SPARQL query that keeps the results up to date as a DataFrame.
 
     It ends when it is closed or garbage collected.

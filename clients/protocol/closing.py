@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Self
 
 
-class CloseOnExitMixin:
+class Closing:
     """A mixin that calls `close` at the end of a `with` block."""
 
     def close(self) -> None:
@@ -22,7 +22,7 @@ class CloseOnExitMixin:
         self.close()
 
 
-class AsyncCloseOnExitMixin:
+class AsyncClosing:
     """A mixin that awaits `close` at the end of an `async with` block."""
 
     async def close(self) -> None:

@@ -12,7 +12,7 @@ import httpx
 from triplewire.broker.errors import ClientError
 from triplewire.broker.wire.items import Item
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 
 from .driver import AsyncConsumerHttpDriver, ConsumerHttpDriver
 from .following import ConsumerHooks, ConsumerSession, Gap
@@ -71,7 +71,7 @@ class _BaseStreamConsumer:
         self._session.mark_processed_and_save_position()
 
 
-class StreamConsumer(_BaseStreamConsumer, CloseOnExitMixin):
+class StreamConsumer(_BaseStreamConsumer, Closing):
     """Iterator over the events of a stream, which yields each event once and in order, even across reconnects.
 
     ::
@@ -124,7 +124,7 @@ class StreamConsumer(_BaseStreamConsumer, CloseOnExitMixin):
         self._http_driver.close()
 
 
-class AsyncStreamConsumer(_BaseStreamConsumer, AsyncCloseOnExitMixin):
+class AsyncStreamConsumer(_BaseStreamConsumer, AsyncClosing):
     """The asyncio version of `StreamConsumer`, for `async with` and `async for`. It takes the same arguments."""
 
     def _create_http_driver(self) -> None:

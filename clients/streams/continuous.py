@@ -18,7 +18,7 @@ from contextlib import suppress
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.protocol.authorization import Authorization, as_token_source
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.flows import (
     SERVER_BUSY_HTTP_STATUSES,
     HttpReply,
@@ -112,7 +112,7 @@ class UnacknowledgedEventBuffer:
         self._posted_bytes = 0
 
 
-class AsyncContinuousPublisher(AsyncCloseOnExitMixin):
+class AsyncContinuousPublisher(AsyncClosing):
     """Publisher for asyncio that sends events to one stream in the background.
 
     Failed requests are retried indefinitely with growing delays, while up to `waiting_items` events are
@@ -298,7 +298,7 @@ class AsyncContinuousPublisher(AsyncCloseOnExitMixin):
             await asyncio.sleep(self._settings.buffering_s)
 
 
-class ContinuousPublisher(CloseOnExitMixin):
+class ContinuousPublisher(Closing):
     """The blocking version of `AsyncContinuousPublisher`, with the same arguments. Threads may share a publisher."""
 
     def __init__(

@@ -15,7 +15,7 @@ import httpx
 from triplewire.broker.wire.event_json import encode_events_as_json_array
 from triplewire.broker.wire.items import Item, encode_event
 from triplewire.clients.protocol.authorization import Authorization
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin, CloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.flows import HttpFlow, HttpRequestFlows, HttpRequestStep
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
 
@@ -83,7 +83,7 @@ def split_into_batches(events: Iterable[Item], max_events: int, max_bytes: int) 
         yield batch
 
 
-class StreamPublisher(CloseOnExitMixin):
+class StreamPublisher(Closing):
     """Blocking publisher of events to a stream. It reuses connections, and threads may share it.
 
     Args:
@@ -129,7 +129,7 @@ class StreamPublisher(CloseOnExitMixin):
         self._http_driver.close()
 
 
-class AsyncStreamPublisher(AsyncCloseOnExitMixin):
+class AsyncStreamPublisher(AsyncClosing):
     """The asyncio version of `StreamPublisher`. It takes the same arguments."""
 
     def __init__(  # noqa: PLR0913 - all but one are keywords

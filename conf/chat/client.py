@@ -18,7 +18,7 @@ from triplewire.clients import (
     Solution,
     solutions_of,
 )
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.solutions import rows_to_solutions
 from triplewire.conf.retries import retry_update
 from triplewire.jsap import Profile
@@ -32,7 +32,7 @@ from .messages import (
 )
 
 
-class ChatClient(AsyncCloseOnExitMixin):
+class ChatClient(AsyncClosing):
     """Chat client for one user. `async with` joins the chat and closes the connections on exit."""
 
     def __init__(

@@ -11,7 +11,7 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import ProfileError
 from triplewire.clients import AsyncGenericClient, ClientSettings, Solution
-from triplewire.clients.protocol.closing import AsyncCloseOnExitMixin
+from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.jsap import Profile
 from triplewire.jsap.json_members import get_object, get_string, join_dotted_path
 
@@ -102,7 +102,7 @@ class TopicToObservationIndex(MonitoringConsumer):
                         del self._observations_by_topic[topic]
 
 
-class TopicMappingManager(AsyncCloseOnExitMixin):
+class TopicMappingManager(AsyncClosing):
     """Client that adds and removes topic mappings. A running adapter is notified of each change immediately."""
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
