@@ -33,15 +33,15 @@ def test_subscriber_is_notified_once_when_a_last_seen_timestamp_becomes_five_min
     subscription = clocked.subscribe(SILENT)
     assert clocked.core.next_clock_tick_at_ns == START + 300 * SECOND
     clocked.pass_to(START + 300 * SECOND)
-    assert not subscription.told
+    assert not subscription.notifications
     clocked.pass_to(START + 300 * SECOND + 1)
-    assert names(subscription.told[0].delta.added) == ["a"]
+    assert names(subscription.notifications[0].delta.added) == ["a"]
     clocked.update("INSERT DATA { :c :other 5 }")
     clocked.pass_to(START + 400 * SECOND)
     clocked.update(
         f"DELETE DATA {{ :a :seen {time_literal(0)} }} ; INSERT DATA {{ :a :seen {time_literal(400)} }}"
     )
-    assert [(names(one.delta.added), names(one.delta.removed)) for one in subscription.told] == [
+    assert [(names(one.delta.added), names(one.delta.removed)) for one in subscription.notifications] == [
         (["a"], []),
         (["b"], []),
         ([], ["a"]),
@@ -117,7 +117,7 @@ def test_results_equal_fresh_evaluation_after_clock_is_set_back(seed):
     for seconds in (500, -400, 30, -7200, 7500):
         now = clocked.now + seconds * SECOND
         clocked.pass_to(now, set_back=seconds < 0)
-        for subscription in clocked.held.values():
+        for subscription in clocked.views_by_spuid.values():
             assert subscription.bag == clocked.fresh(subscription.query), subscription.query.sparql
 
 
@@ -128,13 +128,13 @@ def test_small_backward_clock_adjustment_repeats_no_notification(clocked):
     clocked.pass_to(START + 299 * SECOND)
     clocked.update("INSERT DATA { :a :seen 'never' }")
     clocked.pass_to(START + 302 * SECOND)
-    assert [names(one.delta.added) for one in subscription.told] == [["a"], ["b"]]
+    assert [names(one.delta.added) for one in subscription.notifications] == [["a"], ["b"]]
 
 
 def test_ended_subscription_schedules_no_further_ticks(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {time_literal(0)} }}")
     clocked.subscribe(SILENT)
-    for spuid in clocked.held:
+    for spuid in clocked.views_by_spuid:
         clocked.subscriptions.end_if_exists(spuid)
     assert clocked.pass_to(START + 400 * SECOND) == 1
     assert clocked.core.next_clock_tick_at_ns is None
@@ -153,7 +153,7 @@ def test_invalid_date_does_not_end_subscription(clocked):
     subscription = clocked.subscribe(SILENT)
     clocked.update(f"INSERT DATA {{ :c :seen {wrong} }}")
     clocked.pass_to(START + 400 * SECOND)
-    assert [names(one.delta.added) for one in subscription.told] == [["b"]]
+    assert [names(one.delta.added) for one in subscription.notifications] == [["b"]]
 
 
 def test_reevaluation_schedule_stays_bounded_when_a_query_deadline_changes_often(clocked):
@@ -166,7 +166,7 @@ def test_reevaluation_schedule_stays_bounded_when_a_query_deadline_changes_often
         assert clocked.pass_to(START + second * SECOND) <= 2
     assert len(timetable._scheduled_query_groups) == 1
     assert len(timetable._deadline_heap) < 1010
-    clocked.subscriptions.end_if_exists(*clocked.held)
+    clocked.subscriptions.end_if_exists(*clocked.views_by_spuid)
     assert not timetable._scheduled_query_groups
 
 
@@ -186,7 +186,7 @@ def test_query_failing_at_its_scheduled_reevaluation_does_not_affect_other_subsc
         messages += [message for _, message in clocked.core.execute_request(ClockTick()).subscriber_messages]
     assert {type(one).__name__ for one in messages} == {"Failure", "Notification"}
     (notification,) = [one for one in messages if isinstance(one, Notification)]
-    assert clocked.held[notification.spuid] is goes_on
+    assert clocked.views_by_spuid[notification.spuid] is goes_on
 
 
 def test_second_subscription_to_a_now_query_is_notified_without_rereading_stored_timestamps(clocked):
@@ -197,7 +197,9 @@ def test_second_subscription_to_a_now_query_is_notified_without_rereading_stored
     clocked.subscribe(SILENT)
     clocked.pass_to(START + 400 * SECOND)
     assert [
-        names(one.delta.added) for subscription in clocked.held.values() for one in subscription.told
+        names(one.delta.added)
+        for subscription in clocked.views_by_spuid.values()
+        for one in subscription.notifications
     ] == [["a"], ["a"]]
 
 

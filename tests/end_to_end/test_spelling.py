@@ -285,4 +285,4 @@ def test_now_subscriptions_rewritten_in_equivalent_syntax_change_at_the_same_mom
         clocked.pass_to(clocked.now + rng.randrange(60 * SECOND))
         for original, respelled in pairs:
             assert respelled.bag == original.bag == clocked.fresh(original.query), respelled.query.sparql
-            assert len(respelled.told) == len(original.told)
+            assert len(respelled.notifications) == len(original.notifications)

@@ -29,11 +29,11 @@ def test_notifications_add_up_to_a_new_evaluation_at_every_point_in_time(seed):
     for _ in range(12):
         clocked.update(random_timed_update(rng, clocked.now))
     for _ in range(40):
-        if len(clocked.held) < 8:
+        if len(clocked.views_by_spuid) < 8:
             clocked.subscribe(random_timed_query(rng))
         for _ in range(rng.randrange(3)):
             clocked.now += rng.randrange(SECOND)  # the tick comes a little late
             clocked.update(random_timed_update(rng, clocked.now))
         clocked.pass_to(pick_later_time(rng, clocked))
-        for view in clocked.held.values():
+        for view in clocked.views_by_spuid.values():
             assert view.bag == clocked.fresh(view.query), (view.query.sparql, clocked.now)

@@ -35,7 +35,7 @@ class AutomatedBroker(ManualClockCore):
         defaults = {"sparql": {"prefixes": PREFIXES}, "scheduler": {"reader_isolation": "thread"}}
         config = build_section(Config, defaults | sections)
         check_config(config)
-        self.now, self.held, self.tasks = now, {}, []
+        self.now, self.views_by_spuid, self.tasks = now, {}, []
         self.store = open_store(config)
         self.subscriptions = SubscriptionRegistry(
             config.limits, analyze=ANALYSE, timetable=QueryDeadlineSchedule(lambda: self.now)
@@ -88,7 +88,7 @@ class AutomatedBroker(ManualClockCore):
 
     def check_subscriptions(self):
         with self.store.store_lock:
-            for subscription in self.held.values():
+            for subscription in self.views_by_spuid.values():
                 assert subscription.bag == self.fresh(subscription.query), subscription.query
 
 

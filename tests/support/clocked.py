@@ -30,16 +30,16 @@ class AccumulatedSubscription:
         self.query = query
         self.sequence = first.sequence
         self.bag = Counter(first.delta.added)
-        self.told: list[Notification] = []
+        self.notifications: list[Notification] = []
 
-    def hear(self, told: Notification) -> None:
-        assert isinstance(told, Notification), told
-        assert told.sequence == self.sequence + 1
-        assert told.delta, "a notification tells of a change"
-        assert not told.delta.removed - self.bag, "only what was there can go"
-        self.sequence = told.sequence
-        self.bag = told.delta.apply(self.bag)
-        self.told.append(told)
+    def hear(self, notification: Notification) -> None:
+        assert isinstance(notification, Notification), notification
+        assert notification.sequence == self.sequence + 1
+        assert notification.delta, "a notification tells of a change"
+        assert not notification.delta.removed - self.bag, "only what was there can go"
+        self.sequence = notification.sequence
+        self.bag = notification.delta.apply(self.bag)
+        self.notifications.append(notification)
 
 
 class ManualClockCore:
@@ -52,12 +52,12 @@ class ManualClockCore:
             LimitsConfig(), analyze=ANALYSE, timetable=QueryDeadlineSchedule(lambda: self.now, every_s)
         )
         self.core = Core(self.store, self.subscriptions)
-        self.held: dict[str, AccumulatedSubscription] = {}
+        self.views_by_spuid: dict[str, AccumulatedSubscription] = {}
 
     def subscribe(self, text: str) -> AccumulatedSubscription:
         query = Query(PROLOGUE + text)
         ((_, first),) = self.core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
-        found = self.held[first.spuid] = AccumulatedSubscription(query, first)
+        found = self.views_by_spuid[first.spuid] = AccumulatedSubscription(query, first)
         return found
 
     def update(self, text: str) -> None:
@@ -76,7 +76,7 @@ class ManualClockCore:
 
     def _hear(self, outcome) -> None:
         for _, message in outcome.subscriber_messages:
-            self.held[message.spuid].hear(message)
+            self.views_by_spuid[message.spuid].hear(message)
 
     def fresh(self, query: Query) -> Counter:
         """Evaluate a query at the current time."""

@@ -100,7 +100,7 @@ def test_backlog_is_deleted_in_batches_and_after_failed_writes(tmp_path):
         assert broker.core.health()["retention"]["lag_s"] == 89
         broker.advance(1)
         assert not subscription.bag
-        assert max(len(notification.delta.removed) for notification in subscription.told) <= 500
+        assert max(len(notification.delta.removed) for notification in subscription.notifications) <= 500
         health = broker.core.health()["retention"]
         assert (health["expired"], health["watched"], health["lag_s"]) == (1500, 0, 0)
         assert not broker.core.health_problems()["retention"]

@@ -27,7 +27,7 @@ def broker():
 def test_triple_and_its_consequences_are_one_notification(broker):
     types = broker.subscribe("SELECT ?c { :a a ?c }")
     broker.update("INSERT DATA { :a a :C }")
-    assert [len(notification.delta.added) for notification in types.told] == [3]
+    assert [len(notification.delta.added) for notification in types.notifications] == [3]
     assert broker.select(INFERRED_TYPES) == ["D", "E"]
 
 
