@@ -31,15 +31,8 @@ _WINDOWS_HINT = "Windows can neither run a server nor open its data directory: u
 _SERVER_COMMANDS_PACKAGE = "triplewire.broker.server.commands"
 
 COMMANDS_BY_HELP_SECTION = {
-    "Server commands": {
+    "Commands": {
         "serve": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.serve", "Run a broker"),
-        "relay": LazyCommand(
-            f"{_SERVER_COMMANDS_PACKAGE}.relay", "Serve streams of other brokers and relays"
-        ),
-        "tracker": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.serve", "Connect relays with each other"),
-        "config": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.config", "Print the settings"),
-    },
-    "Data commands": {
         "query": LazyCommand(".query", "Evaluate a SPARQL query"),
         "update": LazyCommand(".query", "Execute a SPARQL update"),
         "subscribe": LazyCommand(".subscribe", "Print changes in the results of a query"),
@@ -48,6 +41,13 @@ COMMANDS_BY_HELP_SECTION = {
             ".history.load", "Map CSV, JSON or Parquet files to RDF, and load them", "load"
         ),
         "explain": LazyCommand(".query", "Show what a subscription to a query costs"),
+    },
+    "Server commands": {
+        "relay": LazyCommand(
+            f"{_SERVER_COMMANDS_PACKAGE}.relay", "Serve streams of other brokers and relays"
+        ),
+        "tracker": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.serve", "Connect relays with each other"),
+        "config": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.config", "Print the settings"),
     },
     "Stream commands": {
         "publish": LazyCommand(".streams.publish", "Publish events to a stream"),

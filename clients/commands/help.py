@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Iterator, Mapping
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -69,35 +68,27 @@ class LazyGroup(click.Group):
 
 
 class SectionOption(click.Option):
-    """An option that a `SectionedCommand` lists under a heading of its own.
+    """An option that a `SectionedCommand` lists after its own options, together with the others of its section.
 
     Args:
-        section: The heading.
-        legacy_name: A former name of the option, which is accepted but not shown in the help.
+        section: The heading under which the reference describes the option.
+        legacy_name: A former name of the option, which is listed after the current one.
     """
 
     def __init__(self, *args: Any, section: str, legacy_name: str | None = None, **attributes: Any) -> None:
         super().__init__(*args, **attributes)
         self.section = section
-        self._current_names = list(self.opts)
         if legacy_name is not None:
             self.opts.append(legacy_name)
-
-    def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
-        """Return the option's current names and its description."""
-        visible_option = copy.copy(self)
-        visible_option.opts = self._current_names
-        return click.Option.get_help_record(visible_option, ctx)
 
 
 class SectionedCommand(click.Command):
     """A command whose help lists its own options first, and then those that it shares with other commands."""
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the options, grouped by section."""
-        for heading, records in group_option_help(ctx).items():
-            with formatter.section(heading):
-                formatter.write_dl(records)
+        """Write one list of all options, in the order of their sections."""
+        with formatter.section(OWN_OPTIONS_SECTION):
+            formatter.write_dl([record for records in group_option_help(ctx).values() for record in records])
 
 
 def group_option_help(context: click.Context) -> dict[str, list[tuple[str, str]]]:

@@ -84,19 +84,19 @@ def test_import_and_history_load_are_the_same_command(capsys):
 def test_own_options_are_listed_before_shared_options(capsys):
     assert cli.run(["query", "--help"]) == 0
     text = capsys.readouterr().out
-    assert text.index("--named-graph") < text.index("Authentication and TLS:") < text.index("--identity")
+    assert text.index("--named-graph") < text.index("--identity")
     for words, command in ALL.items():
         if any(isinstance(parameter, SectionOption) for parameter in command.params):
             assert isinstance(command, SectionedCommand), words
 
 
-def test_former_option_names_are_accepted_but_not_shown():
+def test_former_option_names_are_accepted_and_listed_after_the_current_ones():
     command = ALL["history", "parts"]
     context = command.make_context("parts", ["--anew", "--chunk-least", "3", "--chunk-most", "4", "folder"])
     assert [context.params[name] for name in ("restart", "chunk_min", "chunk_max")] == [True, 3, 4]
     text = command.get_help(context)
-    assert "--restart / --resume " in text
-    assert not [name for name in ("--anew", "--chunk-least", "--chunk-most") if name in text]
+    assert "--restart, --anew / --resume " in text
+    assert "--chunk-min, --chunk-least " in text
 
 
 def test_every_option_has_a_description():
